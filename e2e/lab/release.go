@@ -52,7 +52,7 @@ var releases = map[string]release{
 var (
 	debianOffline = []string{
 		"bird2", "dnsmasq", "docker.io", "docker-registry", "golang-cfssl", "haproxy", "keepalived", "libnginx-mod-stream",
-		"network-manager", "nginx", "openvswitch-switch", "prometheus-node-exporter",
+		"network-manager", "nginx", "openvswitch-switch", "prometheus-node-exporter", "rabbitmq-server",
 	}
 	// What docker.io brings in Debian 12: its command, and a library that Docker's own release needs.
 	trixieOffline = slices.Concat(debianOffline, []string{"docker-cli", "libdevmapper1.02.1"})
