@@ -73,8 +73,6 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, autho
 	}
 	c.block = blockNetwork
 	c.flannelStore(c.etcdAccess())
-	c.block = blockStep
-	c.userSteps()
 	if inv.Kubernetes() {
 		c.block = blockDNS
 		c.dns()
@@ -85,6 +83,8 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, autho
 		c.block = blockAddon
 		c.addons()
 	}
+	c.block = blockStep
+	c.userSteps()
 	if c.diags.HasErrors() {
 		return nil, c.diags
 	}

@@ -17,7 +17,7 @@ import (
 //
 // When subnets can't be allocated the present ones stay; Compile says why.
 func ProposeLock(inv *inventory.Inventory, lock inventory.Lock, digests map[string]string) inventory.Lock {
-	proposed := inventory.Lock{Subnets: map[string]netip.Prefix{}, Artifacts: map[string]string{}}
+	proposed := inventory.Lock{Subnets: map[string]netip.Prefix{}, Artifacts: map[string]string{}, Steps: placeSteps(inv, lock)}
 	if subnets, err := AllocateSubnets(inv, lock); err == nil {
 		proposed.Subnets = subnets
 	} else {

@@ -17,6 +17,7 @@ import (
 // write its reservation again.
 type phase struct {
 	title string // as a plan names it
+	name  string // in `before` and `after` of a step, see inventory.Phases; "" for none
 	what  string // happens
 	seen  string // of it, before what needs it begins; "" where there is nothing to see
 	// A member of what serves belongs to the phase that has its group, a gate to the one
@@ -52,70 +53,70 @@ var (
 		kinds: []resource.Kind{resource.KindDrain},
 	}
 	phasePreparation = &phase{
-		title: "preparation", what: "binaries, packages, files and certificates come to the hosts; kernel, names and swap are set",
+		title: "preparation", name: "preparation", what: "binaries, packages, files and certificates come to the hosts; kernel, names and swap are set",
 	}
 	phaseEtcd = &phase{
-		title: "etcd", what: "etcd's members, and who is one", seen: "all are healthy under one leader",
+		title: "etcd", name: "etcd", what: "etcd's members, and who is one", seen: "all are healthy under one leader",
 		groups: []string{groupEtcd},
 		gates:  []resource.CheckKind{resource.CheckEtcd},
 		kinds:  []resource.Kind{resource.KindEtcdSnapshot, resource.KindEtcdRestore, resource.KindEtcdData, resource.KindEtcdLearner, resource.KindEtcdVoter, resource.KindEtcdMember},
 	}
 	phaseRuntimes = &phase{
-		title: "runtimes and images", what: "container runtimes, then images",
+		title: "runtimes and images", name: "runtimes", what: "container runtimes, then images",
 		groups: []string{groupMasterRuntimes, groupWorkerRuntimes},
 		kinds:  []resource.Kind{resource.KindImage},
 	}
 	phaseNetwork = &phase{
-		title: "pod network", what: "routes, firewall rules and programs of the pod network", seen: "where it follows another one, host by host: pods reach each other",
+		title: "pod network", name: "network", what: "routes, firewall rules and programs of the pod network", seen: "where it follows another one, host by host: pods reach each other",
 		groups: []string{groupNetworks},
 		gates:  []resource.CheckKind{resource.CheckReachable, resource.CheckLearnt},
 		kinds:  []resource.Kind{resource.KindInterimRoutes},
 	}
 	phaseMasters = &phase{
-		title: "masters", what: "kubelets of masters, API servers, then controller managers and schedulers", seen: "`/readyz` of each API server",
+		title: "masters", name: "masters", what: "kubelets of masters, API servers, then controller managers and schedulers", seen: "`/readyz` of each API server",
 		groups: []string{groupMasterKubelets, groupAPIServers, groupControllers},
 		gates:  []resource.CheckKind{resource.CheckAPIServer},
 		kinds:  []resource.Kind{resource.KindEncryptionConfig, resource.KindEncryptionStage, resource.KindRewrite},
 	}
 	phaseBalancers = &phase{
-		title: "load balancers", what: "load balancers, and the address that they share", seen: "the API answers at the cluster's endpoint",
+		title: "load balancers", name: "masters", what: "load balancers, and the address that they share", seen: "the API answers at the cluster's endpoint",
 		groups: []string{groupBalancers, groupLocalBalancers, groupVirtualAddress},
 		gates:  []resource.CheckKind{resource.CheckEndpoint, resource.CheckVirtualAddress},
 	}
 	phaseServers = &phase{
-		title: "API servers", what: "load balancers, then API servers, to which they send nothing new meanwhile", seen: "`/readyz` of each, and at the cluster's endpoint",
+		title: "API servers", name: "masters", what: "load balancers, then API servers, to which they send nothing new meanwhile", seen: "`/readyz` of each, and at the cluster's endpoint",
 		groups: append([]string{groupAPIServers}, phaseBalancers.groups...),
 		gates:  append([]resource.CheckKind{resource.CheckAPIServer}, phaseBalancers.gates...),
 		kinds:  phaseMasters.kinds,
 	}
 	phaseControllers = &phase{
-		title: "controllers", what: "controller managers and schedulers", seen: "each says that it is well",
+		title: "controllers", name: "masters", what: "controller managers and schedulers", seen: "each says that it is well",
 		groups: []string{groupControllers},
 	}
 	phaseMasterKubelets = &phase{
-		title: "kubelets of masters", what: "kubelets of masters", seen: "their nodes are Ready",
+		title: "kubelets of masters", name: "masters", what: "kubelets of masters", seen: "their nodes are Ready",
 		groups: []string{groupMasterKubelets},
 	}
 	phaseAccess = &phase{
-		title: "access rules", what: "what API servers and kubelets may do",
+		title: "access rules", name: "masters", what: "what API servers and kubelets may do",
 	}
 	phaseWorkers = &phase{
-		title: "workers and kube-proxies", what: "kubelets of workers, kube-proxies; labels and taints of all nodes", seen: "all nodes are Ready",
+		title: "workers and kube-proxies", name: "workers", what: "kubelets of workers, kube-proxies; labels and taints of all nodes", seen: "all nodes are Ready",
 		groups: []string{groupWorkerKubelets, groupProxies},
 		gates:  []resource.CheckKind{resource.CheckNode},
 		kinds:  []resource.Kind{resource.KindNode, resource.KindJoined, resource.KindServingCertificate},
 	}
 	phaseObjects = &phase{
-		title: "DNS", what: "DNS, and flannel where Kubernetes runs it", seen: "pods start on every node, reach each other and resolve names",
+		title: "DNS", name: "dns", what: "DNS, and flannel where Kubernetes runs it", seen: "pods start on every node, reach each other and resolve names",
 		gates: []resource.CheckKind{resource.CheckUsable},
 		kinds: []resource.Kind{resource.KindObject},
 	}
 	phaseAddons = &phase{
-		title: "add-ons", what: "what enforces network policies, and objects of the blocks `addon`", seen: "their pods are ready",
+		title: "add-ons", name: "addons", what: "what enforces network policies, and objects of the blocks `addon`", seen: "their pods are ready",
 		gates: []resource.CheckKind{resource.CheckAddon},
 	}
 	phaseSteps = &phase{
-		title: "steps", what: "packages, files and units of the blocks `step`", seen: "each unit runs, before that of the next host is touched",
+		title: "steps", what: "packages, files, units and commands of the blocks `step`, but for those with `before`, which belong to the preparation", seen: "each unit runs, before that of the next host is touched",
 	}
 	phaseCleanup = &phase{
 		title: "cleanup", what: "what is not wanted any more goes, members of etcd that served until now among it",
@@ -183,7 +184,9 @@ func (d *Delta) phaseOf(s *Step) *phase {
 	}
 	p := d.listed(s)
 	switch {
-	case s.Block == blockStep:
+	case s.User != nil && s.User.Before != "":
+		return phasePreparation
+	case s.User != nil:
 		return phaseSteps
 	case p == phaseNetwork && s.Rollout == nil && flannelIn(inv, inventory.StoreKubernetes):
 		return phaseObjects

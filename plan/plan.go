@@ -47,6 +47,8 @@ type Step struct {
 	// beside that of its host. It may not stand in the inventory: all is as it is by
 	// default then. "" is that of what belongs to a change alone, and of what leaves.
 	Block string
+	// User is the block `step` that it stems from, nil for any other.
+	User *inventory.UserStep
 }
 
 // The blocks that steps stem from.
@@ -168,8 +170,9 @@ type builder struct {
 	lock        inventory.Lock
 	authorities Authorities
 	steps       []Step
-	places      map[StepID]int // in steps
-	block       string         // of the steps that are added now
+	places      map[StepID]int      // in steps
+	block       string              // of the steps that are added now
+	user        *inventory.UserStep // likewise
 }
 
 func newBuilder(inv *inventory.Inventory, lock inventory.Lock, authorities Authorities) builder {
@@ -184,7 +187,7 @@ func (b *builder) add(host string, r resource.Resource, after ...[]StepID) StepI
 }
 
 func (b *builder) addStep(step Step, after ...[]StepID) StepID {
-	step.Block = b.block
+	step.Block, step.User = b.block, b.user
 	id, before := step.ID(), slices.Concat(append(after, step.After)...)
 	if i, twice := b.places[id]; twice {
 		if !describe(step.Resource.ID()).Shared {

@@ -165,9 +165,16 @@ func (c *compiler) sysctls(h inventory.Host) []resource.Sysctl {
 			}
 		}
 	}
-	exact := settings(node, c.inventory.Preparation.Sysctls)
+	var tables []map[string]string
+	for _, s := range c.inventory.Steps {
+		if c.hasStep(h, s) {
+			tables = append(tables, s.Sysctls)
+		}
+	}
+	tables = append(tables, node, c.inventory.Preparation.Sysctls)
+	exact := settings(tables...)
 	var all []resource.Sysctl
-	for _, s := range settings(minimums, node, c.inventory.Preparation.Sysctls) {
+	for _, s := range settings(slices.Insert(tables, 0, minimums)...) {
 		all = append(all, resource.Sysctl{Key: s.Name, Value: s.Value, AtLeast: !slices.Contains(exact, s)})
 	}
 	return all

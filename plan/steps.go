@@ -2,6 +2,7 @@ package plan
 
 import (
 	"crypto/x509"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -32,14 +33,53 @@ func (c *compiler) userSteps() {
 			}
 		}
 	}
-	for _, s := range c.inventory.Steps {
+	previous := map[string][]StepID{} // of each host's last step
+	for _, s := range stepsInOrder(c.inventory) {
+		c.user = s
 		c.userCertificate(s)
+		c.checkPlacement(s)
 		for _, h := range c.inventory.Hosts {
-			if s.On(h) {
-				c.userStep(s, h, files)
+			if !c.hasStep(h, s) {
+				continue
+			}
+			begin := len(c.steps)
+			c.userStep(s, h, files, previous[h.Name])
+			if added := c.addedSince(begin); len(added) > 0 {
+				previous[h.Name] = added
 			}
 		}
 	}
+	c.user = nil
+}
+
+// stepsInOrder are the user's steps as a host goes through them: those before a phase, those
+// that name none, those after one; among equals, as the inventory has them.
+func stepsInOrder(inv *inventory.Inventory) []*inventory.UserStep {
+	phases := inventory.Phases()
+	rank := func(s *inventory.UserStep) int {
+		if s.Before != "" {
+			return slices.Index(phases, s.Before) - len(phases)
+		}
+		return slices.Index(phases, s.After) + 1
+	}
+	return slices.SortedStableFunc(slices.Values(inv.Steps), func(a, b *inventory.UserStep) int { return rank(a) - rank(b) })
+}
+
+func (c *compiler) addedSince(begin int) []StepID {
+	var ids []StepID
+	for _, s := range c.steps[begin:] {
+		ids = append(ids, s.ID())
+	}
+	return ids
+}
+
+// once adds a resource unless kinstall or an earlier step has it, whose place in the order
+// it keeps.
+func (c *compiler) once(host string, r resource.Resource, after []StepID) StepID {
+	if c.resource(host, r.ID()) == nil {
+		c.add(host, r, after)
+	}
+	return NewStepID(host, r.ID())
 }
 
 // userCertificate refuses one that can't be signed, and one that would be taken for the
@@ -66,8 +106,8 @@ func (c *compiler) userCertificate(s *inventory.UserStep) {
 	}
 }
 
-func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[string]bool) {
-	host := h.Name
+func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[string]bool, previous []StepID) {
+	host, begin := h.Name, len(c.steps)
 	twice := func(what string) {
 		c.fail("Managed twice", "The step %q at %s has %s on %s, which another step or kinstall itself manages.", s.Name, s.Place, what, host)
 	}
@@ -79,10 +119,21 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 		files[host+path] = true
 		return true
 	}
-	before := c.packages(host, s.Packages...)
+	before := slices.Clone(previous)
 	var inputs []resource.Input
 	for _, name := range s.Packages { // whose unit systemd has read by then, without these files
 		inputs = append(inputs, resource.Package{Name: name})
+		before = append(before, c.once(host, resource.Package{Name: name}, previous))
+	}
+	for _, wanted := range settings(s.Sysctls) { // they are among the host's own, see sysctls
+		set := c.resource(host, resource.Sysctl{Key: wanted.Name}.ID()).(resource.Sysctl)
+		if set.Value != wanted.Value {
+			twice(wanted.Name)
+		}
+		before = append(before, step(host, set)...)
+	}
+	if s.User != "" && s.User != "root" {
+		before = append(before, c.once(host, systemUser(s.User), before))
 	}
 	own := resource.Ownership{Owner: s.User, Group: s.User}
 	if s.Directory != "" {
@@ -120,16 +171,28 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	unit := resource.Unit{Name: s.Unit, Inputs: inputs}
 	switch {
 	case s.Unit == "":
-		return
 	case c.resource(host, unit.ID()) != nil:
 		twice(s.Unit)
-		return
+	case strings.HasSuffix(s.Unit, ".service"):
+		c.serving(host, unit, Rollout{Group: stepGroup(s), After: []resource.Check{unitRuns(host, s.Unit)}}, before, inputSteps(host, inputs))
+	default: // it has no process of its own
+		c.add(host, unit, before, inputSteps(host, inputs))
 	}
-	before = append(before, inputSteps(host, inputs)...)
-	if strings.HasSuffix(s.Unit, ".service") {
-		c.serving(host, unit, Rollout{Group: stepGroup(s), After: []resource.Check{unitRuns(host, s.Unit)}}, before)
-	} else { // it has no process of its own
-		c.add(host, unit, before)
+	if s.Run != "" {
+		command := resource.Command{Name: s.Name, Script: s.Run, Unless: s.Unless}
+		if s.Creates != "" {
+			command.Unless = "test -e " + shellWord(s.Creates)
+		}
+		c.add(host, command, before, c.addedSince(begin))
+	}
+}
+
+// systemUser creates a user and its group where no package has.
+func systemUser(name string) resource.Command {
+	return resource.Command{
+		Name:   "user/" + name,
+		Script: fmt.Sprintf("groupadd --system --force %[1]s\nuseradd --system --gid %[1]s --no-create-home --shell /usr/sbin/nologin %[1]s", shellWord(name)),
+		Unless: "getent passwd " + shellWord(name),
 	}
 }
 

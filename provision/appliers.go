@@ -32,6 +32,7 @@ var appliers = byKind(
 	apply(applySysctl),
 	apply(applyModule),
 	apply(applyPackage),
+	apply(applyCommand),
 	apply(applyRoute),
 	apply(applyStaticRoutes),
 	apply(applyInterimRoutes),

@@ -29,6 +29,8 @@ type Lock struct {
 	// Artifacts maps an artifact's location (host/path as in a mirror) →
 	// hex SHA-256.
 	Artifacts map[string]string
+	// Steps maps the name of a step with a count → its hosts, sorted.
+	Steps map[string][]string
 }
 
 const lockHeader = `# Written by kinstall apply; commit it.
@@ -46,6 +48,7 @@ func LockPath(inventoryPath string) string {
 // lockContent is the lock file as texts, so that the kinds of the schema decode it.
 type lockContent struct {
 	Subnets, SubnetsV6, Artifacts map[string]string
+	Steps                         map[string][]string
 }
 
 func lockBlock() *block {
@@ -59,6 +62,7 @@ func lockBlock() *block {
 			{name: "subnets", kind: textMap("map of networks", hostName, subnet)},
 			{name: "subnets_v6", kind: textMap("map of networks", hostName, subnet)},
 			{name: "artifacts", kind: textMap("map of digests", artifactLocation, digest)},
+			{name: "steps", kind: mapOf("map of hosts", dnsLabel, false, func(_ env, s string) ([]string, *problem) { return strings.Fields(s), nil })},
 		},
 	}
 }
@@ -88,6 +92,7 @@ func (d *decoder) lock(path string) *Lock {
 		Subnets:   d.lockedSubnets(&content.Subnets),
 		SubnetsV6: d.lockedSubnets(&content.SubnetsV6),
 		Artifacts: content.Artifacts,
+		Steps:     content.Steps,
 	}
 }
 
@@ -160,6 +165,13 @@ func FormatLock(l Lock) []byte {
 		}
 	}
 	entries("artifacts", shared)
+	if len(l.Steps) > 0 {
+		hosts := map[string]string{}
+		for step, names := range l.Steps {
+			hosts[step] = strings.Join(names, " ")
+		}
+		entries("steps", hosts)
+	}
 	return b.Bytes()
 }
 

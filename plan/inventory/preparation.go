@@ -80,8 +80,14 @@ func (inv *Inventory) KubeletSysctls(k *Kubelet) []Sysctl {
 
 // sysctls refuses values that would stop pods' packets, or kubelets.
 func (r *rules) sysctls() {
-	p := &r.inv.Preparation
-	if !r.good(&p.Sysctls, &r.inv.Network.Kind, &r.inv.Cluster.PodCIDRv6) || !slices.ContainsFunc(r.hosts, (*hostDecl).RunsContainers) {
+	r.sysctlsOf(&r.inv.Preparation.Sysctls, &r.inv.Preparation)
+	for _, s := range r.inv.Steps {
+		r.sysctlsOf(&s.Sysctls, s)
+	}
+}
+
+func (r *rules) sysctlsOf(values *map[string]string, block any) {
+	if !r.good(values, &r.inv.Network.Kind, &r.inv.Cluster.PodCIDRv6) || !slices.ContainsFunc(r.hosts, (*hostDecl).RunsContainers) {
 		return
 	}
 	needed := append(r.inv.ContainerSysctls(), Sysctl{"net.ipv4.conf.all.forwarding", "1"}) // ip_forward by another name
@@ -89,16 +95,16 @@ func (r *rules) sysctls() {
 		needed = append(needed, Sysctl{"net.ipv6.conf.all.forwarding", "1"})
 	}
 	kubelets := r.kubeletSysctls()
-	for _, key := range slices.Sorted(maps.Keys(p.Sysctls)) {
+	for _, key := range slices.Sorted(maps.Keys(*values)) {
 		for _, s := range kubelets {
-			if strings.ReplaceAll(key, "/", ".") == s.Name && p.Sysctls[key] != s.Value {
-				r.report(invalidSysctl.at(r.subject(&p.Sysctls, p, key), "%s must be %s: kubelets refuse to start with anything else.", s.Name, s.Value).
+			if strings.ReplaceAll(key, "/", ".") == s.Name && (*values)[key] != s.Value {
+				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s: kubelets refuse to start with anything else.", s.Name, s.Value).
 					advise("Leave it out; or have kubelets not look (kubelet.settings = { protectKernelDefaults = false }), and set it themselves."))
 			}
 		}
 		for _, s := range needed {
-			if strings.ReplaceAll(key, "/", ".") == s.Name && p.Sysctls[key] != s.Value {
-				r.report(invalidSysctl.at(r.subject(&p.Sysctls, p, key), "%s must be %s where containers run: pods' packets pass by it.", s.Name, s.Value).
+			if strings.ReplaceAll(key, "/", ".") == s.Name && (*values)[key] != s.Value {
+				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s where containers run: pods' packets pass by it.", s.Name, s.Value).
 					advise("Leave it out."))
 			}
 		}

@@ -13,6 +13,12 @@ type UserStep struct {
 	Hosts  []string // by name; with none of these three, all hosts
 	Roles  []string
 	Labels map[string]string
+	// Count is how many of these hosts get it, 0 for all; Spread is a label over whose values
+	// they are spread, "" for none.
+	Count  int
+	Spread string
+	// Before or After is one of Phases, or both are "".
+	Before, After string
 	// Packages have Debian's names; Files are paths on the hosts and, absolute, on the
 	// operator's machine; Mode is theirs. Unit is of systemd, "" for none.
 	Packages []string
@@ -28,11 +34,20 @@ type UserStep struct {
 	// belong to User; the files are root's, since units may be among them.
 	Directory, User string
 	Unit            string
+	Sysctls         map[string]string
+	// Run is a shell script, "" for none. It is not run where the script Unless succeeds, or
+	// the path Creates exists.
+	Run, Unless, Creates string
 
 	Place string // of the block, as FILE:LINE
 }
 
-// On reports whether a step is for a host.
+// Phases are what a step may go before or after, in their order.
+func Phases() []string {
+	return []string{"preparation", "etcd", "runtimes", "network", "masters", "workers", "dns", "addons"}
+}
+
+// On reports whether a step is for a host or, if it has a count, may be.
 func (s *UserStep) On(h Host) bool {
 	return (len(s.Hosts) == 0 || slices.Contains(s.Hosts, h.Name)) && h.matches(s.Roles, s.Labels)
 }
@@ -62,6 +77,18 @@ func stepBlock() *block {
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",
 				doc:     "It is for hosts with all of these labels, as the inventory gives them. Without hosts, roles and labels it is for all.",
 				example: `{ zone = "north" }`},
+			{name: "count", kind: number(1, 1000), computed: "all",
+				doc:     "Only so many of these hosts get it. The lock file keeps the choice; the step moves when a host is drained or leaves.",
+				example: `2`},
+			{name: "spread", kind: text("label key", anyLabelKey),
+				doc:     "With `count`: a label over whose values the hosts are spread as evenly as can be.",
+				example: `"zone"`},
+			{name: "before", kind: choice(Phases()...),
+				doc:     "The phase that waits for it on its hosts, with all later ones.",
+				example: `"etcd"`},
+			{name: "after", kind: choice(Phases()[1:]...),
+				doc:     "The phase that it waits for. Without `before` and `after`, it goes beside the cluster's own changes.",
+				example: `"addons"`},
 			{name: "packages", kind: list("packages", packageName, false),
 				doc:     "Packages of the hosts' distribution.",
 				example: `["prometheus-node-exporter"]`},
@@ -84,23 +111,49 @@ func stepBlock() *block {
 				doc:     "A directory for the unit's data, which stays when the step leaves.",
 				example: `"/srv/registry"`},
 			{name: "user", kind: text("login name", login), fallback: `"root"`,
-				doc:     "To whom the secret, the certificate's key and the directory belong: a user, with a group of the same name, that the hosts have or a package brings.",
+				doc:     "To whom the secret, the certificate's key and the directory belong: a user, with a group of the same name. Where neither the host nor a package has one, a system user is created.",
 				example: `"docker-registry"`},
 			{name: "unit", kind: text("unit", unitName),
 				doc:     "A unit of systemd that is enabled and runs. It is restarted when one of the files changes, on one host after the other.",
 				example: `"prometheus-node-exporter.service"`},
+			{name: "sysctls", kind: textMap("map of sysctls", sysctlName, sysctlValue),
+				doc:     "Kernel settings of its hosts, set before its unit starts and at each boot.",
+				example: `{ "vm.max_map_count" = 262144 }`},
+			{name: "run", kind: script(),
+				doc:     "A script for `sh -e`, run as root after all else of the step, on one host after the other. Plans show it. Without `unless` and `creates` it runs once, and again when it changes.",
+				example: `"update-ca-certificates"`},
+			{name: "unless", kind: script(),
+				doc:     "A script that succeeds where `run` is not needed. Every plan runs it, for 10 s at most: it must change nothing.",
+				example: `"mountpoint -q /var/lib/etcd"`},
+			{name: "creates", kind: text("path on the hosts", hostPath),
+				doc:     "A path that `run` creates: where it exists, `run` is not needed.",
+				example: `"/etc/ssl/dhparam.pem"`},
 		},
 	}
 }
 
-// steps finds those of which nothing would come.
+// steps finds those of which nothing would come, and attributes that don't go together.
 func (r *rules) steps() {
 	for _, s := range r.inv.Steps {
-		if r.good(&s.Packages, &s.Files, &s.Secret, &s.Certificate, &s.Directory, &s.Unit) && len(s.Packages)+len(s.Files) == 0 && s.Secret+s.Certificate+s.Directory+s.Unit == "" {
+		if r.good(&s.Packages, &s.Files, &s.Sysctls, &s.Secret, &s.Certificate, &s.Directory, &s.Unit, &s.Run) && len(s.Packages)+len(s.Files)+len(s.Sysctls) == 0 && s.Secret+s.Certificate+s.Directory+s.Unit+s.Run == "" {
 			r.report(emptyStep.at(r.subject(&s.Name, s), "The step %q has neither packages nor files nor a unit.", s.Name))
 		}
 		if r.good(&s.Certificate, &s.CertSANs) && s.Certificate == "" && len(s.CertSANs) > 0 {
 			r.report(missingAttribute.at(r.subject(&s.CertSANs, s), "The step %q has names for a certificate, and no certificate.", s.Name))
+		}
+		for _, condition := range []*string{&s.Unless, &s.Creates} {
+			if r.good(&s.Run) && s.Run == "" && *condition != "" {
+				r.report(missingAttribute.at(r.subject(condition, s), "The step %q has a condition for a command, and no command.", s.Name).advise("Add run = \"…\"."))
+			}
+		}
+		if r.good(&s.Count) && s.Count == 0 && s.Spread != "" {
+			r.report(missingAttribute.at(r.subject(&s.Spread, s), "The step %q is spread, and has no count.", s.Name).advise("Say on how many hosts it runs, like count = 2."))
+		}
+		if s.Unless != "" && s.Creates != "" {
+			r.report(foreignAttribute.at(r.subject(&s.Creates, s), "The step %q has both unless and creates.", s.Name).advise("Remove one of them."))
+		}
+		if s.Before != "" && s.After != "" {
+			r.report(foreignAttribute.at(r.subject(&s.After, s), "The step %q has both before and after.", s.Name).advise("Remove one of them."))
 		}
 		if r.good(&s.Hosts) {
 			for i, name := range s.Hosts {
@@ -108,6 +161,22 @@ func (r *rules) steps() {
 			}
 		}
 	}
+}
+
+// maxScript bounds a script in bytes: it is one argument of sh, of which Linux takes 128 KiB.
+const maxScript = 16 << 10
+
+// script is text for sh, with the line ends of Unix whatever the inventory has.
+func script() kind {
+	return written("shell script", func(_ env, s string) (string, *problem) {
+		switch s = strings.TrimSpace(strings.ReplaceAll(s, "\r\n", "\n")); {
+		case s == "" || strings.ContainsRune(s, 0):
+			return "", problemf(invalidText, "The script is empty, or has a NUL byte in it.").advise("Write it like \"update-ca-certificates\".")
+		case len(s) > maxScript:
+			return "", problemf(invalidText, "The script has %d bytes; %d are taken.", len(s), maxScript).advise("Put it among the step's files, and run that: \"sh /usr/local/lib/setup.sh\".")
+		}
+		return s, nil
+	})
 }
 
 // fileMode is the permissions of a file that its owner may read.

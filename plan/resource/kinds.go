@@ -23,6 +23,7 @@ const (
 	KindSysctl        Kind = "sysctl"        // Sysctl
 	KindModule        Kind = "module"        // Module
 	KindPackage       Kind = "package"       // Package
+	KindCommand       Kind = "command"       // Command
 	KindRoute         Kind = "route"         // Route
 	KindStaticRoutes  Kind = "staticroutes"  // StaticRoutes
 	KindInterimRoutes Kind = "interimroutes" // InterimRoutes
@@ -135,6 +136,7 @@ var descriptors = map[Kind]Descriptor{
 	KindSysctl:             {CutsOff: true},
 	KindModule:             {Shared: true},
 	KindPackage:            {Shared: true},
+	KindCommand:            {RecordAtOnce: true},
 	KindRoute:              {Removable: true, CutsOff: true, CarriesPods: true},
 	KindStaticRoutes:       {Removable: true, CutsOff: true, CarriesPods: true},
 	KindInterimRoutes:      {CutsOff: true},

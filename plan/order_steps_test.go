@@ -1,0 +1,101 @@
+package plan
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// precedence tells whether one step of a delta can't begin before another has ended. A cycle
+// fails the test.
+func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
+	t.Helper()
+	nodes, edges := d.Graph(), order{}
+	keepsPhases(t, d, nodes)
+	name := func(n Node) StepID { return n.Items[len(n.Items)-1].Step.ID() }
+	for _, n := range nodes {
+		for _, before := range n.After {
+			edges.wait(name(n), name(nodes[before]))
+		}
+	}
+	for _, n := range nodes {
+		if n.Items[0].Step.User != nil && edges.reachable(edges[name(n)])[name(n)] {
+			t.Fatalf("%s waits for itself", name(n))
+		}
+	}
+	return func(later, earlier StepID) bool { return edges.reachable(edges[later])[earlier] }
+}
+
+// Steps before and after every phase, all at once, while a cluster changes in other ways.
+func TestStepsBetweenPhases(t *testing.T) {
+	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 35, kubernetes: 2, etcd: 7, balancers: 3}
+	w := living(t, loadDraft(t, first))
+	for name, change := range map[string]func(*draft){
+		"flags":            func(*draft) {},
+		"an upgrade":       func(d *draft) { d.minor = 36 },
+		"a shared address": func(d *draft) { d.vip = true },
+		"one worker more":  func(d *draft) { d.workers++ },
+		"one worker less":  func(d *draft) { d.workers-- },
+		"another network":  func(d *draft) { d.network = "\"routes\" {}" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			second := first
+			second.args = map[string]string{"etcd": "2", "api_server": "2", "kubelet": "2"}
+			change(&second)
+			inv := loadDraft(t, second)
+			for _, phase := range inventory.Phases() {
+				for _, s := range []*inventory.UserStep{{Name: "after-" + phase, After: phase}, {Name: "before-" + phase, Before: phase}} {
+					s.Packages, s.Unit, s.Run = []string{"socat", "jq"}, s.Name+".service", "true"
+					inv.Steps = append(inv.Steps, s)
+				}
+			}
+			p := compileWith(t, inv, modelAuthority())
+			waits := precedence(t, p.Diff(w.observe(p)))
+			for _, c := range []struct {
+				later, earlier StepID
+				want           bool
+			}{
+				{"master-0/unit:etcd.service", "master-0/command:before-etcd", true},
+				{"master-0/unit:etcd.service", "master-0/command:before-workers", false},
+				{"worker-0/unit:kubelet.service", "worker-0/command:before-workers", true},
+				{"worker-0/unit:after-etcd.service", "master-2/unit:etcd.service", true},
+				{"worker-0/unit:after-etcd.service", "worker-0/unit:kubelet.service", false},
+				{"worker-0/unit:after-workers.service", "worker-0/unit:kubelet.service", true},
+				{"master-1/command:after-dns", "master-0/command:after-dns", true},
+				{"master-0/unit:after-dns.service", "master-0/command:after-etcd", true},
+			} {
+				if got := waits(c.later, c.earlier); got != c.want {
+					t.Errorf("%s waits for %s: %v", c.later, c.earlier, got)
+				}
+			}
+		})
+	}
+}
+
+func TestStepStartsBeforeItStops(t *testing.T) {
+	inv := loadDraft(t, draft{masters: 1, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 35, kubernetes: 2, etcd: 7})
+	w := living(t, inv)
+	inv.Steps = []*inventory.UserStep{{Name: "job", Hosts: []string{"worker-1"}, Unit: "job.timer"}}
+	p := compileWith(t, inv, modelAuthority())
+	observed := w.observe(p)
+	observed.Hosts["worker-0"].Facts.Host.State.Resources["unit:job.timer"] = &fact.Record{Digest: "there"}
+	if !precedence(t, p.Diff(observed))("worker-0/unit:job.timer", "worker-1/unit:job.timer") {
+		t.Error("it is stopped before it runs elsewhere")
+	}
+}
+
+func TestSysctlsOfSteps(t *testing.T) {
+	set := func(name, value string) *inventory.UserStep {
+		return &inventory.UserStep{Name: name, Hosts: []string{"worker-1"}, Sysctls: map[string]string{"vm.swappiness": value}, Place: "lab.hcl:3"}
+	}
+	p, problems := withSteps(t, set("one", "1"), set("other", "1"))
+	if p == nil || !p.has("worker-1", "sysctl:vm.swappiness") || p.has("worker-2", "sysctl:vm.swappiness") {
+		t.Errorf("it is not worker-1's alone: %q", problems)
+	}
+	_, problems = withSteps(t, set("one", "1"), set("other", "2"))
+	if want := `[The step "one" at lab.hcl:3 has vm.swappiness on worker-1, which another step or kinstall itself manages.]`; fmt.Sprint(problems) != want {
+		t.Errorf("two values: %q", problems)
+	}
+}

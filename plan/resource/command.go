@@ -1,0 +1,55 @@
+package resource
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// Command is a shell script of the user's that is run on a host, as root.
+type Command struct {
+	Name, Script string
+	// Unless is a script that only reads, and succeeds where the command need not run. With
+	// "", the command runs once, and again when its text changes.
+	Unless string
+}
+
+// UnlessSeconds is how long Command.Unless may take: each plan runs it.
+const UnlessSeconds = 10
+
+func (c Command) ID() ID { return NewID(KindCommand, c.Name) }
+
+func (c Command) Queries() []fact.Query {
+	if c.Unless == "" {
+		return nil
+	}
+	script := fmt.Sprintf(`cd /; timeout -k 1 %d sh -c "$1" >/dev/null; echo "$?"`, UnlessSeconds)
+	return []fact.Query{{Kind: fact.KindCondition, Name: string(c.ID()), Script: script, Args: []string{c.Unless}}}
+}
+
+func (c Command) Diff(facts fact.Set) (Change, error) {
+	done := Change{Action: NoOp, Record: fact.Record{Digest: SHA256([]byte(c.Script))}}
+	run := Change{Action: Update, Record: done.Record, Text: &Text{Name: "script", After: c.Script + "\n"}}
+	if c.Unless == "" {
+		switch record, ran := recorded(facts, c.ID()); {
+		case !ran:
+			run.because(Missing, "has not run yet")
+		case record.Digest != done.Record.Digest:
+			run.because(Intent, "changed in the inventory")
+		default:
+			return done, nil
+		}
+		return run, nil
+	}
+	switch code, err := facts.Condition(string(c.ID())); {
+	case err != nil:
+		return Change{}, err
+	case slices.Contains(code, "0"):
+		return done, nil
+	case slices.Contains(code, "124"), slices.Contains(code, "137"): // timeout(1)
+		return Change{}, fmt.Errorf("its `unless` has not ended within %d s: %s", UnlessSeconds, c.Unless)
+	}
+	run.because(driftOrMissing(facts, c.ID()), "runs unless: "+c.Unless)
+	return run, nil
+}
