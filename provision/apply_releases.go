@@ -3,13 +3,9 @@ package provision
 import (
 	"context"
 	"fmt"
-	"io"
 	"maps"
-	"os"
-	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -17,83 +13,7 @@ import (
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/release"
 	"github.com/kinstall/kinstall/provision/shell"
-	"github.com/kinstall/kinstall/provision/ssh"
 )
-
-// upload fetches a release to the operator's machine, sends it to the host and
-// returns where it lies there. The host's own copy is verified by the script
-// that uses it, see verifyScript.
-func (t *task) upload(ctx context.Context, location, sha256 string) (local, remote string, err error) {
-	local, err = t.executor.Releases.Fetch(ctx, location, sha256, t.transfer("fetching"))
-	if err != nil {
-		return "", "", err
-	}
-	for attempt := 1; ; attempt++ {
-		remote, err = t.send(ctx, local, path.Base(location))
-		if !ssh.IsConnectionLost(err) || attempt == attempts {
-			return local, remote, err
-		}
-		// What has arrived of it is in nobody's way then, and takes no space.
-		if again := t.machine.script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
-			return "", "", fmt.Errorf("%w; again: %w", err, again)
-		}
-	}
-}
-
-// send uploads a local file to a private directory of the host.
-func (t *task) send(ctx context.Context, local, name string) (remote string, err error) {
-	file, err := os.Open(local)
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return "", err
-	}
-	return t.sendFrom(ctx, file, info.Size(), t.uploadName(name))
-}
-
-// uploadName is what a file is called on the host until it is in its place. Two steps of
-// one host may need the same file; each has its own copy.
-func (t *task) uploadName(name string) string {
-	return resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + name
-}
-
-// sendFrom uploads so many bytes to a private directory of the host, as a file of that name.
-func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name string) (remote string, err error) {
-	client := t.machine.ssh()
-	staging, err := client.StagingDir(ctx)
-	if err != nil {
-		return "", err
-	}
-	remote = path.Join(staging, name)
-	report := t.transfer("uploading")
-	return remote, client.Upload(ctx, content, size, remote, 0o600, func(sent int64) { report(sent, size) })
-}
-
-// transferInterval lies between two reports of how far a transfer is: they come
-// with every few kilobytes, and people read more slowly.
-const transferInterval = 200 * time.Millisecond
-
-// transfer returns a function that reports how far a transfer is, now and then
-// and at its end. It must not be called concurrently.
-func (t *task) transfer(doing string) func(done, total int64) {
-	var last time.Time
-	return func(done, total int64) {
-		if now := time.Now(); done == total || now.Sub(last) >= transferInterval {
-			last = now
-			t.report(doing + " " + megabytes(done, total))
-		}
-	}
-}
-
-func megabytes(done, total int64) string {
-	if total <= 0 {
-		return fmt.Sprintf("%.1f MB", float64(done)/1e6)
-	}
-	return fmt.Sprintf("%.1f of %.1f MB", float64(done)/1e6, float64(total)/1e6)
-}
 
 // verifyScript refuses and removes an upload whose digest is wrong, and
 // removes it in any case when the script ends.
@@ -109,46 +29,7 @@ if [ "$got" != %[2]s ]; then echo "the upload has SHA-256 $got, expected "%[2]s"
 func (t *task) stageArtifact(ctx context.Context, a resource.Artifact) (remote string, err error) {
 	ctx, cancel := t.limited(ctx)
 	defer cancel()
-	if t.executor.Fleet.inventory.Artifacts.HostsDownload {
-		if url := t.executor.Releases.URL(a.Location); url != "" {
-			t.report("the host downloads it")
-			if remote, err = t.download(ctx, url, a.SHA256); err == nil || ctx.Err() != nil {
-				return remote, err
-			}
-			t.report(fmt.Sprintf("it is sent to the host, which could not download it: %v", err))
-		}
-	}
-	_, remote, err = t.upload(ctx, a.Location, a.SHA256)
-	return remote, err
-}
-
-// download has the host itself bring a file to a private directory.
-func (t *task) download(ctx context.Context, url, sha256 string) (remote string, err error) {
-	client := t.machine.ssh()
-	staging, err := client.StagingDir(ctx)
-	if err != nil {
-		return "", err
-	}
-	remote = path.Join(staging, t.uploadName(path.Base(url)))
-	_, err = client.Run(ctx, ssh.Command{Label: t.label(), Script: downloadScript(remote, url, sha256)})
-	return remote, err
-}
-
-// downloadScript downloads a file, and leaves nothing unless it has that digest.
-func downloadScript(file, url, sha256 string) string {
-	return fmt.Sprintf(`umask 077
-file=%s url=%s
-if command -v curl >/dev/null; then
-	curl -fsSL --connect-timeout 10 --speed-limit 10000 --speed-time 30 -o "$file" -- "$url"
-elif command -v wget >/dev/null; then
-	wget -nv --tries 1 --timeout 30 -O "$file" -- "$url"
-else
-	echo 'there is neither curl nor wget' >&2
-	false
-fi && echo "%s  $file" | sha256sum --check --quiet >&2 && exit
-rm -f -- "$file"
-exit 1
-`, shell.Quote(file), shell.Quote(url), sha256)
+	return t.bring(ctx, need{a.Location, a.SHA256})
 }
 
 // bringFunction has a file take its place with the next rename. It is moved, as a rule
@@ -222,7 +103,7 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 }
 
 func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, error) {
-	local, remote, err := t.upload(ctx, i.Location, i.SHA256)
+	local, err := t.executor.Releases.Fetch(ctx, i.Location, i.SHA256, t.transfer("fetching"))
 	if err != nil {
 		return fact.Record{}, err
 	}
@@ -232,6 +113,10 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	}
 	if len(names) == 0 {
 		return fact.Record{}, fmt.Errorf("the archive %s names no image", i.Location)
+	}
+	remote, err := t.bring(ctx, need{i.Location, i.SHA256})
+	if err != nil {
+		return fact.Record{}, err
 	}
 	t.report("importing")
 	return t.imported(ctx, importScript(i, remote, names))
@@ -284,12 +169,4 @@ func removeImage(ctx context.Context, t *task, o resource.Orphan) error {
 			"if docker image inspect -- %[1]s >/dev/null 2>&1; then docker image rm --force --no-prune -- %[1]s >/dev/null; fi\n", name))
 	}
 	return t.machine.script(ctx, t.label(), "ctr -n k8s.io images remove "+shell.Quote(o.Was.Name())+" >/dev/null\n")
-}
-
-// Releases is where binaries and image archives come from.
-type Releases interface {
-	// Fetch returns a local file with the given digest, verified.
-	Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (path string, err error)
-	// URL is where hosts can download a file themselves, "" if they can't.
-	URL(location string) string
 }

@@ -21,6 +21,7 @@ type Executor struct {
 
 	delta     *plan.Delta
 	originals map[string][]fact.Original // what it takes over, by host
+	mirrors   map[string]*mirror         // by the host that is served
 	// reverts has the hosts undo by themselves what cuts them off.
 	reverts *reverts
 
@@ -88,7 +89,9 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	if e.tokens == nil {
 		e.tokens = clusterTokens{e}
 	}
-	e.joining = &joining{}
+	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopServing()
+	e.joining, e.mirrors = &joining{}, e.assignMirrors(serving)
 	defer func() {
 		e.joining.forget(context.WithoutCancel(ctx), e)
 		if e.client != nil {

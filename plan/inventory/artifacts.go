@@ -19,6 +19,8 @@ type Artifacts struct {
 	CAFile string
 	// HostsDownload has each host download binaries itself, where it can.
 	HostsDownload bool
+	// MirrorHosts get each file once during an apply, and serve it to the others at MirrorPort.
+	MirrorHosts []string
 	// SHA256 pins digests by artifact name ("kubelet", "etcd", "image/pause"),
 	// over what the source's own checksum files say.
 	SHA256 map[string]string
@@ -26,6 +28,9 @@ type Artifacts struct {
 	// reference → absolute path of the archive on the operator's machine.
 	Images map[string]string
 }
+
+// MirrorPort is where mirror hosts listen.
+const MirrorPort = 10270
 
 func artifactsBlock() *block {
 	return &block{
@@ -46,8 +51,11 @@ func artifactsBlock() *block {
 				doc:     "Authorities (PEM) that verify an https source.",
 				example: `"mirror-ca.pem"`},
 			{name: "hosts_download", kind: boolean(), fallback: `false`,
-				doc:     "Each host downloads binaries itself, instead of getting them through SSH from this machine, whose connection may be slow. One that can't gets them from here, as all do images.",
+				doc:     "Each host downloads binaries itself, instead of getting them through SSH from this machine, whose connection may be slow. One that can't gets them from here, as all do images from registries.",
 				example: "true"},
+			{name: "mirror_hosts", kind: list("host names", hostName, false),
+				doc:     "Hosts that get each file once during an apply, and serve it to the others over TLS, at port 10270. See [Large sites](offline.md#large-sites).",
+				example: `["shaolin"]`},
 			{name: "sha256", kind: textMap("map of digests", artifactName, digest),
 				doc:     "Digests by artifact name (`kubelet`, `etcd`, `image/pause`, `image/REFERENCE` for those of images), which win over the source's own checksum files. Names that are none are refused.",
 				example: `{ kubelet = "4d6ac1c2b5ff2fbd64c3d1a7f8fc87e9b1d9a3e9bf3a2d5a3f29cbbd0f37bb7c" }`},
@@ -58,10 +66,15 @@ func artifactsBlock() *block {
 	}
 }
 
-// artifacts refuses digests of what does not exist: a misspelt name would pin
-// nothing.
+// artifacts refuses unknown mirror hosts, and digests of what does not exist: a misspelt
+// name would pin nothing.
 func (r *rules) artifacts() {
 	a := &r.inv.Artifacts
+	if r.good(&a.MirrorHosts) {
+		for i, name := range a.MirrorHosts {
+			r.lookUp(name, &a.MirrorHosts, a, i)
+		}
+	}
 	if !r.good(&a.SHA256, &a.Images) {
 		return
 	}

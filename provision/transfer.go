@@ -1,0 +1,149 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/shell"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// Releases is where binaries and image archives come from.
+type Releases interface {
+	// Fetch returns a local file with the given digest, verified.
+	Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (path string, err error)
+	// URL is where hosts can download a file themselves, "" if they can't.
+	URL(location string) string
+}
+
+// bring puts a release into a private directory of the host, and returns where it lies
+// there. The script that uses it verifies it, see verifyScript.
+func (t *task) bring(ctx context.Context, n need) (remote string, err error) {
+	// Two steps of one host may need the same file; each has its own copy.
+	name := resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(n.location)
+	if m := t.executor.mirrors[t.machine.host.Name]; m != nil {
+		if remote, ok := m.pass(ctx, t, n, name); ok {
+			return remote, nil
+		}
+	}
+	return t.bringDirectly(ctx, n, name)
+}
+
+// bringDirectly has the host download a release where the inventory says so, and else, or
+// if that fails, uploads it.
+func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote string, err error) {
+	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.inventory.Artifacts.HostsDownload {
+		t.report("the host downloads it")
+		if remote, err = t.download(ctx, url, n.sha256, name, nil); err == nil || ctx.Err() != nil {
+			return remote, err
+		}
+		t.report(fmt.Sprintf("it is sent to the host, which could not download it: %v", err))
+	}
+	local, err := t.executor.Releases.Fetch(ctx, n.location, n.sha256, t.transfer("fetching"))
+	if err != nil {
+		return "", err
+	}
+	for attempt := 1; ; attempt++ {
+		remote, err = t.send(ctx, local, name)
+		if !ssh.IsConnectionLost(err) || attempt == attempts {
+			return remote, err
+		}
+		// What has arrived of it is in nobody's way then, and takes no space.
+		if again := t.machine.script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
+			return "", fmt.Errorf("%w; again: %w", err, again)
+		}
+	}
+}
+
+// download has the host itself bring a file to a private directory. Credentials are those
+// of a mirror host, nil for any other server.
+func (t *task) download(ctx context.Context, url, sha256, name string, credentials []byte) (remote string, err error) {
+	client := t.machine.ssh()
+	staging, err := client.StagingDir(ctx)
+	if err != nil {
+		return "", err
+	}
+	remote = path.Join(staging, name)
+	_, err = client.Run(ctx, ssh.Command{Label: t.label(), Script: downloadScript(remote, url, sha256), Stdin: credentials})
+	return remote, err
+}
+
+// downloadScript downloads a file, and leaves nothing unless it has that digest. Its input,
+// if there is any, is a certificate and its key, which both ends show. Such a server is
+// another host: no proxy leads to it, and it may be starting.
+func downloadScript(file, url, sha256 string) string {
+	return fmt.Sprintf(`umask 077
+file=%s url=%s pem=
+if [ "${kinstall_stdin-0}" -gt 0 ]; then
+	pem=$file.pem
+	trap 'rm -f -- "$pem"' EXIT
+	cat >"$pem"
+fi
+if command -v curl >/dev/null; then
+	[ -z "$pem" ] || set -- --noproxy '*' --retry 2 --retry-connrefused --cacert "$pem" --cert "$pem"
+	curl -fsSL --connect-timeout 10 --speed-limit 10000 --speed-time 30 "$@" -o "$file" -- "$url"
+elif command -v wget >/dev/null; then
+	[ -z "$pem" ] || set -- --no-proxy --tries 3 --retry-connrefused --ca-certificate "$pem" --certificate "$pem"
+	wget -nv --tries 1 --connect-timeout 10 --read-timeout 30 "$@" -O "$file" -- "$url"
+else
+	echo 'there is neither curl nor wget' >&2
+	false
+fi && echo "%s  $file" | sha256sum --check --quiet >&2 && exit
+rm -f -- "$file"
+exit 1
+`, shell.Quote(file), shell.Quote(url), sha256)
+}
+
+// send uploads a local file to a private directory of the host.
+func (t *task) send(ctx context.Context, local, name string) (remote string, err error) {
+	file, err := os.Open(local)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return "", err
+	}
+	return t.sendFrom(ctx, file, info.Size(), name)
+}
+
+// sendFrom uploads so many bytes to a private directory of the host, as a file of that name.
+func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name string) (remote string, err error) {
+	client := t.machine.ssh()
+	staging, err := client.StagingDir(ctx)
+	if err != nil {
+		return "", err
+	}
+	remote = path.Join(staging, name)
+	report := t.transfer("uploading")
+	return remote, client.Upload(ctx, content, size, remote, 0o600, func(sent int64) { report(sent, size) })
+}
+
+// transferInterval lies between two reports of how far a transfer is: they come
+// with every few kilobytes, and people read more slowly.
+const transferInterval = 200 * time.Millisecond
+
+// transfer returns a function that reports how far a transfer is, now and then
+// and at its end. It must not be called concurrently.
+func (t *task) transfer(doing string) func(done, total int64) {
+	var last time.Time
+	return func(done, total int64) {
+		if now := time.Now(); done == total || now.Sub(last) >= transferInterval {
+			last = now
+			t.report(doing + " " + megabytes(done, total))
+		}
+	}
+}
+
+func megabytes(done, total int64) string {
+	if total <= 0 {
+		return fmt.Sprintf("%.1f MB", float64(done)/1e6)
+	}
+	return fmt.Sprintf("%.1f of %.1f MB", float64(done)/1e6, float64(total)/1e6)
+}
