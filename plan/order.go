@@ -26,15 +26,16 @@ func (d *Delta) arrange(leaving, gone []Item) {
 	d.Items = append(d.Items, gone...)
 	d.upgradeInOrder(o)             // Nothing is newer than an API server that it talks to.
 	d.addressFirst(o)               // Nobody dials a shared address before it is there.
+	d.stepsAfterPhases(o)           // A step of the user's waits for the phase that it goes after.
+	d.commandsInTurn(o)             // A command of the user's runs on one host after the other.
+	d.startedBeforeStopped(o, gone) // A unit of the user's that moves is never missing.
 	d.depart(o)                     // A host that leaves is drained, and stops when the others know.
 	d.addressMovesOnce(o)           // A shared address moves to another host once at most.
 	d.signersFirst(o)               // A kubelet asks for its certificate when all who sign have the new key.
 	d.dropInsFirst(o)               // Drop-ins that leave do so before their unit is restarted.
-	d.commandsInTurn(o)             // A command of the user's runs on one host after the other.
-	d.startedBeforeStopped(o, gone) // A unit of the user's that moves is never missing.
 	d.impose(o)
-	d.forgetLast()         // An old authority is forgotten when no host has it.
-	d.stepsBetweenPhases() // The user's steps go before or after the phase that they name.
+	d.forgetLast()        // An old authority is forgotten when no host has it.
+	d.stepsBeforePhases() // A phase waits for the user's steps that go before it.
 }
 
 func (d *Delta) impose(o order) {

@@ -28,71 +28,67 @@ func (d *Delta) startedBeforeStopped(o order, gone []Item) {
 	}
 }
 
-// stepsBetweenPhases orders the user's steps by their `before` and `after`. It comes when all
-// other edges are there, and adds none that would close a cycle.
-func (d *Delta) stepsBetweenPhases() {
-	for _, s := range stepsInOrder(d.Plan.Inventory) {
-		own := map[string][]StepID{} // by host
-		var all []StepID
+// changesOf are those of a step of the user's, by host and all together.
+func (d *Delta) changesOf(s *inventory.UserStep) (own map[string][]StepID, all []StepID) {
+	own = map[string][]StepID{}
+	for _, item := range d.Items {
+		if item.Step.User == s && item.Change.Changes() {
+			own[item.Step.Host], all = append(own[item.Step.Host], item.Step.ID()), append(all, item.Step.ID())
+		}
+	}
+	return own, all
+}
+
+// stepsAfterPhases has a step with `after` wait for that phase and all earlier ones: for their
+// changes on its host, and for their gates. Of the gates of nodes, that of its own host counts.
+func (d *Delta) stepsAfterPhases(o order) {
+	for _, s := range d.Plan.Inventory.Steps {
+		if s.After == "" {
+			continue
+		}
+		own, all := d.changesOf(s)
+		_, last := d.span(s.After)
 		for _, item := range d.Items {
-			if item.Step.User == s && item.Change.Changes() {
-				own[item.Step.Host], all = append(own[item.Step.Host], item.Step.ID()), append(all, item.Step.ID())
+			id := []StepID{item.Step.ID()}
+			switch gate, isGate := item.Step.Resource.(resource.Gate); {
+			case item.Change.Action == resource.NoOp || d.position(item.Step) > last:
+			case isGate && gate.Kind == resource.CheckNode:
+				o.follow(own[gate.Host], id)
+			case isGate:
+				o.follow(all, id)
+			case !isPart(item, d.Observed.Facts(item.Step.Host)): // a file may come later, in its program's turn
+				o.follow(own[item.Step.Host], id)
 			}
 		}
-		switch {
-		case len(all) == 0:
-		case s.Before != "":
-			d.impose(d.stepBefore(s, own, all))
-		case s.After != "":
-			d.impose(d.stepAfter(s, own, all))
-		}
 	}
 }
 
-// stepBefore has a phase and all later ones wait for a step: on its hosts, and objects on the
-// cluster. What the step itself needs, like the directory of its file, does not wait.
-func (d *Delta) stepBefore(s *inventory.UserStep, own map[string][]StepID, all []StepID) order {
-	needs, o := order{}, order{}
-	for _, item := range d.Items {
-		needs[item.Step.ID()] = item.Step.After
-	}
-	needed := needs.reachable(all)
-	first, _ := d.span(s.Before)
-	for _, item := range d.Items {
-		id := item.Step.ID()
-		switch {
-		case needed[id] || item.Step.User != nil || !item.Change.Changes() || d.position(item.Step) < first:
-		case id.Kind() == resource.KindObject:
-			o.wait(id, all...)
-		default:
-			o.wait(id, own[item.Step.Host]...)
+// stepsBeforePhases has the phase that a step names in `before`, and all later ones, wait for
+// it: on its hosts, and objects on the cluster. What the step itself needs, like the directory
+// of its file, does not wait; to know that, all other edges must be there.
+func (d *Delta) stepsBeforePhases() {
+	for _, s := range stepsInOrder(d.Plan.Inventory) {
+		if s.Before == "" {
+			continue
 		}
-	}
-	return o
-}
-
-// stepAfter has a step wait for a phase and all earlier ones: for their changes on its host,
-// and for their gates. Of the gates of nodes, that of its own host counts.
-func (d *Delta) stepAfter(s *inventory.UserStep, own map[string][]StepID, all []StepID) order {
-	followers, o := order{}, order{}
-	for _, item := range d.Items {
-		followers.follow(item.Step.After, []StepID{item.Step.ID()})
-	}
-	following := followers.reachable(all)
-	_, last := d.span(s.After)
-	for _, item := range d.Items {
-		id := item.Step.ID()
-		switch gate, isGate := item.Step.Resource.(resource.Gate); {
-		case following[id] || item.Change.Action == resource.NoOp || d.position(item.Step) > last:
-		case isGate && gate.Kind == resource.CheckNode:
-			o.follow(own[gate.Host], []StepID{id})
-		case isGate:
-			o.follow(all, []StepID{id})
-		case !isPart(item, d.Observed.Facts(item.Step.Host)): // a file may come later, in its program's turn
-			o.follow(own[item.Step.Host], []StepID{id})
+		needs, o := order{}, order{}
+		for _, item := range d.Items {
+			needs[item.Step.ID()] = item.Step.After
 		}
+		own, all := d.changesOf(s)
+		needed := needs.reachable(all)
+		first, _ := d.span(s.Before)
+		for _, item := range d.Items {
+			switch id := item.Step.ID(); {
+			case needed[id] || item.Step.User != nil || !item.Change.Changes() || d.position(item.Step) < first:
+			case id.Kind() == resource.KindObject:
+				o.wait(id, all...)
+			default:
+				o.wait(id, own[item.Step.Host]...)
+			}
+		}
+		d.impose(o)
 	}
-	return o
 }
 
 // span is the position of the first and the last phase that inventories call by a name.
