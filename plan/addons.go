@@ -90,17 +90,19 @@ func objectsOf(document []byte) ([]object, []fileProblem) {
 		if problem := o.unusable(); problem != "" {
 			return nil, []fileProblem{{text: problem}}
 		}
-		return []object{o}, nil
+		return []object{o}, o.mistyped(document, "")
 	}
 	var objects []object
+	var problems []fileProblem
 	for i, item := range items {
 		element, _ := item.(map[string]any)
 		if problem := object(element).unusable(); problem != "" {
 			return nil, []fileProblem{{text: fmt.Sprintf("items[%d]: %s", i, problem)}}
 		}
 		objects = append(objects, element)
+		problems = append(problems, object(element).mistyped(document, fmt.Sprintf("items[%d].", i))...)
 	}
-	return objects, nil
+	return objects, problems
 }
 
 // unusable says what an object lacks to be applied again and again.
@@ -149,7 +151,10 @@ func (c *compiler) addons() {
 					o.putInto(a.Namespace, scoped)
 				}
 				r := o.resource()
-				r.Addon = true
+				r.Addon, r.Place = true, fmt.Sprintf("%s:%d", path, o.line)
+				if path == Rendered(a) {
+					r.Place = fmt.Sprintf("%s:%d", a.Block.Filename, a.Block.Start.Line)
+				}
 				other := existing(r)
 				if same, ok := other.(resource.Object); ok && same.Addon && same.Digest() == r.Digest() {
 					continue // a namespace that several need

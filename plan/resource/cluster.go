@@ -139,7 +139,8 @@ type Object struct {
 	// Conditional says that steps before it change what the server takes: that it
 	// refuses the object now is no verdict.
 	Conditional bool
-	Addon       bool // an object of an add-on, whose pods are waited for
+	Addon       bool   // an object of an add-on, whose pods are waited for
+	Place       string // where the user wrote it, as FILE:LINE; "" for kinstall's own
 }
 
 // Workload reports whether it has pods that can be waited for.
@@ -177,7 +178,10 @@ func (o Object) Diff(facts fact.Set) (Change, error) {
 		return Change{}, err
 	}
 	switch {
-	case found.Refused != "":
+	case found.Refused != "" && (found.Exists || o.Addon): // kinstall's own new ones fit the API servers that come before them
+		if o.Place != "" {
+			found.Refused += " (" + o.Place + ")"
+		}
 		if !o.Conditional {
 			return Change{}, fmt.Errorf("the API server refuses it: %s", found.Refused)
 		}

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/yaml"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -90,8 +91,11 @@ func (c *Client) observeObject(ctx context.Context, manifest []byte) (fact.Objec
 		return fact.Object{}, err
 	}
 	compared, err := compareObject(ctx, endpoint, want)
-	if err != nil || compared.live == nil {
+	if err != nil {
 		return fact.Object{}, err
+	}
+	if compared.live == nil {
+		return fact.Object{Refused: c.refusesNew(ctx, want)}, nil
 	}
 	live, planned := compared.live, compared.planned
 	found := fact.Object{Exists: true, Refused: compared.refused, Applied: live.GetAnnotations()[resource.AppliedAnnotation]}
@@ -119,6 +123,25 @@ func (c *Client) observeObject(ctx context.Context, manifest []byte) (fact.Objec
 	}
 	found.Planned = string(text)
 	return found, nil
+}
+
+// refusesNew says why the server would not create an object, "" if it would or if earlier
+// steps of the apply may change that: they may bring a kind's new definition, a policy or a
+// webhook, or free a port. The default namespace stands in for one that is still to come.
+func (c *Client) refusesNew(ctx context.Context, want *unstructured.Unstructured) string {
+	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
+	if err != nil || !scheme.Scheme.Recognizes(want.GroupVersionKind()) {
+		return ""
+	}
+	_, err = endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{FieldManager: FieldManager, Force: true, DryRun: []string{metav1.DryRunAll}})
+	if apierrors.IsNotFound(err) && want.GetNamespace() != "" {
+		want.SetNamespace("")
+		return c.refusesNew(ctx, want)
+	}
+	if !apierrors.IsInvalid(err) || strings.Contains(err.Error(), "already allocated") || strings.Contains(err.Error(), " denied ") {
+		return ""
+	}
+	return err.Error()
 }
 
 // differences are the paths at which two versions of an object differ, each
