@@ -35,3 +35,16 @@ metadata: {name: team, namespace: shop}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop}
+---
+# Nothing reaches the team's pods but its own, and those of the add-on ingress.yaml. It takes
+# policies = true in the inventory's block network.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: default-deny, namespace: shop}
+spec:
+  podSelector: {}
+  policyTypes: [Ingress]
+  ingress:
+  - from:
+    - podSelector: {}
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress}}

@@ -121,7 +121,7 @@ func ownedKubelet() []owned {
 		ownedBy(whyCertificates, useNothing, `bootstrap-kubeconfig cert-dir kubeconfig client-ca-file=authentication/x509/clientCAFile
 			rotate-certificates=rotateCertificates rotate-server-certificates=serverTLSBootstrap tls-cert-file=tlsCertFile tls-private-key-file=tlsPrivateKeyFile`),
 		ownedBy(whyCgroups, useCgroups, "cgroup-driver"),
-		ownedBy("the address follows from the service network", "Set cluster.service_cidr.", "cluster-dns=clusterDNS"),
+		ownedBy("the address follows from the service network", "Set cluster.service_cidr; or, for a cache of your own, clusterDNS in kubelet.settings.", "cluster-dns"),
 		ownedBy("it is the cluster's domain", "Set cluster.domain.", "cluster-domain=clusterDomain"),
 		ownedBy("the file is written by kinstall", "Set kubelet.settings.", "config"),
 		ownedBy("the configuration is written by kinstall", "Set kubelet.settings.", "config-dir"),

@@ -20,7 +20,7 @@ host "a" {
 
   kubelet {
     serving_certificates = "requested"
-    settings             = { clusterDNS = ["10.96.0.10"], maxPod = 5 }
+    settings             = { clusterDomain = "lab.local", maxPod = 5 }
   }
 
   runtime {

@@ -12,7 +12,7 @@ kubelet {
     maxPod     = 200
     failSwapOn = "no"
     memorySwap = { swapBehaviour = "x" }
-    clusterDNS = ["10.0.0.1"]
+    clusterDomain = "lab.local"
     evictionHard = { "memory.available" = 100 }
     syncFrequency = "soon"
     shutdownGracePeriodByPodPriority = [{ priority = 1, seconds = 10 }]
