@@ -33,6 +33,8 @@ type localReleases struct {
 	server  string // that hosts can ask themselves, "" for none
 }
 
+func (*localReleases) Packages(context.Context, string) (string, error) { return "", nil }
+
 func (r *localReleases) URL(location string) string {
 	if r.server == "" {
 		return ""

@@ -19,9 +19,10 @@ type Executor struct {
 	// Notify is told what happens, from many goroutines but never concurrently.
 	Notify func(Event)
 
-	delta     *plan.Delta
-	originals map[string][]fact.Original // what it takes over, by host
-	mirrors   map[string]*mirror         // by the host that is served
+	delta        *plan.Delta
+	originals    map[string][]fact.Original // what it takes over, by host
+	mirrors      map[string]*mirror         // by the host that is served
+	repositories map[string]need            // of a bundle, by the host that installs from it
 	// reverts has the hosts undo by themselves what cuts them off.
 	reverts *reverts
 

@@ -53,6 +53,9 @@ func (e *Executor) checkLocal(ctx context.Context) error {
 	if err := e.checkSigners(); err != nil {
 		return err
 	}
+	if err := e.findRepositories(ctx); err != nil {
+		return err
+	}
 	sizes, err := e.fetchReleases(ctx)
 	if err != nil {
 		return err
@@ -127,12 +130,19 @@ func mayWrite(dir string) error {
 // need is a release that steps bring to hosts.
 type need struct{ location, sha256 string }
 
-// needOf is the release that an item brings to its host.
-func needOf(item plan.Item) (need, bool) {
-	if item.Change.Action != resource.Create && item.Change.Action != resource.Update && item.Change.Action != resource.Replace {
+// needOf is the release that an item brings to its host. An image that is known after apply
+// counts if the host never had it.
+func (e *Executor) needOf(item plan.Item) (need, bool) {
+	if !item.Change.Changes() {
+		return need{}, false
+	}
+	if _, had := e.facts(item.Step.Host).Host.State.Record(string(item.Step.Resource.ID())); had && item.Change.Action == resource.Deferred {
 		return need{}, false
 	}
 	switch r := item.Step.Resource.(type) {
+	case resource.Package:
+		n, bundled := e.repositories[item.Step.Host]
+		return n, bundled
 	case resource.Artifact:
 		return need{r.Location, r.SHA256}, true
 	case resource.Image:
@@ -147,11 +157,8 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
 	var wanted []plan.Item // one for each release
 	seen := map[need]bool{}
 	for _, item := range e.delta.Items {
-		if n, ok := needOf(item); ok && !seen[n] {
+		if n, ok := e.needOf(item); ok && !seen[n] {
 			seen[n] = true
-			step := *item.Step // the delta's own stays
-			step.Host = plan.Operator
-			item.Step = &step
 			wanted = append(wanted, item)
 		}
 	}
@@ -162,7 +169,7 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
 	for i, item := range wanted {
 		group.Go(func() error {
 			failures[i] = panics.Recover(func() error {
-				n, _ := needOf(item)
+				n, _ := e.needOf(item)
 				size, err := e.fetch(ctx, item, n)
 				mu.Lock()
 				defer mu.Unlock()
@@ -185,6 +192,9 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
 // fetch gets one release and returns its size. What lies in the cache is no
 // news; a download is told of as a step of the operator's machine.
 func (e *Executor) fetch(ctx context.Context, item plan.Item, n need) (int64, error) {
+	step := *item.Step // the delta's own stays
+	step.Host = plan.Operator
+	item.Step = &step
 	begin, told := time.Now(), false
 	t := &task{executor: e, item: item, report: func(text string) {
 		if !told {
@@ -223,16 +233,18 @@ const (
 // checkRoom compares what is sent to each host with what was free there: where it
 // is kept, and where uploads lie, which are removed as soon as they were used.
 func (e *Executor) checkRoom(sizes map[need]int64) error {
-	sent := map[string][]int64{}
+	sent := map[string]map[need]int64{}
 	for _, item := range e.delta.Items {
-		if n, ok := needOf(item); ok {
-			sent[item.Step.Host] = append(sent[item.Step.Host], sizes[n])
+		if n, ok := e.needOf(item); ok {
+			if sent[item.Step.Host] == nil {
+				sent[item.Step.Host] = map[need]int64{}
+			}
+			sent[item.Step.Host][n] = sizes[n]
 		}
 	}
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
-		sizes := sent[host]
-		slices.SortFunc(sizes, func(a, b int64) int { return cmp.Compare(b, a) })
+		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
 		var all, atOnce int64
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {

@@ -200,3 +200,5 @@ func TestApplyAsksSignersFirst(t *testing.T) {
 		t.Errorf("somebody was asked who signs nothing: %v", err)
 	}
 }
+
+func (cancelling) Packages(context.Context, string) (string, error) { return "", nil }

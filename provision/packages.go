@@ -17,7 +17,8 @@ import (
 // and takes seconds for that whatever it is: steps that want packages at the same
 // time have them installed by one call.
 type packageManager struct {
-	busy sync.Mutex
+	busy       sync.Mutex
+	repository string // where that of a bundle lies on the host, "" if it does not; under busy
 
 	mu   sync.Mutex
 	next *installation // what the next call is to install; nil for nothing yet
@@ -87,6 +88,9 @@ func (m *packageManager) carryOut(ctx context.Context, i *installation) {
 				break
 			}
 		}
+		if e, ok := errors.AsType[*packageError](i.errs[n]); ok && e.sources && m.repository != "" {
+			e.hint = "the bundle is the only source of packages: make it again for this inventory, with -packages-from a machine that is as up to date as the host"
+		}
 	}
 }
 
@@ -104,6 +108,10 @@ func (i *installation) run(ctx context.Context) error {
 	script := aptScript(names, links, t.heldBack())
 	if t.executor.dnf(t.item.Step.Host) {
 		script = dnfScript(names)
+	}
+	script, err := t.fromBundle(ctx, script)
+	if err != nil {
+		return err
 	}
 	for {
 		err := t.machine.script(ctx, t.label(), script)

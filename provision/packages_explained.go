@@ -30,7 +30,10 @@ func (e *busyError) Hint() string {
 
 // packageError says in a line why a package can't be installed, and in another one what
 // to do about it, in place of the manager's twenty.
-type packageError struct{ text, hint string }
+type packageError struct {
+	text, hint string
+	sources    bool // what they have, or lack, may be why
+}
 
 func (e *packageError) Error() string { return e.text }
 
@@ -71,7 +74,7 @@ func explainPackage(name, label string, exit *ssh.ExitError) error {
 		if found == nil {
 			continue
 		}
-		e := &packageError{text: cause.text, hint: cause.hint}
+		e := &packageError{text: cause.text, hint: cause.hint, sources: cause.sources}
 		for i, group := range found[1:] {
 			placeholder, words := fmt.Sprintf("$%d", i+1), strings.Join(strings.Fields(group), " ")
 			e.text, e.hint = strings.ReplaceAll(e.text, placeholder, words), strings.ReplaceAll(e.hint, placeholder, words)

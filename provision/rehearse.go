@@ -151,6 +151,8 @@ func (t *transcript) read() (ssh.Result, error) {
 // noReleases has no file.
 type noReleases struct{}
 
+func (noReleases) Packages(context.Context, string) (string, error) { return "", nil }
+
 func (noReleases) URL(string) string { return "" }
 
 func (noReleases) Fetch(context.Context, string, string, func(done, total int64)) (string, error) {

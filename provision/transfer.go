@@ -19,6 +19,8 @@ type Releases interface {
 	Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (path string, err error)
 	// URL is where hosts can download a file themselves, "" if they can't.
 	URL(location string) string
+	// Packages returns the digest of the repository that a bundle has for a system, "" for none.
+	Packages(ctx context.Context, system string) (sha256 string, err error)
 }
 
 // bring puts a release into a private directory of the host, and returns where it lies

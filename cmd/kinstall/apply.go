@@ -46,7 +46,7 @@ host undoes it by itself unless kinstall reaches it again over a new connection.
   kinstall apply lab.hcl -forget huashan        removed, and gone for good
   kinstall apply lab.hcl -lock-timeout 10m      after another apply has ended
   kinstall apply lab.hcl -yes -json > log.json  one JSON event a line`,
-		Flags:  joined(carryOutFlags(), hostFlags(), secretFlags(), outputFlags(), variableFlags()),
+		Flags:  joined(carryOutFlags(), hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.apply,
 	}
 }
@@ -77,7 +77,7 @@ func (a *app) apply(c *cli.Context) error {
 		return err
 	}
 	if approved != nil {
-		r = approved.request(r.vars)
+		r = approved.request(r)
 	}
 	file := r.file
 	s, err := a.survey(c, r, "kinstall apply")

@@ -25,7 +25,7 @@ through the masters.`,
   kinstall approve lab.hcl`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
-		}, becomeFlags(), secretFlags(), variableFlags()),
+		}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.approve,
 	}
 }

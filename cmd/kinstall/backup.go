@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision"
+	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/archive"
 )
 
@@ -40,7 +41,7 @@ docs/operations.md.`,
 			&cli.StringFlag{Name: "out", Usage: "`FILE` write it there; one that is there is left alone (default CLUSTER-TIME.backup)"},
 			&cli.StringFlag{Name: "from", Usage: "`HOST` take the snapshot of the member of etcd on this host"},
 			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
-		}, archiveFlags(), becomeFlags(), secretFlags(), variableFlags()),
+		}, archiveFlags(), becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: func(c *cli.Context) error {
 			path, _, err := a.backup(c, c.String("from"), c.String("out"))
 			if err == nil {
@@ -195,10 +196,7 @@ func archivedFiles(inv *inventory.Inventory, read []string) ([]archive.File, err
 		return nil, err
 	}
 	for _, a := range inv.Addons {
-		paths = append(paths, a.ValuesFiles...)
-		if a.Chart != "" {
-			_ = filepath.WalkDir(a.Chart, add) // like other files, it may be gone
-		}
+		paths = append(paths, addon.Files(a)...)
 	}
 	for i, path := range paths {
 		if path != "" {

@@ -3,34 +3,58 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/addon"
+	"github.com/kinstall/kinstall/provision/bundle"
 	"github.com/kinstall/kinstall/provision/release"
 )
 
 func (a *app) bundleCommand() *cli.Command {
 	return &cli.Command{
 		Name: "bundle", ArgsUsage: "FILE",
-		Usage: "download all binaries and images, for a site without internet",
+		Usage: "download all that hosts need, for a site without internet",
 		Description: `
-Fill the directory that the inventory names as its source (artifacts { source })
-with everything that its hosts need of it, for each of their architectures. What
-is there already is kept. Take the directory and the inventory to the site, and
-apply there: nothing is downloaded any more, and a file that was altered on the
-way is refused. Packages come from the hosts' own repositories.`,
+Download the binaries, images, manifests and charts that an inventory needs, for
+each architecture of its hosts, and with -packages-from the packages, too. Take
+the bundle and the inventory's directory to the site, and apply there with
+-bundle: nothing is downloaded any more, and a file that was altered on the way
+is refused. Without -out, the directory that the inventory names as its source
+(artifacts { source }) is filled. See docs/offline.md.`,
 		UsageText: `
-  kinstall bundle lab.hcl
+  kinstall bundle lab.hcl -out site.tar -packages-from 'docker run -i debian:12'
+  kinstall bundle lab.hcl -out update.tar -since site.tar
   kinstall bundle lab.hcl -out /media/usb/site`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "`DIR` fill this directory instead"},
-		}, variableFlags()),
+			&cli.StringFlag{Name: "out", Usage: "`PATH` write this archive, if the name ends with .tar, or fill this directory"},
+			&cli.StringSliceFlag{Name: "packages-from", Usage: "`COMMAND` download packages on the machine that this leads to, like 'ssh HOST'; once for each distribution and architecture of the hosts"},
+			&cli.StringSliceFlag{Name: "since", Usage: "`PATH` leave out of the archive what this earlier bundle has; may be repeated"},
+		}, secretFlags(), inventoryFlags()),
 		Action: a.bundle,
 	}
+}
+
+// bundling is a directory that is being filled.
+type bundling struct {
+	dir   string
+	store *release.Store
+	files map[string]bool // by location: whether the directory lacked it
+	say   func(string)
+}
+
+func (b *bundling) copy(ctx context.Context, w release.Wanted, sha256 string) error {
+	missing, err := b.store.Copy(ctx, b.dir, w, sha256, nil)
+	b.files[w.Location] = b.files[w.Location] || missing
+	return err
 }
 
 func (a *app) bundle(c *cli.Context) error {
@@ -38,59 +62,146 @@ func (a *app) bundle(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	dir, source := c.String("out"), inv.Artifacts.Source
-	switch {
-	case dir == "" && !filepath.IsAbs(source):
-		return usageError("say artifacts { source = \"site\" } in it, or give -out DIR", "kinstall bundle: %s names no directory as its source", inv.Path)
-	case dir == "":
-		dir = source
-	default:
-		if dir, err = filepath.Abs(dir); err != nil {
-			return err
+	out := c.String("out")
+	if out == "" {
+		if out = inv.Artifacts.Source; !filepath.IsAbs(out) || c.IsSet("bundle") {
+			return usageError("say artifacts { source = \"site\" } in it, or give -out site.tar", "kinstall bundle: %s names no directory as its source", inv.Path)
 		}
 	}
-	if dir == source { // which is still to be filled
+	if out, err = filepath.Abs(out); err != nil {
+		return err
+	}
+	if out == inv.Artifacts.Source { // which is still to be filled
 		inv.Artifacts.Source = ""
 	}
-	count, added, err := a.backend.bundle(c.Context, inv, lock, dir, a.say)
+	b, archive := &bundling{dir: out, files: map[string]bool{}, say: a.say}, strings.HasSuffix(out, ".tar")
+	if !archive && c.IsSet("since") {
+		return usageError("give -out NAME.tar", "kinstall bundle: -since is for archives, and %s is a directory", out)
+	}
+	for _, since := range c.StringSlice("since") {
+		if since, _ = filepath.Abs(since); since == out {
+			return usageError("name another file", "kinstall bundle: %s would be replaced by what it lacks", out)
+		}
+	}
+	earlier, err := unpack(c.Context, c.StringSlice("since"))
+	if err != nil {
+		return err
+	}
+	if archive {
+		if b.dir, err = os.MkdirTemp(filepath.Dir(out), ".kinstall-bundle-"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(b.dir)
+	}
+	notes, err := a.fill(c, b, inv, lock)
+	if err == nil && archive {
+		var packed []string
+		packed, err = bundle.Pack(c.Context, b.store, b.dir, earlier, out)
+		for location := range b.files {
+			b.files[location] = slices.Contains(packed, location)
+		}
+	}
 	if err != nil {
 		return orInterrupted(c.Context, err)
 	}
-	said := fmt.Sprintf("%s has all %d files that the hosts of %s need, %d of them new.\n", dir, count, inv.Path, added)
+	added := 0
+	for _, isNew := range b.files {
+		if isNew {
+			added++
+		}
+	}
+	if earlier != "" {
+		return a.print(fmt.Sprintf("%s has %d of the %d files that the hosts of %s need. Use it with the others:\n  kinstall apply %[4]s -bundle %s\n%s",
+			out, added, len(b.files), inv.Path, strings.Join(append(c.StringSlice("since"), c.String("out")), " -bundle "), notes))
+	}
+	return a.print(fmt.Sprintf("%s has all %d files that the hosts of %s need, %d of them new.\n%s", out, len(b.files), inv.Path, added, notes))
+}
+
+// fill puts everything into a bundle's directory, and says what the site needs besides.
+func (a *app) fill(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *inventory.Lock) (notes string, err error) {
+	if err := a.backend.bundle(c.Context, inv, lock, b); err != nil {
+		return "", err
+	}
+	fetch := func(ctx context.Context, location, sha256 string) (string, error) {
+		return filepath.Join(b.dir, location), b.copy(ctx, release.Wanted{Location: location}, sha256)
+	}
 	manifests := map[string][]byte{}
-	for _, addon := range inv.Addons {
-		for _, path := range plan.ManifestsOf(addon) {
-			if manifests[path], err = readOperatorFile(inv, path); err != nil {
-				return err
+	for _, each := range inv.Addons {
+		for _, path := range plan.ManifestsOf(each) {
+			if manifests[path], err = addon.Read(c.Context, each, path, inv.Cluster.Version, fetch); err != nil {
+				return "", err
 			}
 		}
 	}
 	if missing := plan.PulledImages(inv, manifests); len(missing) > 0 {
-		said += "Nodes will pull these images of add-ons from their registries; name them in the\nadd-on's `images` to have them here, too:\n  " + strings.Join(missing, "\n  ") + "\n"
+		notes = "Nodes will pull these images of add-ons from their registries; name them in the\nadd-on's `images` to have them here, too:\n  " + strings.Join(missing, "\n  ") + "\n"
 	}
-	return a.print(said)
+	if !c.IsSet("packages-from") {
+		return notes + "No packages were added: -packages-from does that, for hosts without repositories.\n", nil
+	}
+	return notes, a.bundlePackages(c, b, inv, lock)
 }
 
-// bundle copies the releases of an inventory, one after the other.
-func bundle(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, dir string, say func(string)) (count, added int, err error) {
-	store, digests, err := releasesOf(ctx, inv, lock)
-	if err != nil {
-		return 0, 0, err
+// bundleReleases copies the releases of an inventory, one after the other.
+func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, b *bundling) (err error) {
+	var digests map[string]string
+	if b.store, digests, err = releasesOf(ctx, inv, lock); err != nil {
+		return err
 	}
 	digests = plan.ProposeLock(inv, *lock, digests).Artifacts
 	for _, r := range plan.Releases(inv) {
 		if !r.Pinned() { // it is beside the inventory
 			continue
 		}
-		say(fmt.Sprintf("%s %s", r.Name, r.Version))
-		missing, err := store.Copy(ctx, dir, release.Wanted{Name: r.PinName(), Version: r.Version, Location: r.Location, ChecksumLocation: r.Checksum.Location}, digests[r.Location], nil)
-		if err != nil {
-			return count, added, err
-		}
-		count++
-		if missing {
-			added++
+		b.say(fmt.Sprintf("%s %s", r.Name, r.Version))
+		if err := b.copy(ctx, wanted(r), digests[r.Location]); err != nil {
+			return err
 		}
 	}
-	return count, added, nil
+	return nil
+}
+
+// bundlePackages adds a repository with the packages of all hosts for each -packages-from.
+func (a *app) bundlePackages(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *inventory.Lock) error {
+	inv.Artifacts.Source = b.dir
+	prepared, diags, err := a.backend.prepare(c.Context, inv, lock, a.passphrase(c), "")
+	if err == nil {
+		err = a.diagnose(c, nil, diags)
+	}
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, s := range prepared.plan.Steps {
+		if p, ok := s.Resource.(resource.Package); ok {
+			names = append(names, p.Name)
+		}
+	}
+	for _, command := range c.StringSlice("packages-from") {
+		machine, err := bundle.Open(c.Context, command)
+		if err == nil {
+			b.say("packages for " + machine.System)
+			b.files[release.PackagesLocation(machine.System)], err = b.store.AddPackages(c.Context, b.dir, machine.System, func(w io.Writer) error { return machine.Download(c.Context, names, w) })
+		}
+		if err != nil {
+			return fmt.Errorf("-packages-from %w", err)
+		}
+	}
+	return nil
+}
+
+// unpack returns the directory that has the files of bundles, "" for none.
+func unpack(ctx context.Context, bundles []string) (string, error) {
+	if len(bundles) == 0 {
+		return "", nil
+	}
+	cache, err := release.New(release.Config{})
+	if err != nil {
+		return "", err
+	}
+	dir, err := bundle.Unpack(ctx, cache, bundles)
+	if err != nil {
+		return "", usageError("name what `kinstall bundle -out` wrote, whole: archives, or one directory", "the bundle can't be used: %v", err)
+	}
+	return dir, nil
 }

@@ -38,7 +38,7 @@ their own. In the place of HOST stand cluster and operator, too.`,
 			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
 			&cli.BoolFlag{Name: "verbose", Usage: "print scripts with what all of them begin with"},
 			&cli.BoolFlag{Name: "no-pager", Usage: "print to the terminal, not through $PAGER or less"},
-		}, hostFlags(), secretFlags(), variableFlags()),
+		}, hostFlags(), secretFlags(), inventoryFlags()),
 		Action:       a.explain,
 		BashComplete: a.completeSteps,
 	}

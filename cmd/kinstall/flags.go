@@ -13,11 +13,12 @@ import (
 // maxParallelism is more than one machine's network can make use of.
 const maxParallelism = 1024
 
-// variableFlags fill in an inventory's variables.
-func variableFlags() []cli.Flag {
+// inventoryFlags fill in an inventory's variables, and its source.
+func inventoryFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "var", KeepSpace: true, Usage: "`NAME=VALUE` set a variable; may be repeated"},
 		&cli.StringSliceFlag{Name: "var-file", KeepSpace: true, Usage: "`FILE` read variables from a file; may be repeated, the last one wins"},
+		&cli.StringSliceFlag{Name: "bundle", KeepSpace: true, Usage: "`PATH` download nothing, take it from this bundle; may be repeated, oldest first (docs/offline.md)"},
 	}
 }
 

@@ -44,7 +44,7 @@ ends after -valid.`,
 			&cli.StringSliceFlag{Name: "group", Usage: "`GROUP,…` that the user is in"},
 			&cli.DurationFlag{Name: "valid", Usage: "`DURATION` how long it is good for (default 8h0m0s with -user, else cert_validity)"},
 			&cli.StringFlag{Name: "namespace", Usage: "`NAME` the one that kubectl works in unless told otherwise"},
-		}, secretFlags(), variableFlags()),
+		}, secretFlags(), inventoryFlags()),
 		Action: a.kubeconfig,
 	}
 }

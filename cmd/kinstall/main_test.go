@@ -110,11 +110,14 @@ func (th *theater) run(args ...string) int {
 		th.login = who
 		return []byte("kubeconfig of " + inv.Cluster.Name + "\n"), nil
 	}}
-	b.bundle = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, dir string, _ func(string)) (count, added int, err error) {
-		if inv.Artifacts.Source == dir {
-			return 0, 0, errors.New("it would be filled from itself")
+	b.bundle = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, into *bundling) error {
+		if inv.Artifacts.Source == into.dir {
+			return errors.New("it would be filled from itself")
 		}
-		return 12, 3, nil
+		for i := range 12 {
+			into.files[fmt.Sprint(i)] = i < 3
+		}
+		return nil
 	}
 	b.prepare = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, _ passphrase, rotate string) (*prepared, hcl.Diagnostics, error) {
 		th.inv = inv

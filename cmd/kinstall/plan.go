@@ -30,7 +30,7 @@ host or here. docs/reading-a-plan.md explains what is printed.`,
 			formatFlag(),
 			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/plan-json.md)"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall apply (docs/reviews.md)"},
-		}, hostFlags(), secretFlags(), outputFlags(), variableFlags()),
+		}, hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.plan,
 	}
 }

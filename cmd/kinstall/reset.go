@@ -40,7 +40,7 @@ same command goes on.`,
 			&cli.BoolFlag{Name: "packages", Usage: "uninstall the packages that kinstall brought, too"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan, and change nothing"},
 			&cli.StringFlag{Name: "confirm", Usage: "`NAME` the name of the cluster that goes, instead of being asked for it"},
-		}, carryOutFlags(), connectionFlags(), secretFlags(), outputFlags(), variableFlags()),
+		}, carryOutFlags(), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.reset,
 	}
 }

@@ -49,7 +49,7 @@ When most members are lost for good, take the data of one that is left: -from.`,
 			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall explain, and change nothing"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
 			&cli.DurationFlag{Name: "step-timeout", Usage: "`DURATION` a step has failed that takes longer on its host (default 10m0s, or 30m0s where files are uploaded or packages fetched)", Action: notNegative("step-timeout")},
-		}, archiveFlags(), without(hostFlags(), "limit", "forget", "reset"), secretFlags(), outputFlags(), variableFlags()),
+		}, archiveFlags(), without(hostFlags(), "limit", "forget", "reset"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.restore,
 	}
 }

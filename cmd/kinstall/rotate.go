@@ -34,7 +34,7 @@ bring their pods anew before. Interrupted, the same command goes on.`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the next stage's plan, and change nothing"},
 			&cli.BoolFlag{Name: "keep-pods", Usage: "start no pods anew, and stop where that is needed"},
-		}, without(carryOutFlags(), "json"), without(connectionFlags(), "skip-unreachable"), secretFlags(), outputFlags(), variableFlags()),
+		}, without(carryOutFlags(), "json"), without(connectionFlags(), "skip-unreachable"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.rotate,
 	}
 }

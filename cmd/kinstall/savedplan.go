@@ -28,6 +28,9 @@ const maxSavedPlan = 1 << 30
 
 // nameFrom is what a file is called, wherever the checkout lies that it is in.
 func nameFrom(dir, path string) string {
+	if _, remote := inventory.ParseRemote(path); remote {
+		return path
+	}
 	from, _ := filepath.Abs(dir)
 	to, _ := filepath.Abs(path)
 	if name, err := filepath.Rel(from, to); err == nil && filepath.IsLocal(name) {
@@ -156,9 +159,9 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	return &approvedPlan{path, p}, nil
 }
 
-// request is what the plan was made for. Values of variables are not kept in it.
-func (p *approvedPlan) request(vars map[string]string) request {
-	return request{file: p.Inventory, vars: vars, Options: p.Options}
+// request is what the plan was made for. Values of variables and bundles are not kept in it.
+func (p *approvedPlan) request(given request) request {
+	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }
 
 // again is the command line that makes the plan anew, for the same hosts.

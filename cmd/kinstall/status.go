@@ -36,7 +36,7 @@ The exit code is 0 if all is well, 1 if not, and 4 if a host can't be reached.`,
 			&cli.BoolFlag{Name: "json", Usage: "print it as JSON (docs/status.schema.json); with -watch an object a line"},
 			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
 			parallelismFlag(), observeTimeoutFlag(),
-		}, becomeFlags(), secretFlags(), variableFlags()),
+		}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.tellStatus,
 	}
 }

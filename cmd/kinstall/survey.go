@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,14 +20,16 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/saved"
 	"github.com/kinstall/kinstall/provision"
+	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/archive"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // request is what is asked for: by a command line, or by a plan that was saved.
 type request struct {
-	file string // the inventory
-	vars map[string]string
+	file   string // the inventory
+	vars   map[string]string
+	source string // the directory of -bundle, in place of the inventory's; "" for none
 	saved.Options
 	restore *archive.Archive // what etcd is to begin anew with, nil for what it has
 	rotate  string           // the authority that is replaced by a new one, "" for none
@@ -51,7 +54,11 @@ func requestFor(c *cli.Context, file string) (request, error) {
 		return request{}, usageError(fmt.Sprintf("kinstall show %s prints it, kinstall apply %s carries it out", file, file), "%s is a saved plan, not an inventory", file)
 	}
 	vars, err := assignments(c.Command, c.StringSlice("var"))
-	return request{file: file, vars: vars, Options: saved.Options{
+	if err != nil {
+		return request{}, err
+	}
+	source, err := unpack(c.Context, c.StringSlice("bundle"))
+	return request{file: file, vars: vars, source: source, Options: saved.Options{
 		Limit: list(c.StringSlice("limit")), Forget: list(c.StringSlice("forget")),
 		Reset: c.Bool("reset"), SkipUnreachable: c.Bool("skip-unreachable"), VarFiles: c.StringSlice("var-file"),
 	}}, err
@@ -79,6 +86,12 @@ func (a *app) read(r request) *loaded {
 		return content, err
 	}
 	l.inv, l.lock, l.diags = a.backend.load(r.file, inventory.Options{Vars: r.vars, VarFiles: r.VarFiles, Env: a.environ, Files: l.files, ReadFile: read})
+	if l.inv != nil {
+		l.inv.Artifacts.Source = cmp.Or(r.source, l.inv.Artifacts.Source)
+		for _, each := range l.inv.Addons {
+			addon.ExpandFolders(each)
+		}
+	}
 	return l
 }
 
@@ -160,8 +173,8 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if l.inv != nil {
 		// What API servers would refuse in the files that they are started with. One that
 		// can't be read ends the command when it is needed.
-		flaws := a.backend.check(l.inv, l.files)
-		l.diags = append(l.diags, slices.DeleteFunc(flaws, func(d *hcl.Diagnostic) bool { return d.Severity == hcl.DiagWarning })...)
+		problems := a.backend.check(ctx, l.inv, l.files)
+		l.diags = append(l.diags, slices.DeleteFunc(problems, func(d *hcl.Diagnostic) bool { return d.Severity == hcl.DiagWarning })...)
 	}
 	if err := a.diagnoseFor(c, l.files, l.diags); err != nil {
 		return nil, err

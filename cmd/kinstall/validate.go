@@ -26,7 +26,7 @@ attribute.`,
 			&cli.BoolFlag{Name: "resolved", Usage: "print the inventory with every default filled in"},
 			&cli.BoolFlag{Name: "json", Usage: "print the diagnostics as JSON"},
 			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
-		}, variableFlags()),
+		}, inventoryFlags()),
 		Action: a.validate,
 	}
 }
@@ -42,7 +42,7 @@ func (a *app) validate(c *cli.Context) error {
 	l := a.read(r)
 	inv, diags := l.inv, l.diags
 	if inv != nil {
-		diags = append(diags, a.backend.check(inv, l.files)...)
+		diags = append(diags, a.backend.check(c.Context, inv, l.files)...)
 	}
 	if c.Bool("json") {
 		if err := inventory.WriteDiagnosticsJSON(a.out, diags); err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/saved"
 	"github.com/kinstall/kinstall/provision"
-	"github.com/kinstall/kinstall/provision/chart"
+	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/pki"
 	"github.com/kinstall/kinstall/provision/release"
@@ -30,11 +30,11 @@ import (
 // backend is what commands need of the other packages; tests put fakes in.
 type backend struct {
 	load       func(path string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
-	check      func(inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
+	check      func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
 	prepare    func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ passphrase, advance string) (*prepared, hcl.Diagnostics, error)
 	dismantle  func(*inventory.Inventory, resource.Reset, passphrase) (*prepared, error)
 	kubeconfig func(context.Context, *inventory.Inventory, passphrase, login) ([]byte, error)
-	bundle     func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, dir string, say func(string)) (count, added int, err error)
+	bundle     func(context.Context, *inventory.Inventory, *inventory.Lock, *bundling) error
 }
 
 // prepared is a compiled inventory and the way to its hosts.
@@ -65,21 +65,21 @@ type fleet interface {
 
 // realBackend is the program as users run it.
 func realBackend() backend {
-	return backend{load: inventory.Load, check: check, prepare: prepare, dismantle: dismantle, kubeconfig: kubeconfig, bundle: bundle}
+	return backend{load: inventory.Load, check: check, prepare: prepare, dismantle: dismantle, kubeconfig: kubeconfig, bundle: bundleReleases}
 }
 
 // check reads the files of this machine that the inventory names, and judges manifests, and
 // what API servers would be started with as they do. What holds no secret of these is added
 // to files, for messages. One that can't be read is warned of: whoever only validates may
 // not have it.
-func check(inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
+func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	contents := map[string][]byte{}
 	secrets := plan.PolicyFiles(inv)
 	for _, path := range slices.Sorted(slices.Values(plan.OperatorFiles(inv))) {
-		content, err := readOperatorFile(inv, path)
-		if chart, ok := errors.AsType[*hcl.Diagnostic](err); ok {
-			diags = append(diags, chart)
+		content, err := readOperatorFile(ctx, inv, path)
+		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok {
+			diags = append(diags, refused)
 			continue
 		}
 		if err != nil {
@@ -96,10 +96,17 @@ func check(inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
 }
 
 // readOperatorFile returns the content of one of plan.OperatorFiles.
-func readOperatorFile(inv *inventory.Inventory, path string) ([]byte, error) {
+func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string) ([]byte, error) {
+	fetch := func(ctx context.Context, location, sha256 string) (string, error) {
+		store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile})
+		if err != nil {
+			return "", err
+		}
+		return store.Fetch(ctx, location, sha256, nil)
+	}
 	for _, a := range inv.Addons {
-		if path == plan.Rendered(a) {
-			return chart.Render(a, inv.Cluster.Version)
+		if slices.Contains(plan.ManifestsOf(a), path) {
+			return addon.Read(ctx, a, path, inv.Cluster.Version, fetch)
 		}
 	}
 	return inventory.ReadFile(path)
@@ -126,7 +133,7 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	}
 	files := map[string][]byte{}
 	for _, path := range plan.OperatorFiles(inv) {
-		if files[path], err = readOperatorFile(inv, path); err != nil {
+		if files[path], err = readOperatorFile(ctx, inv, path); err != nil {
 			return nil, nil, fmt.Errorf("a file that the inventory names: %w", err)
 		}
 	}
@@ -200,21 +207,25 @@ func openPKI(inv *inventory.Inventory, secret passphrase) (*pki.Store, error) {
 // the inventory nor the lock file pins.
 func releasesOf(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock) (*release.Store, map[string]string, error) {
 	images := map[string]release.Image{}
-	var wanted []release.Wanted
+	var unknown []release.Wanted
 	for _, r := range plan.Releases(inv) {
 		if r.Registry {
 			images[r.Location] = release.Image{Reference: r.Image, Architecture: r.Architecture}
 		}
 		if inv.Artifacts.SHA256[r.PinName()] == "" && (!r.Pinned() || lock.Artifacts[r.Location] == "") {
-			wanted = append(wanted, release.Wanted{Name: r.PinName(), Version: r.Version, Location: r.Location, ChecksumLocation: r.Checksum.Location})
+			unknown = append(unknown, wanted(r))
 		}
 	}
 	store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile, Pinned: inv.Artifacts.SHA256, Images: images})
 	if err != nil {
 		return nil, nil, err
 	}
-	digests, err := store.Digests(ctx, wanted)
+	digests, err := store.Digests(ctx, unknown)
 	return store, digests, err
+}
+
+func wanted(r plan.Release) release.Wanted {
+	return release.Wanted{Name: r.PinName(), Version: r.Version, Location: r.Location, ChecksumLocation: r.Checksum.Location}
 }
 
 // realFleet adds to a Fleet the Executor that works on it.

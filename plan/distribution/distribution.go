@@ -93,6 +93,16 @@ func Of(host *fact.Host) (Release, bool) {
 	return Release{}, false
 }
 
+// System names what hosts have in common that take the same packages: "debian-12-amd64",
+// "rocky-9-arm64".
+func System(host *fact.Host, architecture string) string {
+	version := host.OSVersion
+	if r, _ := Of(host); r.Installs(DNF) {
+		version, _, _ = strings.Cut(version, ".")
+	}
+	return host.OS + "-" + version + "-" + architecture
+}
+
 // sameRelease reports whether a version is the table's, or an update of it: "9.4" of "9".
 func sameRelease(release, version string) bool {
 	return version == release || strings.HasPrefix(version, release+".")

@@ -10,8 +10,8 @@ import (
 // Addon is an `addon "NAME"` block: objects of the user's own on the cluster.
 type Addon struct {
 	Name      string
-	Manifests []string // files of the operator's machine, absolute
-	Chart     string   // a Helm chart there, "" for none
+	Manifests []string // absolute paths of the operator's machine, and URLs: see ParseRemote
+	Chart     string   // a Helm chart, likewise; "" for none
 	Namespace string   // of what the chart leaves without one; "" is default
 	Values    map[string]any
 	// ValuesFiles are like a chart's values.yaml; later ones win, and Values over all.
@@ -35,11 +35,11 @@ func addonBlock() *block {
   manifests = ["addons/metrics-server.yaml"]
 }`,
 		attrs: []attr{
-			{name: "manifests", kind: pathList(),
-				doc:     "Files of this machine with objects in YAML or JSON, applied in this order; namespaces and definitions of kinds come first.",
+			{name: "manifests", kind: listOf("paths and URLs", false, env.manifestSource),
+				doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. They are applied in this order; namespaces and definitions of kinds come first.",
 				example: `["addons/metrics-server.yaml"]`},
-			{name: "chart", kind: filePath(),
-				doc:     "A Helm chart of this machine: the `.tgz` that `helm pull` downloads, or a folder. The release is called as the add-on.",
+			{name: "chart", kind: written("path or URL", env.chartSource),
+				doc:     "A Helm chart: the `.tgz` that `helm pull` downloads, a folder, `https://HOST/PATH@sha256:HEX` or `oci://REGISTRY/CHART:VERSION@sha256:HEX`. The release is called as the add-on.",
 				example: `"addons/ingress-nginx-4.13.0.tgz"`},
 			{name: "namespace", kind: text("name", dnsLabel), computed: "`default`",
 				doc:     "The chart's namespace, which comes with it.",

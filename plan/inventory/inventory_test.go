@@ -315,7 +315,7 @@ func TestSchema(t *testing.T) {
 // TestSchemaExamples loads the examples of attributes, and those of blocks.
 func TestSchemaExamples(t *testing.T) {
 	base := func(extra string) string {
-		return fmt.Sprintf("cluster \"c\" {\n version = \"1.36.3\"\n}\nhost \"a\" {\n address = \"10.1.0.1\"\n roles = [\"etcd\", \"master\"]\n}\n%s\n", extra)
+		return fmt.Sprintf("cluster \"c\" {\n version = \"1.36.3\"\n}\nhost \"shaolin\" {\n address = \"10.1.0.1\"\n roles = [\"etcd\", \"master\"]\n}\n%s\n", extra)
 	}
 	for _, b := range schema().blocks {
 		if b.many || b.name == "cluster" || b.name == "load_balancer" {

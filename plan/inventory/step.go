@@ -150,10 +150,10 @@ func (r *rules) steps() {
 			r.report(missingAttribute.at(r.subject(&s.Spread, s), "The step %q is spread, and has no count.", s.Name).advise("Say on how many hosts it runs, like count = 2."))
 		}
 		if s.Unless != "" && s.Creates != "" {
-			r.report(foreignAttribute.at(r.subject(&s.Creates, s), "The step %q has both unless and creates.", s.Name).advise("Remove one of them."))
+			r.report(conflictingAttributes.at(r.subject(&s.Creates, s), "The step %q has both unless and creates.", s.Name).advise("Remove one of them."))
 		}
 		if s.Before != "" && s.After != "" {
-			r.report(foreignAttribute.at(r.subject(&s.After, s), "The step %q has both before and after.", s.Name).advise("Remove one of them."))
+			r.report(conflictingAttributes.at(r.subject(&s.After, s), "The step %q has both before and after.", s.Name).advise("Remove one of them."))
 		}
 		if r.good(&s.Hosts) {
 			for i, name := range s.Hosts {

@@ -33,16 +33,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Render returns the objects of an add-on's chart for a version of Kubernetes, each as a
-// line of JSON, in the order in which Helm applies them. Its errors are *hcl.Diagnostic.
-func Render(a *inventory.Addon, kubernetes string) ([]byte, error) {
+// Render returns the objects of an add-on's chart, which lies at a path, for a version of
+// Kubernetes: each as a line of JSON, in the order in which Helm applies them, and last the
+// release's record. Its errors are *hcl.Diagnostic.
+func Render(a *inventory.Addon, from, kubernetes string) ([]byte, error) {
 	now := time.Now()
-	objects, hint, err := render(a, kubernetes, now)
+	objects, hint, err := render(a, from, kubernetes, now)
 	if err != nil {
 		return nil, refuse(a, hint, err)
 	}
 	// What is random, or has the time in it, would be a change in every plan.
-	again, hint, err := render(a, kubernetes, now.AddDate(1, 1, 1).Add(time.Hour+time.Minute+time.Second))
+	again, hint, err := render(a, from, kubernetes, now.AddDate(1, 1, 1).Add(time.Hour+time.Minute+time.Second))
 	if err != nil {
 		return nil, refuse(a, hint, err)
 	}
@@ -73,8 +74,8 @@ func refuse(a *inventory.Addon, hint string, cause error) error {
 }
 
 // render returns the objects; or what is wrong, and what to do about it.
-func render(a *inventory.Addon, kubernetes string, now time.Time) (objects []*unstructured.Unstructured, hint string, err error) {
-	chart, err := load(a.Chart)
+func render(a *inventory.Addon, from, kubernetes string, now time.Time) (objects []*unstructured.Unstructured, hint string, err error) {
+	chart, err := load(from)
 	if err != nil {
 		return nil, "Name the .tgz that `helm pull` downloads, or a chart's folder. It may have 100 MiB unpacked, and 5 MiB a file.", err
 	}
@@ -98,6 +99,10 @@ func render(a *inventory.Addon, kubernetes string, now time.Time) (objects []*un
 	if err != nil {
 		return nil, hint, err
 	}
+	recorded, err := record(a, chart, values)
+	if err != nil {
+		return nil, hint, err
+	}
 	if err := chartutil.ProcessDependencies(chart, values); err != nil {
 		return nil, hint, err
 	}
@@ -116,7 +121,7 @@ func render(a *inventory.Addon, kubernetes string, now time.Time) (objects []*un
 		files[definition.Filename] = string(definition.File.Data)
 	}
 	objects, err = inOrder(files)
-	return objects, hint, err
+	return append(objects, recorded), hint, err
 }
 
 func load(name string) (*helm.Chart, error) {

@@ -22,7 +22,7 @@ const kubernetes = "1.36.3"
 // rendered are the objects of an add-on's chart, by kind and name.
 func rendered(t *testing.T, a *inventory.Addon) (names []string, objects map[string]string) {
 	t.Helper()
-	manifest, err := Render(a, kubernetes)
+	manifest, err := Render(a, a.Chart, kubernetes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestRender(t *testing.T) {
 	want := []string{
 		"ServiceAccount before-them", "Job pre-install-pre-upgrade-",
 		"ConfigMap north", "CustomResourceDefinition carts.example.com", "Role reader", "Role writer", "Service db", "Deployment north-web",
-		"Job post-install-",
+		"Job post-install-", "Secret sh.helm.release.v1.north.v1",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -132,7 +132,7 @@ func TestUnusable(t *testing.T) {
 func checkRefused(t *testing.T, a *inventory.Addon, want, hint string) {
 	t.Helper()
 	a.Block = hcl.Range{Filename: "lab.hcl", Start: hcl.Pos{Line: 7}}
-	_, err := Render(a, kubernetes)
+	_, err := Render(a, a.Chart, kubernetes)
 	diag, ok := errors.AsType[*hcl.Diagnostic](err)
 	if !ok || !strings.Contains(diag.Detail, want) || !strings.Contains(inventory.Hint(diag), hint) || diag.Subject.Start.Line != 7 {
 		t.Errorf("%v: want %q and %q", err, want, hint)

@@ -3,8 +3,10 @@
 package localfile
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,11 +15,22 @@ import (
 
 // Stage writes a new file into a directory, with a name that begins with prefix.
 func Stage(dir, prefix string, content []byte, mode fs.FileMode) (path string, err error) {
+	return stage(dir, prefix, mode, from(bytes.NewReader(content)))
+}
+
+func from(r io.Reader) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := io.Copy(w, r)
+		return err
+	}
+}
+
+func stage(dir, prefix string, mode fs.FileMode, write func(io.Writer) error) (path string, err error) {
 	file, err := os.CreateTemp(dir, prefix+"*") // 0600, whatever the umask
 	if err != nil {
 		return "", err
 	}
-	_, err = file.Write(content)
+	err = write(file)
 	if err == nil {
 		err = file.Chmod(mode)
 	}
@@ -33,6 +46,19 @@ func Stage(dir, prefix string, content []byte, mode fs.FileMode) (path string, e
 // Replace writes a file, over one that is there, in one go. What a killed run left of
 // that goes. It replaces no device, as /dev/null, nor a directory or a pipe.
 func Replace(path string, content []byte, mode fs.FileMode) error {
+	return ReplaceBy(path, mode, from(bytes.NewReader(content)))
+}
+
+// Copy is Replace for a large file that all may read. It makes the directories above it.
+func Copy(path string, content io.Reader) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return ReplaceBy(path, 0o644, from(content))
+}
+
+// ReplaceBy is Replace with what a function writes.
+func ReplaceBy(path string, mode fs.FileMode, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type()&^fs.ModeSymlink != 0 {
 		return fmt.Errorf("%s is not a file that could be replaced", path)
 	}
@@ -48,7 +74,7 @@ func Replace(path string, content []byte, mode fs.FileMode) error {
 			}
 		}
 	}
-	staged, err := Stage(dir, prefix, content, mode)
+	staged, err := stage(dir, prefix, mode, write)
 	if err != nil {
 		return err
 	}

@@ -21,9 +21,13 @@ import (
 //	sha256/HEX      downloads by digest; *.part while under way
 //	stamps/HEX      what a file was like when it was hashed last, by its path
 //	images/HEX      which archive an image became, by its reference and digest
+//	bundles/HEX     archives of package bundle, unpacked
 //
 // Stamps and images are conveniences: lost or damaged ones cost time only.
 func (s *Store) cached(digest string) string { return filepath.Join(s.cacheDir, "sha256", digest) }
+
+// CacheDir is where downloads are kept.
+func (s *Store) CacheDir() string { return s.cacheDir }
 
 func nameOf(key string) string {
 	sum := sha256.Sum256([]byte(key))
@@ -57,8 +61,8 @@ func stampOf(path string, f *os.File) (stamp, error) {
 	return stamp{Path: path, Size: info.Size(), Modified: info.ModTime().UnixNano(), Changed: changed.UnixNano(), Inode: st.Ino}, nil
 }
 
-// hashFile returns a file's digest, from its stamp if nothing moved since.
-func (s *Store) hashFile(ctx context.Context, path string) (string, error) {
+// HashFile returns a file's digest, from its stamp if nothing moved since.
+func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 	return s.once(ctx, "hash "+path, func() (string, error) {
 		f, err := os.Open(path)
 		if err != nil {

@@ -3,9 +3,7 @@ package release
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path"
 	"path/filepath"
@@ -18,7 +16,7 @@ import (
 // whether the directory lacked it.
 func (s *Store) Copy(ctx context.Context, dir string, w Wanted, sha256 string, progress func(done, total int64)) (missing bool, err error) {
 	to := filepath.Join(dir, filepath.FromSlash(w.Location))
-	got, err := s.hashFile(ctx, to)
+	got, err := s.HashFile(ctx, to)
 	if err != nil && !isMissing(err) {
 		return false, err
 	}
@@ -45,25 +43,7 @@ func copyFile(from, to string) error {
 		return err
 	}
 	defer in.Close()
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
-		return err
-	}
-	out, err := os.CreateTemp(filepath.Dir(to), "."+filepath.Base(to)+".new-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(out.Name())
-	_, err = io.Copy(out, in)
-	if err == nil {
-		err = out.Chmod(0o644)
-	}
-	if err == nil {
-		err = out.Sync()
-	}
-	if err = errors.Join(err, out.Close()); err != nil {
-		return err
-	}
-	return os.Rename(out.Name(), to)
+	return localfile.Copy(to, in)
 }
 
 // addChecksum writes the line of a file into a list of digests, in place of an older one.

@@ -19,7 +19,7 @@ import (
 // list of a release without one; for a local file without one, as it is; for an image nobody publishes, as its
 // archive turns out, which is pulled into the cache for that.
 //
-// A mirror may hold a checksum file LOCATION.sha256 where the official source
+// A mirror or directory may hold a checksum file LOCATION.sha256 where the official source
 // has none, as for archives of images.
 func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 	if digest, ok := s.pinned[w.Name]; ok {
@@ -43,7 +43,7 @@ func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 	}
 	digest, err := s.published(ctx, w, at)
 	if isMissing(err) && at.path != "" {
-		digest, err = s.hashFile(ctx, at.path)
+		digest, err = s.HashFile(ctx, at.path)
 	}
 	if err != nil {
 		return "", fmt.Errorf("find digest of %s: %w", w.title(), err)
@@ -97,10 +97,8 @@ func (s *Store) published(ctx context.Context, w Wanted, at target) (string, err
 	switch {
 	case filepath.IsAbs(w.Location): // a file of the operator's own has no source
 		return "", fs.ErrNotExist
-	case location == "" && s.mirror != nil:
+	case location == "" && (s.mirror != nil || at.path != ""):
 		location = w.Location + ".sha256"
-	case location == "" && at.path != "":
-		return "", fs.ErrNotExist
 	case location == "":
 		return s.listed(ctx, w)
 	}

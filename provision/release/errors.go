@@ -84,7 +84,7 @@ func unconnected(err error) error {
 // missing is the error of a local source without a file; versions are those that
 // it has of it.
 func missing(path string, versions []string) error {
-	hint := "put the file there: a directory holds what `wget -x` of the official locations would give, HOST/PATH"
+	hint := "put the file there, as `kinstall bundle` does: a directory holds what `wget -x` of the official locations would give, HOST/PATH"
 	if len(versions) > 0 {
 		hint = fmt.Sprintf("the source has %s: set one of these versions in the inventory, or %s", strings.Join(versions, ", "), hint)
 	}

@@ -23,7 +23,7 @@ func (s *Store) Fetch(ctx context.Context, location, sha256 string, progress fun
 		return "", fmt.Errorf("fetch artifact: %w", err)
 	}
 	if at.path != "" {
-		got, err := s.hashFile(ctx, at.path)
+		got, err := s.HashFile(ctx, at.path)
 		switch {
 		case isMissing(err):
 			return "", fmt.Errorf("fetch artifact: %w", missing(at.path, nil))
@@ -71,7 +71,12 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 		return "", err
 	}
 	defer p.discard()
-	got, err := s.download(ctx, at.url, p.File, progress)
+	var got string
+	if s.mirror == nil && registryLocation.MatchString(location) {
+		got, err = s.pullFile(ctx, location, p)
+	} else {
+		got, err = s.download(ctx, at.url, p.File, progress)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +93,7 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 // is not what its name says is removed.
 func (s *Store) intact(ctx context.Context, digest string) bool {
 	path := s.cached(digest)
-	got, err := s.hashFile(ctx, path)
+	got, err := s.HashFile(ctx, path)
 	if err != nil {
 		return false
 	}

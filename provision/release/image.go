@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
@@ -46,11 +45,7 @@ func (s *Store) pullOnce(ctx context.Context, wanted Image, progress func(done, 
 	if err != nil {
 		return "", err
 	}
-	img, err := remote.Image(ref,
-		remote.WithContext(ctx),
-		remote.WithPlatform(platform),
-		remote.WithTransport(encrypted{s.transport}),
-		remote.WithAuthFromKeychain(authn.DefaultKeychain))
+	img, err := remote.Image(ref, append(s.registryOptions(ctx), remote.WithPlatform(platform))...)
 	if err != nil {
 		return "", registryError(image, err)
 	}

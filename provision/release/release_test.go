@@ -727,7 +727,7 @@ func TestHashIsRemembered(t *testing.T) {
 	write(t, path, "big")
 	hash := func() string {
 		t.Helper()
-		digest, err := s.hashFile(t.Context(), path)
+		digest, err := s.HashFile(t.Context(), path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,3 +25,17 @@ host "shaolin" {
   address = "10.27.53.32"
   roles   = ["etcd", "master"]
 }
+
+addon "remote" {
+  manifests = [
+    "https://example.com/app.yaml",
+    "http://example.com/app.yaml",
+    "oci://example.com/app:1",
+    "https://anna:hush@example.com/app.yaml",
+  ]
+  chart = "oci://example.com/charts/app:1"
+}
+
+artifacts {
+  mirror_hosts = ["nobody"]
+}

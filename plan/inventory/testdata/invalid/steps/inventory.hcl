@@ -32,3 +32,20 @@ host "shaolin" {
   address = "10.27.53.32"
   roles   = ["etcd", "master"]
 }
+
+step "conditions" {
+  unit    = "a.service"
+  unless  = "true"
+  spread  = "zone"
+  before  = "etcd"
+  after   = "dns"
+  sysctls = { "net.ipv4.ip_forward" = 0 }
+}
+
+step "command" {
+  run     = " "
+  unless  = "true"
+  creates = "/etc/done"
+  before  = "master"
+  count   = 0
+}

@@ -1,0 +1,54 @@
+package inventory
+
+import (
+	"path"
+	"strings"
+)
+
+// Remote is a manifest or chart that is downloaded: "https://HOST/PATH@sha256:HEX", or
+// "oci://REGISTRY/REPOSITORY:TAG@sha256:HEX", whose tag is for people alone.
+type Remote struct {
+	OCI      bool
+	Location string // HOST/PATH, or REGISTRY/REPOSITORY
+	SHA256   string
+}
+
+// ParseRemote reads one of an add-on's Manifests, or its Chart; false for a path.
+func ParseRemote(s string) (r Remote, is bool) {
+	scheme, rest, is := strings.Cut(s, "://")
+	r.Location, r.SHA256, _ = strings.Cut(rest, "@sha256:")
+	if r.OCI = scheme == "oci"; r.OCI {
+		dir, last := path.Split(r.Location)
+		last, _, _ = strings.Cut(last, ":")
+		r.Location = dir + last
+	}
+	return r, is
+}
+
+func (e env) manifestSource(s string) (string, *problem) {
+	if strings.HasPrefix(s, "oci://") {
+		return "", problemf(invalidSource, "Only charts come from registries.").secret().advise("Write it as chart = \"oci://…\".")
+	}
+	return e.chartSource(s)
+}
+
+// chartSource is a path or a Remote.
+func (e env) chartSource(s string) (string, *problem) {
+	r, is := ParseRemote(s)
+	host, file, _ := strings.Cut(r.Location, "/")
+	switch {
+	case !is:
+		return e.resolvePath(s)
+	case strings.Contains(host, "@") || strings.Contains(s, "?"):
+		return "", problemf(invalidSource, "The URL has a user name, a password or a query.").secret().
+			advise("Keep credentials out of the inventory: download the file, and name its path. Registries take those of `docker login`.")
+	case !r.OCI && !strings.HasPrefix(s, "https://"), file == "", anyText(s) != nil, artifactLocation(r.Location) != nil, strings.ContainsAny(s, `\#%`):
+		return "", problemf(invalidSource, "%s is neither a path nor a plain URL with https:// or oci://.", quote(s)).
+			advise("Write it like \"https://example.com/app.yaml@sha256:…\".")
+	case digest(r.SHA256) != nil && r.OCI:
+		return "", problemf(invalidDigest, "%s does not end with its digest.", quote(s)).advise("Add \"@sha256:…\" as `helm pull` prints it.")
+	case digest(r.SHA256) != nil:
+		return "", problemf(invalidDigest, "%s does not end with its digest.", quote(s)).advise("Add \"@sha256:\" and what `curl -fsSL URL | sha256sum` prints.")
+	}
+	return s, nil
+}

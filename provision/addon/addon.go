@@ -1,0 +1,166 @@
+// Package addon reads what add-ons are made of, on the operator's machine: files, folders,
+// kustomizations, URLs, and charts, which package chart renders.
+package addon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/hashicorp/hcl/v2"
+	"sigs.k8s.io/kustomize/api/konfig"
+	"sigs.k8s.io/kustomize/api/krusty"
+	"sigs.k8s.io/kustomize/kyaml/filesys"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/chart"
+	"github.com/kinstall/kinstall/provision/release"
+)
+
+// Fetch returns a local file with what the source has at a location, verified.
+type Fetch func(ctx context.Context, location, sha256 string) (path string, err error)
+
+// ExpandFolders puts the files of each plain folder among the manifests in its place, by
+// name, so that messages name the file. A folder without any stays, for Read to refuse.
+func ExpandFolders(a *inventory.Addon) {
+	var all []string
+	for _, path := range a.Manifests {
+		var files []string
+		entries, _ := os.ReadDir(path) // none of what is no folder
+		for _, entry := range entries {
+			if name := entry.Name(); !entry.IsDir() && name[0] != '.' && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
+				files = append(files, filepath.Join(path, name))
+			}
+		}
+		if len(files) == 0 || isKustomization(path) {
+			files = []string{path}
+		}
+		all = append(all, files...)
+	}
+	a.Manifests = all
+}
+
+// Read returns one of an add-on's plan.ManifestsOf. What the user has to correct is an
+// *hcl.Diagnostic; any other error says that a file can't be had now.
+func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, fetch Fetch) ([]byte, error) {
+	refuse := func(source, hint string, cause error) error {
+		return &hcl.Diagnostic{
+			Severity: hcl.DiagError, Summary: "Manifest not usable", Subject: &a.Block, Extra: &inventory.Advice{Hint: hint},
+			Detail: fmt.Sprintf("%s, of the add-on %q: %s.", source, a.Name, strings.TrimRight(cause.Error(), ".\n")),
+		}
+	}
+	source := manifest
+	if manifest == plan.Rendered(a) {
+		source = a.Chart
+	}
+	path, err := local(ctx, source, fetch)
+	switch {
+	case errors.As(err, new(*release.MismatchError)), errors.Is(err, errNoChart):
+		return nil, refuse(source, "Find out why it is not what you expect before you change the digest.", err)
+	case err != nil:
+		return nil, err
+	case source != manifest:
+		return chart.Render(a, path, kubernetes)
+	case isKustomization(path):
+		content, _, err := kustomize(path)
+		if err != nil {
+			return nil, refuse(source, "`kubectl kustomize DIR` must work without flags.", err)
+		}
+		return content, nil
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return nil, refuse(source, "Name the folders below it one by one.", errors.New("the folder has no .yaml, .yml or .json file"))
+	}
+	return inventory.ReadFile(path)
+}
+
+// chartLayer is the media type of a chart in a registry (https://helm.sh/docs/topics/registries/).
+const chartLayer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+
+var errNoChart = errors.New("it is no Helm chart")
+
+// local returns a path of this machine for a path or an inventory.Remote.
+func local(ctx context.Context, source string, fetch Fetch) (string, error) {
+	remote, is := inventory.ParseRemote(source)
+	switch {
+	case !is:
+		return source, nil
+	case !remote.OCI:
+		return fetch(ctx, remote.Location, remote.SHA256)
+	}
+	path, err := fetch(ctx, release.RegistryLocation(remote.Location, "manifests", remote.SHA256), remote.SHA256)
+	if err != nil {
+		return "", err
+	}
+	content, err := inventory.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	if manifest, err := v1.ParseManifest(bytes.NewReader(content)); err == nil {
+		for _, layer := range manifest.Layers {
+			if layer.MediaType == chartLayer {
+				return fetch(ctx, release.RegistryLocation(remote.Location, "blobs", layer.Digest.Hex), layer.Digest.Hex)
+			}
+		}
+	}
+	return "", errNoChart
+}
+
+func isKustomization(dir string) bool {
+	return slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	})
+}
+
+// kustomize does what `kubectl kustomize` does, and tells which files it has read.
+func kustomize(dir string) (manifest []byte, files []string, err error) {
+	disk := &recordingDisk{FileSystem: filesys.MakeFsOnDisk()}
+	options := krusty.MakeDefaultOptions()
+	options.Reorder = krusty.ReorderOptionUnspecified // webhooks last, unless the kustomization says otherwise
+	objects, err := krusty.MakeKustomizer(options).Run(disk, dir)
+	if err == nil {
+		manifest, err = objects.AsYaml()
+	}
+	return manifest, disk.read, err
+}
+
+type recordingDisk struct {
+	filesys.FileSystem
+	read []string
+}
+
+func (d *recordingDisk) ReadFile(path string) ([]byte, error) {
+	content, err := d.FileSystem.ReadFile(path)
+	if err == nil {
+		d.read = append(d.read, path)
+	}
+	return content, err
+}
+
+// Files are those of this machine that an add-on's chart and kustomizations are made of, as
+// far as they can be read.
+func Files(a *inventory.Addon) []string {
+	files := slices.Clone(a.ValuesFiles)
+	_ = filepath.WalkDir(a.Chart, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			files = append(files, path)
+		}
+		return err
+	})
+	for _, path := range a.Manifests {
+		if isKustomization(path) {
+			_, read, _ := kustomize(path)
+			files = append(files, read...)
+		}
+	}
+	return files
+}

@@ -1,0 +1,89 @@
+// Package bundle makes what a site without internet needs beside the files that package
+// release copies: a repository of a distribution's packages, and one archive of it all.
+package bundle
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"fmt"
+	"io"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/clean"
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+//go:embed packages.sh
+var packagesScript string
+
+// Machine has the distribution of some hosts, and reaches its repositories. Its own package
+// manager resolves dependencies and checks signatures.
+type Machine struct {
+	System  string // see distribution.System
+	command string
+	release distribution.Release
+}
+
+var systemForm = regexp.MustCompile(`^[a-z0-9._-]+$`) // of os-release(5); it becomes a file's name
+
+// Open finds out what a machine runs. command is the user's, for a shell, and runs the
+// command that follows it there: "ssh build-host".
+func Open(ctx context.Context, command string) (*Machine, error) {
+	m := &Machine{command: command}
+	var said bytes.Buffer
+	if err := m.run(ctx, `. /etc/os-release; echo "$ID/${VERSION_ID-}/${ID_LIKE-}/$(uname -m)"`, &said); err != nil {
+		return nil, err
+	}
+	answer := strings.TrimSpace(said.String())
+	words := strings.Split(answer, "/")
+	if len(words) != 4 {
+		return nil, fmt.Errorf("%s: it answered %.80q; it must pass standard input on to sh, like `docker run -i`, and print nothing itself", command, answer)
+	}
+	host := &fact.Host{OS: words[0], OSVersion: words[1], OSLike: strings.Fields(words[2])}
+	architecture := map[string]string{"x86_64": inventory.ArchitectureAMD64, "aarch64": inventory.ArchitectureARM64}[words[3]]
+	release, known := distribution.Of(host)
+	m.release, m.System = release, distribution.System(host, architecture)
+	if !known || architecture == "" || !systemForm.MatchString(m.System) {
+		return nil, fmt.Errorf("%s: it runs %.80q, and hosts run %s", command, answer, distribution.Choice())
+	}
+	return m, nil
+}
+
+// Download writes a tar archive of a repository with packages, which are named as Debian
+// does, and all that they depend on. The same packages give the same bytes.
+func (m *Machine) Download(ctx context.Context, packages []string, archive io.Writer) error {
+	var names []string
+	for _, name := range packages {
+		names = append(names, m.release.Packages(name)...)
+	}
+	// Parts of the kernel must be those of the one that a host runs.
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, "kernel-") })
+	slices.Sort(names)
+	return m.run(ctx, fmt.Sprintf("%srepository %s %s </dev/null", packagesScript, m.release.Family.Manager, shell.Join(slices.Compact(names)...)), archive)
+}
+
+// lastLines is how many lines of a failure are shown.
+const lastLines = 8
+
+func (m *Machine) run(ctx context.Context, script string, out io.Writer) error {
+	var said bytes.Buffer
+	cmd := exec.CommandContext(ctx, "sh", "-c", m.command+" sh")
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(script+"\n"), out, &said
+	err := cmd.Run()
+	if err == nil {
+		return nil
+	}
+	lines := strings.Split(strings.TrimSpace(said.String()), "\n")
+	lines = lines[max(0, len(lines)-lastLines):]
+	for i := range lines {
+		lines[i] = clean.Text(lines[i])
+	}
+	return fmt.Errorf("%s: %w:\n%s", m.command, err, strings.Join(lines, "\n"))
+}

@@ -1,0 +1,74 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/release"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// findRepositories looks in the source for the packages of each host that gets some.
+func (e *Executor) findRepositories(ctx context.Context) error {
+	e.repositories = map[string]need{}
+	for _, item := range e.delta.Items {
+		if _, ok := item.Step.Resource.(resource.Package); !ok || !item.Change.Changes() || e.Releases == nil {
+			continue
+		}
+		host := e.Fleet.machines[item.Step.Host].host
+		facts := e.facts(host.Name)
+		system := distribution.System(&facts.Host, host.Arch())
+		digest, err := e.Releases.Packages(ctx, system)
+		if err != nil {
+			return &LocalError{Err: err}
+		}
+		if digest != "" {
+			e.repositories[host.Name] = need{release.PackagesLocation(system), digest}
+		}
+	}
+	return nil
+}
+
+// fromBundle has a script of apt or dnf install from a bundle's repository and no other, if
+// there is one for the host. The host's own sources and lists stay as they are.
+func (t *task) fromBundle(ctx context.Context, install string) (script string, err error) {
+	n, bundled := t.executor.repositories[t.item.Step.Host]
+	if !bundled {
+		return install, nil
+	}
+	m := &t.machine.packages
+	if m.repository == "" {
+		if m.repository, err = t.bring(ctx, n); err != nil {
+			m.repository = ""
+			return "", err
+		}
+	}
+	t.report("installing from " + n.location)
+	only := onlyForAPT
+	if t.executor.dnf(t.item.Step.Host) {
+		only = onlyForDNF
+	}
+	return fmt.Sprintf(`upload=%s
+echo "%s  $upload" | sha256sum --check --quiet >&2
+tmp=$(mktemp -d /var/tmp/kinstall.XXXXXXXXXX)
+tar -xf "$upload" -C "$tmp" --no-same-owner
+%s(
+%s)
+`, shell.Quote(m.repository), n.sha256, only, install), nil
+}
+
+// Signatures were checked when the bundle was made; the archive's digest stands for them.
+const (
+	onlyForAPT = `mkdir -p "$tmp/lists/partial" "$tmp/none"
+echo "deb [trusted=yes] file:$tmp ./" >"$tmp/sources.list"
+printf '%s "%s";\n' Dir::Etc::sourcelist "$tmp/sources.list" Dir::Etc::sourceparts "$tmp/none" Dir::State::lists "$tmp/lists" \
+	Dir::Cache::pkgcache '' Dir::Cache::srcpkgcache '' APT::Sandbox::User root >"$tmp/apt.conf"
+export APT_CONFIG="$tmp/apt.conf"
+apt-get -q update >/dev/null 2>&1 || true
+`
+	onlyForDNF = `printf '[kinstall]\nname=bundle\nbaseurl=file://%s\ngpgcheck=0\nrepo_gpgcheck=0\n' "$tmp" >"$tmp/kinstall.repo"
+dnf() { command dnf --setopt=reposdir="$tmp" --setopt=cachedir="$tmp/cache" --repo=kinstall "$@"; }
+`
+)
