@@ -102,8 +102,8 @@ test-operations: build ## backups, restorations, authorities replaced, hosts and
 
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
-test-addons: build ## the user's own manifests, on a cluster that was installed from a bundle (10 minutes)
-	$(E2E) -run '^TestAddons$$' ./e2e
+test-addons: build ## add-ons, the user's own steps, bundles and mirror hosts; needs micromamba (30 minutes)
+	$(E2E) -run '^Test(Addons|ReadyAddons|Steps|Offline|LargeSite)$$' ./e2e
 
 .PHONY: test-earlier
 test-earlier: export KINSTALL_TESTS = earlier

@@ -1,9 +1,12 @@
 package e2e
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kinstall/kinstall/e2e/components"
 )
 
 // TestAddons has objects of the user's own come, change, fail and leave.
@@ -191,7 +194,6 @@ step "queue" {
 				t.Errorf("left: %s", left)
 			}
 		}},
-		{"the manual's own examples", func(t *testing.T) { documentedSteps(t, w) }},
 		{"a chart comes, changes by a value, and leaves", func(t *testing.T) {
 			w.put(t, "greeter/Chart.yaml", []byte("apiVersion: v2\nname: greeter\nversion: 1.0.0\n"), 0o600)
 			w.put(t, "greeter/templates/greeter.yaml", []byte(`apiVersion: v1
@@ -225,9 +227,15 @@ spec:
 			if said := w.mustKubectl(t, "get", "configmap", "greeter", "-n", "greeting", "-o", "jsonpath={.data.greeting}"); said != "welcome" {
 				t.Errorf("it says %q", said)
 			}
+			inMirror(t, (*components.Builder).BuildAddons)
+			for command, want := range map[string]string{"list": "greeter-1.0.0", "get values greeter": "greeting: welcome", "status greeter": "Applied by kinstall"} {
+				if r := w.exec(t, append([]string{filepath.Join(w.mirror.Dir, components.Helm), "--kubeconfig", w.administrator(t), "-n", "greeting"}, strings.Fields(command)...)...); !strings.Contains(r.stdout, want) {
+					t.Errorf("helm %s: %s", command, r)
+				}
+			}
 			w.edit(t, strings.Replace(chart, "hello", "welcome", 1), "")
 			w.apply(t)
-			if left := w.mustKubectl(t, "get", "configmaps,jobs,clusterroles", "-n", "greeting", "-o", "name"); strings.Contains(left, "greeter") {
+			if left := w.mustKubectl(t, "get", "configmaps,secrets,jobs,clusterroles", "-n", "greeting", "-o", "name"); strings.Contains(left, "greeter") {
 				t.Errorf("left: %s", left)
 			}
 		}},

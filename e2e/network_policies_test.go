@@ -16,12 +16,9 @@ func TestNetworkPolicies(t *testing.T) {
 	w := newWorld(t, "e2e-policies", kubernetes("addons")...)
 	inMirror(t, (*components.Builder).BuildKubeRouter)
 	withFlannel(t)
-	const (
-		enforced = " {\n  policies         = true\n  policies_version = \"2.1.0\"\n}" // what the lab builds
-		policies = `network "routes"` + enforced
-		flannel  = `network "flannel"` + enforced
-	)
-	w.edit(t, routesBlock, policies)
+	const enforced = " {\n  policies         = true\n  policies_version = \"2.1.0\"\n}" // what the lab builds
+	network := `network "routes"` + enforced
+	w.edit(t, routesBlock, network)
 	w.apply(t)
 	w.create(t, networkWorkload)
 	var pods map[string]pod
@@ -66,20 +63,24 @@ func TestNetworkPolicies(t *testing.T) {
 			w.mustKubectl(t, "delete", "networkpolicy", "--all")
 			seen(t, true, "hengshan", "huashan")
 		}},
-		{"flannel carries no more than they let through", func(t *testing.T) {
-			w.edit(t, policies, flannel)
-			w.apply(t)
-			seen(t, true, "hengshan", "huashan")
-			w.create(t, noPackets+friendsPackets)
-			seen(t, false, "hengshan", "huashan")
-			seen(t, true, "huashan", "hengshan")
-			w.unchanged(t)
-			w.mustKubectl(t, "delete", "networkpolicy", "--all")
+		{"other networks carry no more than they let through", func(t *testing.T) {
+			for _, next := range []string{`network "flannel"` + enforced, `network "bird"` + enforced, `network "openvswitch"` + strings.Replace(enforced, "{", "{\ndatapath = \"userspace\"", 1)} {
+				t.Log(next)
+				w.edit(t, network, next)
+				network = next
+				w.apply(t)
+				seen(t, true, "hengshan", "huashan")
+				w.create(t, noPackets+friendsPackets)
+				seen(t, false, "hengshan", "huashan")
+				seen(t, true, "huashan", "hengshan")
+				w.unchanged(t)
+				w.mustKubectl(t, "delete", "networkpolicy", "--all")
+			}
 		}},
 		{"without the attribute policies have no effect, and hosts no rules of theirs", func(t *testing.T) {
 			w.create(t, noPackets)
 			seen(t, false, "hengshan", "huashan")
-			w.edit(t, flannel, routesBlock)
+			w.edit(t, network, routesBlock)
 			w.apply(t)
 			seen(t, true, "hengshan", "huashan")
 			for _, host := range []string{"hengshan", "huashan"} {

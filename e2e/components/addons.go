@@ -2,6 +2,7 @@ package components
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"strings"
 )
@@ -10,12 +11,24 @@ import (
 const (
 	MetricsServer = "registry.k8s.io/metrics-server/metrics-server:v0.8.1"
 	LocalPath     = "docker.io/rancher/local-path-provisioner:v0.0.37"
+	Traefik       = "docker.io/library/traefik:v" + traefikVersion
 )
+
+const traefikVersion, helmVersion = "3.7.1", "4.2.0"
+
+// Helm is where the mirror has that program.
+const Helm = "helm/v" + helmVersion + "/helm"
 
 func addonPieces() []piece {
 	return []piece{
 		addonPiece(MetricsServer, "/", "sigs.k8s.io/metrics-server", "/cmd/metrics-server"),
 		addonPiece(LocalPath, "/usr/local/bin/", "github.com/rancher/local-path-provisioner", ""),
+		condaPiece("traefik", traefikVersion, imageFile(Traefik), func(bin, to string) error {
+			return binaryImage(Traefik, "/usr/local/bin/", "traefik", filepath.Join(bin, "traefik")).write(to)
+		}),
+		condaPiece("kubernetes-helm", helmVersion, File{Path: Helm, Checksum: Helm + ".sha256", bare: true}, func(bin, to string) error {
+			return os.Rename(filepath.Join(bin, "helm"), to)
+		}),
 	}
 }
 
@@ -33,6 +46,20 @@ func addonPiece(tag, dir, module, below string) piece {
 				return err
 			}
 			return binaryImage(tag, dir, name, filepath.Join(bin, name)).write(w.file(imageFile(tag).Path))
+		},
+	}
+}
+
+// condaPiece makes a file of a static program that conda-forge has built. It needs micromamba.
+func condaPiece(name, version string, file File, write func(bin, to string) error) piece {
+	return piece{
+		name: name, version: version, recipe: "conda-forge", files: []File{file},
+		build: func(ctx context.Context, w *workshop) error {
+			prefix := filepath.Join(w.dir, "conda")
+			if _, err := w.run(ctx, command{argv: []string{"micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", name + "=" + version}}); err != nil {
+				return err
+			}
+			return write(filepath.Join(prefix, "bin"), w.file(file.Path))
 		},
 	}
 }

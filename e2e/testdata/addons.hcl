@@ -11,12 +11,14 @@ dns {
 }
 
 host "huashan" {
-  address = "10.89.0.11"
-  roles   = ["etcd", "master"]
-  taints  = []
+  address        = "10.89.0.11"
+  tunnel_address = "10.92.0.11/24"
+  roles          = ["etcd", "master"]
+  taints         = []
 }
 
 host "hengshan" {
-  address = "10.89.0.12"
-  roles   = ["worker"]
+  address        = "10.89.0.12"
+  tunnel_address = "10.92.0.12/24"
+  roles          = ["worker"]
 }
