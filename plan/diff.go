@@ -198,6 +198,10 @@ func (d *Delta) judge() {
 
 func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
 	step, facts := d.asFound(planned, found)
+	if o, ok := step.Resource.(resource.Object); ok && o.Addon && d.Upgrade != nil {
+		o.Conditional = true // it is applied to API servers of the next version
+		step.Resource = o
+	}
 	change, err := step.Resource.Diff(facts)
 	if err != nil {
 		return Item{}, err

@@ -7,12 +7,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// commandsInTurn runs a command of the user's on one host after the other, so that one which
+// commandsInTurn runs a step's `run` on one host after the other, so that one which
 // fails reaches no further host.
 func (d *Delta) commandsInTurn(o order) {
 	last := map[resource.ID][]StepID{}
 	for _, item := range d.Items {
-		if c, ok := item.Step.Resource.(resource.Command); ok && item.Change.Changes() {
+		if c, ok := item.Step.Resource.(resource.Command); ok && item.Step.User != nil && item.Step.User.Name == c.Name && item.Change.Changes() {
 			o.wait(item.Step.ID(), last[c.ID()]...)
 			last[c.ID()] = []StepID{item.Step.ID()}
 		}

@@ -242,6 +242,15 @@ func (e *Executor) checkRoom(sizes map[need]int64) error {
 			sent[item.Step.Host][n] = sizes[n]
 		}
 	}
+	mirrored := map[string]int64{} // a mirror host keeps all files until the apply ends
+	for _, host := range e.Fleet.inventory.Artifacts.MirrorHosts {
+		for _, size := range sizes {
+			mirrored[host] += size
+		}
+		if sent[host] == nil {
+			sent[host] = map[need]int64{}
+		}
+	}
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
@@ -256,7 +265,7 @@ func (e *Executor) checkRoom(sizes map[need]int64) error {
 			needed     int64
 		}{
 			{"/var/lib", "the binaries and images to be sent there", roomFactor * all},
-			{"/var/tmp", "uploads", uploadFactor * atOnce},
+			{"/var/tmp", "uploads", uploadFactor*atOnce + mirrored[host]},
 		} {
 			free, known := e.facts(host).Host.DiskFree[place.path]
 			if !known {

@@ -132,6 +132,8 @@ func TestApplyWantsRoom(t *testing.T) {
 	if strings.Contains(err.Error(), "shaolin") {
 		t.Errorf("shaolin has room: %v", err)
 	}
+	f.inventory.Artifacts.MirrorHosts = []string{"emei"}
+	wantUntouched(t, f, f.withReleases(releases), delta, "emei: /var/tmp has 5 MiB free, and 9 MiB are needed for uploads")
 }
 
 // TestApplyInterruptedWhileFetching: that is an interrupt, and no failure.

@@ -37,6 +37,9 @@ type mirror struct {
 	failed  sync.Map   // hosts that it was of no use to
 }
 
+// mirrorTimeout bounds one download from a mirror, for which its other hosts wait.
+const mirrorTimeout = 2 * time.Minute
+
 // assignMirrors shares the hosts out among the mirror hosts that were reached. These serve
 // until ctx ends.
 func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
@@ -73,6 +76,8 @@ func (m *mirror) pass(ctx context.Context, t *task, n need, name string) (remote
 		return "", false
 	}
 	if err == nil {
+		ctx, cancel := ssh.WithTimeout(ctx, host, t.label(), mirrorTimeout)
+		defer cancel()
 		remote, err = t.download(ctx, "https://"+m.address()+"/"+n.sha256, n.sha256, name, m.credentials)
 	}
 	if err != nil && ctx.Err() == nil {
