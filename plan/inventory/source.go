@@ -70,6 +70,8 @@ func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 			d.report(invalidFormat.at(&at, "This is %s; inventories of kinstall are in HCL.", what))
 		} else if what := looksLike(src); what != "" {
 			d.report(invalidFormat.at(&at, "This looks like %s, not like HCL: %s", what, diags[0].Detail).advise("`kinstall init` shows the form."))
+		} else if first := diags[0].Subject; first != nil && heredocWithBlanks.Match(src[min(first.Start.Byte, len(src)):]) {
+			d.report(invalidText.at(first, "Blanks follow the word that opens a heredoc.").advise("End the line right behind that word."))
 		} else {
 			d.diags = append(d.diags, diags...)
 		}
@@ -77,6 +79,8 @@ func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 	}
 	return bodyOf(file)
 }
+
+var heredocWithBlanks = regexp.MustCompile(`^<<-?\w+[ \t]`)
 
 // unreadable says what is wrong with a file that was read, nil if nothing.
 func unreadable(path string, src []byte, err error) *problem {

@@ -1,0 +1,5 @@
+step "one" {
+  run = <<-END 
+    mkdir /srv/one
+  END
+}
