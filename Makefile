@@ -103,7 +103,7 @@ test-operations: build ## backups, restorations, authorities replaced, hosts and
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
 test-addons: build ## add-ons, the user's own steps, bundles and mirror hosts; needs micromamba (30 minutes)
-	$(E2E) -run '^Test(Addons|ReadyAddons|Steps|Offline|LargeSite)$$' ./e2e
+	$(E2E) -run '^Test(Addons|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 
 .PHONY: test-earlier
 test-earlier: export KINSTALL_TESTS = earlier

@@ -76,6 +76,28 @@ func TestOffline(t *testing.T) {
 	})
 }
 
+// TestOfflineDNF has a machine like those of the RHEL family bundle its packages, lose its
+// repository, and install from the bundle, as a user with sudo.
+func TestOfflineDNF(t *testing.T) {
+	partOf(t, "addons")
+	t.Setenv("KINSTALL_VAR_hosts", "1")
+	w := newMixedWorld(t, "e2e-offline-dnf", map[string]string{"host-0": "rhel9-like"}, "testdata/large-site.hcl", operatorPart, containersPart)
+	w.edit(t, routesBlock, routesBlock+"\nstep \"proxy\" { packages = [\"haproxy\"] }\n")
+	w.edit(t, "ssh {", "ssh {\nuser = \"operator\"")
+	w.edit(t, "artifacts {", "artifacts {\nmirror_hosts = [\"host-0\"]")
+	bundle := []string{"bundle", w.inventory, "-out", "site", "-packages-from", "ssh -F " + w.lab.OperatorDir() + "/ssh_config operator@host-0 sudo"}
+	w.mustRun(t, bundle...)
+	if r := w.mustRun(t, bundle...); !strings.Contains(r.stdout, " 0 of them new") {
+		t.Errorf("the same packages gave another file: %s", r)
+	}
+	w.ssh(t, "host-0", "rm -r /var/cache/kinstall-rpms && ! rpm -q haproxy")
+	if r := w.apply(t, "-bundle", "site"); strings.Contains(r.stderr, "without the mirror host") {
+		t.Errorf("%s", r)
+	}
+	w.ssh(t, "host-0", "haproxy -v && ! ls -d /var/tmp/kinstall*")
+	w.unchanged(t)
+}
+
 // TestLargeSite installs a container runtime on twenty hosts behind a line of 50 Mbit/s, and
 // counts all that the operator sends.
 func TestLargeSite(t *testing.T) {

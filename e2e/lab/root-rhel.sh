@@ -67,7 +67,7 @@ echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros # Debian's rpm has one for each us
 build "$work/installed.spec"
 rpm --initdb
 rpm -i --force-debian --nodeps --justdb "$work"/built/*.rpm
-rm -r "$work/built"
+mv "$work"/built/*.rpm "$rpms" # a bundle has them as dependencies
 
 # --- What is installable.
 
