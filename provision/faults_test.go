@@ -64,6 +64,7 @@ func (w *faultWorld) recover(t *testing.T, s story, kind mishap, at int, wanted 
 	t.Helper()
 	w.trouble, w.unexpected = 0, 0
 	struck := w.strike(t, s, at, kind)
+	at = min(at, w.points.count())
 	if kind.mend != nil {
 		kind.mend(t, w)
 	}

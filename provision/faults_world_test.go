@@ -267,10 +267,15 @@ func (w *faultWorld) strike(t *testing.T, s story, at int, kind mishap) (err err
 		f.openAuthorities(t)
 		err = f.try(t, a)
 	}
-	if at > w.points.count() {
-		t.Fatalf("there are only %d boundaries", w.points.count())
-	}
+	had := w.points.count()
 	w.points.disarm()
+	if at > had {
+		if had == 0 || err != nil && !s.rollsBack {
+			t.Fatalf("it ended after %d boundaries, before the fault: %v", had, err)
+		}
+		// More steps shared a script this time: the fault comes at the last boundary.
+		return w.strike(t, s, had, kind)
+	}
 	return err
 }
 
