@@ -24,7 +24,10 @@ func addonPieces() []piece {
 		addonPiece(MetricsServer, "/", "sigs.k8s.io/metrics-server", "/cmd/metrics-server"),
 		addonPiece(LocalPath, "/usr/local/bin/", "github.com/rancher/local-path-provisioner", ""),
 		condaPiece("traefik", traefikVersion, imageFile(Traefik), func(bin, to string) error {
-			return binaryImage(Traefik, "/usr/local/bin/", "traefik", filepath.Join(bin, "traefik")).write(to)
+			const loader = "/lib64/ld-linux-x86-64.so.2" // it needs no library, but is position-independent
+			img := binaryImage(Traefik, "/usr/local/bin/", "traefik", filepath.Join(bin, "traefik"))
+			img.layer = append(img.layer, entry{name: "lib64/", mode: 0o755}, entry{name: loader[1:], mode: 0o755, from: loader})
+			return img.write(to)
 		}),
 		condaPiece("kubernetes-helm", helmVersion, File{Path: Helm, Checksum: Helm + ".sha256", bare: true}, func(bin, to string) error {
 			return os.Rename(filepath.Join(bin, "helm"), to)
@@ -50,10 +53,10 @@ func addonPiece(tag, dir, module, below string) piece {
 	}
 }
 
-// condaPiece makes a file of a static program that conda-forge has built. It needs micromamba.
+// condaPiece makes a file of a program that conda-forge has built. It needs micromamba.
 func condaPiece(name, version string, file File, write func(bin, to string) error) piece {
 	return piece{
-		name: name, version: version, recipe: "conda-forge", files: []File{file},
+		name: name, version: version, recipe: []string{"conda-forge", file.Path}, files: []File{file},
 		build: func(ctx context.Context, w *workshop) error {
 			prefix := filepath.Join(w.dir, "conda")
 			if _, err := w.run(ctx, command{argv: []string{"micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", name + "=" + version}}); err != nil {
