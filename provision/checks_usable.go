@@ -53,16 +53,14 @@ func (e *UnusableError) Hint() string {
 // has it still after a while, is not waited for any longer.
 func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) error {
 	views := map[string]plan.Observation{} // of hosts whose pods see all that they should
-	last, hint, since := "", "", time.Now()
+	var last error
+	hint, since := "", time.Now()
 	for {
 		err := e.tryUsable(ctx, views)
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() == nil && err.Error() != last {
-			last = err.Error()
-			report(last)
-		}
+		last = latestCause(ctx, last, err, report)
 		cause, unusable, lost := "", (*UnusableError)(nil), (*LockLostError)(nil)
 		if errors.As(err, &unusable) {
 			cause = unusable.Hint()
@@ -76,7 +74,7 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 		select {
 		case <-time.After(usableInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("not seen in time: %w", err)
+			return fmt.Errorf("not seen in time: %w", last)
 		}
 	}
 }

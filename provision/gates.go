@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (e clusterChecks) tryAddon(ctx context.Context, g resource.Gate) error {
 // until tries again and again until an attempt succeeds, it fails for good, or
 // the context ends.
 func (e clusterChecks) until(ctx context.Context, report func(string), try func(context.Context) error) error {
-	last := ""
+	var last error
 	for {
 		attempt, cancel := context.WithTimeout(ctx, tryTimeout)
 		err := try(attempt)
@@ -93,19 +94,28 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 		if refusal := e.Fleet.prohibited(); refusal != nil {
 			return fmt.Errorf("%w, so that nothing is known of what is waited for: %w", refusal, err)
 		}
-		if ctx.Err() == nil && err.Error() != last {
-			last = err.Error()
-			report(last)
-		}
+		last = latestCause(ctx, last, err, report)
 		select {
 		case <-time.After(askInterval):
 		case <-ctx.Done():
 			if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
-				return fmt.Errorf("not seen in time: %w", err)
+				return fmt.Errorf("not seen in time: %w", last)
 			}
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
 		}
 	}
+}
+
+// latestCause returns why a wait goes on, and reports a new cause. An attempt that the end of
+// the wait has cut off tells less than the one before it.
+func latestCause(ctx context.Context, before, now error, report func(string)) error {
+	if ctx.Err() != nil {
+		return cmp.Or(before, now)
+	}
+	if before == nil || before.Error() != now.Error() {
+		report(now.Error())
+	}
+	return now
 }
 
 // await tries until an attempt succeeds, one of the programs that it takes can't

@@ -10,6 +10,7 @@
 package main
 
 import (
+	"log/slog"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"golang.org/x/term"
+	"k8s.io/klog/v2"
 
 	"github.com/kinstall/kinstall/plan"
 )
@@ -29,6 +31,7 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(plan.GCPercent)
 	}
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // client-go logs the errors that it returns
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	terminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
