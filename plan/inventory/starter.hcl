@@ -40,7 +40,10 @@ ssh {
 
 # How pods on different machines reach each other: a route for each machine's
 # part of pod_cidr. Choose "external" to bring a network of your own.
-network "routes" {}
+network "routes" {
+  # NetworkPolicy objects are enforced. Not with dual-stack, nor with "external".
+  policies = true
+}
 
 # nginx before all API servers.
 load_balancer "nginx" {
