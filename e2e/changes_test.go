@@ -362,7 +362,8 @@ func brokenBalancer(t *testing.T, w *world) {
 		moves                     bool // to the new port, until it is put back
 	}{
 		{"a file that can't be read", "echo 'no_such_directive on;' > " + broken, "rm " + broken, `unknown directive "no_such_directive"`, false},
-		{"a port that a firewall closes", "iptables -I INPUT -p tcp --dport 8444 -j DROP", "iptables -D INPUT -p tcp --dport 8444 -j DROP", "it was rolled back", true},
+		{"a port that a firewall closes", "iptables -I INPUT -p tcp --dport 8444 -j DROP", "iptables -D INPUT -p tcp --dport 8444 -j DROP", "a firewall stands before it", false},
+		{"a firewall that no plan can see", "iptables -I INPUT -p tcp --dport 8444 ! --syn -j DROP", "iptables -D INPUT -p tcp --dport 8444 ! --syn -j DROP", "it was rolled back", true},
 		{"a port that is taken", "systemd-run --quiet --unit=taken socat TCP-LISTEN:8444,reuseaddr,fork /dev/null", "systemctl stop taken.service",
 			"port 8444, which the load balancer needs, is taken by socat", false},
 	} {
