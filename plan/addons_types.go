@@ -7,24 +7,46 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	yamlnode "go.yaml.in/yaml/v3"
+	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
+	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	quantity "k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/scheme"
 	kjson "sigs.k8s.io/json"
 )
+
+// stableKinds are those that manifests commonly have. Alpha and beta versions are left out:
+// they lose fields between releases.
+var stableKinds = sync.OnceValue(func() *runtime.Scheme {
+	scheme, groups := runtime.NewScheme(), runtime.NewSchemeBuilder(
+		admissionregistrationv1.AddToScheme, appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme,
+		corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme, rbacv1.AddToScheme, schedulingv1.AddToScheme, storagev1.AddToScheme,
+	)
+	return must(scheme, groups.AddToScheme(scheme))
+})
 
 // mistyped finds what no API server would read in an object of Kubernetes' own stable kinds:
 // unknown fields, and values of the wrong type. It needs no cluster. The object stands in a
 // document at a path, "" or "items[2].".
 func (o object) mistyped(document []byte, path string) []fileProblem {
 	kind := schema.FromAPIVersionAndKind(o.text("apiVersion"), o.kind())
-	if !scheme.Scheme.Recognizes(kind) || kind.Version != "v1" && kind.Version != "v2" { // others lose fields between releases
+	if !stableKinds().Recognizes(kind) {
 		return nil
 	}
 	decode := func(value any) (unknown []error, err error) {
-		into, _ := scheme.Scheme.New(kind)
+		into, _ := stableKinds().New(kind)
 		text, _ := json.Marshal(value) // it was read from JSON
 		return kjson.UnmarshalStrict(text, into)
 	}
