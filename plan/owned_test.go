@@ -109,6 +109,7 @@ func flagsIn(text, before string) []string {
 func TestOwnSettingsStayKinstalls(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
+		"kubelet.clusterDNS",   // for a cache on each node
 		"kubelet.cgroupDriver", // of two words; the runtime follows it
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
