@@ -27,6 +27,10 @@ type clusterTokens struct{ *Executor }
 
 func (e clusterTokens) create(ctx context.Context, lifetime time.Duration) (token cluster.Token, err error) {
 	err = e.patch(ctx, func(ctx context.Context, client *cluster.Client) (err error) {
+		// A kubelet whose request nobody signs for some seconds backs off for twenty more.
+		waiting, cancel := context.WithTimeout(ctx, patchTimeout/2)
+		defer cancel()
+		client.AwaitControllers(waiting)
 		token, err = client.CreateToken(ctx, lifetime)
 		return err
 	})

@@ -84,6 +84,17 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 	return token, nil
 }
 
+// AwaitControllers returns when a controller manager has begun its work in this cluster, which
+// its first service account shows, or when ctx ends.
+func (c *Client) AwaitControllers(ctx context.Context) {
+	for {
+		err := c.core.Get().Namespace(metav1.NamespaceSystem).Resource("serviceaccounts").Name("default").Do(ctx).Error()
+		if !apierrors.IsNotFound(err) || !pause(ctx) {
+			return
+		}
+	}
+}
+
 // DeleteToken deletes a token. One that is not there is as it should be.
 func (c *Client) DeleteToken(ctx context.Context, token Token) error {
 	return retry(ctx, fmt.Sprintf("delete %s", token), nil, func(ctx context.Context) error {
