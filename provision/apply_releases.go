@@ -16,11 +16,13 @@ import (
 )
 
 // verifyScript refuses and removes an upload whose digest is wrong, and
-// removes it in any case when the script ends.
+// removes it in any case when the script ends. OpenSSL uses the processor's instructions
+// for SHA-256, which the sha256sum of Debian 12 does not.
 func verifyScript(remote, sha256 string) string {
 	return fmt.Sprintf(`upload=%[1]s
 trap 'if [ -e "$upload" ]; then rm -f -- "$upload"; fi; leave' EXIT
-got=$(sha256sum < "$upload"); got=${got%%%% *}
+got=$(openssl dgst -sha256 -r <"$upload" 2>/dev/null) || got=$(sha256sum <"$upload")
+got=${got%%%% *}
 if [ "$got" != %[2]s ]; then echo "the upload has SHA-256 $got, expected "%[2]s"; removed" >&2; exit 1; fi
 `, shell.Quote(remote), shell.Quote(sha256))
 }

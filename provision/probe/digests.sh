@@ -12,7 +12,7 @@ record_digests() (
 	[ -d "${file%/*}" ] || mkdir -p "${file%/*}" || exit 1
 	# Hashing takes long, and others wait for the lock: it comes first.
 	before=$(stat -c '%i %s %y %z' $paths) || exit 1
-	sums=$(sha256sum $paths) || exit 1
+	sums=$(openssl dgst -sha256 -r $paths 2>/dev/null) || sums=$(sha256sum $paths) || exit 1
 	after=$(stat -c '%i %s %y %z' $paths) || exit 1
 	set -- $before
 	for path in $paths; do
@@ -34,11 +34,11 @@ record_digests() (
 	fi
 	kept=
 	if [ -f "$file" ]; then
-		for line in $(cat "$file"); do
+		while read -r line; do
 			path=${line#*|}
 			case $nl$paths$nl in *"$nl$path$nl"*) continue ;; esac
 			if [ -f "$path" ]; then kept=$kept$line$nl; fi
-		done
+		done <"$file"
 	fi
 	if printf %s "$kept$lines" >"$file.new" && mv -f "$file.new" "$file"; then exit 0; fi
 	rm -f "$file.new"
