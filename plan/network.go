@@ -74,7 +74,10 @@ func (c *compiler) network(h inventory.Host) {
 		table := c.shared(h.Name, c.routesCopy, live)
 		needs = slices.Concat(live, step(h.Name, table))
 	}
-	c.serving(h.Name, resource.Unit{Name: networkUnit, Inputs: inputs}, *networkRollout(h.Name, networkUnit), inputSteps(h.Name, inputs), needs)
+	c.addStep(Step{
+		Host: h.Name, Resource: resource.Unit{Name: networkUnit, Inputs: inputs}, Rollout: networkRollout(h.Name, networkUnit),
+		Repeats: n.Kind == inventory.NetworkRoutes && !c.inventory.DualStack(),
+	}, inputSteps(h.Name, inputs), needs)
 	if _, theirs := c.inventory.Preparation.Sysctls[forwardingV6]; c.inventory.DualStack() && !theirs {
 		c.add(h.Name, resource.Sysctl{Key: forwardingV6, Value: "1"}, step(h.Name, resource.Unit{Name: networkUnit}), step(h.Name, resource.Package{Name: "procps"}))
 	}

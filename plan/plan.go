@@ -43,6 +43,9 @@ type Step struct {
 	// Successor steps carry pods between hosts: where another network did so
 	// before, they take over from it host by host (see Delta.handOver).
 	Successor bool
+	// Repeats says that it does no more to the host's network than the steps before it, which
+	// were confirmed: it need not revert by itself.
+	Repeats bool
 	// Block is the name of the inventory's block that says how the resource is to be,
 	// beside that of its host. It may not stand in the inventory: all is as it is by
 	// default then. "" is that of what belongs to a change alone, and of what leaves.

@@ -21,7 +21,7 @@ func (i Item) RevertsItself() bool {
 			// Docker makes docker0, and leaves it alone when only its configuration is reread.
 			return unit.Docker.Bridge != "" && i.Change.Action != resource.Reload
 		}
-		return id.Name() == networkUnit || carriesPods(id)
+		return id.Name() == networkUnit && !i.Step.Repeats || carriesPods(id)
 	}
 	return describe(id).CutsOff
 }
