@@ -283,9 +283,10 @@ func (c *compiler) hardeningFlags(program string) map[string]string {
 	return hardening.Flags(program, c.inventory.Cluster.Hardening, c.inventory.Cluster.Version)
 }
 
-// directory adds a directory; it may be added by several components.
+// directory adds a directory; it may be added by several components. It does not wait for the
+// one above it, which is made with it: all of a host's directories take one script.
 func (c *compiler) directory(host, path string, mode uint32, after ...[]StepID) {
-	c.add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, append(after, c.parents(host, path))...)
+	c.add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
 }
 
 // parents returns the step that makes the nearest managed directory above a path.

@@ -99,7 +99,6 @@ type machine struct {
 
 	state    stateKeeper
 	packages packageManager
-	queues   [queueKinds]scriptQueue
 
 	noting sync.Mutex
 	noted  *plan.Delta // of which it was noted what was there before, see noteOriginals

@@ -9,6 +9,7 @@ import (
 
 // graphNode is an item, or a member's turn with its parts.
 type graphNode struct {
+	index    int // in the delta's graph
 	items    []plan.Item
 	turnPlan *plan.Turn             // nil for an item that is no member's change
 	turn     *turn                  // while turnPlan is carried out
@@ -25,8 +26,9 @@ type graphNode struct {
 	height   int // changes in the longest chain that waits for it, itself included
 	measured bool
 	slot     bool // it has taken one
-	joins    bool // one that another step of its batch has taken
-	with     batch
+
+	batchKind batchKind
+	batch     *batchStep // once its batch has begun
 }
 
 // item is the node's own: of a turn, its member.
@@ -71,7 +73,8 @@ func buildGraph(delta *plan.Delta) []*graphNode {
 	planned := delta.Graph()
 	nodes := make([]*graphNode, len(planned))
 	for i, p := range planned {
-		nodes[i] = &graphNode{items: p.Items, turnPlan: p.Turn, skipped: p.Blocked, waiting: len(p.After), staged: map[plan.StepID]string{}}
+		nodes[i] = &graphNode{index: i, items: p.Items, turnPlan: p.Turn, skipped: p.Blocked, waiting: len(p.After), staged: map[plan.StepID]string{}}
+		nodes[i].batchKind = batchKindOf(nodes[i])
 	}
 	for i, p := range planned {
 		for _, before := range p.After {

@@ -75,13 +75,13 @@ directory() { # makes one that is missing, which others may read
 	[ -d "$1" ] || (umask 022; mkdir -p -- "$1")
 }
 sent() { # prints what was sent with the script; printf is the shell's own, and in no process list
-	if [ -n "${kinstall_text-}" ]; then printf %s "$kinstall_text"; else cat; fi
+	if [ -n "${kinstall_text-}" ]; then printf %b "$kinstall_text"; else cat; fi
 }
 lines() { # COUNT: the next ones of that
 	[ -n "${kinstall_text-}" ] || kinstall_text=$(cat)$nl
 	left=$1
 	while [ "$left" -gt 0 ]; do
-		printf '%s\n' "${kinstall_text%%"$nl"*}"
+		printf '%b\n' "${kinstall_text%%"$nl"*}"
 		kinstall_text=${kinstall_text#*"$nl"} left=$((left-1))
 	done
 }

@@ -23,11 +23,11 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// What a first installation may cost a host: scripts, those that give and take locks and
-// connections included, and processes. On a busy machine, fewer steps go together.
+// What a first installation may cost a host, from its first change to its last. A master takes
+// 20 scripts, and one or two more where a gate opens while a batch runs.
 const (
-	mostScripts   = 60
-	mostProcesses = 1100
+	mostScripts   = 22
+	mostProcesses = 720
 )
 
 var traces = flag.String("traces", "", "a directory for what strace says of the processes of each script")

@@ -254,7 +254,7 @@ func (e *Executor) checkRoom(sizes map[need]int64) error {
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
-		var all, atOnce int64
+		var all, atOnce int64 // the room for that is enough for uploadsPerBatch, which are unpacked one at a time
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {
 				atOnce += size

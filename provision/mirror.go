@@ -69,7 +69,7 @@ func (m *mirror) pass(ctx context.Context, t *task, n need, name string) (remote
 		return "", false
 	}
 	t.report("by way of " + m.host.Name)
-	err := m.fill(ctx, *t, n)
+	err := m.fill(inBatch(ctx, nil), *t, n)
 	m.sending.Lock()
 	defer m.sending.Unlock()
 	if failed() {

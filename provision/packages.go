@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -13,98 +14,61 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// packageManager is the one of a host's distribution. It does one thing at a time,
-// and takes seconds for that whatever it is: steps that want packages at the same
-// time have them installed by one call.
+// packageManager is the one of a host's distribution. It does one thing at a time.
 type packageManager struct {
 	busy       sync.Mutex
 	repository string // where that of a bundle lies on the host, "" if it does not; under busy
-
-	mu   sync.Mutex
-	next *installation // what the next call is to install; nil for nothing yet
 }
 
-// installation is one call for the packages of several steps.
-type installation struct {
-	tasks    []*task
-	packages []resource.Package
-	names    [][]string // of each package, as the host's distribution has them
-	ended    chan struct{}
-	errs     []error // by package; valid when ended is closed
+// wantedPackage is a step's part of a call of the package manager.
+type wantedPackage struct {
+	resource.Package
+	task *task
+	err  error
 }
 
-// batchTime is how long a call waits for steps that are begun at the same moment.
-const batchTime = 50 * time.Millisecond
+func (p *wantedPackage) names() []string { return p.Names(p.task.facts()) }
+
+// installation is one call, which takes seconds whatever it installs.
+type installation []*wantedPackage
 
 func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.packages.install(ctx, t, p)
+	wanted := &wantedPackage{Package: p, task: t}
+	err := together(ctx, wanted, t.machine.packages.install)
+	return t.item.Change.Record, cmp.Or(err, wanted.err)
 }
 
-// install returns when the package is installed, by this call or by that of
-// another step, or why it is not.
-func (m *packageManager) install(ctx context.Context, t *task, p resource.Package) error {
-	m.mu.Lock()
-	i := m.next
-	first := i == nil
-	if first {
-		i = &installation{ended: make(chan struct{})}
-		m.next = i
-	}
-	own := len(i.packages)
-	i.tasks, i.packages = append(i.tasks, t), append(i.packages, p)
-	i.names = append(i.names, p.Names(t.facts()))
-	m.mu.Unlock()
-	if first {
-		m.carryOut(ctx, i)
-	}
-	select {
-	case <-i.ended:
-		return i.errs[own]
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (m *packageManager) carryOut(ctx context.Context, i *installation) {
-	time.Sleep(batchTime)
+// install installs packages, and tells each that could not be why.
+func (m *packageManager) install(ctx context.Context, packages []*wantedPackage) error {
 	m.busy.Lock()
 	defer m.busy.Unlock()
-	m.mu.Lock()
-	m.next = nil // who comes from now on is of the next one
-	i.errs = make([]error, len(i.packages))
-	m.mu.Unlock()
-	for n := range i.errs {
-		i.errs[n] = errors.New("the installation ended early") // unless it comes to its end
+	err := installation(packages).run(ctx)
+	exit, ended := errors.AsType[*ssh.ExitError](err)
+	if !ended {
+		return err
 	}
-	defer close(i.ended)
-	err := i.run(ctx)
-	var exit *ssh.ExitError
-	for n, names := range i.names {
-		if i.errs[n] = err; !errors.As(err, &exit) {
-			continue
+	for _, p := range packages {
+		for _, name := range p.names() {
+			p.err = cmp.Or(p.err, explainPackage(name, p.task.label(), exit))
 		}
-		for _, name := range names {
-			if i.errs[n] = explainPackage(name, i.tasks[n].label(), exit); i.errs[n] != nil {
-				break
-			}
-		}
-		if e, ok := errors.AsType[*packageError](i.errs[n]); ok && e.sources && m.repository != "" {
+		if e, ok := errors.AsType[*packageError](p.err); ok && e.sources && m.repository != "" {
 			e.hint = "the bundle is the only source of packages: make it again for this inventory, with -packages-from a machine that is as up to date as the host"
 		}
 	}
+	return nil
 }
 
 // run installs the packages. While another program has a lock of the package manager, it
 // waits, and says for whom.
-func (i *installation) run(ctx context.Context) error {
-	t := i.tasks[0]
-	var links []string
-	for _, p := range i.packages {
+func (i installation) run(ctx context.Context) error {
+	t := i[0].task
+	var names, links []string
+	for _, p := range i {
+		names = append(names, p.names()...)
 		if p.Disables != "" {
 			links = append(links, p.Disables)
 		}
 	}
-	names := slices.Concat(i.names...)
 	script := aptScript(names, links, t.heldBack())
 	if t.executor.dnf(t.item.Step.Host) {
 		script = dnfScript(names)
@@ -129,16 +93,16 @@ func (i *installation) run(ctx context.Context) error {
 const locksAsked = time.Second
 
 // awaitLocks returns when nobody has a lock of the package manager.
-func (i *installation) awaitLocks(ctx context.Context) error {
-	machine, label := i.tasks[0].machine, i.tasks[0].label()
+func (i installation) awaitLocks(ctx context.Context) error {
+	machine, label := i[0].task.machine, i[0].task.label()
 	holder := "another program that installs packages"
 	for begin := time.Now(); ; {
 		found, err := machine.look(ctx, label, lockHolder)
 		if found = strings.TrimSpace(found); found != "" {
 			holder = found
 		}
-		for _, t := range i.tasks {
-			t.report("waiting for " + holder)
+		for _, p := range i {
+			p.task.report("waiting for " + holder)
 		}
 		select {
 		case <-time.After(locksAsked):

@@ -76,34 +76,6 @@ func TestPackageThatIsMissing(t *testing.T) {
 	}
 }
 
-// What is carried out together has one slot of its host, so that it holds nothing up.
-func TestCompaniesTakeOneSlot(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
-	f.hosts["shaolin"].revertible(t)
-	for _, name := range []string{"conntrack", "ethtool", "kmod"} {
-		f.step("shaolin", resource.Package{Name: name})
-	}
-	f.step("shaolin", resource.Hostname{Name: "shaolin"})
-	f.step("shaolin", resource.Sysctl{Key: "net.ipv4.ip_forward", Value: "1"})
-	e := f.executor()
-	e.delta = f.everything(t)
-	r := newRun(t.Context(), e)
-	for _, n := range r.nodes {
-		if !r.take(n) {
-			t.Errorf("%s has no slot", n.name())
-		}
-	}
-	if r.busy["shaolin"] != 2 || r.total != 2 {
-		t.Errorf("%d slots are taken on the host, %d in all, not 2", r.busy["shaolin"], r.total)
-	}
-	for _, n := range r.nodes {
-		r.release(n)
-	}
-	if r.busy["shaolin"] != 0 || r.total != 0 || r.joined[batch{"shaolin", "package"}] != 0 {
-		t.Errorf("slots are left taken: %v, %v", r.busy, r.joined)
-	}
-}
-
 // What another program has under its lock is waited for, and who that is is told.
 func TestPackageManagerIsBusy(t *testing.T) {
 	f := newFleet(t, Options{}, "huashan")

@@ -29,7 +29,6 @@ type revertHost struct {
 
 // join takes part in the session under way, or begins a new one.
 func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSession, error) {
-	ctx = inQueue(ctx, noQueue)
 	for {
 		h.mu.Lock()
 		s := h.session

@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +29,7 @@ type run struct {
 	changes   map[plan.StepID]bool // steps that this run is still to change
 	queue     []*graphNode         // ready to start, as soon as there is a slot
 	busy      map[string]int       // slots taken, by place
-	joined    map[batch]int        // steps under way that are carried out together
+	batches   map[hostBatch]int    // steps under way
 	total     int                  // slots taken on all hosts
 
 	unstaged   int  // of stageFirst, turns whose large files are not on their hosts yet
@@ -58,7 +57,7 @@ func newRun(ctx context.Context, e *Executor) *run {
 	delta := e.delta
 	r := &run{
 		executor: e, ctx: ctx, work: context.WithoutCancel(ctx),
-		nodes: buildGraph(delta), members: map[string]*graphNode{}, stoppedBy: map[string]plan.StepID{}, changes: map[plan.StepID]bool{}, busy: map[string]int{}, joined: map[batch]int{},
+		nodes: buildGraph(delta), members: map[string]*graphNode{}, stoppedBy: map[string]plan.StepID{}, changes: map[plan.StepID]bool{}, busy: map[string]int{}, batches: map[hostBatch]int{},
 		done: make(chan outcome), report: &Report{},
 	}
 	r.left = len(r.nodes)
@@ -181,34 +180,6 @@ func (r *run) ready(n *graphNode) {
 	}
 }
 
-// dispatch starts what is ready, as far as there are slots: what most waits
-// for comes first.
-func (r *run) dispatch() {
-	for progress := true; progress; {
-		progress = false
-		queue := r.queue
-		r.queue = nil
-		slices.SortStableFunc(queue, func(a, b *graphNode) int { return cmp.Compare(b.height, a.height) })
-		for _, n := range queue {
-			switch {
-			case r.ctx.Err() != nil && n.staging && r.unstaged > 0:
-				r.staged(n, outcome{node: n, kind: Skipped})
-				progress = true
-			case r.ctx.Err() != nil:
-				r.skip(n) // may add to the queue
-				progress = true
-			case r.take(n) && n.staging:
-				r.start(n, r.stage)
-			case n.slot:
-				r.start(n, r.carryOut)
-				progress = progress || n.with.together != "" // others may join it
-			default:
-				r.queue = append(r.queue, n)
-			}
-		}
-	}
-}
-
 // settle is called when a node is done with, and moves on what waited only
 // for it.
 func (r *run) settle(n *graphNode, ok bool) {
@@ -278,11 +249,12 @@ func (r *run) finish(o outcome) {
 // carryOut does a step's work. It runs in the step's goroutine.
 func (r *run) carryOut(n *graphNode) error {
 	item := n.item()
+	defer n.batch.leave()
 	r.executor.tell(Event{Kind: Started, Item: item})
-	ctx := inQueue(r.work, queueOf(item))
-	task, err := r.executor.begin(ctx, item)
+	task, err := r.executor.begin(r.work, item)
 	if err == nil {
-		err = task.carryOut(ctx)
+		task.batch = n.batch
+		err = task.carryOut(r.work)
 	}
 	if err == nil && task.started {
 		r.started.add(item)

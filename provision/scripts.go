@@ -56,8 +56,8 @@ func (m *machine) change(ctx context.Context, command ssh.Command) (ssh.Result, 
 		return m.transcript.change(command)
 	}
 	command = withText(command)
-	if queue := m.queueFor(ctx, command); queue != nil {
-		return m.changeJoined(ctx, queue, command)
+	if batchStepOf(ctx) != nil && len(command.Stdin) == 0 {
+		return m.changeTogether(ctx, &scriptPart{command: command})
 	}
 	name := m.host.Name
 	locks := m.fleet.locks.Load()
@@ -162,14 +162,23 @@ func (m *machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 // largestText is the most input, in bytes, that travels as a part of its script.
 const largestText = 256 << 10
 
-// withText has a script find its input in a variable, where that can be: each file then
-// takes a process less. All shells take lines of ASCII as they are.
+// withText has a script find its input in a variable, where that can be: it may then be a part
+// of another script. Shells differ in what they make of bytes beyond ASCII, so these are
+// escaped for printf's %b.
 func withText(command ssh.Command) ssh.Command {
 	input := command.Stdin
-	if len(input) == 0 || len(input) > largestText || bytes.ContainsFunc(input, func(r rune) bool { return r == 0 || r >= 0x80 }) {
+	if len(input) == 0 || len(input) > largestText || bytes.IndexByte(input, 0) >= 0 {
 		return command
 	}
-	command.Script, command.Stdin = "kinstall_text="+shell.Quote(string(input))+"\n"+command.Script, nil
+	var text []byte
+	for _, b := range input {
+		if b == '\\' || b >= 0x80 {
+			text = fmt.Appendf(text, `\0%03o`, b)
+		} else {
+			text = append(text, b)
+		}
+	}
+	command.Script, command.Stdin = "kinstall_text="+shell.Quote(string(text))+"\n"+command.Script, nil
 	return command
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // stateKeeper is the state of one host while it is worked on. What steps
@@ -20,8 +19,6 @@ type stateKeeper struct {
 	changes, written int
 
 	writing sync.Mutex
-	// starting is held by the script that records what it starts, see startAndRecord.
-	starting sync.Mutex
 }
 
 func (k *stateKeeper) load(state fact.State) {
@@ -94,22 +91,27 @@ func (k *stateKeeper) take() []byte {
 	return k.state.Format()
 }
 
-// with returns the state with one more record, and how many changes it has without.
-func (k *stateKeeper) with(id resource.ID, record fact.Record) (fact.State, int) {
+// with returns the state with more records, and how many changes it has without.
+func (k *stateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	next := stateKeeper{state: k.state}
 	next.state.Resources = maps.Clone(next.state.Resources)
-	next.set(id, record)
+	for id, record := range records {
+		next.set(id, record)
+	}
 	return next.state, k.changes
 }
 
 // recorded is called when the host has what with returned.
-func (k *stateKeeper) recorded(id resource.ID, record fact.Record, changes int) {
+func (k *stateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	more := k.changes > changes // has come since
-	if k.set(id, record); !more {
+	for id, record := range records {
+		k.set(id, record)
+	}
+	if !more {
 		k.written = k.changes
 	}
 }
@@ -136,7 +138,7 @@ func (m *machine) flush(ctx context.Context) error {
 	if data == nil {
 		return nil
 	}
-	err := m.writeFile(inQueue(ctx, briefQueue), stateWrite(data))
+	err := m.writeFile(inBatch(ctx, nil), stateWrite(data))
 	if err != nil {
 		m.state.touch()
 	}
@@ -155,27 +157,27 @@ func stateWrite(data []byte) fileWrite {
 	}
 }
 
-// startAndRecord runs a script that starts a program, which writes the host's state, too,
-// with what is to be remembered of that. It does not in a member's turn, which is recorded
-// when the member was seen to work, nor where the host may undo the step, nor while
-// another script does the same.
-func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
-	m := t.machine
-	if !t.alone || t.item.RevertsItself() || !m.state.starting.TryLock() {
-		return m.script(ctx, t.label(), script)
-	}
-	defer m.state.starting.Unlock()
+// recordWith is flush for records that hold only if the script that writes them succeeds.
+func (m *machine) recordWith(records map[resource.ID]fact.Record, write func(state fileWrite) (ok bool)) {
 	m.state.writing.Lock()
 	defer m.state.writing.Unlock()
 	m.state.claim(m.fleet.inventory.Cluster.Name)
-	record.Unproven = t.item.Step.Rollout != nil
-	next, changes := m.state.with(t.item.Step.Resource.ID(), record)
-	write := stateWrite(next.Format())
-	_, err := m.change(ctx, ssh.Command{
-		Label: t.label(), Script: scriptHeader + "{\n" + script + "} </dev/null\n" + placeScript(write, "sent"), Stdin: write.content, Root: true,
-	})
-	if t.recorded = err == nil; t.recorded {
-		m.state.recorded(t.item.Step.Resource.ID(), record, changes)
+	next, changes := m.state.with(records)
+	if write(stateWrite(next.Format())) {
+		m.state.recorded(records, changes)
 	}
+}
+
+// startAndRecord runs a script that starts a program, and has the same script record that in
+// the host's state. It does not in a member's turn, which is recorded when the member was seen
+// to work, nor where the host may undo the step.
+func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
+	if t.batch == nil || t.item.RevertsItself() {
+		return t.machine.script(ctx, t.label(), script)
+	}
+	record.Unproven = t.item.Step.Rollout != nil
+	part := &scriptPart{command: command(t.label(), scriptHeader+script), records: map[resource.ID]fact.Record{t.item.Step.Resource.ID(): record}}
+	_, err := t.machine.changeTogether(ctx, part)
+	t.recorded = part.recorded
 	return err
 }

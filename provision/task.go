@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -19,7 +18,7 @@ type task struct {
 	item     plan.Item
 	report   func(text string) // tells the user how far it is
 	staged   string            // where an artifact's file lies on the host already; "" if it does not
-	alone    bool              // it is no part of a member's turn
+	batch    *batchStep        // nil for a step by itself, or in a member's turn
 	recorded bool              // the host's state has what is to be remembered of it
 	started  bool              // a process was started that is not seen to work yet
 }
@@ -76,7 +75,8 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	err := t.revertible(ctx, func(ctx context.Context) (err error) {
 		ctx, cancel := t.limited(ctx)
 		defer cancel()
-		record, err = apply(ctx, t)
+		defer t.batch.leave() // before it waits for the others to confirm
+		record, err = apply(inBatch(ctx, t.batch), t)
 		return err
 	})
 	return record, err
@@ -112,7 +112,6 @@ func (t *task) carryOut(ctx context.Context) error {
 		t.machine.state.put(r.ID(), record)
 	}
 	if d, _ := resource.Describe(kind); d.RecordAtOnce && !t.recorded {
-		time.Sleep(joinTime) // with what ends at the same moment
 		return t.machine.flush(ctx)
 	}
 	return nil
@@ -127,7 +126,6 @@ func (t *task) start(ctx context.Context) (fact.Record, error) {
 		t.started, record.Unproven = true, true
 		return record, nil
 	}
-	t.alone = true
 	record, err := t.perform(ctx)
 	_, process := processOf(t.item)
 	t.started = process && t.item.Step.Rollout != nil && !record.Empty()

@@ -122,9 +122,9 @@ func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name
 	if err != nil {
 		return "", err
 	}
-	remote = path.Join(staging, name)
 	report := t.transfer("uploading")
-	return remote, client.Upload(ctx, content, size, remote, 0o600, func(sent int64) { report(sent, size) })
+	file := ssh.File{Path: path.Join(staging, name), Content: content, Size: size, Progress: func(sent int64) { report(sent, size) }}
+	return file.Path, together(ctx, file, func(ctx context.Context, files []ssh.File) error { return client.Upload(ctx, files...) })
 }
 
 // transferInterval lies between two reports of how far a transfer is: they come

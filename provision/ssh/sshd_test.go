@@ -197,16 +197,16 @@ func TestOpenSSH(t *testing.T) {
 			t.Fatal(err)
 		}
 		content := randomBytes(t, 20<<20+7)
-		if err := c.Upload(t.Context(), bytes.NewReader(content), int64(len(content)), dir+"/a", 0o640, nil); err != nil {
+		if err := upload(t.Context(), c, bytes.NewReader(content), int64(len(content)), dir+"/a", nil); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(dir + "/a"); err != nil || digest(got) != digest(content) {
 			t.Errorf("%d of %d bytes arrived, %v", len(got), len(content), err)
 		}
-		if err := c.Upload(t.Context(), bytes.NewReader(content), int64(len(content)), dir+"/a", 0o640, nil); err == nil || !strings.Contains(err.Error(), "exist") {
+		if err := upload(t.Context(), c, bytes.NewReader(content), int64(len(content)), dir+"/a", nil); err == nil || !strings.Contains(err.Error(), "exist") {
 			t.Errorf("Upload over an existing file = %v", err)
 		}
-		if err := c.Upload(t.Context(), bytes.NewReader(content), int64(len(content))+1, dir+"/b", 0o640, nil); err == nil {
+		if err := upload(t.Context(), c, bytes.NewReader(content), int64(len(content))+1, dir+"/b", nil); err == nil {
 			t.Error("a short source was accepted")
 		}
 		if _, err := os.Stat(dir + "/b"); !errors.Is(err, os.ErrNotExist) {

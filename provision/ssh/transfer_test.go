@@ -43,6 +43,42 @@ func dialRaw(t *testing.T, s *sshtest.Server) *gossh.Client {
 	return c
 }
 
+func upload(ctx context.Context, c *ssh.Client, r io.Reader, size int64, path string, progress func(int64)) error {
+	return c.Upload(ctx, ssh.File{Path: path, Content: r, Size: size, Progress: progress})
+}
+
+// Several files arrive by one command, all of them or none.
+func TestUploadSeveral(t *testing.T) {
+	c := dial(t, sshtest.New(t, sshtest.Options{}).Target("emei"))
+	sizes := []int{3<<20 + 1, 0, 1 << 20, 1, 2<<20 - 1}
+	for short := -1; short < len(sizes); short++ {
+		dir, contents := t.TempDir(), map[string][]byte{}
+		var files []ssh.File
+		for i, size := range sizes {
+			path := filepath.Join(dir, "it's "+string(rune('a'+i)))
+			if contents[path] = randomBytes(t, size); i == short {
+				size++
+			}
+			files = append(files, ssh.File{Path: path, Content: iotest.DataErrReader(bytes.NewReader(contents[path])), Size: int64(size)})
+		}
+		err := c.Upload(t.Context(), files...)
+		if short >= 0 {
+			if left, _ := os.ReadDir(dir); err == nil || len(left) > 0 {
+				t.Errorf("file %d is too short: Upload = %v, and leaves %v", short, err, left)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for path, want := range contents {
+			if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
+				t.Errorf("%s: %d bytes for %d, %v", path, len(got), len(want), err)
+			}
+		}
+	}
+}
+
 func TestUpload(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	c := dial(t, s.Target("emei"))
@@ -52,7 +88,7 @@ func TestUpload(t *testing.T) {
 		var sent int64
 		// A reader of which the size can't be guessed.
 		src := io.MultiReader(iotest.HalfReader(bytes.NewReader(content)))
-		if err := c.Upload(t.Context(), src, int64(size), path, 0o640, func(n int64) { sent = n }); err != nil {
+		if err := upload(t.Context(), c, src, int64(size), path, func(n int64) { sent = n }); err != nil {
 			t.Fatal(err)
 		}
 		got, err := os.ReadFile(path)
@@ -62,7 +98,7 @@ func TestUpload(t *testing.T) {
 		if digest(got) != digest(content) || sent != int64(size) {
 			t.Errorf("%d bytes: %d arrived, progress says %d", size, len(got), sent)
 		}
-		if info, _ := os.Stat(path); info.Mode().Perm() != 0o640 {
+		if info, _ := os.Stat(path); info.Mode().Perm() != 0o600 {
 			t.Errorf("mode %v", info.Mode())
 		}
 	}
@@ -84,7 +120,7 @@ func TestUploadFailures(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			path := filepath.Join(s.Dir, "partial")
-			err := c.Upload(t.Context(), tt.reader, tt.size, path, 0o600, nil)
+			err := upload(t.Context(), c, tt.reader, tt.size, path, nil)
 			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.HasPrefix(err.Error(), "emei: upload "+path) {
 				t.Errorf("Upload = %v", err)
 			}
@@ -98,7 +134,7 @@ func TestUploadFailures(t *testing.T) {
 		if err := os.WriteFile(path, []byte("keep"), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Upload(t.Context(), bytes.NewReader(content), int64(len(content)), path, 0o600, nil); err == nil || !strings.Contains(err.Error(), "exist") {
+		if err := upload(t.Context(), c, bytes.NewReader(content), int64(len(content)), path, nil); err == nil || !strings.Contains(err.Error(), "exist") {
 			t.Errorf("Upload = %v", err)
 		}
 		if got, _ := os.ReadFile(path); string(got) != "keep" {
@@ -106,7 +142,7 @@ func TestUploadFailures(t *testing.T) {
 		}
 	})
 	t.Run("no such directory", func(t *testing.T) {
-		err := c.Upload(t.Context(), bytes.NewReader(content), int64(len(content)), filepath.Join(s.Dir, "no", "file"), 0o600, nil)
+		err := upload(t.Context(), c, bytes.NewReader(content), int64(len(content)), filepath.Join(s.Dir, "no", "file"), nil)
 		if err == nil || !strings.Contains(err.Error(), "exist") {
 			t.Errorf("Upload = %v", err)
 		}
@@ -114,7 +150,7 @@ func TestUploadFailures(t *testing.T) {
 	t.Run("cancelled", func(t *testing.T) {
 		path := filepath.Join(s.Dir, "cancelled")
 		ctx, cancel := context.WithCancel(t.Context())
-		err := c.Upload(ctx, bytes.NewReader(content), int64(len(content)), path, 0o600, func(n int64) {
+		err := upload(ctx, c, bytes.NewReader(content), int64(len(content)), path, func(n int64) {
 			if n > 1<<20 {
 				cancel()
 			}
@@ -127,7 +163,7 @@ func TestUploadFailures(t *testing.T) {
 		}
 	})
 	t.Run("connection lost", func(t *testing.T) {
-		err := c.Upload(t.Context(), bytes.NewReader(content), int64(len(content)), filepath.Join(s.Dir, "lost"), 0o600, func(n int64) {
+		err := upload(t.Context(), c, bytes.NewReader(content), int64(len(content)), filepath.Join(s.Dir, "lost"), func(n int64) {
 			if n > 1<<20 {
 				s.DropConnections()
 			}
@@ -155,7 +191,7 @@ func TestStagingDir(t *testing.T) {
 	if info.Mode() != os.ModeDir|0o700 {
 		t.Errorf("mode %v", info.Mode())
 	}
-	if err := c.Upload(t.Context(), strings.NewReader("x"), 1, dir+"/file", 0o600, nil); err != nil {
+	if err := upload(t.Context(), c, strings.NewReader("x"), 1, dir+"/file", nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Close(); err != nil {

@@ -2,12 +2,14 @@ package ssh
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/kinstall/kinstall/provision/shell"
@@ -16,26 +18,51 @@ import (
 // abortTimeout bounds the removal of a partial file after ctx has ended.
 const abortTimeout = 5 * time.Second
 
-// Upload writes the next size bytes of r to a new file on the host, as the login
-// user. An existing file is an error. The file has mode 0600 until it is complete,
-// then mode; on any error it is removed.
-//
-// progress, if set, is called with the number of bytes read from r so far, from
-// one goroutine at a time; some 2 MB of them may not have arrived yet. r may
-// still be read from for a moment after ctx has ended.
-func (c *Client) Upload(ctx context.Context, r io.Reader, size int64, remotePath string, mode os.FileMode, progress func(sent int64)) error {
-	source := &source{ctx: ctx, r: io.LimitReader(r, size), size: size, progress: progress}
-	cmd := Command{Label: "upload " + remotePath, upload: source, Script: fmt.Sprintf(`umask 077
+// File is one to upload.
+type File struct {
+	Path    string // on the host
+	Content io.Reader
+	Size    int64 // so many bytes are read
+	// Progress, if set, is called with the number of bytes read so far, from one goroutine
+	// at a time; some 2 MB of them may not have arrived yet.
+	Progress func(sent int64)
+}
+
+// uploadScript takes PATH SIZE of each file as arguments, and their contents, one after the
+// other, as input. With these flags dd reads no byte of the next file.
+const uploadScript = `umask 077
 set -C
-: >%[1]s || exit
-if cat >>%[1]s; then
-	came=$(stat -c %%s -- %[1]s)
-	if [ "$came" -eq "$kinstall_stdin" ]; then exec chmod %04[2]o -- %[1]s; fi
-	echo "$came of $kinstall_stdin bytes arrived" >&2
-fi
-rm -f -- %[1]s
-exit 1
-`, shell.Quote(remotePath), mode.Perm())}
+receive() {
+	true >"$1" || return
+	if [ "$#" -gt 2 ]; then
+		dd bs=1048576 count="$2" iflag=count_bytes,fullblock status=none >>"$1" && others "$@" && return
+	elif cat >>"$1"; then
+		came=$(stat -c %s -- "$1")
+		if [ "$came" -eq "$2" ]; then return; fi
+		echo "$came of $2 bytes arrived" >&2
+	fi
+	rm -f -- "$1"
+	return 1
+}
+others() { shift 2; receive "$@"; }
+receive`
+
+// Upload writes new files of mode 0600 on the host, as the login user, by one command. An
+// existing file is an error; on any error none of the new ones is left. Contents may
+// still be read from for a moment after ctx has ended.
+func (c *Client) Upload(ctx context.Context, files ...File) error {
+	// The largest goes last: if it has arrived whole, all have.
+	files = slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Size, b.Size) })
+	source := &source{ctx: ctx, files: files}
+	var arguments []string
+	for _, f := range files {
+		source.size += f.Size
+		arguments = append(arguments, f.Path, strconv.FormatInt(f.Size, 10))
+	}
+	cmd := Command{Label: "upload " + files[0].Path, upload: source, Script: uploadScript + " " + shell.Join(arguments...) + "\n"}
+	if len(files) > 1 {
+		cmd.Label += fmt.Sprintf(" and %d more", len(files)-1)
+	}
 	// With ctx the source ends, which has the script remove the file. It is killed if it
 	// does not end by that.
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
@@ -53,24 +80,29 @@ exit 1
 
 // source is what is uploaded. It ends with ctx.
 type source struct {
-	ctx      context.Context
-	r        io.Reader
-	size     int64 // in bytes, as announced
-	sent     int64
-	progress func(int64)
-	err      error
+	ctx   context.Context
+	size  int64  // of all files
+	files []File // that are left
+	sent  int64  // of the first of them
+	err   error
 }
 
 func (s *source) Read(b []byte) (int, error) {
-	if err := s.ctx.Err(); err != nil {
-		return 0, err
+	for len(s.files) > 0 && s.sent == s.files[0].Size {
+		s.files, s.sent = s.files[1:], 0
 	}
-	n, err := s.r.Read(b)
-	if s.sent += int64(n); n > 0 && s.progress != nil {
-		s.progress(s.sent)
+	if len(s.files) == 0 || s.ctx.Err() != nil {
+		return 0, cmp.Or(s.ctx.Err(), io.EOF)
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
+	f := s.files[0]
+	n, err := io.LimitReader(f.Content, f.Size-s.sent).Read(b)
+	if s.sent += int64(n); n > 0 && f.Progress != nil {
+		f.Progress(s.sent)
+	}
+	if !errors.Is(err, io.EOF) {
 		s.err = err
+	} else if s.sent == f.Size {
+		err = nil
 	}
 	return n, err
 }

@@ -1,0 +1,130 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// scriptPart is a step's part of the script of its batch.
+type scriptPart struct {
+	command    ssh.Command
+	repeatable bool
+	// records go into the host's state by the same script, if all its parts succeed.
+	records map[resource.ID]fact.Record
+
+	result   ssh.Result
+	err      error
+	recorded bool
+}
+
+// changeTogether is change for a step of a batch.
+func (m *machine) changeTogether(ctx context.Context, part *scriptPart) (ssh.Result, error) {
+	part.command.Script = opening(ctx) + part.command.Script
+	part.repeatable = batchStepOf(ctx).repeatable
+	err := together(context.WithValue(ctx, openingKey{}, ""), part, m.runParts)
+	return part.result, cmp.Or(err, part.err)
+}
+
+// runParts runs the script of a batch, and gives each part its outcome.
+func (m *machine) runParts(ctx context.Context, parts []*scriptPart) error {
+	records := map[resource.ID]fact.Record{}
+	for _, p := range parts {
+		maps.Copy(records, p.records)
+	}
+	switch {
+	case len(records) > 0:
+		m.recordWith(records, func(state fileWrite) bool {
+			recorded := m.runJoined(ctx, parts, &state) == nil
+			for _, p := range parts {
+				p.recorded = recorded
+			}
+			return recorded
+		})
+	case len(parts) == 1:
+		parts[0].result, parts[0].err = m.change(ctx, parts[0].command)
+	default:
+		_ = m.runJoined(ctx, parts, nil)
+	}
+	return nil
+}
+
+// runJoined runs joinedScript. If no part fails, that writes the state, unless it is nil. The
+// error is nil if all of it succeeded.
+func (m *machine) runJoined(ctx context.Context, parts []*scriptPart, state *fileWrite) error {
+	label, mark := parts[0].command.Label, "kinstall_"+ssh.NewToken()
+	if len(parts) > 1 {
+		label += fmt.Sprintf(" and %d more", len(parts)-1)
+	}
+	joined := command(label, joinedScript(parts, mark))
+	if state != nil {
+		joined.Script += "[ -z \"$kinstall_failed\" ] || exit 0\nbegin\n" + placeScript(*state, "sent")
+		joined.Stdin = state.content
+	}
+	result, err := m.change(ctx, joined)
+	printed, said := string(result.Stdout), strings.Split(string(result.Stderr), mark+"\n")
+	failed := err
+	for i, p := range parts {
+		output, rest, ended := strings.Cut(printed, mark+" ")
+		code, rest, _ := strings.Cut(rest, "\n")
+		exit, garbled := strconv.Atoi(code)
+		printed, p.result = rest, ssh.Result{Stdout: []byte(output), ExitCode: exit}
+		switch {
+		case !ended:
+			p.err = cmp.Or(err, fmt.Errorf("%s: %s: it was not seen to end; apply again to find out", m.host.Name, p.command.Label))
+		case garbled != nil || exit != 0:
+			// Of very much that was said, the middle is missing.
+			p.err = &ssh.ExitError{Host: m.host.Name, Command: p.command.Label, ExitCode: exit, Stderr: []byte(said[min(i, len(said)-1)])}
+		}
+		failed = cmp.Or(failed, p.err)
+	}
+	return failed
+}
+
+// joinedScript runs parts one after the other, and sets kinstall_failed if one fails.
+// Behind what each part prints comes a line with the mark and its exit code; on standard
+// error the mark follows what it has said.
+//
+// Repeatable parts are first run by one shell, which saves most processes, and puts no file in
+// its place before all of them have come to their end. Where that fails, each is run by
+// itself, and says what is the matter.
+func joinedScript(parts []*scriptPart, mark string) string {
+	var b, names strings.Builder
+	fmt.Fprintf(&b, "begin() {\n%s}\n", scriptHeader)
+	for i, p := range parts {
+		fmt.Fprintf(&b, "step%d() {\nkinstall_text=\n%s\n}\n", i, strings.Replace(p.command.Script, scriptHeader, "", 1))
+		fmt.Fprintf(&names, " step%d", i)
+	}
+	if !slices.ContainsFunc(parts, func(p *scriptPart) bool { return !p.repeatable }) {
+		fmt.Fprintf(&b, `(
+begin
+later=yes
+for step in%s; do $step; done
+place
+exit 100 # no step has ended the shell
+) >/dev/null 2>&1
+if [ "$?" = 100 ]; then
+	for step in%[1]s; do echo '%[2]s 0'; done
+	exit
+fi
+`, names.String(), mark)
+	}
+	fmt.Fprintf(&b, `kinstall_failed=
+for step in%s; do
+	(begin; $step) </dev/null
+	set -- "$?"
+	[ "$1" = 0 ] || kinstall_failed=yes
+	echo "%[2]s $1"
+	echo %[2]s >&2
+done
+`, names.String(), mark)
+	return b.String()
+}

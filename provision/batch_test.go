@@ -1,0 +1,176 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// joinedStep is found once for each script that goes with others, joinedMark once for
+// all of them; the mark is its submatch.
+var (
+	joinedStep = regexp.MustCompile(`(?m)^step\d+\(\) \{$`)
+	joinedMark = regexp.MustCompile(`echo "(kinstall_\w+) \$1"`)
+)
+
+const awkward = "it's $HOME `x` \\c \\0101 %s \x81\x88\xff1 …\\\n"
+
+// Files that are to be written at the same time go to the host together; one that can't
+// be written keeps none of the others from it, and says why.
+func TestBatchedStepsShareScripts(t *testing.T) {
+	needRoot(t)
+	f := newFleet(t, Options{}, "shaolin")
+	dir := t.TempDir()
+	own := resource.Ownership{Mode: 0o640, Owner: "root", Group: "root"}
+	const files = 20
+	for i := range files {
+		f.step("shaolin", resource.File{Path: filepath.Join(dir, fmt.Sprint(i)), Ownership: own, Content: strings.Repeat(awkward, i)})
+	}
+	if err := os.WriteFile(filepath.Join(dir, "in-the-way"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f.step("shaolin", resource.File{Path: filepath.Join(dir, "in-the-way", "x"), Ownership: own, Content: "x"})
+	report, err := f.executor().Apply(t.Context(), f.everything(t))
+	var exit *ssh.ExitError
+	if !errors.As(err, &exit) || !strings.Contains(string(exit.Stderr), "in-the-way") || strings.Contains(string(exit.Stderr), "kinstall_") {
+		t.Errorf("Apply = %v", err)
+	}
+	if report.Count(Finished) != files || report.Count(Failed) != 1 {
+		t.Errorf("%d steps finished, %d failed", report.Count(Finished), report.Count(Failed))
+	}
+	for i := range files {
+		if got, err := os.ReadFile(filepath.Join(dir, fmt.Sprint(i))); err != nil || string(got) != strings.Repeat(awkward, i) {
+			t.Errorf("file %d: %q, %v", i, got, err)
+		}
+	}
+	if report.Execs > files/2 {
+		t.Errorf("%d scripts for %d files", report.Execs, files)
+	}
+}
+
+// Steps of whose end the host says nothing are not done.
+func TestBatchedStepsWithoutAnEnd(t *testing.T) {
+	f := newFleet(t, Options{}, "shaolin")
+	joined := 0
+	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {
+		joined += len(joinedStep.FindAllString(script, -1))
+		return 0, true
+	}
+	for i := range 20 {
+		f.step("shaolin", resource.File{Path: fmt.Sprint("/test/", i), Content: "x\n"})
+	}
+	report, err := f.executor().Apply(t.Context(), f.everything(t))
+	if joined == 0 || err == nil || report.Count(Failed) != joined {
+		t.Errorf("%d steps went together, %d failed: %v", joined, report.Count(Failed), err)
+	}
+}
+
+// When a script is killed, the steps that it has not reached fail, and say how it ended.
+func TestBatchedStepsThatAreKilled(t *testing.T) {
+	f := newFleet(t, Options{}, "shaolin")
+	killed := 0
+	f.hosts["shaolin"].answer = func(script string, stdout, _ io.Writer) (int, bool) {
+		mark := joinedMark.FindStringSubmatch(script)
+		if mark == nil {
+			return 0, true
+		}
+		killed += len(joinedStep.FindAllString(script, -1)) - 1
+		fmt.Fprintf(stdout, "%s 0\n", mark[1])
+		return 137, true
+	}
+	for i := range 20 {
+		f.step("shaolin", resource.File{Path: fmt.Sprint("/test/", i), Content: "x\n"})
+	}
+	report, _ := f.executor().Apply(t.Context(), f.everything(t))
+	if killed == 0 || report.Count(Failed) != killed {
+		t.Errorf("%d steps were not reached, %d failed", killed, report.Count(Failed))
+	}
+	for _, r := range report.Results {
+		var exit *ssh.ExitError
+		if r.Kind == Failed && (!errors.As(r.Err, &exit) || exit.ExitCode != 137) {
+			t.Errorf("%v", r.Err)
+		}
+	}
+}
+
+// Programs that are ready start by one script, after the host's files. Each has its own
+// outcome, and the host's state has those that started.
+func TestProgramsShareAScript(t *testing.T) {
+	needRoot(t)
+	for _, broken := range []string{"none", "b.service"} {
+		f := newFleet(t, Options{}, "shaolin")
+		h, file := f.hosts["shaolin"], filepath.Join(t.TempDir(), "config")
+		h.program(t, "journalctl", "")
+		h.program(t, "systemctl", `[ "$1" = restart ] || exit 0
+[ -e `+file+` ] || exit 9
+if [ "$3" = `+broken+` ]; then echo "$3 is broken" >&2; exit 1; fi`)
+		units := []string{"a.service", "b.service", "c.service"}
+		for _, name := range units {
+			f.step("shaolin", resource.Unit{Name: name, Inputs: []resource.Input{resource.File{Path: file, Content: "x"}}})
+		}
+		f.step("shaolin", resource.File{Path: file, Content: "x"})
+		scripts := 0
+		h.answer = func(script string, _, _ io.Writer) (int, bool) {
+			if strings.Contains(script, "systemctl enable") {
+				scripts++
+			}
+			return 0, false
+		}
+		report, err := f.executor().Apply(t.Context(), f.everything(t))
+		if (err == nil) != (broken == "none") || err != nil && (report.Count(Failed) != 1 || !strings.Contains(err.Error(), "b.service is broken")) {
+			t.Errorf("%s is broken: %d steps failed: %v", broken, report.Count(Failed), err)
+		}
+		if scripts != 1 {
+			t.Errorf("%d scripts started programs", scripts)
+		}
+		state, err := os.ReadFile(h.path(fact.StatePath))
+		for _, name := range units {
+			if strings.Contains(string(state), name) == (name == broken) {
+				t.Errorf("%s is broken, and of %s the state says: %s, %v", broken, name, state, err)
+			}
+		}
+	}
+}
+
+// A batch waits for its slowest step, and not for one that has left.
+func TestTogether(t *testing.T) {
+	const steps = 4
+	b := make(batch, steps)
+	go b.serve(steps)
+	var calls []string
+	numbers := func(_ context.Context, jobs []int) error { calls = append(calls, fmt.Sprint(jobs)); return nil }
+	words := func(_ context.Context, jobs []string) error {
+		calls = append(calls, fmt.Sprint(jobs))
+		panic("no words")
+	}
+	panics.Each(steps, func(i int) {
+		s := &batchStep{batch: b, index: i}
+		defer s.leave()
+		ctx := inBatch(t.Context(), s)
+		switch i {
+		case 1:
+			return
+		case 2:
+			if err := together(ctx, "two", words); err == nil {
+				t.Error("a panic is no error")
+			}
+		}
+		if err := together(ctx, i, numbers); err != nil {
+			t.Error(err)
+		}
+	})
+	if got, want := strings.Join(calls, " "), "[0 3] [two] [2]"; got != want {
+		t.Errorf("calls: %s, want %s", got, want)
+	}
+}
