@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // What this machine lacks is said once for all hosts, and none is dialled.
 func TestCheckAccess(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang", "emei")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	names := []string{"shaolin", "wudang", "emei"}
 	if err := f.CheckAccess(t.Context(), names); err != nil {
 		t.Fatalf("with keys and known_hosts: %v", err)
@@ -24,9 +26,9 @@ func TestCheckAccess(t *testing.T) {
 	f.inventory.Hosts[1].SSH.KeyFiles = []string{filepath.Join(dir, "gone")}
 	f.inventory.Hosts[2].SSH.KeyFiles = []string{public}
 	f.inventory.Hosts[2].SSH.KnownHosts = filepath.Join(dir, "no_known_hosts")
-	other := f.other(t, Options{})
+	other := f.other(t, fleet.Options{})
 	err := other.CheckAccess(t.Context(), names)
-	var access *AccessError
+	var access *fleet.AccessError
 	if !errors.As(err, &access) {
 		t.Fatalf("CheckAccess: %v", err)
 	}
@@ -39,10 +41,10 @@ func TestCheckAccess(t *testing.T) {
 		t.Errorf("hint: %q", hint)
 	}
 	f.inventory.Hosts[2].SSH.KeyFiles = []string{f.hosts["emei"].ClientKey}
-	if err := f.other(t, Options{}).CheckAccess(t.Context(), []string{"emei"}); err == nil || !strings.Contains(err.Error(), "known_hosts: ") {
+	if err := f.other(t, fleet.Options{}).CheckAccess(t.Context(), []string{"emei"}); err == nil || !strings.Contains(err.Error(), "known_hosts: ") {
 		t.Errorf("without known_hosts: %v", err)
 	}
-	if err := f.other(t, Options{TrustOnFirstUse: true}).CheckAccess(t.Context(), []string{"emei"}); err != nil {
+	if err := f.other(t, fleet.Options{TrustOnFirstUse: true}).CheckAccess(t.Context(), []string{"emei"}); err != nil {
 		t.Errorf("the first host that is trusted writes known_hosts: %v", err)
 	}
 	for name, h := range f.hosts {

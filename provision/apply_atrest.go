@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 const (
@@ -31,7 +32,7 @@ func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionSta
 	record, err := t.encryptionFile(ctx, s.EncryptionConfig)
 	if err == nil {
 		record.Unproven = !s.Read
-		t.machine.state.put(s.EncryptionConfig.ID(), record)
+		t.machine.State.Put(s.EncryptionConfig.ID(), record)
 	}
 	return fact.Record{}, err
 }
@@ -39,7 +40,7 @@ func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionSta
 // encryptionFile writes the file and sees that the API server has read it, where one
 // runs with it. One that does not take it gets the former file back.
 func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) (fact.Record, error) {
-	secrets := t.executor.Fleet.authorities.EncryptionKey
+	secrets := t.executor.Fleet.Authorities.EncryptionKey
 	content, err := c.Keyring.Render(secrets)
 	if err != nil {
 		return fact.Record{}, err
@@ -50,8 +51,8 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 			return fact.Record{}, err
 		}
 	}
-	write := fileWrite{label: t.label(), path: c.Path, content: content, own: c.Own(), before: before}
-	if err := t.machine.writeFile(ctx, write); err != nil {
+	write := fleet.FileWrite{Label: t.label(), Path: c.Path, Content: content, Own: c.Own(), Before: before}
+	if err := t.machine.WriteFile(ctx, write); err != nil {
 		return fact.Record{}, err
 	}
 	digest := resource.SHA256(content)
@@ -67,8 +68,8 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 		return fact.Record{}, failure
 	}
 	if content, err = c.Before.Render(secrets); err == nil {
-		write.content, write.before = content, digest
-		err = t.machine.writeFile(context.WithoutCancel(ctx), write)
+		write.Content, write.Before = content, digest
+		err = t.machine.WriteFile(context.WithoutCancel(ctx), write)
 	}
 	if err != nil {
 		return fact.Record{}, errors.Join(failure, fmt.Errorf("the former file was not put back: %w", err))
@@ -79,7 +80,7 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 // expected is the digest of a file that holds what it is to hold just before, or
 // already what it will.
 func (t *task) expected(ctx context.Context, c resource.EncryptionConfig) (string, error) {
-	facts, _, err := t.machine.ask(ctx, c.Queries())
+	facts, _, err := t.machine.Ask(ctx, c.Queries())
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +89,7 @@ func (t *task) expected(ctx context.Context, c resource.EncryptionConfig) (strin
 		return "", err
 	}
 	if !exists || !found.Fits(c.Before) && !found.Fits(c.Keyring) {
-		return "", fmt.Errorf("%s: %w", c.Path, ErrStale)
+		return "", fmt.Errorf("%s: %w", c.Path, fleet.ErrStale)
 	}
 	file, err := facts.File(c.Path)
 	return file.SHA256, err
@@ -96,7 +97,7 @@ func (t *task) expected(ctx context.Context, c resource.EncryptionConfig) (strin
 
 // awaitRead waits until the host's API server has read the file.
 func (t *task) awaitRead(ctx context.Context, path, digest string) error {
-	facts, _, err := t.machine.ask(ctx, []fact.Query{{Kind: fact.KindFile, Name: path}})
+	facts, _, err := t.machine.Ask(ctx, []fact.Query{{Kind: fact.KindFile, Name: path}})
 	if err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (t *task) awaitRead(ctx context.Context, path, digest string) error {
 
 // hasRead implements checker.
 func (e clusterChecks) hasRead(ctx context.Context, host, digest string, since time.Time) error {
-	instance, err := e.instance(e.Fleet.apiServer(host))
+	instance, err := e.instance(e.Fleet.APIServer(host))
 	if err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func (e clusterChecks) hasRead(ctx context.Context, host, digest string, since t
 // applyRewrite goes on until etcd holds all objects as they are to lie there: what was
 // written on the way by a request that an API server had begun before is seen then.
 func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, longStepTime)
+	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()
 	defer context.AfterFunc(t.executor.stopping, cancel)()
 	members, config, err := t.executor.etcd(ctx)

@@ -14,6 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func (c *fakeChecks) hasRead(_ context.Context, host, digest string, _ time.Time) error {
@@ -31,7 +32,7 @@ const encryptionFile = "/etc/kubernetes/encryption/config.yaml"
 func withStorageKeys(t *testing.T) (f *testFleet, path string) {
 	t.Helper()
 	needRoot(t)
-	f = newFleet(t, Options{}, "shaolin")
+	f = newFleet(t, fleet.Options{}, "shaolin")
 	path = f.hosts["shaolin"].path(encryptionFile)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
@@ -89,7 +90,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	if text := h.read(t, path); !strings.Contains(text, secret) || !strings.Contains(text, "name: old") {
 		t.Errorf("the file:\n%s", text)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("a second plan changes %v", found)
 	}
@@ -116,7 +117,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	stage := resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("old", "new"), Before: ring("old"), Read: true}, Stage: "read"}
 	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // has its facts asked for
 
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", stage)
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -126,7 +127,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 		cancel(context.DeadlineExceeded) // no further look
 		return cluster.ErrNotRead
 	}}
-	task := &task{executor: e, machine: f.machines["shaolin"], item: delta.Items[0], report: func(string) {}}
+	task := &task{executor: e, machine: f.Machines["shaolin"], item: delta.Items[0], report: func(string) {}}
 	if _, err := applyEncryptionStage(ctx, task, stage); !errors.Is(err, cluster.ErrNotRead) || !strings.Contains(err.Error(), "the former file was put back") {
 		t.Errorf("%v", err)
 	}
@@ -143,7 +144,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	if text := h.read(t, path); !strings.Contains(text, "name: new") {
 		t.Errorf("the file:\n%s", text)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", shown)
 	facts := f.survey(t).Observed.Facts("shaolin")
@@ -156,7 +157,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	stage.Keyring, stage.Before, stage.Stage = ring("new", "old"), ring("new"), "write"
 	f.steps = nil
 	f.step("shaolin", stage)
-	if err := f.applyWith(t, &fakeChecks{}); !errors.Is(err, ErrStale) {
+	if err := f.applyWith(t, &fakeChecks{}); !errors.Is(err, fleet.ErrStale) {
 		t.Errorf("from keys that are not there: %v", err)
 	}
 }
@@ -177,7 +178,7 @@ func TestEncryptionKeyIsAnother(t *testing.T) {
 
 // Keys are made once.
 func TestEncryptionKeyIsMade(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step(plan.Operator, resource.EncryptionKey{Name: "new"})
 	f.step(plan.Operator, resource.EncryptionKey{Name: "given", Given: []byte("0123456789abcdef")})
 	f.mustApply(t, f.survey(t))

@@ -6,37 +6,38 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 func applyAuthorityFile(ctx context.Context, t *task, f resource.AuthorityFile) (fact.Record, error) {
-	content, err := t.executor.Fleet.authorities.Bytes(f.Authority, f.Part)
+	content, err := t.executor.Fleet.Authorities.Bytes(f.Authority, f.Part)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	own := f.Own()
-	return own.Record(map[string]string{f.Path: resource.SHA256(content)}), t.machine.writeFile(ctx, fileWrite{
-		label: t.label(), path: f.Path, content: content, own: own, before: t.item.Change.Evidence, anyBefore: t.brought(f.Packages),
+	return own.Record(map[string]string{f.Path: resource.SHA256(content)}), t.machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.label(), Path: f.Path, Content: content, Own: own, Before: t.item.Change.Evidence, AnyBefore: t.brought(f.Packages),
 	})
 }
 
 func applyCertificate(ctx context.Context, t *task, c resource.Certificate) (fact.Record, error) {
 	if t.item.Change.Action == resource.Update { // only modes and owners
 		own, keyOwn := c.Own(), c.KeyOwn()
-		return t.item.Change.Record, t.machine.script(ctx, t.label(), fmt.Sprintf(
+		return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(
 			"chown -- %[1]s %[2]s\nchmod -- %04[3]o %[2]s\nchown -- %[4]s %[5]s\nchmod -- %04[6]o %[5]s\n",
 			shell.Quote(own.Owner+":"+own.Group), shell.Quote(c.Path), own.Mode,
 			shell.Quote(keyOwn.Owner+":"+keyOwn.Group), shell.Quote(c.KeyPath), keyOwn.Mode))
 	}
-	certificate, key, err := t.executor.Fleet.authorities.Issue(ctx, c)
+	certificate, key, err := t.executor.Fleet.Authorities.Issue(ctx, c)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	// The key goes first: a crash in between leaves a certificate that does not
 	// fit its key, which the host's record (still without this certificate)
 	// gives away, never a new certificate taken for whole.
-	err = t.machine.writeFiles(ctx, t.label(),
-		fileWrite{path: c.KeyPath, content: key, own: c.KeyOwn(), anyBefore: true},
-		fileWrite{path: c.Path, content: certificate, own: c.Own(), before: t.item.Change.Evidence})
+	err = t.machine.WriteFiles(ctx, t.label(),
+		fleet.FileWrite{Path: c.KeyPath, Content: key, Own: c.KeyOwn(), AnyBefore: true},
+		fleet.FileWrite{Path: c.Path, Content: certificate, Own: c.Own(), Before: t.item.Change.Evidence})
 	return c.KeyOwn().Record(map[string]string{c.Path: resource.SHA256(certificate), c.KeyPath: resource.SHA256(key)}), err
 }

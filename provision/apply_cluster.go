@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func applyNode(ctx context.Context, t *task, n resource.Node) (fact.Record, error) {
@@ -61,7 +62,7 @@ func stale(err error) error {
 // staleError is ErrStale in the words of its cause.
 type staleError struct{ error }
 
-func (e staleError) Is(target error) bool { return target == ErrStale }
+func (e staleError) Is(target error) bool { return target == fleet.ErrStale }
 func (e staleError) Unwrap() error        { return e.error }
 
 func removeObject(ctx context.Context, t *task, o resource.Orphan) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // What an object is held against before it is applied: what the plan saw, or
@@ -33,7 +34,7 @@ func TestSeenObject(t *testing.T) {
 		}
 	}
 	err := error(staleError{fmt.Errorf("apply %s: spec: %w", o.ID(), cluster.ErrMoved)})
-	if !errors.Is(err, ErrStale) || !errors.Is(err, cluster.ErrMoved) || err.Error() != "apply object:v1/Service/kube-system/kube-dns: spec: changed on the cluster since it was planned; plan again" {
+	if !errors.Is(err, fleet.ErrStale) || !errors.Is(err, cluster.ErrMoved) || err.Error() != "apply object:v1/Service/kube-system/kube-dns: spec: changed on the cluster since it was planned; plan again" {
 		t.Errorf("error %v", err)
 	}
 }

@@ -19,5 +19,5 @@ if sh -c "$unless" >/dev/null 2>&1; then exit 0; fi
 %ssh -c "$unless" >&2 || { printf 'it has run, and its condition still fails: %%s\n' "$unless" >&2; exit 1; }
 `, shell.Quote(c.Unless), script)
 	}
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), "cd /\numask 022\n"+script)
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), "cd /\numask 022\n"+script)
 }

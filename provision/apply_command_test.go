@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func TestCommands(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	log := t.TempDir() + "/log"
 	apply := func(script, unless string) error {

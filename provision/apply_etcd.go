@@ -30,9 +30,9 @@ func applyEtcdKeys(ctx context.Context, t *task, e resource.EtcdKeys) (fact.Reco
 }
 
 func removeEtcdKeys(ctx context.Context, t *task, o resource.Orphan) error {
-	names := t.executor.Fleet.hostsWith(inventory.RoleEtcd)
+	names := t.executor.Fleet.HostsWith(inventory.RoleEtcd)
 	if len(names) == 0 { // etcd itself leaves, after its keys: it may come again, with its data
-		for _, host := range t.executor.Fleet.inventory.Hosts {
+		for _, host := range t.executor.Fleet.Inventory.Hosts {
 			if t.executor.facts(host.Name).Host.State.Resources[plan.EtcdUnit] != nil {
 				names = append(names, host.Name)
 			}
@@ -41,7 +41,7 @@ func removeEtcdKeys(ctx context.Context, t *task, o resource.Orphan) error {
 	if len(names) == 0 {
 		return nil
 	}
-	members, config, err := t.executor.Fleet.etcd(ctx, names)
+	members, config, err := t.executor.Fleet.Etcd(ctx, names)
 	if err != nil {
 		return err
 	}

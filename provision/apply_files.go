@@ -8,13 +8,14 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 func applyFile(ctx context.Context, t *task, f resource.File) (fact.Record, error) {
 	f = f.On(t.facts())
-	return t.item.Change.Record, t.machine.writeFile(ctx, fileWrite{
-		label: t.label(), path: f.Path, content: []byte(f.Content), own: f.Own(), before: t.item.Change.Evidence, anyBefore: t.brought(f.Packages), test: f.Test, renew: readDropIn(f.Path),
+	return t.item.Change.Record, t.machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.label(), Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.item.Change.Evidence, AnyBefore: t.brought(f.Packages), Test: f.Test, Renew: readDropIn(f.Path),
 	})
 }
 
@@ -33,7 +34,7 @@ func applyDirectory(ctx context.Context, t *task, d resource.Directory) (fact.Re
 	if d.Unit != "" {
 		script = handOverScript(d)
 	}
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), script)
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), script)
 }
 
 // handOverScript gives a program's directory, with all that is in it, to the user
@@ -75,28 +76,24 @@ fi
 `, alikeScript(shell.Quote(d.Path), shell.Quote(d.Like)))
 }
 
-// alikeScript has SELinux treat one directory as another one.
-func alikeScript(directory, like string) string {
-	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
-}
 
 func applyBlock(ctx context.Context, t *task, b resource.Block) (fact.Record, error) {
 	if t.item.Change.Text == nil {
 		return fact.Record{}, fmt.Errorf("%s: no text planned", t.label())
 	}
-	return t.item.Change.Record, t.machine.writeFile(ctx, fileWrite{
-		label: t.label(), path: b.Path, content: []byte(t.item.Change.Text.After), before: t.item.Change.Evidence, likeBefore: true,
+	return t.item.Change.Record, t.machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.label(), Path: b.Path, Content: []byte(t.item.Change.Text.After), Before: t.item.Change.Evidence, LikeBefore: true,
 	})
 }
 
 func removeFiles(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.script(ctx, t.label(), "rm -f -- "+shell.Join(o.Paths()...)+"\n")
+	return t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Join(o.Paths()...)+"\n")
 }
 
 func removeBlock(ctx context.Context, t *task, o resource.Orphan) error {
 	file, name, _ := strings.Cut(o.Was.Name(), "#")
 	block := resource.Block{Path: file, Name: name}
-	facts, _, err := t.machine.ask(ctx, block.Queries())
+	facts, _, err := t.machine.Ask(ctx, block.Queries())
 	if err != nil {
 		return err
 	}
@@ -108,7 +105,7 @@ func removeBlock(ctx context.Context, t *task, o resource.Orphan) error {
 	if err != nil || content == string(found.Content) {
 		return err
 	}
-	return t.machine.writeFile(ctx, fileWrite{
-		label: t.label(), path: file, content: []byte(content), before: found.SHA256, likeBefore: true,
+	return t.machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.label(), Path: file, Content: []byte(content), Before: found.SHA256, LikeBefore: true,
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // A program's data changes hands with all that is in it and nothing else, while
@@ -37,7 +38,7 @@ func TestDirectoryChangesHands(t *testing.T) {
 		{"nothing runs", "inactive", 0, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
 			h.program(t, "systemctl", fmt.Sprintf(`case "$*" in
 *ActiveState*) echo %s ;;
@@ -88,7 +89,7 @@ esac
 			if diff := cmp.Diff(want, strings.Join(h.journal(t), "\n")); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
-			f.connectAnew(t, Options{})
+			f.connectAnew(t, fleet.Options{})
 			if found := changes(f.survey(t)); len(found) > 0 {
 				t.Errorf("the second plan changes %v", found)
 			}
@@ -96,7 +97,7 @@ esac
 			if err := os.Chown(data+"/member", 0, 0); err != nil {
 				t.Fatal(err)
 			}
-			f.connectAnew(t, Options{})
+			f.connectAnew(t, fleet.Options{})
 			if found := changes(f.survey(t)); len(found) != 1 {
 				t.Errorf("a directory of root's in it is not seen: %v", found)
 			}
@@ -120,7 +121,7 @@ func TestDirectoryGoesBackToANumber(t *testing.T) {
 	const number = 424242
 	sh := exec.Command("sh", "-eu")
 	sh.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
-	sh.Stdin = strings.NewReader(scriptHeader + handOverScript(resource.Directory{
+	sh.Stdin = strings.NewReader(fleet.ScriptHeader + handOverScript(resource.Directory{
 		Path: data, Ownership: resource.Ownership{Mode: 0o700, Owner: fmt.Sprint(number), Group: fmt.Sprint(number)}, Unit: "etcd.service",
 	}))
 	if out, err := sh.CombinedOutput(); err != nil {

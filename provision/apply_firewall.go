@@ -13,7 +13,7 @@ func applyFirewallRule(ctx context.Context, t *task, r resource.FirewallRule) (f
 	rule := shell.Join(r.Rule...)
 	// A chain of somebody's own (Docker's DOCKER-USER) may not be there yet;
 	// whose it is takes it as it finds it.
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), fmt.Sprintf(
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"%[4]s -w -t %[1]s -n -L %[2]s >/dev/null 2>&1 || %[4]s -w -t %[1]s -N %[2]s\n"+
 			"%[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null || %[4]s -w -t %[1]s -I %[2]s 1 %[3]s\n",
 		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
@@ -25,7 +25,7 @@ func removeFirewallRule(ctx context.Context, t *task, o resource.Orphan) error {
 		return err
 	}
 	rule := shell.Join(r.Rule...)
-	return t.machine.script(ctx, t.label(), fmt.Sprintf(
+	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"if %[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null; then %[4]s -w -t %[1]s -D %[2]s %[3]s; fi\n",
 		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
 }
@@ -33,7 +33,7 @@ func removeFirewallRule(ctx context.Context, t *task, o resource.Orphan) error {
 // removePolicyRules deletes them when kube-router has ended, which takes Kubernetes some
 // seconds. If one runs on, it is the user's own, with the same rules.
 func removePolicyRules(ctx context.Context, t *task, _ resource.Orphan) error {
-	return t.machine.script(ctx, t.label(), policyRulesScript)
+	return t.machine.Script(ctx, t.label(), policyRulesScript)
 }
 
 // policyRulesScript empties and deletes kube-router's chains, and with them the rules that

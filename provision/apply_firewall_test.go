@@ -4,12 +4,14 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // The rules by which network policies were enforced go at once when kube-router has ended,
 // and nobody else's.
 func TestPolicyRulesGo(t *testing.T) {
-	f := newFleet(t, Options{Standalone: true}, "huashan")
+	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // it ends meanwhile
 	h.program(t, "sleep", "")
@@ -35,10 +37,10 @@ END`)
 "list -n") printf 'KUBE-SRC-A\nKUBE-IPVS\nmine\n' ;;
 *) echo "ipset $*" >>"$HOST/calls" ;;
 esac`)
-	if _, err := f.connect(t.Context(), "huashan"); err != nil {
+	if _, err := f.Connect(t.Context(), "huashan"); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.machines["huashan"].script(t.Context(), "delete", policyRulesScript); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "delete", policyRulesScript); err != nil {
 		t.Fatal(err)
 	}
 	const want = `-w --noflush

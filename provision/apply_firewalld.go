@@ -5,6 +5,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -35,9 +36,9 @@ done
 func applyFirewalldZone(ctx context.Context, t *task, z resource.FirewalldZone) (fact.Record, error) {
 	zone, policy := z.On(t.facts()).Files()
 	own := resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}
-	return t.item.Change.Record, t.machine.writeFiles(ctx, t.label(),
-		fileWrite{path: firewalldZone, content: []byte(zone), own: own, anyBefore: true},
-		fileWrite{path: firewalldPolicy, content: []byte(policy), own: own, anyBefore: true, then: "rm -f -- " + firewalldOldPolicy + `
+	return t.item.Change.Record, t.machine.WriteFiles(ctx, t.label(),
+		fleet.FileWrite{Path: firewalldZone, Content: []byte(zone), Own: own, AnyBefore: true},
+		fleet.FileWrite{Path: firewalldPolicy, Content: []byte(policy), Own: own, AnyBefore: true, Then: "rm -f -- " + firewalldOldPolicy + `
 if ! firewall-cmd --check-config >/dev/null; then
 	rm -f -- ` + shell.Join(firewalldZone, firewalldPolicy) + `
 	exit 1
@@ -46,7 +47,7 @@ fi
 }
 
 func removeFirewalldZone(ctx context.Context, t *task, _ resource.Orphan) error {
-	return t.machine.script(ctx, t.label(), "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
+	return t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
 if command -v firewall-cmd >/dev/null && systemctl is-active -q firewalld; then
 `+firewalldReload+`fi
 `)

@@ -8,12 +8,13 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // A host's firewalld is asked, told, and left as it was when the host leaves.
 func TestFirewalldZone(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "systemctl", "")
 	h.program(t, "firewall-cmd", `echo "$*" >>"$HOST/told"
@@ -78,7 +79,7 @@ esac
 // Where firewalld would not take the files they go: it would not start again.
 func TestFirewalldRefuses(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "firewall-cmd", `case "$*" in -q*--check-config) exit 112 ;; *--check-config) echo "Error: INVALID_ZONE" >&2; exit 112 ;; *) echo "$*" >>"$HOST/told" ;; esac
 `)

@@ -11,26 +11,26 @@ import (
 
 func removeLink(ctx context.Context, t *task, o resource.Orphan) error {
 	name := shell.Quote(o.Was.Name())
-	return t.machine.script(ctx, t.label(), fmt.Sprintf(
+	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"if ip link show dev %[1]s >/dev/null 2>&1; then ip link del dev %[1]s; fi\n", name))
 }
 
 // applySwitch runs the script that makes all switches of a host as they should
 // be and leaves alone what is right.
 func applySwitch(ctx context.Context, t *task, s resource.Switch) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), shell.Quote(s.Script)+"\n")
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), shell.Quote(s.Script)+"\n")
 }
 
 func removeSwitch(ctx context.Context, t *task, o resource.Orphan) error {
 	// The database remembers it over reboots: without Open vSwitch there is none.
-	return t.machine.script(ctx, t.label(), fmt.Sprintf(
+	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"if command -v ovs-vsctl >/dev/null; then ovs-vsctl -t 30 --if-exists del-br %s; fi\n", shell.Quote(o.Was.Name())))
 }
 
 // applyPodMTU sets the MTU of a bridge, of its ports, and of the interfaces at
 // their other ends, in the pods. Kernels keep TCP connections to the new size.
 func applyPodMTU(ctx context.Context, t *task, m resource.PodMTU) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), fmt.Sprintf(`bridge=%s mtu=%d
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(`bridge=%s mtu=%d
 # "12: veth1@if2: <...": the port's number and name.
 ports=$(ip -o link show master "$bridge" | sed -n 's/^\([0-9]*\): \([^@:]*\).*/\1 \2/p')
 while read -r number port; do

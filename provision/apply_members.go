@@ -19,8 +19,8 @@ import (
 // etcdSeats are the hosts on which a member of etcd runs or is to run, those of
 // members that leave included.
 func (e *Executor) etcdSeats() []string {
-	names := e.Fleet.hostsWith(inventory.RoleEtcd)
-	for _, host := range e.Fleet.inventory.Hosts {
+	names := e.Fleet.HostsWith(inventory.RoleEtcd)
+	for _, host := range e.Fleet.Inventory.Hosts {
 		if e.delta.MovesInEtcd(host.Name) && !slices.Contains(names, host.Name) {
 			names = append(names, host.Name)
 		}
@@ -37,7 +37,7 @@ func (e *Executor) etcdSeats() []string {
 // package cluster looks at the list before, and again for as long as etcd
 // refuses it for the moment.
 func (t *task) listChange(ctx context.Context, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
-	members, config, err := t.executor.Fleet.etcd(ctx, t.executor.etcdSeats())
+	members, config, err := t.executor.Fleet.Etcd(ctx, t.executor.etcdSeats())
 	if err != nil {
 		return fact.Record{}, err
 	}
@@ -58,14 +58,14 @@ func applyEtcdVoter(ctx context.Context, t *task, v resource.EtcdVoter) (fact.Re
 	return t.listChange(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
-		t.executor.Fleet.options.OnPanic.Go(func() { t.endOnCrashLoop(ctx, end, v.Entry.Name) })
+		t.executor.Fleet.Options.OnPanic.Go(func() { t.endOnCrashLoop(ctx, end, v.Entry.Name) })
 		return cluster.Promote(ctx, members, config, v, t.report)
 	})
 }
 
 // endOnCrashLoop ends a context when the etcd on a host fails for good.
 func (t *task) endOnCrashLoop(ctx context.Context, end context.CancelCauseFunc, host string) {
-	if _, ok := t.executor.Fleet.machines[host]; !ok {
+	if _, ok := t.executor.Fleet.Machines[host]; !ok {
 		return
 	}
 	w := newWatch(clusterChecks{Executor: t.executor}, []resource.Process{{Host: host, Unit: resource.ID(plan.EtcdUnit).Name()}})
@@ -94,7 +94,7 @@ func applyEtcdRemoval(ctx context.Context, t *task, r resource.EtcdRemoval) (fac
 // before goes first: killed between, the next run finds the data where it was.
 func applyEtcdData(ctx context.Context, t *task, d resource.EtcdData) (fact.Record, error) {
 	unit, from, to := shell.Quote(d.Unit), shell.Quote(d.Directory), shell.Quote(d.Aside())
-	return fact.Record{}, t.machine.script(ctx, t.label(), fmt.Sprintf(`if systemctl cat -- %[1]s >/dev/null 2>&1; then
+	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if systemctl cat -- %[1]s >/dev/null 2>&1; then
 	systemctl stop -- %[1]s
 	systemctl reset-failed -- %[1]s 2>/dev/null || true
 fi

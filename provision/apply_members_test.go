@@ -11,13 +11,14 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // Data of a member that was removed is moved aside, in place of what was moved
 // there before, when nobody works with it any more.
 func TestEtcdDataIsMovedAside(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	member := "/var/lib/it's etcd/member"
@@ -44,7 +45,7 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 	if diff := cmp.Diff([]string{"stop etcd.service"}, h.journal(t)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("a second plan changes %v", found)
 	}
@@ -53,10 +54,10 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 // A list that is another one makes the plan stale, not wrong.
 func TestAnotherListIsStale(t *testing.T) {
 	err := stale(fmt.Errorf("add wudang: %w", cluster.ErrMoved))
-	if !errors.Is(err, ErrStale) || !errors.Is(err, cluster.ErrMoved) {
+	if !errors.Is(err, fleet.ErrStale) || !errors.Is(err, cluster.ErrMoved) {
 		t.Errorf("%v", err)
 	}
-	if err := stale(errors.New("no")); errors.Is(err, ErrStale) {
+	if err := stale(errors.New("no")); errors.Is(err, fleet.ErrStale) {
 		t.Errorf("%v is stale", err)
 	}
 	if stale(nil) != nil {

@@ -85,7 +85,7 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 		return fact.Record{}, err
 	}
 	b.WriteString(remember)
-	printed, err := t.machine.output(ctx, t.label(), b.String())
+	printed, err := t.machine.Output(ctx, t.label(), b.String())
 	if err != nil {
 		return fact.Record{}, err
 	}
@@ -155,7 +155,7 @@ func importScript(i resource.Image, remote string, names []string) string {
 // for then, and returns what is to be remembered of it.
 func (t *task) imported(ctx context.Context, script string) (fact.Record, error) {
 	record := t.item.Change.Record
-	printed, err := t.machine.output(ctx, t.label(), script)
+	printed, err := t.machine.Output(ctx, t.label(), script)
 	record.Content = ""
 	if digest := strings.TrimSpace(printed); strings.HasPrefix(digest, "sha256:") {
 		record.Content = digest
@@ -165,10 +165,10 @@ func (t *task) imported(ctx context.Context, script string) (fact.Record, error)
 
 func removeImage(ctx context.Context, t *task, o resource.Orphan) error {
 	// Only the name goes: containers that still run keep the content.
-	if t.executor.Fleet.inventory.Runtime.Kind == inventory.RuntimeDocker {
+	if t.executor.Fleet.Inventory.Runtime.Kind == inventory.RuntimeDocker {
 		name := shell.Quote(o.Was.Name())
-		return t.machine.script(ctx, t.label(), fmt.Sprintf(
+		return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 			"if docker image inspect -- %[1]s >/dev/null 2>&1; then docker image rm --force --no-prune -- %[1]s >/dev/null; fi\n", name))
 	}
-	return t.machine.script(ctx, t.label(), "ctr -n k8s.io images remove "+shell.Quote(o.Was.Name())+" >/dev/null\n")
+	return t.machine.Script(ctx, t.label(), "ctr -n k8s.io images remove "+shell.Quote(o.Was.Name())+" >/dev/null\n")
 }

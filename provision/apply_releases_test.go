@@ -22,6 +22,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -94,7 +95,7 @@ func (f *testFleet) withReleases(r *localReleases) *Executor {
 // uploads lists what lies in a connection's staging directory.
 func uploads(t *testing.T, f *testFleet, host string) []string {
 	t.Helper()
-	dir, err := f.machines[host].ssh().StagingDir(t.Context())
+	dir, err := f.Machines[host].SSH().StagingDir(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +113,7 @@ func uploads(t *testing.T, f *testFleet, host string) []string {
 func TestArtifacts(t *testing.T) {
 	needRoot(t)
 	releases := &localReleases{files: map[string]string{}}
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	const etcd, kubelet, odd = "github.com/etcd/etcd-v3.tar.gz", "dl.k8s.io/v1/kubelet", "example.org/it's odd.tgz"
 	etcdSum := releases.release(t, etcd, archive(t, map[string]string{"etcd-v3/etcd": "ETCD", "etcd-v3/etcdctl": "CTL", "etcd-v3/README": "no"}))
@@ -153,7 +154,7 @@ func TestArtifacts(t *testing.T) {
 
 	// What is there is never fetched or sent again, nor is it read again: its
 	// digest was recorded.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	fetched := len(releases.fetched)
 	h.program(t, "sha256sum", "echo \"$@\" >>\"$HOST/hashed\"\nexec /usr/bin/sha256sum \"$@\"\n")
 	delta := f.survey(t)
@@ -172,7 +173,7 @@ func TestArtifacts(t *testing.T) {
 
 	// A release that is not what its digest says: refused on the host, removed,
 	// and what was installed stays.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	describe(strings.Repeat("0", 64))
 	_, err := f.withReleases(releases).Apply(t.Context(), f.survey(t))
 	var exit *ssh.ExitError
@@ -194,7 +195,7 @@ func TestArtifacts(t *testing.T) {
 func TestConnectionLostDuringAnUpload(t *testing.T) {
 	needRoot(t)
 	releases := &localReleases{files: map[string]string{}}
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	content := make([]byte, 20<<20)
 	sum := releases.release(t, "dl.k8s.io/v1/kubelet", content)
@@ -202,12 +203,12 @@ func TestConnectionLostDuringAnUpload(t *testing.T) {
 	e := f.withReleases(releases)
 	lost := 0
 	e.Notify = func(event Event) {
-		if strings.HasPrefix(event.Text, "uploading") && lost < attempts-1 {
+		if strings.HasPrefix(event.Text, "uploading") && lost < fleet.Attempts-1 {
 			lost++
 			h.DropConnections()
 		}
 	}
-	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil || lost != attempts-1 {
+	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil || lost != fleet.Attempts-1 {
 		t.Errorf("after %d lost connections: %v", lost, err)
 	}
 	if got := h.read(t, h.path("/usr/bin/kubelet")); got != string(content) {
@@ -233,7 +234,7 @@ func TestArtifactFailsCleanly(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			releases := &localReleases{files: map[string]string{}}
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
 			sum := releases.release(t, location, archive(t, map[string]string{"bin/tool": "TOOL"}))
 			f.step("shaolin", resource.Artifact{Name: "tool", Location: location, SHA256: sum, Members: []resource.Member{{From: c.from, To: h.path("/usr/bin/tool")}}})
@@ -253,7 +254,7 @@ func TestArtifactFailsCleanly(t *testing.T) {
 }
 
 func TestArtifactThatCannotBeFetched(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Artifact{Name: "tool", Location: "example.org/tool", SHA256: strings.Repeat("0", 64), Members: []resource.Member{{To: "/nonexistent/tool"}}})
 	_, err := f.withReleases(&localReleases{}).Apply(t.Context(), f.everything(t))
 	var local *LocalError
@@ -287,7 +288,7 @@ func TestImages(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			releases := &localReleases{files: map[string]string{}}
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
 			h.program(t, "ctr", `printf '%s\n' "$*" >>"$HOST/ctr"
 case $4 in
@@ -344,7 +345,7 @@ func TestHostsDownload(t *testing.T) {
 	}))
 	defer server.Close()
 	releases.server = server.URL
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Artifacts.HostsDownload = true
 	h := f.hosts["shaolin"]
 	authority := filepath.Join(t.TempDir(), "ca.pem")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -26,11 +27,11 @@ func applyReset(ctx context.Context, t *task, r resource.Reset) (fact.Record, er
 			uninstall = "uninstall_rpms"
 		}
 	}
-	script := guardScript(fact.OriginalsPath, t.item.Change.Evidence) + resetScript(originals, uninstall)
-	if err := t.machine.write(ctx, command(t.label(), scriptHeader+script)); err != nil {
+	script := fleet.GuardScript(fact.OriginalsPath, t.item.Change.Evidence) + resetScript(originals, uninstall)
+	if err := t.machine.Write(ctx, fleet.Command(t.label(), fleet.ScriptHeader+script)); err != nil {
 		return fact.Record{}, err
 	}
-	t.machine.state.load(fact.State{Version: fact.StateVersion}) // its file has gone
+	t.machine.State.Load(fact.State{Version: fact.StateVersion}) // its file has gone
 	return fact.Record{}, nil
 }
 

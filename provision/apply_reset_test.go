@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // contents are the files and directories of a host, by path: their modes and what is in
@@ -49,7 +50,7 @@ func (h *testHost) contents(t *testing.T) map[string]string {
 func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	t.Helper()
 	needRoot(t)
-	f = newUnlockedFleet(t, Options{}, "shaolin", "huashan")
+	f = newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	before = map[string]map[string]string{}
 	for name, h := range f.hosts {
@@ -74,7 +75,7 @@ func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 		f.step(name, resource.Sysctl{Key: "net.ipv4.ip_forward", Value: "1"})
 		f.member(t, name, "x\n")
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	e := f.executor()
 	e.checks = &fakeChecks{}
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
@@ -93,7 +94,7 @@ func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 // dismantle is a run of `kinstall reset` for the whole cluster.
 func (f *testFleet) dismantle(t *testing.T) (*plan.Delta, error) {
 	t.Helper()
-	f.connectAnew(t, Options{Standalone: true})
+	f.connectAnew(t, fleet.Options{Standalone: true})
 	p := plan.Dismantle(f.inventory, resource.Reset{})
 	observed, err := f.Observe(t.Context(), p)
 	if err != nil {
@@ -123,7 +124,7 @@ func TestResetCluster(t *testing.T) {
 	if err != nil || len(changes(delta)) > 0 {
 		t.Errorf("once more: %v, %v", changes(delta), err)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	e := f.executor()
 	e.checks = &fakeChecks{}
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
@@ -183,7 +184,7 @@ func TestResetHost(t *testing.T) {
 	if master.stateFile(t).Resources["host:huashan"] != nil || master.read(t, master.path("/disk/wal")) != "data" {
 		t.Error("the host is still remembered, or the other one has lost data")
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	p = f.plan().Reset([]inventory.Host{block}, resource.Reset{})
 	if observed, err = f.Observe(t.Context(), p); err != nil {
 		t.Fatal(err)
@@ -204,7 +205,7 @@ func TestOriginalsAreNotedOnce(t *testing.T) {
 	f.inventory.Hosts[1].Roles = nil
 	f.steps = nil
 	f.step("huashan", resource.File{Path: h.path("/etc/new/deep/er.conf"), Content: "another\n"})
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	if _, err := f.dismantle(t); err != nil {
 		t.Fatal(err)
@@ -216,7 +217,7 @@ func TestOriginalsAreNotedOnce(t *testing.T) {
 
 // What is neither file nor directory is noted and brought back by the host's own programs.
 func TestOriginalsOfEachKind(t *testing.T) {
-	f := newFleet(t, Options{Standalone: true}, "huashan")
+	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "dpkg-query", `case $* in
 *--*) shift 4; for name; do echo "installed $name"; done ;;
@@ -247,12 +248,12 @@ esac`)
 		kind, name, _ := strings.Cut(thing, " ")
 		things = append(things, fact.Original{Kind: fact.OriginalKind(kind), Name: name})
 	}
-	if _, err := f.connect(t.Context(), "huashan"); err != nil {
+	if _, err := f.Connect(t.Context(), "huashan"); err != nil {
 		t.Fatal(err)
 	}
 	e := f.executor()
 	e.delta, e.originals = &plan.Delta{}, map[string][]fact.Original{"huashan": things}
-	if err := e.noteOriginals(t.Context(), f.machines["huashan"]); err != nil {
+	if err := e.noteOriginals(t.Context(), f.Machines["huashan"]); err != nil {
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
@@ -270,7 +271,7 @@ esac`)
 	}
 
 	list = append(list, fact.Original{Kind: fact.OriginalUser, Name: "etcd", Value: fact.OriginalAbsent})
-	if err := f.machines["huashan"].script(t.Context(), "reset", resetScript(list, "uninstall")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", resetScript(list, "uninstall")); err != nil {
 		t.Fatal(err)
 	}
 	want := `useradd etcd
@@ -294,7 +295,7 @@ systemctl start -- docker.service
 
 // With dnf, what came with kinstall's packages goes as well, and what was there stays.
 func TestOriginalsOfRHEL(t *testing.T) {
-	f := newFleet(t, Options{Standalone: true}, "huashan")
+	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "dpkg-query", "exit 64")
 	h.program(t, "rpm", `case $* in
@@ -309,18 +310,18 @@ esac`)
 	for _, program := range []string{"iptables-save", "ip6tables-save", "ip", "nft", "ipvsadm"} {
 		h.program(t, program, "exit 1")
 	}
-	if _, err := f.connect(t.Context(), "huashan"); err != nil {
+	if _, err := f.Connect(t.Context(), "huashan"); err != nil {
 		t.Fatal(err)
 	}
 	e := f.executor()
 	e.delta = &plan.Delta{Observed: plan.Observed{Hosts: map[string]plan.Observation{}}}
 	e.delta.Observed.Hosts["huashan"] = plan.Observation{Facts: fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})}
 	e.originals = map[string][]fact.Original{"huashan": {{Kind: fact.OriginalPackage, Name: "kmod"}, {Kind: fact.OriginalPackage, Name: "socat"}, {Kind: fact.OriginalPackage, Name: "gone"}}}
-	if err := e.noteOriginals(t.Context(), f.machines["huashan"]); err != nil {
+	if err := e.noteOriginals(t.Context(), f.Machines["huashan"]); err != nil {
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
-	if err := f.machines["huashan"].script(t.Context(), "reset", resetScript(list, "uninstall_rpms")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", resetScript(list, "uninstall_rpms")); err != nil {
 		t.Fatal(err)
 	}
 	want := "dnf -q -C mark remove socat\ndnf -q -y -C --setopt=clean_requirements_on_remove=False remove libwrap socat\n"

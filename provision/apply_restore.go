@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -28,7 +29,7 @@ func applyEtcdSnapshot(ctx context.Context, t *task, s resource.EtcdSnapshot) (f
 	}
 	t.report("restoring")
 	ready := shell.Quote(s.Ready())
-	return fact.Record{}, t.machine.script(ctx, t.label(), verifyScript(remote, s.Snapshot.SHA256)+fmt.Sprintf(`rm -rf -- %[1]s
+	return fact.Record{}, t.machine.Script(ctx, t.label(), verifyScript(remote, s.Snapshot.SHA256)+fmt.Sprintf(`rm -rf -- %[1]s
 tmp=%[1]s # which goes if this fails, for want of room perhaps
 etcdutl snapshot restore "$upload" --data-dir %[1]s \
 	--name %[2]s --initial-advertise-peer-urls %[3]s \
@@ -56,7 +57,7 @@ func (t *task) sendSnapshot(ctx context.Context, s resource.Snapshot) (remote st
 // member without data, and makes them ready again.
 func applyEtcdRestore(ctx context.Context, t *task, r resource.EtcdRestore) (fact.Record, error) {
 	unit := shell.Quote(resource.ID(plan.EtcdUnit).Name())
-	return fact.Record{}, t.machine.script(ctx, t.label(), fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" is not there any more" >&2; exit %[5]d; fi
+	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" is not there any more" >&2; exit %[5]d; fi
 if systemctl cat -- %[1]s >/dev/null 2>&1; then
 	systemctl stop -- %[1]s
 	systemctl reset-failed -- %[1]s 2>/dev/null || true
@@ -67,5 +68,5 @@ if [ -e %[3]s/member ]; then mv -T -- %[3]s/member "$aside"; fi
 mv -T -- %[2]s/member %[3]s/member
 rm -rf -- %[2]s
 sync -- %[3]s
-`, unit, shell.Quote(r.Ready()), shell.Quote(r.Directory), shell.Quote(r.Aside()), exitStale))
+`, unit, shell.Quote(r.Ready()), shell.Quote(r.Directory), shell.Quote(r.Aside()), fleet.ExitStale))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // etcdutl makes data of a snapshot, and notes what it was asked.
@@ -24,7 +25,7 @@ mkdir -p "$5/member/wal" && cp "$3" "$5/member/wal/data"
 // place of what it had, which is kept.
 func TestRestore(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	h.program(t, "etcdutl", etcdutl)
@@ -73,7 +74,7 @@ func TestRestore(t *testing.T) {
 // A snapshot that can't be used stops nothing.
 func TestRestoreOfBadData(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	h.program(t, "etcdutl", "echo 'expected sha256 [1], got [2]' >&2; exit 1\n")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // A kubelet's certificate comes with its key behind the link where the kubelet
@@ -18,7 +19,7 @@ import (
 // it leaves.
 func TestRotatedCertificateEndToEnd(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", "echo \"$@\" >> "+h.path("/systemctl")+"\n")
 	authority := resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}
@@ -41,7 +42,7 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		return f.step("shaolin", resource.RotatedCertificate{Wanted: wanted, Takes: resource.Pair{Path: planned.Path, KeyPath: planned.KeyPath}, Unit: "kubelet.service"}, created)
 	}
 	again := func(rotated bool) plan.StepID {
-		f.connectAnew(t, Options{})
+		f.connectAnew(t, fleet.Options{})
 		return describe(rotated)
 	}
 	whole := func(what string) string {
@@ -131,7 +132,7 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 		t.Fatal(err)
 	}
 	link := h.path("/a-current.pem")
-	err := m.write(t.Context(), command("take over", scriptHeader+takeOver(fileWrite{path: firstPair(link), then: leadTo(link, firstPair(link))}, taken, resource.SHA256([]byte("planned")))))
+	err := m.Write(t.Context(), fleet.Command("take over", fleet.ScriptHeader+takeOver(fleet.FileWrite{Path: firstPair(link), Then: leadTo(link, firstPair(link))}, taken, resource.SHA256([]byte("planned")))))
 	if _, there := os.Lstat(link); err == nil || there == nil {
 		t.Errorf("%v, %v", err, there)
 	}
@@ -141,7 +142,7 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 // it asks for what it serves with; one that can't use what it has is made to ask.
 func TestRequestedCertificate(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", "echo \"$@\" >> "+h.path("/systemctl")+"\n")
 	h.file(t, "/systemctl", "")
@@ -156,7 +157,7 @@ func TestRequestedCertificate(t *testing.T) {
 	if err := os.Symlink(h.path("/pair.pem"), wanted.Path); err != nil {
 		t.Fatal(err)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	if told := h.read(t, h.path("/systemctl")); !strings.Contains(told, "restart -- kubelet.service") {
 		t.Errorf("systemctl was told %q", told)

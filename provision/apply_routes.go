@@ -10,17 +10,18 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 func applyRoute(ctx context.Context, t *task, r resource.Route) (fact.Record, error) {
 	words := append(append([]string{r.Destination}, r.Way()...), "metric", routeMetric)
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), ipFor(r.Destination)+" route replace "+shell.Join(words...)+"\n")
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), ipFor(r.Destination)+" route replace "+shell.Join(words...)+"\n")
 }
 
 func removeRoute(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.script(ctx, t.label(), deleteRoute(o.Was.Name()))
+	return t.machine.Script(ctx, t.label(), deleteRoute(o.Was.Name()))
 }
 
 // deleteRoute deletes the route of kinstall's metric to a destination, if there
@@ -34,13 +35,13 @@ func deleteRoute(destination string) string {
 // go when the others are there.
 func applyStaticRoutes(ctx context.Context, t *task, r resource.StaticRoutes) (fact.Record, error) {
 	script := staticRoutesScript(t.item.Change.Removes)
-	return t.item.Change.Record, t.machine.write(ctx, ssh.Command{Label: t.label(), Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
+	return t.item.Change.Record, t.machine.Write(ctx, ssh.Command{Label: t.label(), Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
 }
 
 // staticRoutesScript sets the routes that are sent with it and deletes others.
 func staticRoutesScript(removes []string) string {
 	var b strings.Builder
-	b.WriteString(scriptHeader + setRoutes)
+	b.WriteString(fleet.ScriptHeader + setRoutes)
 	for _, destination := range removes {
 		b.WriteString(deleteRoute(destination))
 	}
@@ -48,7 +49,7 @@ func staticRoutesScript(removes []string) string {
 }
 
 func applyInterimRoutes(ctx context.Context, t *task, r resource.InterimRoutes) (fact.Record, error) {
-	return fact.Record{}, t.machine.write(ctx, ssh.Command{Label: t.label(), Script: scriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
+	return fact.Record{}, t.machine.Write(ctx, ssh.Command{Label: t.label(), Script: fleet.ScriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
 }
 
 const setRoutes = "sent | ip -batch -\n"
@@ -66,7 +67,7 @@ func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 // removeStaticRoutes removes what leads, by way of other hosts, to where the
 // record has it that kinstall's routes led.
 func removeStaticRoutes(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.script(ctx, t.label(), removeRoutesScript(o.Record.Ranges))
+	return t.machine.Script(ctx, t.label(), removeRoutesScript(o.Record.Ranges))
 }
 
 func removeRoutesScript(ranges []string) string {
@@ -79,7 +80,7 @@ func removeRoutesScript(ranges []string) string {
 }
 
 func removeDynamicRoutes(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.script(ctx, t.label(), removeDynamicScript(o.Was.Name()))
+	return t.machine.Script(ctx, t.label(), removeDynamicScript(o.Was.Name()))
 }
 
 // removeDynamicScript deletes the routes to a network's hosts. Its tunnel is deleted at the

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/templates"
 )
@@ -170,7 +171,7 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 
 	// Another network follows; once more finds nothing to do.
 	for range 2 {
-		n.run(scriptHeader+removeRoutesScript(record.Ranges), nil)
+		n.run(fleet.ScriptHeader+removeRoutesScript(record.Ranges), nil)
 		if diff := cmp.Diff(theirs, n.routes()); diff != "" {
 			t.Errorf("without routes of kinstall's (-want +got):\n%s", diff)
 		}

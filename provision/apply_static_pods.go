@@ -6,6 +6,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -52,9 +53,9 @@ done
 }
 
 func renewPod(p resource.StaticPod) string {
-	// Called as temporary (see scriptHeader) calls its files, so that the next run
+	// Called as temporary (see fleet.ScriptHeader) calls its files, so that the next run
 	// removes it if the host loses its power between the two renames.
-	aside := shell.Quote(stagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
+	aside := shell.Quote(fleet.StagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
 	return fmt.Sprintf(`if [ -n "$pod" ]; then
 	place
 	waited=0
@@ -85,15 +86,15 @@ esac
 
 func applyStaticPod(ctx context.Context, t *task, p resource.StaticPod) (fact.Record, error) {
 	if t.item.Change.Action == resource.Restart {
-		return fact.Record{}, t.machine.script(ctx, t.label(), restartPod(p, t.item.Change.Evidence))
+		return fact.Record{}, t.machine.Script(ctx, t.label(), restartPod(p, t.item.Change.Evidence))
 	}
 	digests, err := t.inputDigests(p.Inputs)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	content := []byte(p.RenderWith(digests))
-	return p.Own().Record(map[string]string{p.Path: resource.SHA256(content)}), t.machine.writeFile(ctx, fileWrite{
-		label: t.label(), path: p.Path, content: content, own: p.Own(), before: t.item.Change.Evidence,
-		first: oldPod(p, ""), renew: renewPod(p),
+	return p.Own().Record(map[string]string{p.Path: resource.SHA256(content)}), t.machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence,
+		First: oldPod(p, ""), Renew: renewPod(p),
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // The new manifest is taken out and put back after the old pod's end, and not
@@ -71,7 +72,7 @@ func TestRenewPod(t *testing.T) {
 case $3 in */.kinstall.*) echo put back ;; *) echo taken ;; esac >>`+journal+`
 exec /bin/mv "$@"
 `, 0o755)
-			script := scriptHeader + oldPod(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + renewPod(pod)
+			script := fleet.ScriptHeader + oldPod(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + renewPod(pod)
 			command := exec.CommandContext(t.Context(), "/bin/sh")
 			command.Stdin = strings.NewReader(script)
 			command.Env = []string{"PATH=" + filepath.Join(dir, "bin") + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
@@ -106,7 +107,7 @@ func TestRenewPodLosesPower(t *testing.T) {
 	}
 	run := func(token, script string) error {
 		command := exec.CommandContext(t.Context(), "/bin/sh")
-		command.Stdin = strings.NewReader(scriptHeader + script)
+		command.Stdin = strings.NewReader(fleet.ScriptHeader + script)
 		command.Env = []string{"PATH=" + os.Getenv("PATH"), "kinstall_token=" + token}
 		return command.Run()
 	}
@@ -144,7 +145,7 @@ func TestRestartPod(t *testing.T) {
 			t.Fatal(err)
 		}
 		command := exec.CommandContext(t.Context(), "/bin/sh")
-		command.Stdin = strings.NewReader(scriptHeader + restartPod(resource.StaticPod{Name: "kube-scheduler"}, pid))
+		command.Stdin = strings.NewReader(fleet.ScriptHeader + restartPod(resource.StaticPod{Name: "kube-scheduler"}, pid))
 		command.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
 		if out, err := command.CombinedOutput(); err != nil || len(out) > 0 {
 			t.Fatalf("%v: %s", err, out)
@@ -166,7 +167,7 @@ func TestRestartPod(t *testing.T) {
 // until it runs; carrying that out writes nothing and records nothing.
 func TestCheckWritesNothing(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	pod := resource.StaticPod{Name: "kinstall-test-pod", Node: "shaolin", Path: "/etc/kubernetes/manifests/kinstall-test-pod.yaml", Manifest: "kind: Pod\n"}
 	id := f.step("shaolin", pod)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{id: resource.Create}, changes(f.survey(t))); diff != "" {

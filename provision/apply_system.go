@@ -6,17 +6,18 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 func applyHostname(ctx context.Context, t *task, h resource.Hostname) (fact.Record, error) {
-	w := fileWrite{path: "/etc/hostname", content: []byte(h.Name + "\n"), own: resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}}
-	return t.item.Change.Record, t.machine.write(ctx, ssh.Command{
+	w := fleet.FileWrite{Path: "/etc/hostname", Content: []byte(h.Name + "\n"), Own: resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}}
+	return t.item.Change.Record, t.machine.Write(ctx, ssh.Command{
 		Label:  t.label(),
-		Script: scriptHeader + placeScript(w, "sent") + "hostname -- " + shell.Quote(h.Name) + "\n",
-		Stdin:  w.content,
+		Script: fleet.ScriptHeader + fleet.PlaceScript(w, "sent") + "hostname -- " + shell.Quote(h.Name) + "\n",
+		Stdin:  w.Content,
 		Root:   true,
 	})
 }
@@ -32,11 +33,11 @@ func applySysctl(ctx context.Context, t *task, s resource.Sysctl) (fact.Record, 
 		// Raised since it was observed, by somebody who needs more.
 		write = fmt.Sprintf("[ \"$(cat %s)\" -ge %s ] 2>/dev/null || %s", shell.Quote("/proc/sys/"+file), shell.Quote(s.Value), write)
 	}
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), write)
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), write)
 }
 
 func applyModule(ctx context.Context, t *task, m resource.Module) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.script(ctx, t.label(), "modprobe -- "+shell.Quote(m.Name)+"\n")
+	return t.item.Change.Record, t.machine.Script(ctx, t.label(), "modprobe -- "+shell.Quote(m.Name)+"\n")
 }
 
 func applySwapOff(ctx context.Context, t *task, _ resource.SwapOff) (fact.Record, error) {
@@ -47,12 +48,12 @@ func applySwapOff(ctx context.Context, t *task, _ resource.SwapOff) (fact.Record
 	if len(t.facts().Host.SwapUnits) > 0 {
 		script = "systemctl daemon-reload\n" + script // resource.SwapDropIn holds from then on
 	}
-	if err := t.machine.script(ctx, t.label(), script); err != nil {
+	if err := t.machine.Script(ctx, t.label(), script); err != nil {
 		return fact.Record{}, err
 	}
 	if text := t.item.Change.Text; text != nil {
-		if err := t.machine.writeFile(ctx, fileWrite{
-			label: t.label(), path: "/etc/fstab", content: []byte(text.After), before: t.item.Change.Evidence, likeBefore: true,
+		if err := t.machine.WriteFile(ctx, fleet.FileWrite{
+			Label: t.label(), Path: "/etc/fstab", Content: []byte(text.After), Before: t.item.Change.Evidence, LikeBefore: true,
 		}); err != nil {
 			return fact.Record{}, err
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func TestSysctl(t *testing.T) {
@@ -16,7 +17,7 @@ func TestSysctl(t *testing.T) {
 		"net/ipv4/conf/eth0.100/rp_filter": "net/ipv4/conf/eth0.100/rp_filter",
 		"net.ipv4.conf.eth0/100.rp_filter": "net/ipv4/conf/eth0.100/rp_filter",
 	} {
-		f := newFleet(t, Options{}, "shaolin")
+		f := newFleet(t, fleet.Options{}, "shaolin")
 		h := f.hosts["shaolin"]
 		target := h.path("/proc/sys/" + file)
 		if err := os.MkdirAll(target[:strings.LastIndex(target, "/")], 0o755); err != nil {
@@ -34,7 +35,7 @@ func TestSysctl(t *testing.T) {
 func TestSysctlAtLeast(t *testing.T) {
 	needRoot(t)
 	for found, want := range map[string]string{"128\n": "8192\n", "8192\n": "8192\n", "16384\n": "16384\n"} {
-		f := newFleet(t, Options{}, "shaolin")
+		f := newFleet(t, fleet.Options{}, "shaolin")
 		h := f.hosts["shaolin"]
 		f.step("shaolin", resource.Sysctl{Key: "fs.inotify.max_user_instances", Value: "8192", AtLeast: true})
 		target := h.path("/proc/sys/fs/inotify/max_user_instances")

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -175,7 +176,7 @@ esac
 func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 	name := shell.Quote(o.Was.Name())
 	// How it ended matters no more: a failure would be listed for ever.
-	return t.machine.script(ctx, t.label(), fmt.Sprintf(
+	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"if [ \"$(systemctl show -p LoadState --value -- %[1]s)\" != not-found ]; then systemctl disable --now --quiet -- %[1]s; systemctl reset-failed -- %[1]s 2>/dev/null || true; fi\n", name))
 }
 
@@ -188,4 +189,18 @@ func readDropIn(file string) string {
 	}
 	unit := shell.Quote(strings.TrimSuffix(path.Base(path.Dir(file)), ".d"))
 	return fmt.Sprintf("if [ -L /run/systemd/units/invocation:%s ]; then place; systemctl daemon-reload; fi\n", unit)
+}
+
+// startAndRecord runs a script that starts a program, and has the same script record that in
+// the host's state. It does not in a member's turn, which is recorded when the member was seen
+// to work, nor where the host may undo the step.
+func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
+	if t.batch == nil || t.item.RevertsItself() {
+		return t.machine.Script(ctx, t.label(), script)
+	}
+	record.Unproven = t.item.Step.Rollout != nil
+	part := &fleet.ScriptPart{Command: fleet.Command(t.label(), fleet.ScriptHeader+script), Records: map[resource.ID]fact.Record{t.item.Step.Resource.ID(): record}}
+	_, err := t.machine.ChangeTogether(ctx, part)
+	t.recorded = part.Recorded
+	return err
 }

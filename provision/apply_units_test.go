@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -22,7 +23,7 @@ import (
 // run ended in which that was written.
 func TestRestartSurvivesACrash(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	describe := func(content string) plan.StepID {
@@ -36,7 +37,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if diff := cmp.Diff([]string{"restart nginx.service"}, h.journal(t)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Fatalf("the second plan changes %v", found)
 	}
@@ -44,7 +45,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	// Written, and then the end: neither the restart nor the state was reached.
 	describe("two\n")
 	h.file(t, "/etc/nginx.conf", "two\n")
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	delta := f.survey(t)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
@@ -57,7 +58,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 		t.Errorf("Apply: %v", err)
 	}
 	os.Remove(h.path("/broken"))
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	delta = f.survey(t)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
@@ -69,13 +70,13 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if !strings.Contains(last, fact.StatePath) {
 		t.Errorf("the last script was %q", last)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("the last plan changes %v", found)
 	}
 
 	// It leaves the inventory: stopped before its file goes.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/etc")})
 	f.mustApply(t, f.survey(t))
@@ -92,7 +93,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 // anything else begins, and is not written twice.
 func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	file := resource.File{Path: h.path("/etc/unit.env"), Content: "x"}
@@ -120,11 +121,11 @@ func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 
 func TestUnitReload(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	for _, content := range []string{"one\n", "two\n"} {
-		f.connectAnew(t, Options{})
+		f.connectAnew(t, fleet.Options{})
 		f.steps = nil
 		file := resource.File{Path: h.path("/etc/nginx.conf"), Content: content}
 		written := f.step("shaolin", file)
@@ -173,7 +174,7 @@ func TestSystemCommands(t *testing.T) {
 		{"image leaves", orphan("image:registry.k8s.io/pause:3.10"), []string{"ctr -n k8s.io images remove registry.k8s.io/pause:3.10"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
 			for _, name := range []string{"ip", "iptables", "ip6tables", "modprobe", "hostname", "swapoff", "apt-get", "ctr", "ovs-vsctl", "make-switches"} {
 				h.program(t, name, `echo "${0##*/} $*" >>"$HOST/commands"
@@ -250,7 +251,7 @@ func TestUnitsAreReadAnew(t *testing.T) {
 		{"one that was there, whatever systemd says", "loaded", known, true, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
 			show := func(says string) {
 				h.program(t, "systemctl", `case "$*" in

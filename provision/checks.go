@@ -50,7 +50,7 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	case resource.CheckEtcd, resource.CheckEtcdWithout:
 		return e.tryEtcd(ctx, c)
 	case resource.CheckAPIServer:
-		instance, err := e.instance(e.Fleet.apiServer(c.Host))
+		instance, err := e.instance(e.Fleet.APIServer(c.Host))
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 		}
 		return takenUp(found[kubelet], found[c.Process])
 	case resource.CheckHealthz:
-		return cluster.Healthz(ctx, e.Fleet.dialFrom(c.Host), c.URL)
+		return cluster.Healthz(ctx, e.Fleet.DialFrom(c.Host), c.URL)
 	case resource.CheckDocker:
 		return e.hostScript(ctx, c.Host, "ask Docker", "timeout 10 docker version --format '{{.Server.Version}}' >/dev/null\n")
 	case resource.CheckContainerd:
@@ -117,11 +117,11 @@ esac
 
 // hostScript runs a script that changes nothing.
 func (e clusterChecks) hostScript(ctx context.Context, host, label, script string) error {
-	m, err := e.Fleet.connect(ctx, host)
+	m, err := e.Fleet.Connect(ctx, host)
 	if err != nil {
 		return err
 	}
-	_, err = m.look(ctx, label, script)
+	_, err = m.Look(ctx, label, script)
 	return err
 }
 

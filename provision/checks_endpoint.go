@@ -21,12 +21,12 @@ func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error 
 		return err
 	}
 	if c.Host == "" {
-		if external(e.Fleet.inventory) {
+		if external(e.Fleet.Inventory) {
 			return e.tryExternal(ctx, endpoint)
 		}
 		return endpoint.Ready(ctx, nil)
 	}
-	ports := []int{e.Fleet.inventory.LoadBalancer.Port}
+	ports := []int{e.Fleet.Inventory.LoadBalancer.Port}
 	if c.OldPort != 0 {
 		ports = append(ports, c.OldPort)
 	}
@@ -47,7 +47,7 @@ func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error 
 // endpoint is the cluster's endpoint, dialled as any client would from a host
 // that is not the load balancer's own, as far as one can be reached.
 func (e clusterChecks) endpoint() cluster.Server {
-	inv := e.Fleet.inventory
+	inv := e.Fleet.Inventory
 	hosts := slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return e.delta.Unreachable[h.Name] != nil })
 	if len(hosts) == 0 {
 		hosts = inv.Hosts
@@ -61,13 +61,13 @@ func (e clusterChecks) endpoint() cluster.Server {
 	return cluster.Server{
 		Name:    fmt.Sprintf("%s from %s", inv.Cluster.Endpoint, from.Name),
 		Address: inv.Cluster.Endpoint.String(),
-		Dial:    e.Fleet.dialFrom(from.Name),
+		Dial:    e.Fleet.DialFrom(from.Name),
 	}
 }
 
 // throughBalancer has the endpoint dialled at one of its balancers.
 func (e clusterChecks) throughBalancer(endpoint cluster.Instance, host string, port int) (cluster.Instance, error) {
-	inv := e.Fleet.inventory
+	inv := e.Fleet.Inventory
 	h, ok := inv.Host(host)
 	if !ok {
 		return endpoint, fmt.Errorf("%s: no such host in the inventory", host)
@@ -78,7 +78,7 @@ func (e clusterChecks) throughBalancer(endpoint cluster.Instance, host string, p
 		address, dialled = inventory.LocalAddress, inventory.LocalAddress
 	}
 	endpoint.Address = net.JoinHostPort(address, strconv.Itoa(port))
-	endpoint.Dial = e.Fleet.dialFrom(host)
+	endpoint.Dial = e.Fleet.DialFrom(host)
 	endpoint.TLS = endpoint.TLS.Clone()
 	endpoint.TLS.ServerName = dialled
 	return endpoint, nil

@@ -12,11 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // trusting are authorities that vouch for a server of the test.
 type trusting struct {
-	Authorities
+	fleet.Authorities
 	roots *x509.CertPool
 }
 
@@ -34,12 +35,12 @@ func TestEndpointAtTheOldPort(t *testing.T) {
 	port := func(s *httptest.Server) int {
 		return s.Listener.Addr().(*net.TCPAddr).Port
 	}
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	f.inventory.Cluster.Endpoint = inventory.Endpoint{Host: "example.com", Port: 8443}
 	e := f.executor()
 	roots := x509.NewCertPool()
 	roots.AddCert(server.Certificate())
-	e.Fleet.authorities, e.delta = trusting{e.Fleet.authorities, roots}, &plan.Delta{}
+	e.Fleet.Authorities, e.delta = trusting{e.Fleet.Authorities, roots}, &plan.Delta{}
 	for _, c := range []struct {
 		name     string
 		now, old int

@@ -35,22 +35,22 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 
 // disarmFull ends etcd's alarm of a full database, through the first member.
 func (e clusterChecks) disarmFull(ctx context.Context) error {
-	config, err := e.Fleet.clientTLS(plan.AuthorityEtcd)
+	config, err := e.Fleet.ClientTLS(plan.AuthorityEtcd)
 	if err != nil {
 		return err
 	}
-	return cluster.DisarmFull(ctx, e.Fleet.etcdMember(e.etcdSeats()[0]), config)
+	return cluster.DisarmFull(ctx, e.Fleet.EtcdMember(e.etcdSeats()[0]), config)
 }
 
 // etcdHealth asks all members that can be reached; one that can't counts as ill.
 func (e clusterChecks) etcdHealth(ctx context.Context) (cluster.Health, error) {
-	config, err := e.Fleet.clientTLS(plan.AuthorityEtcd)
+	config, err := e.Fleet.ClientTLS(plan.AuthorityEtcd)
 	if err != nil {
 		return cluster.Health{}, err
 	}
 	var members []cluster.Member
 	for _, name := range e.etcdSeats() {
-		m := e.Fleet.etcdMember(name)
+		m := e.Fleet.EtcdMember(name)
 		m.Moves = e.delta.MovesInEtcd(name)
 		members = append(members, m)
 	}

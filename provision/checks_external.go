@@ -68,7 +68,7 @@ func external(inv *inventory.Inventory) bool {
 // until each API server has answered: every one has a certificate of its own. Where
 // no master can be reached, that somebody answers has to do.
 func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instance) error {
-	inv := e.Fleet.inventory
+	inv := e.Fleet.Inventory
 	waiting := map[string]string{} // master by the digest of its certificate
 	var from []string
 	if e.reached == nil {
@@ -95,7 +95,7 @@ func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instanc
 		ctx, cancel := context.WithTimeout(ctx, externalAsk)
 		defer cancel()
 		instance := endpoint
-		instance.Name, instance.Dial = fmt.Sprintf("%s from %s", inv.Cluster.Endpoint, host), e.Fleet.dialFrom(host)
+		instance.Name, instance.Dial = fmt.Sprintf("%s from %s", inv.Cluster.Endpoint, host), e.Fleet.DialFrom(host)
 		answered := ""
 		err := instance.Ready(ctx, func(_ context.Context, served []*x509.Certificate) error {
 			answered = digestOf(served)
@@ -140,7 +140,7 @@ func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, e
 	if known := e.latest(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]; known != "" {
 		return known, nil
 	}
-	instance, err := e.instance(e.Fleet.apiServer(host))
+	instance, err := e.instance(e.Fleet.APIServer(host))
 	if err != nil {
 		return "", err
 	}

@@ -157,7 +157,7 @@ func (e clusterChecks) survey(ctx context.Context, report func(string)) error {
 	}
 	e.paths.before = map[string]map[string]reach{}
 	var group panics.Group
-	group.SetLimit(e.Fleet.options.Parallelism)
+	group.SetLimit(e.Fleet.Options.Parallelism)
 	for i, host := range hosts {
 		group.Go(func() error {
 			found, err := e.reaches(ctx, host, hosts[i+1:])
@@ -179,7 +179,7 @@ func (e clusterChecks) reaches(ctx context.Context, host string, peers []string)
 	if len(peers) == 0 {
 		return nil, nil
 	}
-	m, err := e.Fleet.connect(ctx, host)
+	m, err := e.Fleet.Connect(ctx, host)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +201,7 @@ func (e clusterChecks) reaches(ctx context.Context, host string, peers []string)
 	for _, peer := range peers {
 		script += "ask " + shell.Join(peer, bridges[peer]) + " &\n"
 	}
-	out, err := m.look(ctx, "look which pods answer", script+"wait\n")
+	out, err := m.Look(ctx, "look which pods answer", script+"wait\n")
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func (e clusterChecks) waitLearnt(ctx context.Context, report func(string)) erro
 	rows := e.rows()
 	var mu sync.Mutex
 	var group panics.Group
-	group.SetLimit(e.Fleet.options.Parallelism)
+	group.SetLimit(e.Fleet.Options.Parallelism)
 	for _, row := range rows {
 		group.Go(func() error {
 			unknown, err := e.untilNone(ctx, func() ([]string, error) {
@@ -249,7 +249,7 @@ func (e clusterChecks) waitLearnt(ctx context.Context, report func(string)) erro
 
 // notLearnt are the hosts to whose subnet a host has no route of that metric.
 func (e clusterChecks) notLearnt(ctx context.Context, of plan.AddressRow, rows []plan.AddressRow, metric int) ([]string, error) {
-	m, err := e.Fleet.connect(ctx, of.Host)
+	m, err := e.Fleet.Connect(ctx, of.Host)
 	if err != nil {
 		return nil, err
 	}
@@ -257,7 +257,7 @@ func (e clusterChecks) notLearnt(ctx context.Context, of plan.AddressRow, rows [
 	for _, row := range rows {
 		queries = append(queries, fact.Query{Kind: fact.KindRoute, Name: fact.RouteOfMetric(row.PodSubnet, metric)})
 	}
-	facts, _, err := m.ask(ctx, queries)
+	facts, _, err := m.Ask(ctx, queries)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // fakePing answers as the file "reach" of its host says: a line for each
@@ -26,7 +27,7 @@ esac
 
 // podNetwork is a fleet whose hosts have a bridge each.
 func podNetwork(t *testing.T, names ...string) (*testFleet, clusterChecks) {
-	f := newFleet(t, Options{}, names...)
+	f := newFleet(t, fleet.Options{}, names...)
 	p := f.plan()
 	delta := f.everything(t)
 	delta.Plan = p

@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // A kubelet of another version may begin static pods anew, a moment after it says
@@ -41,7 +42,7 @@ func TestStaticPodsAreTakenUp(t *testing.T) {
 // While one master after the other gets certificates with another chain, those whose
 // turn is yet to come serve what was written to them, and that is as it must be.
 func TestMastersOfBothChainsServe(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	issue := func(name string) (*x509.Certificate, []byte) {
 		if !f.authorities.Exists(plan.AuthorityKubernetes) {
 			if err := f.authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}); err != nil {
@@ -61,7 +62,7 @@ func TestMastersOfBothChainsServe(t *testing.T) {
 	own, ownPEM := issue("kube-apiserver")
 	before, beforePEM := issue("the intermediate of before")
 	now, _ := issue("the intermediate of now")
-	f.machines["shaolin"].state.put(resource.NewID("cert", plan.APIServerCertificate), fact.Record{
+	f.Machines["shaolin"].State.Put(resource.NewID("cert", plan.APIServerCertificate), fact.Record{
 		Files: map[string]string{plan.APIServerCertificate: resource.SHA256(append(ownPEM, beforePEM...))},
 	})
 	e := clusterChecks{Executor: f.executor()}
@@ -85,13 +86,13 @@ func TestMastersOfBothChainsServe(t *testing.T) {
 func TestLook(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
-	f := newUnlockedFleet(t, Options{}, "emei")
+	f := newUnlockedFleet(t, fleet.Options{}, "emei")
 	f.inventory.Cluster.Endpoint = inventory.Endpoint{Host: "example.com", Port: 8443}
 	f.inventory.LoadBalancer = &inventory.LoadBalancer{Kind: inventory.BalancerNginx, Hosts: []string{"emei"}, Port: server.Listener.Addr().(*net.TCPAddr).Port}
 	e := f.executor()
 	roots := x509.NewCertPool()
 	roots.AddCert(server.Certificate())
-	e.Fleet.authorities = trusting{e.Fleet.authorities, roots}
+	e.Fleet.Authorities = trusting{e.Fleet.Authorities, roots}
 	answers, gone := resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}, resource.Check{Kind: resource.CheckEndpoint, Host: "songshan"}
 	failed := e.Look(t.Context(), &plan.Delta{}, []resource.Check{answers, gone})
 	if len(failed) != 1 || failed[gone] == nil {

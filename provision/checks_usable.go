@@ -14,6 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 const (
@@ -61,7 +62,7 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 			return nil
 		}
 		last = latestCause(ctx, last, err, report)
-		cause, unusable, lost := "", (*UnusableError)(nil), (*LockLostError)(nil)
+		cause, unusable, lost := "", (*UnusableError)(nil), (*fleet.LockLostError)(nil)
 		if errors.As(err, &unusable) {
 			cause = unusable.Hint()
 		}
@@ -104,13 +105,13 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 	}
 	var mu sync.Mutex
 	var group panics.Group
-	group.SetLimit(e.Fleet.options.Parallelism)
+	group.SetLimit(e.Fleet.Options.Parallelism)
 	for _, h := range hosts {
 		if _, seen := views[h.Name]; seen {
 			continue
 		}
 		group.Go(func() error {
-			m, err := e.Fleet.connect(ctx, h.Name)
+			m, err := e.Fleet.Connect(ctx, h.Name)
 			if err != nil {
 				return err
 			}
@@ -118,7 +119,7 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 			if peer := plan.PodPeer(observed.Cluster, h.Name); peer != "" {
 				peers = append(peers, peer)
 			}
-			facts, _, err := m.ask(ctx, plan.PodViewQueries(p.Inventory, h, peers...))
+			facts, _, err := m.Ask(ctx, plan.PodViewQueries(p.Inventory, h, peers...))
 			mu.Lock()
 			defer mu.Unlock()
 			observed.Hosts[h.Name] = plan.Observation{Facts: facts}

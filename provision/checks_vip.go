@@ -29,15 +29,15 @@ func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 	script := fmt.Sprintf("if [ -n \"$(ip -o addr show to %s)\" ]; then echo has; fi\nif systemctl is-active --quiet -- %s; then echo could; fi\n",
 		shell.Quote(vip.String()), shell.Quote(plan.KeepalivedUnit))
 	var found []peer
-	for _, host := range e.Fleet.inventory.LoadBalancer.Hosts {
+	for _, host := range e.Fleet.Inventory.LoadBalancer.Hosts {
 		if e.delta.Unreachable[host] != nil {
 			continue
 		}
 		s := peer{host: host}
-		m, err := e.Fleet.connect(ctx, host)
+		m, err := e.Fleet.Connect(ctx, host)
 		var said string
 		if err == nil {
-			said, err = m.look(ctx, "ask for the virtual address", script)
+			said, err = m.Look(ctx, "ask for the virtual address", script)
 		}
 		words := strings.Fields(said)
 		s.has, s.could, s.err = slices.Contains(words, "has"), slices.Contains(words, "could"), err
@@ -71,7 +71,7 @@ func holder(peers []peer, vip netip.Addr) (string, error) {
 // tryVirtualAddress looks whether a host has the virtual address, and no other one
 // where it is to have it alone, and asks the API there, from a host that has it not.
 func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error {
-	inv := e.Fleet.inventory
+	inv := e.Fleet.Inventory
 	vip := inv.VirtualAddress()
 	peers := e.peers(ctx, vip)
 	_, err := holder(peers, vip)
@@ -94,7 +94,7 @@ func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error 
 	server := e.endpoint()
 	server.Name = fmt.Sprintf("%s from %s", vip, from)
 	server.Address = net.JoinHostPort(vip.String(), strconv.Itoa(inv.LoadBalancer.Port))
-	server.Dial = e.Fleet.dialFrom(from)
+	server.Dial = e.Fleet.DialFrom(from)
 	instance, err := e.instance(server)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error 
 // tryVirtualAddressWithout looks whether another host could take the virtual
 // address from one that has it.
 func (e clusterChecks) tryVirtualAddressWithout(ctx context.Context, host string) error {
-	vip := e.Fleet.inventory.VirtualAddress()
+	vip := e.Fleet.Inventory.VirtualAddress()
 	var others []string
 	for _, s := range e.peers(ctx, vip) {
 		switch {

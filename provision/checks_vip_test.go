@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func TestHolder(t *testing.T) {
@@ -37,7 +38,7 @@ func TestHolder(t *testing.T) {
 // The host that has the address may be changed while keepalived runs on another;
 // one that has it not, always.
 func TestVirtualAddressWithout(t *testing.T) {
-	f := newFleet(t, Options{}, "wudang", "emei")
+	f := newFleet(t, fleet.Options{}, "wudang", "emei")
 	f.inventory.LoadBalancer = &inventory.LoadBalancer{Hosts: []string{"wudang", "emei"}, VirtualAddress: netip.MustParseAddr("10.88.0.40")}
 	e := f.executor()
 	e.delta = &plan.Delta{}

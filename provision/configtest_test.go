@@ -11,6 +11,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -57,10 +58,10 @@ func TestConfigurationIsTestedBeforeItReplacesTheOldOne(t *testing.T) {
 				write(file, c.there)
 				before = resource.SHA256([]byte(c.there))
 			}
-			err := m.writeFile(t.Context(), fileWrite{
-				label: "create it", path: file, content: []byte(c.content), own: self(t, 0o640), before: before, test: resource.NginxTest,
+			err := m.WriteFile(t.Context(), fleet.FileWrite{
+				Label: "create it", Path: file, Content: []byte(c.content), Own: self(t, 0o640), Before: before, Test: resource.NginxTest,
 			})
-			var refused *RefusedError
+			var refused *fleet.RefusedError
 			if got := errors.As(err, &refused); got != c.refused || !got && err != nil {
 				t.Fatalf("writeFile: %v", err)
 			}
@@ -104,8 +105,8 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 	h.program(t, "nginx", nginxTest)
 	h.program(t, "unshare", "echo 'unshare failed: Operation not permitted' >&2; exit 1\n")
 	file := h.path("/etc/file.conf")
-	err := m.writeFile(t.Context(), fileWrite{label: "create it", path: file, content: []byte("new\n"), own: self(t, 0o640), test: resource.NginxTest})
-	var refused *RefusedError
+	err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "create it", Path: file, Content: []byte("new\n"), Own: self(t, 0o640), Test: resource.NginxTest})
+	var refused *fleet.RefusedError
 	if err == nil || errors.As(err, &refused) || !strings.Contains(err.Error(), "can't be tried out") || !strings.Contains(err.Error(), "not permitted") {
 		t.Errorf("writeFile: %v", err)
 	}
@@ -119,7 +120,7 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 func TestTurnLeavesARefusedFileAlone(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
-	f := newFleet(t, Options{}, hosts...)
+	f := newFleet(t, fleet.Options{}, hosts...)
 	var units []plan.StepID
 	for _, host := range hosts {
 		h := f.hosts[host]
@@ -154,7 +155,7 @@ func TestTurnLeavesARefusedFileAlone(t *testing.T) {
 	e.checks = checks
 	report, err := e.Apply(t.Context(), delta)
 	var back *RolledBackError
-	if !errors.As(err, new(*RefusedError)) || errors.As(err, &back) {
+	if !errors.As(err, new(*fleet.RefusedError)) || errors.As(err, &back) {
 		t.Errorf("Apply: %v", err)
 	}
 	if diff := cmp.Diff([]string{"before etcd"}, checks.asked); diff != "" {

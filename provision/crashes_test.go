@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // How the pod before crashed is no word about the one that follows it: after a
@@ -100,7 +101,7 @@ func TestCrashesBeforeALook(t *testing.T) {
 // What is waited for in vain is not waited for until the time is up, and whoever waits
 // is told what the host says of the program.
 func TestWaitingEndsWithAProgram(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	dead := resource.Process{Host: "wudang", Unit: "kubelet.service"}
 	f.hosts["wudang"].program(t, "systemctl", "printf 'LoadState=loaded\\nActiveState=failed\\nSubState=failed\\nResult=exit-code\\nExecMainCode=1\\nExecMainStatus=78\\nNRestarts=2\\n'\n")
 	f.hosts["wudang"].program(t, "journalctl", "echo 'too many open files'\n")
@@ -144,7 +145,7 @@ func TestWaitingInVainNamesTheProgram(t *testing.T) {
 		{"activating\\nSubState=auto-restart", false},
 		{"failed\\nSubState=failed", true},
 	} {
-		f := newFleet(t, Options{}, "wudang")
+		f := newFleet(t, fleet.Options{}, "wudang")
 		f.hosts["wudang"].program(t, "systemctl", "printf 'LoadState=loaded\\nActiveState="+c.state+"\\nResult=exit-code\\nExecMainCode=1\\nExecMainStatus=78\\nNRestarts=1\\n'\n")
 		f.hosts["wudang"].program(t, "journalctl", "echo 'no such flag'\n")
 		checks := clusterChecks{Executor: f.executor()}

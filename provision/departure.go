@@ -4,72 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strconv"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
-	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
-
-// addLeaving adds the hosts that leave the inventory to the fleet. How they are
-// reached is remembered, with what the inventory says of all hosts: credentials
-// and the bastion. They are held to the host key that they had.
-func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {
-	for _, l := range leaving {
-		if l.Forgotten {
-			continue
-		}
-		names = append(names, l.Name)
-		if f.machines[l.Name] != nil {
-			continue
-		}
-		host := inventory.Host{Name: l.Name, Roles: l.Roles, SSH: f.inventory.SSH}
-		host.Address, _ = netip.ParseAddr(l.Address) // one that is none can't be dialled, and that is said
-		remembered(&host.SSH, l.HostRecord)
-		if l.Block != nil {
-			host = *l.Block
-		}
-		f.machines[l.Name] = &machine{fleet: f, host: host, dialling: semaphore.NewWeighted(1)}
-	}
-	return names
-}
-
-// observeLeaving locks and asks the hosts that leave, once it is known which
-// those are. One that is locked by somebody else is an error.
-func (f *Fleet) observeLeaving(ctx context.Context, p *plan.Plan, observed *plan.Observed, leaving []plan.Departure) error {
-	names := f.addLeaving(leaving)
-	if len(names) == 0 {
-		return nil
-	}
-	if err := f.lockMore(ctx, names); err != nil {
-		return err
-	}
-	observed.Leaving = map[string]plan.Observation{}
-	asked := asking{fleet: f}
-	asked.group.SetLimit(f.options.Parallelism)
-	asked.ask(ctx, observed.Leaving, names, p.ElsewhereQueries)
-	_ = asked.group.Wait()
-	return ctx.Err()
-}
-
-// lockMore takes the locks of further hosts, if the fleet holds locks.
-func (f *Fleet) lockMore(ctx context.Context, names []string) error {
-	set := f.locks.Load()
-	if set == nil {
-		return nil
-	}
-	taken, failed, err := f.takeLocksInTime(ctx, names, set.claim)
-	if err != nil {
-		return err
-	}
-	set.hold(f, names, taken, failed)
-	return f.adopt(ctx, taken)
-}
 
 // applyDrain cordons and drains the node of a host that leaves. Given up, the node
 // takes pods again, as it did before.
@@ -96,16 +37,16 @@ func removeHost(ctx context.Context, t *task, o resource.Orphan) error {
 	if !slices.Contains(t.executor.delta.Hosts(), o.Was.Name()) {
 		return nil
 	}
-	m, err := t.executor.Fleet.connect(ctx, o.Was.Name())
+	m, err := t.executor.Fleet.Connect(ctx, o.Was.Name())
 	if err != nil {
 		return err
 	}
-	for id := range m.state.snapshot().Resources {
+	for id := range m.State.Snapshot().Resources {
 		if d, _ := resource.Describe(resource.ID(id).Kind()); d.Scope != resource.ScopeHost {
-			m.state.remove(resource.ID(id))
+			m.State.Remove(resource.ID(id))
 		}
 	}
-	return m.flush(ctx)
+	return m.Flush(ctx)
 }
 
 // The containers that a kubelet had its runtime run, the last of them after
@@ -155,5 +96,5 @@ func applyContainers(ctx context.Context, t *task, c resource.Containers) (fact.
 	if !c.Removed {
 		remove = ""
 	}
-	return fact.Record{}, t.machine.script(ctx, t.label(), stop+unmountPods+remove)
+	return fact.Record{}, t.machine.Script(ctx, t.label(), stop+unmountPods+remove)
 }

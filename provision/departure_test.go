@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/confirm"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // settled is a fleet of two hosts, the first of which keeps what is known of the
@@ -21,11 +21,11 @@ import (
 func settled(t *testing.T) *testFleet {
 	t.Helper()
 	needRoot(t)
-	f := newUnlockedFleet(t, Options{}, "shaolin", "huashan")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.inventory.SSH = f.inventory.Hosts[1].SSH
 	f.inventory.SSH.KnownHosts = "" // the key that it had is what counts
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	for name, h := range f.hosts {
 		h.program(t, "systemctl", systemctl)
 		f.step(plan.Cluster, resource.Host{Name: name})
@@ -50,7 +50,7 @@ func (f *testFleet) leave(t *testing.T, name string) {
 		}
 	}
 	f.steps = steps
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 }
 
 // A host that left the inventory is still known: it is reached where it was, its
@@ -90,7 +90,7 @@ func TestHostLeaves(t *testing.T) {
 	if f.hosts["shaolin"].stateFile(t).Resources["host:huashan"] != nil {
 		t.Error("the host is still remembered")
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	if delta := f.survey(t); len(changes(delta)) > 0 || len(delta.Leaving) > 0 {
 		t.Errorf("once more: %v, %v", changes(delta), delta.Leaving)
 	}
@@ -102,7 +102,7 @@ func TestHostLeavesAfterARunThatDied(t *testing.T) {
 	f := settled(t)
 	h := f.hosts["huashan"]
 	h.revertible(t)
-	m, err := f.connect(t.Context(), "huashan")
+	m, err := f.Connect(t.Context(), "huashan")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestHostsAreRememberedFirst(t *testing.T) {
 	added := f.inventory.Hosts[1]
 	added.Name, added.SSH.Port, added.SSH.KnownHosts, added.SSH.KeyFiles = "hengshan", next.Port, next.KnownHosts, []string{next.ClientKey}
 	f.inventory.Hosts = append(f.inventory.Hosts, added)
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.step(plan.Cluster, resource.Host{Name: "hengshan"})
 	f.step("hengshan", resource.File{Path: next.path("/etc/x"), Content: "x", Ownership: self(t, 0o600)})
 	delta := f.survey(t)
@@ -226,7 +226,7 @@ func TestContainersEnd(t *testing.T) {
 	needRoot(t)
 	for _, runtime := range []string{"containerd.service", plan.DockerUnit} {
 		t.Run(runtime, func(t *testing.T) {
-			f := newFleet(t, Options{}, "huashan")
+			f := newFleet(t, fleet.Options{}, "huashan")
 			h := f.hosts["huashan"]
 			containers := []string{"web", "pause"}
 			if runtime != plan.DockerUnit {
@@ -249,29 +249,5 @@ func TestContainersEnd(t *testing.T) {
 				t.Errorf("left: %v, %v", left, err)
 			}
 		})
-	}
-}
-
-// A member of etcd on a host that leaves is asked as all others are: whether a
-// quorum stays depends on it.
-func TestLeavingMembersAreAsked(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin")
-	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
-	f.inventory.Etcd.DataDir = "/var/lib/etcd"
-	observed := plan.Observed{Leaving: map[string]plan.Observation{"down": {Err: errors.New("no route to host")}}}
-	for _, name := range []string{"wudang", "worker"} {
-		facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
-		if name == "wudang" {
-			facts.Host.State.Resources[plan.EtcdUnit] = &fact.Record{}
-			facts.Put(fact.Key{Kind: fact.KindUnit, Name: "etcd.service"}, fact.Unit{ActiveState: "active"})
-		}
-		observed.Leaving[name] = plan.Observation{Facts: facts}
-	}
-	f.addLeaving([]plan.Departure{{Name: "wudang", HostRecord: fact.HostRecord{Address: "10.88.0.12", Port: 22}}})
-	if diff := cmp.Diff([]string{"wudang"}, f.members(observed)); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
-	}
-	if url := f.etcdMember("wudang").ClientURL; url != "https://10.88.0.12:2379" {
-		t.Errorf("asked at %s", url)
 	}
 }

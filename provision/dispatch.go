@@ -3,6 +3,8 @@ package provision
 import (
 	"cmp"
 	"slices"
+
+	"github.com/kinstall/kinstall/provision/batch"
 )
 
 // stepsPerHost is how many steps or batches run on one host at a time: below the eight
@@ -68,12 +70,13 @@ func (r *run) startBatch(steps []*graphNode) {
 		steps = steps[:min(len(steps), uploadsPerBatch)]
 	}
 	r.batches[key] = len(steps)
-	b := make(batch, len(steps))
-	for _, n := range steps {
-		n.slot, n.batch = true, &batchStep{batch: b, index: n.index, repeatable: repeatable(n)}
+	slices.SortFunc(steps, func(a, b *graphNode) int { return cmp.Compare(a.index, b.index) })
+	for i, part := range batch.New(len(steps)) {
+		n := steps[i]
+		part.Repeatable = repeatable(n)
+		n.slot, n.batch = true, part
 		r.start(n, r.carryOut)
 	}
-	go b.serve(len(steps))
 }
 
 // take takes a slot for a step, if there is one.
@@ -84,8 +87,8 @@ func (r *run) take(n *graphNode) bool {
 	if n.gate() {
 		return true
 	}
-	place, parallelism := n.host(), r.executor.Fleet.options.Parallelism
-	if _, isHost := r.executor.Fleet.machines[place]; !isHost {
+	place, parallelism := n.host(), r.executor.Fleet.Options.Parallelism
+	if _, isHost := r.executor.Fleet.Machines[place]; !isHost {
 		// Many nodes may have to be waited for at a time.
 		if r.busy[place] >= max(parallelism, stepsPerHost) {
 			return false
@@ -113,7 +116,7 @@ func (r *run) release(n *graphNode) {
 		}
 	}
 	r.busy[n.host()]--
-	if _, isHost := r.executor.Fleet.machines[n.host()]; isHost {
+	if _, isHost := r.executor.Fleet.Machines[n.host()]; isHost {
 		r.total--
 	}
 }

@@ -6,12 +6,13 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // Slots are few on each host and, with a low -parallelism, on all of them.
 func TestSlots(t *testing.T) {
 	for _, c := range []struct{ parallelism, onOne, onThree int }{{1, 1, 1}, {7, stepsPerHost, 7}, {100, stepsPerHost, 3 * stepsPerHost}} {
-		f := newFleet(t, Options{Parallelism: c.parallelism}, "shaolin", "wudang", "emei")
+		f := newFleet(t, fleet.Options{Parallelism: c.parallelism}, "shaolin", "wudang", "emei")
 		for name := range f.hosts {
 			for i := range 2 * stepsPerHost {
 				f.step(name, named(fmt.Sprintf("%s-%d", name, i)))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -46,13 +47,13 @@ func (r *run) undrain(t *turn) {
 
 // balance replaces a balancer's configuration and has it read anew.
 func (e *Executor) balance(ctx context.Context, d plan.Drain, from, to []byte) error {
-	m, err := e.Fleet.connect(ctx, d.Host)
+	m, err := e.Fleet.Connect(ctx, d.Host)
 	if err != nil {
 		return err
 	}
-	return m.writeFile(ctx, fileWrite{
-		label: "change " + d.File.Path, path: d.File.Path, content: to, own: d.File.Own(), before: resource.SHA256(from), test: d.File.Test,
-		then: reloadScript(d.Unit),
+	return m.WriteFile(ctx, fleet.FileWrite{
+		Label: "change " + d.File.Path, Path: d.File.Path, Content: to, Own: d.File.Own(), Before: resource.SHA256(from), Test: d.File.Test,
+		Then: reloadScript(d.Unit),
 	})
 }
 

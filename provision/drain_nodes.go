@@ -61,7 +61,7 @@ var errStopped = errors.New("interrupted")
 // drain evicts the pods of a cordoned node and waits until they have ended: for
 // the inventory's drain_timeout, and no longer than until the run is told to stop.
 func (e *Executor) drain(ctx context.Context, node string, report func(string)) error {
-	limit := cmp.Or(e.Fleet.inventory.Rollout.DrainTimeout, drainTimeout)
+	limit := cmp.Or(e.Fleet.Inventory.Rollout.DrainTimeout, drainTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("given up after %s (drain_timeout)", limit))
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // fakeNodes are nodes whose cordons a test looks at.
@@ -47,7 +48,7 @@ func (n *fakeNodes) remove(_ context.Context, node string) error {
 // turn, and the delta in which all of them change.
 func evacuated(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.Delta) {
 	t.Helper()
-	f := newFleet(t, Options{}, hosts...)
+	f := newFleet(t, fleet.Options{}, hosts...)
 	s := fakes(f)
 	for _, host := range hosts {
 		f.add(plan.Step{Host: host, Resource: named(host), Rollout: &plan.Rollout{Group: "kubelet-workers", Evacuate: host}})

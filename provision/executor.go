@@ -1,3 +1,6 @@
+// Package provision carries a delta out on a fleet, and nothing else: before it overwrites a
+// file it checks that the file is still what the delta was computed from. How a kind of
+// resource is carried out stands in one table, in appliers.go.
 package provision
 
 import (
@@ -9,11 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // Executor carries out deltas, one at a time.
 type Executor struct {
-	Fleet     *Fleet
+	Fleet     *fleet.Fleet
 	Releases  Releases
 	Snapshots Snapshots // nil unless the delta restores one
 	// Notify is told what happens, from many goroutines but never concurrently.
@@ -45,9 +49,24 @@ type Executor struct {
 	client   *cluster.Client
 
 	joining *joining
+	hosts   sync.Map // *hostWork by name
 
 	pendingMu sync.Mutex
 	pending   map[plan.StepID]fact.Record // of turns under way
+}
+
+// hostWork is what the steps of one host share.
+type hostWork struct {
+	packages packageManager
+
+	noting sync.Mutex
+	noted  bool // what was there before, see noteOriginals
+}
+
+func (e *Executor) work(host string) *hostWork {
+	stored, _ := e.hosts.LoadOrStore(host, &hostWork{})
+	w, _ := stored.(*hostWork)
+	return w
 }
 
 // facts are those the delta was computed from.
@@ -77,10 +96,11 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	}
 	e.delta, e.client, e.pending, e.paths = delta, nil, map[plan.StepID]fact.Record{}, podPaths{}
 	e.progress, e.originals = nil, delta.Originals()
+	e.hosts.Clear()
 	if err := e.checkLocal(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
-	e.reverts = newReverts(delta, e.Fleet.options.ConfirmTimeout)
+	e.reverts = newReverts(delta, e.Fleet.Options.ConfirmTimeout)
 	if e.checks == nil {
 		e.checks = clusterChecks{Executor: e}
 	}
@@ -99,7 +119,7 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 			e.client.Close()
 		}
 	}()
-	ctx, stop := e.Fleet.whileLocked(ctx)
+	ctx, stop := e.Fleet.WhileLocked(ctx)
 	defer stop()
 	e.stopping = ctx
 	return newRun(ctx, e).execute()

@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -108,7 +109,7 @@ func (s *fakeHosts) begun() []string {
 }
 
 func TestApplyKeepsTheOrderOfEdges(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	// Written down last to first, so that only the edges can bring it about.
 	d := plan.NewStepID("shaolin", named("d").ID())
@@ -136,7 +137,7 @@ func TestApplyKeepsTheOrderOfEdges(t *testing.T) {
 }
 
 func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	const steps = 3 * stepsPerHost
 	var releases []func()
@@ -163,7 +164,7 @@ func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
 }
 
 func TestApplyGoesOnAfterAFailure(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	s.fail["bad"] = "no such device"
 	bad := f.step("shaolin", named("bad"))
@@ -205,7 +206,7 @@ func TestApplyGoesOnAfterAFailure(t *testing.T) {
 }
 
 func TestApplyInterrupted(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	began, release := s.block("slow")
 	slow := f.step("shaolin", named("slow"))
@@ -259,7 +260,7 @@ func TestApplyInterrupted(t *testing.T) {
 }
 
 func TestApplyBeforeAnythingBegan(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	f.step("shaolin", named("a"))
 	delta := f.everything(t)
@@ -274,7 +275,7 @@ func TestApplyBeforeAnythingBegan(t *testing.T) {
 
 // What depends on a host that could not be reached does not happen.
 func TestApplySkipsWhatWaitsForAnAbsentStep(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	orphaned := f.step("shaolin", named("orphaned"), plan.NewStepID("wudang", named("elsewhere").ID()))
 	free := f.step("shaolin", named("free"))
@@ -288,7 +289,7 @@ func TestApplySkipsWhatWaitsForAnAbsentStep(t *testing.T) {
 }
 
 func TestApplyRefuses(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	a, b := plan.NewStepID("shaolin", named("a").ID()), plan.NewStepID("shaolin", named("b").ID())
 	f.step("shaolin", named("a"), b)
@@ -310,7 +311,7 @@ func TestApplyRefuses(t *testing.T) {
 // survive a crash.
 func TestApplyWritesStateOnce(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	for i := range 10 {
 		f.step("shaolin", resource.Directory{Path: h.path(fmt.Sprintf("/etc/d%d", i)), Ownership: self(t, 0o755)})
@@ -337,7 +338,7 @@ func TestApplyWritesStateOnce(t *testing.T) {
 // A delta without changes: what is as desired is managed from then on.
 func TestApplyWithoutChanges(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	// etc is there already: nothing to change, though kinstall never made it.
 	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
@@ -354,7 +355,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 		t.Errorf("the directory is not in the state: %+v", h.stateFile(t))
 	}
 
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	delta = f.survey(t)
 	before = len(h.ran())
 	f.mustApply(t, delta)
@@ -365,7 +366,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 	// What is only forgotten when it leaves the inventory is so here, too.
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run"), Ownership: self(t, 0o755)})
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	resources := h.stateFile(t).Resources
 	if resources["directory:"+h.path("/etc")] != nil || len(resources) != 1 {
@@ -376,7 +377,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 // Apply adopts what is as it should be beside what it changes.
 func TestApplyAdopts(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
 	f.step("shaolin", resource.Directory{Path: h.path("/etc/new"), Ownership: self(t, 0o755)})
@@ -390,7 +391,7 @@ func TestApplyAdopts(t *testing.T) {
 // delete keys; whoever remembers them forgets them.
 func TestEtcdLeavesWithItsKeys(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
 	f.mustApply(t, f.survey(t))
@@ -398,7 +399,7 @@ func TestEtcdLeavesWithItsKeys(t *testing.T) {
 	keys := resource.NewID("etcd", "/coreos.com/network/")
 	state.Resources[string(keys)] = &fact.Record{Digest: "written"}
 	h.file(t, fact.StatePath, string(state.Format()))
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	delta := f.survey(t)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{plan.NewStepID(plan.Cluster, keys): resource.Delete}, changes(delta)); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)
@@ -411,7 +412,7 @@ func TestEtcdLeavesWithItsKeys(t *testing.T) {
 
 // What most waits for comes first.
 func TestApplyBeginsWithTheLongestChain(t *testing.T) {
-	f := newFleet(t, Options{Parallelism: 1}, "shaolin")
+	f := newFleet(t, fleet.Options{Parallelism: 1}, "shaolin")
 	s := fakes(f)
 	f.step("shaolin", named("single"))
 	a := f.step("shaolin", named("short-1"))
@@ -427,19 +428,19 @@ func TestApplyBeginsWithTheLongestChain(t *testing.T) {
 
 // A lock that is given back on purpose is not lost, and another can be had.
 func TestLock(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 	free, err := f.Lock(t.Context(), []string{"shaolin", "wudang"}, "first")
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := NewFleet(f.inventory, f.authorities, Options{})
+	other := fleet.New(f.inventory, f.authorities, fleet.Options{})
 	defer other.Close()
 	_, err = other.Lock(t.Context(), []string{"wudang"}, "second")
 	var locked *ssh.LockedError
 	if !errors.As(err, &locked) || locked.Host != "wudang" || !strings.HasPrefix(locked.Holder, "first by ") {
 		t.Errorf("the second lock: %v", err)
 	}
-	ctx, stop := f.whileLocked(t.Context())
+	ctx, stop := f.WhileLocked(t.Context())
 	defer stop()
 	free()
 	free()

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -74,12 +75,12 @@ var mishaps = []mishap{
 		}
 	}},
 	{name: "lock", strike: func(t *testing.T, _ *faultWorld, h *testHost) {
-		if err := os.WriteFile(h.path(lockPath), []byte("apply by somebody else\nanother token\n"), 0o644); err != nil {
+		if err := os.WriteFile(h.path(fleet.LockPath), []byte("apply by somebody else\nanother token\n"), 0o644); err != nil {
 			t.Error(err)
 		}
 	}},
 	{name: "second apply", strike: func(t *testing.T, w *faultWorld, _ *testHost) {
-		other := NewFleet(w.inventory, w.authorities, Options{})
+		other := fleet.New(w.inventory, w.authorities, fleet.Options{})
 		defer other.Close()
 		release, err := other.Lock(t.Context(), faultHosts, "apply")
 		var locked *ssh.LockedError

@@ -23,6 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
@@ -118,8 +119,8 @@ func (f *testFleet) connectFor(t *testing.T, keepAlive time.Duration) {
 	if f.Fleet != nil {
 		f.Close()
 	}
-	f.Fleet = NewFleet(f.inventory, f.authorities, Options{
-		LockTimeout: time.Minute, RetakeTimeout: 3 * time.Second, KeepAlive: keepAlive, Deadlines: Deadlines{Lock: time.Minute},
+	f.Fleet = fleet.New(f.inventory, f.authorities, fleet.Options{
+		LockTimeout: time.Minute, RetakeTimeout: 3 * time.Second, KeepAlive: keepAlive, Deadlines: fleet.Deadlines{Lock: time.Minute},
 	})
 	f.lockAll(t)
 }
@@ -169,7 +170,7 @@ type faultWorld struct {
 func newFaultWorld(t *testing.T, v version) *faultWorld {
 	t.Helper()
 	needRoot(t)
-	w := &faultWorld{testFleet: newUnlockedFleet(t, Options{}, faultHosts...), from: t.TempDir(), passed: map[string]map[string]bool{}}
+	w := &faultWorld{testFleet: newUnlockedFleet(t, fleet.Options{}, faultHosts...), from: t.TempDir(), passed: map[string]map[string]bool{}}
 	t.Cleanup(func() { w.Close() })
 	w.inventory.PKI.Dir = filepath.Join(t.TempDir(), "pki")
 	for i := range w.inventory.Hosts {
@@ -313,7 +314,7 @@ func (w *faultWorld) begin(t *testing.T, a attempt) (wait func() error) {
 // killed, its host does not know.
 func (h *testHost) free(t *testing.T) {
 	t.Helper()
-	file, err := os.Open(h.path(lockPath))
+	file, err := os.Open(h.path(fleet.LockPath))
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // TestTwoAppliesAtOnce begins two applies at the same time, again and again, which want
@@ -26,7 +27,7 @@ func TestTwoAppliesAtOnce(t *testing.T) {
 	for cluster := range clusters {
 		t.Run(fmt.Sprint(cluster), func(t *testing.T) {
 			t.Parallel()
-			f := newUnlockedFleet(t, Options{}, faultHosts...)
+			f := newUnlockedFleet(t, fleet.Options{}, faultHosts...)
 			points := &failpoints{on: f.hosts[faultHosts[0]]}
 			for _, h := range f.hosts {
 				h.faults = points
@@ -53,7 +54,7 @@ func (f *testFleet) applyTwice(t *testing.T, texts ...string) {
 			run.step(host, resource.File{Path: f.hosts[host].path("/etc/file"), Content: text, Ownership: self(t, 0o644)})
 		}
 		go func() {
-			run.Fleet = NewFleet(f.inventory, f.authorities, Options{LockTimeout: time.Minute})
+			run.Fleet = fleet.New(f.inventory, f.authorities, fleet.Options{LockTimeout: time.Minute})
 			defer run.Close()
 			if _, err := run.Lock(t.Context(), faultHosts, "apply"); err != nil {
 				done <- err

@@ -18,14 +18,15 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // machineOf returns a connected host.
-func machineOf(t *testing.T) (*machine, *testHost) {
+func machineOf(t *testing.T) (*fleet.Machine, *testHost) {
 	t.Helper()
-	f := newFleet(t, Options{}, "shaolin")
-	m, err := f.connect(t.Context(), "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	m, err := f.Connect(t.Context(), "shaolin")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func TestWriteFile(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := h.path(c.path)
-			err := m.writeFile(t.Context(), fileWrite{label: "write", path: file, content: c.content, own: self(t, c.mode)})
+			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: c.content, Own: self(t, c.mode)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -97,7 +98,7 @@ func TestWriteFileIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer open.Close()
-	if err := m.writeFile(t.Context(), fileWrite{label: "write", path: file, content: []byte("new\n"), own: self(t, 0o644), before: resource.SHA256([]byte("old\n"))}); err != nil {
+	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: []byte("new\n"), Own: self(t, 0o644), Before: resource.SHA256([]byte("old\n"))}); err != nil {
 		t.Fatal(err)
 	}
 	if old, _ := io.ReadAll(open); string(old) != "old\n" {
@@ -116,7 +117,7 @@ func TestWriteFileIsPrivateFromTheFirstByte(t *testing.T) {
 	h.program(t, "sha256sum", `for f in "$HOST"/etc/.kinstall.*; do stat -c '%a %s' "$f" >>"$HOST/seen"; done
 exec /usr/bin/sha256sum "$@"
 `)
-	if err := m.writeFile(t.Context(), fileWrite{label: "write", path: h.path("/etc/file"), content: []byte("secret\n"), own: self(t, 0o644)}); err != nil {
+	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: h.path("/etc/file"), Content: []byte("secret\n"), Own: self(t, 0o644)}); err != nil {
 		t.Fatal(err)
 	}
 	if got := h.read(t, h.path("/seen")); got != "600 7\n" {
@@ -145,8 +146,8 @@ func TestWriteFileGuard(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			err := m.writeFile(t.Context(), fileWrite{label: "update file", path: file, content: []byte("new\n"), own: self(t, 0o644), before: c.before, anyBefore: c.any})
-			if got := errors.Is(err, ErrStale); got != c.stale {
+			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "update file", Path: file, Content: []byte("new\n"), Own: self(t, 0o644), Before: c.before, AnyBefore: c.any})
+			if got := errors.Is(err, fleet.ErrStale); got != c.stale {
 				t.Fatalf("writeFile: %v", err)
 			}
 			if !c.stale {
@@ -170,8 +171,8 @@ func TestWriteFileGuard(t *testing.T) {
 func TestWriteFileRefusesDamage(t *testing.T) {
 	m, h := machineOf(t)
 	file := h.path("/etc/file")
-	w := fileWrite{label: "write", path: file, content: []byte("whole\n"), own: self(t, 0o644)}
-	_, err := m.change(t.Context(), ssh.Command{Label: "write", Script: scriptHeader + guards(w) + placeScript(w, "sent"), Stdin: []byte("who")})
+	w := fleet.FileWrite{Label: "write", Path: file, Content: []byte("whole\n"), Own: self(t, 0o644)}
+	_, err := m.Change(t.Context(), ssh.Command{Label: "write", Script: fleet.ScriptHeader + fleet.GuardScript(w.Path, w.Before) + fleet.PlaceScript(w, "sent"), Stdin: []byte("who")})
 	var exit *ssh.ExitError
 	if !errors.As(err, &exit) || !strings.Contains(err.Error(), "arrived damaged") {
 		t.Errorf("error: %v", err)
@@ -212,9 +213,9 @@ func TestWriteFileFailsCleanly(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			file := h.path("/etc/" + c.name)
 			c.prepare(t, file)
-			err := m.writeFile(t.Context(), fileWrite{label: "write", path: file, content: []byte("new\n"), own: c.own, before: c.before})
+			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: []byte("new\n"), Own: c.own, Before: c.before})
 			var exit *ssh.ExitError
-			if !errors.As(err, &exit) || errors.Is(err, ErrStale) {
+			if !errors.As(err, &exit) || errors.Is(err, fleet.ErrStale) {
 				t.Errorf("writeFile: %v", err)
 			}
 			if data, err := os.ReadFile(file); err == nil && string(data) == "new\n" {
@@ -233,8 +234,8 @@ func TestWriteFileFailsCleanly(t *testing.T) {
 // Scripts of another kind may end with any code.
 func TestExitCodeOfOtherScriptsIsNotStale(t *testing.T) {
 	m, _ := machineOf(t)
-	err := m.script(t.Context(), "other", fmt.Sprintf("exit %d\n", exitStale))
-	if err == nil || errors.Is(err, ErrStale) {
+	err := m.Script(t.Context(), "other", fmt.Sprintf("exit %d\n", fleet.ExitStale))
+	if err == nil || errors.Is(err, fleet.ErrStale) {
 		t.Errorf("error: %v", err)
 	}
 }
@@ -244,7 +245,7 @@ func TestWriteFileLikeBefore(t *testing.T) {
 	file := h.path("/etc/hosts")
 	write := func(before string) {
 		t.Helper()
-		if err := m.writeFile(t.Context(), fileWrite{label: "write", path: file, content: []byte("new\n"), before: before, likeBefore: true}); err != nil {
+		if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: []byte("new\n"), Before: before, LikeBefore: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -271,7 +272,7 @@ func TestManifestsAreStagedElsewhere(t *testing.T) {
 exec /usr/bin/sha256sum "$@"
 `)
 	manifest := plan.ManifestDirectory + "/etcd.yaml"
-	if err := m.writeFile(t.Context(), fileWrite{label: "write", path: manifest, content: []byte("x"), own: self(t, 0o600)}); err != nil {
+	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: manifest, Content: []byte("x"), Own: self(t, 0o600)}); err != nil {
 		t.Fatal(err)
 	}
 	if seen := h.read(t, h.path("/seen")); seen != "" {
@@ -291,19 +292,19 @@ func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	writes := []fileWrite{
-		{path: key, content: []byte("new key\n"), own: self(t, 0o600), anyBefore: true},
-		{path: cert, content: []byte("new certificate\n"), own: self(t, 0o644), before: resource.SHA256([]byte("old certificate\n"))},
+	writes := []fleet.FileWrite{
+		{Path: key, Content: []byte("new key\n"), Own: self(t, 0o600), AnyBefore: true},
+		{Path: cert, Content: []byte("new certificate\n"), Own: self(t, 0o644), Before: resource.SHA256([]byte("old certificate\n"))},
 	}
-	if err := m.writeFiles(t.Context(), "replace", writes...); !errors.Is(err, ErrStale) {
+	if err := m.WriteFiles(t.Context(), "replace", writes...); !errors.Is(err, fleet.ErrStale) {
 		t.Errorf("writeFiles: %v", err)
 	}
 	if got := h.read(t, key); got != "old key\n" {
 		t.Errorf("the key was replaced though its certificate was not: %q", got)
 	}
-	writes[1].before = resource.SHA256([]byte("of somebody else\n"))
+	writes[1].Before = resource.SHA256([]byte("of somebody else\n"))
 	before := len(h.ran())
-	if err := m.writeFiles(t.Context(), "replace", writes...); err != nil {
+	if err := m.WriteFiles(t.Context(), "replace", writes...); err != nil {
 		t.Fatal(err)
 	}
 	if h.read(t, key) != "new key\n" || h.read(t, cert) != "new certificate\n" || len(h.ran())-before != 1 {
@@ -315,7 +316,7 @@ func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 // nothing; then away again.
 func TestFilesEndToEnd(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	authority := resource.Authority{Name: plan.AuthorityEtcd, CommonName: "etcd-ca", Validity: 24 * time.Hour}
 	hosts := h.path("/etc/hosts")
@@ -365,7 +366,7 @@ func TestFilesEndToEnd(t *testing.T) {
 		t.Errorf("certificate and key: %v", err)
 	}
 
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	describe()
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("the second plan changes %v", found)
@@ -388,7 +389,7 @@ func TestFilesEndToEnd(t *testing.T) {
 	}
 
 	// Everything leaves the inventory.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run")})
 	f.mustApply(t, f.survey(t))
@@ -421,7 +422,7 @@ func fits(cert, key []byte) error {
 // output, no error holds a line of them.
 func TestSecretsStayInThePayload(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	if err := f.authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "ca", Validity: 24 * time.Hour}); err != nil {
 		t.Fatal(err)
@@ -454,7 +455,7 @@ func TestSecretsStayInThePayload(t *testing.T) {
 	secrets = append(secrets, h.read(t, h.path("/etc/cookie")))
 
 	// And once more, observed with all of it there, and with every write failing.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	for _, name := range []string{"/etc/pki/ca.key", "/etc/token"} {
 		if err := os.WriteFile(h.path(name), []byte("tampered"), 0o600); err != nil {
 			t.Fatal(err)
@@ -499,7 +500,7 @@ func TestSecretsStayInThePayload(t *testing.T) {
 // The state stands for root alone, beside what others may look at.
 func TestStateFile(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.File{Path: h.path("/etc/x"), Content: "x"})
 	f.mustApply(t, f.survey(t))
@@ -508,7 +509,7 @@ func TestStateFile(t *testing.T) {
 		t.Errorf("%v, %v", info, err)
 	}
 	// A state that can't be written is an error, though every step went well.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.step("shaolin", resource.File{Path: h.path("/etc/y"), Content: "y"})
 	delta := f.survey(t)
 	h.answer = func(script string, _, stderr io.Writer) (int, bool) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 const (
@@ -26,7 +27,7 @@ func applyGate(ctx context.Context, t *task, g resource.Gate) (fact.Record, erro
 // gate implements checker.
 func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(string)) error {
 	limit := gateTimeout
-	if g.Kind == resource.CheckEndpoint && external(e.Fleet.inventory) {
+	if g.Kind == resource.CheckEndpoint && external(e.Fleet.Inventory) {
 		limit, e.reached = externalTimeout, &UnreachedError{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -87,11 +88,11 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 			return nil
 		}
 		var program *ProcessError
-		var lost *LockLostError
+		var lost *fleet.LockLostError
 		if errors.As(err, &program) || errors.As(err, &lost) {
 			return err
 		}
-		if refusal := e.Fleet.prohibited(); refusal != nil {
+		if refusal := e.Fleet.Prohibited(); refusal != nil {
 			return fmt.Errorf("%w, so that nothing is known of what is waited for: %w", refusal, err)
 		}
 		last = latestCause(ctx, last, err, report)

@@ -3,12 +3,20 @@ package provision
 import (
 	"context"
 	"errors"
+	"net/netip"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/ssh"
+	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
 // The last attempt is cut off when the time is over: the cause is what the one before saw.
 func TestWaitingInVainKeepsTheCause(t *testing.T) {
-	checks := clusterChecks{Executor: newFleet(t, Options{}, "shaolin").executor()}
+	checks := clusterChecks{Executor: newFleet(t, fleet.Options{}, "shaolin").executor()}
 	ctx, end := context.WithCancelCause(t.Context())
 	defer end(nil)
 	crashes, attempts := errors.New("the pod crashes"), 0
@@ -21,5 +29,23 @@ func TestWaitingInVainKeepsTheCause(t *testing.T) {
 	})
 	if !errors.Is(err, crashes) {
 		t.Error(err)
+	}
+}
+
+// What sshd forbids stays forbidden: nobody waits for what is behind it.
+func TestWaitEndsWithProhibitedForwarding(t *testing.T) {
+	s := sshtest.New(t, sshtest.Options{NoForwarding: true})
+	host := inventory.Host{Name: "emei", Address: netip.MustParseAddr(s.Host),
+		SSH: inventory.SSH{User: "root", Port: s.Port, KeyFiles: []string{s.ClientKey}, KnownHosts: s.KnownHosts, Timeout: 10 * time.Second}}
+	f := fleet.New(&inventory.Inventory{Hosts: []inventory.Host{host}}, nil, fleet.Options{})
+	t.Cleanup(func() { f.Close() })
+	tries := 0
+	err := clusterChecks{Executor: &Executor{Fleet: f}}.until(t.Context(), func(string) {}, func(ctx context.Context) error {
+		tries++
+		_, err := f.DialFrom("emei")(ctx, "tcp", "127.0.0.1:2379")
+		return errors.New("0 of 1 members healthy: " + err.Error()) // whatever becomes of the cause
+	})
+	if tries != 1 || err == nil || !strings.Contains(ssh.Hint(err), "AllowTcpForwarding") {
+		t.Errorf("%d tries: %v; hint %q", tries, err, ssh.Hint(err))
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
 )
 
 // graphNode is an item, or a member's turn with its parts.
@@ -28,7 +29,7 @@ type graphNode struct {
 	slot     bool // it has taken one
 
 	batchKind batchKind
-	batch     *batchStep // once its batch has begun
+	batch     *batch.Step // once its batch has begun
 }
 
 // item is the node's own: of a turn, its member.

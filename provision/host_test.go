@@ -22,6 +22,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/pki"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
@@ -125,7 +126,7 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	}
 	moved := strings.NewReplacer(
 		"/var/lib/kinstall", h.path("/var/lib/kinstall"),
-		lockPath, h.path(lockPath),
+		fleet.LockPath, h.path(fleet.LockPath),
 		"/etc/kubernetes", h.path("/etc/kubernetes"),
 		"/etc/hostname", h.path("/etc/hostname"),
 		"/etc/firewalld", h.path("/etc/firewalld"),
@@ -267,7 +268,7 @@ func (h *testHost) leftovers(t *testing.T) []string {
 
 // testFleet is a fleet of testHosts and what is needed to work on it.
 type testFleet struct {
-	*Fleet
+	*fleet.Fleet
 	hosts       map[string]*testHost
 	inventory   *inventory.Inventory
 	authorities *pki.Store
@@ -277,7 +278,7 @@ type testFleet struct {
 }
 
 // newFleet is a fleet that holds all locks, as apply does.
-func newFleet(t *testing.T, options Options, names ...string) *testFleet {
+func newFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 	t.Helper()
 	f := newUnlockedFleet(t, options, names...)
 	f.lockAll(t)
@@ -285,7 +286,7 @@ func newFleet(t *testing.T, options Options, names ...string) *testFleet {
 }
 
 // newUnlockedFleet is a fleet that has not dialled yet.
-func newUnlockedFleet(t *testing.T, options Options, names ...string) *testFleet {
+func newUnlockedFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 	t.Helper()
 	store, err := pki.Open(filepath.Join(t.TempDir(), "pki"), pki.Options{})
 	if err != nil {
@@ -301,16 +302,16 @@ func newUnlockedFleet(t *testing.T, options Options, names ...string) *testFleet
 			SSH: inventory.SSH{User: "root", Port: h.Port, KeyFiles: []string{h.ClientKey}, KnownHosts: h.KnownHosts, Timeout: 10 * time.Second},
 		})
 	}
-	f.Fleet = NewFleet(f.inventory, store, options)
+	f.Fleet = fleet.New(f.inventory, store, options)
 	t.Cleanup(func() { f.Close() })
 	return f
 }
 
 // connectAnew is another run of the program: nothing is remembered but by the hosts.
-func (f *testFleet) connectAnew(t *testing.T, options Options) {
+func (f *testFleet) connectAnew(t *testing.T, options fleet.Options) {
 	t.Helper()
 	f.Close()
-	f.Fleet = NewFleet(f.inventory, f.authorities, options)
+	f.Fleet = fleet.New(f.inventory, f.authorities, options)
 	f.lockAll(t)
 }
 
@@ -371,7 +372,7 @@ func (f *testFleet) everything(t *testing.T) *plan.Delta {
 		delta.Items = append(delta.Items, plan.Item{Step: &s, Change: &resource.Change{Action: resource.Create, Record: fact.Record{Digest: "done"}}})
 	}
 	for name := range f.hosts {
-		if _, err := f.connect(t.Context(), name); err != nil {
+		if _, err := f.Connect(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
 	}

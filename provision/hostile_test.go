@@ -17,6 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/ssh"
 	"github.com/kinstall/kinstall/provision/sshtest"
@@ -28,7 +29,7 @@ var missing = resource.File{Path: "/nonexistent/kinstall", Content: "x"}
 // honestAnswer is what a real host answers when it is asked for missing.
 func honestAnswer(t *testing.T) string {
 	t.Helper()
-	f := newUnlockedFleet(t, Options{}, "template")
+	f := newUnlockedFleet(t, fleet.Options{}, "template")
 	f.step("template", missing)
 	f.survey(t)
 	_, text, found := strings.Cut(f.hosts["template"].printed(), "BEGIN kinstall probe")
@@ -85,7 +86,7 @@ func peak() (stop func() uint64) {
 }
 
 // newMixedFleet has a server for each host, each with a step.
-func newMixedFleet(t *testing.T, options Options, servers map[string]*sshtest.Server) *testFleet {
+func newMixedFleet(t *testing.T, options fleet.Options, servers map[string]*sshtest.Server) *testFleet {
 	t.Helper()
 	f := newUnlockedFleet(t, options)
 	for name, s := range servers {
@@ -95,7 +96,7 @@ func newMixedFleet(t *testing.T, options Options, servers map[string]*sshtest.Se
 		})
 		f.step(name, missing)
 	}
-	f.Fleet = NewFleet(f.inventory, f.authorities, options)
+	f.Fleet = fleet.New(f.inventory, f.authorities, options)
 	t.Cleanup(func() { f.Close() })
 	return f
 }
@@ -150,7 +151,7 @@ func TestHostileHosts(t *testing.T) {
 				if strings.Contains(tt.want, "standard error") {
 					limit = 30 * time.Second // so much takes a moment to come
 				}
-				f := newMixedFleet(t, Options{Deadlines: Deadlines{Observe: limit}}, servers)
+				f := newMixedFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Observe: limit}}, servers)
 				stop, began := peak(), time.Now()
 				observed, err := f.Observe(t.Context(), f.plan())
 				elapsed, memory := time.Since(began), stop()
@@ -229,7 +230,7 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 	for i := range 100 {
 		servers[fmt.Sprintf("host-%03d", i)] = misbehaving(t, modes[i%len(modes)])
 	}
-	f := newMixedFleet(t, Options{Deadlines: Deadlines{Observe: 3 * time.Second}}, servers)
+	f := newMixedFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Observe: 3 * time.Second}}, servers)
 	stop, began := peak(), time.Now()
 	observed, err := f.Observe(t.Context(), f.plan())
 	memory := stop()
@@ -250,7 +251,7 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 
 // Large files in place of small ones are compared by their digests.
 func TestObserveLargeFiles(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "emei")
+	f := newUnlockedFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	large := bytes.Repeat([]byte("0123456789abcde\n"), 15<<16)
 	for i := range 4 {
@@ -292,7 +293,7 @@ func TestObserveNamesSlowHosts(t *testing.T) {
 			close(heard)
 		}
 	}
-	f := newMixedFleet(t, Options{Log: log, Deadlines: Deadlines{Notice: 20 * time.Millisecond}}, servers)
+	f := newMixedFleet(t, fleet.Options{Log: log, Deadlines: fleet.Deadlines{Notice: 20 * time.Millisecond}}, servers)
 	if _, err := f.Observe(t.Context(), f.plan()); err != nil {
 		t.Fatal(err)
 	}
@@ -300,17 +301,6 @@ func TestObserveNamesSlowHosts(t *testing.T) {
 	defer mu.Unlock()
 	if len(said) != 1 || !strings.HasPrefix(said[0], "waiting for emei: observing for ") {
 		t.Errorf("said %q", said)
-	}
-	w := waiting{}
-	began := time.Now()
-	for i := range 8 {
-		w.begin(fmt.Sprintf("host-%d", i), "connecting")
-	}
-	if got := w.slow(began.Add(20*time.Second), 10*time.Second); !strings.HasPrefix(got, "host-0: connecting for 20s; ") || !strings.HasSuffix(got, "; and 3 more") {
-		t.Errorf("said %q", got)
-	}
-	if got := w.slow(began.Add(9*time.Second), 10*time.Second); got != "" {
-		t.Errorf("said %q", got)
 	}
 }
 
@@ -320,7 +310,7 @@ func TestLockHasADeadline(t *testing.T) {
 		"silent": sshtest.Silent, "drip": sshtest.Drip(5 * time.Millisecond), "flood": sshtest.Flood(false, true),
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newMixedFleet(t, Options{Deadlines: Deadlines{Lock: 300 * time.Millisecond}}, map[string]*sshtest.Server{"emei": misbehaving(t, how)})
+			f := newMixedFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Lock: 300 * time.Millisecond}}, map[string]*sshtest.Server{"emei": misbehaving(t, how)})
 			began := time.Now()
 			release, err := f.Lock(t.Context(), []string{"emei"}, "test")
 			if err != nil {
@@ -343,7 +333,7 @@ func TestLockHasADeadline(t *testing.T) {
 // known; other hosts go on.
 func TestStepHasADeadline(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{Deadlines: Deadlines{Step: 3 * time.Second}}, "emei", "wudang")
+	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 3 * time.Second}}, "emei", "wudang")
 	hangs := f.step("emei", resource.File{Path: f.hosts["emei"].path("/etc/x"), Content: "x"})
 	works := f.step("wudang", resource.File{Path: f.hosts["wudang"].path("/etc/x"), Content: "x"})
 	delta := f.everything(t)
@@ -365,11 +355,11 @@ func TestStepHasADeadline(t *testing.T) {
 
 // What a script asks of daemons has a deadline on the host, too.
 func TestScriptsBoundDaemons(t *testing.T) {
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "timeout", `echo "$*" >>"$HOST/timeouts"; [ "$1" = --foreground ] || exec /usr/bin/timeout "$@"; exit 124`)
 	for _, script := range []string{restartScript("x.service", "restart", false, readUnits), "docker stop x\n", "ctr images ls\n"} {
-		if err := f.machines["emei"].script(t.Context(), "try", script); err == nil || !strings.Contains(err.Error(), "exit code 124") {
+		if err := f.Machines["emei"].Script(t.Context(), "try", script); err == nil || !strings.Contains(err.Error(), "exit code 124") {
 			t.Errorf("%.20q: got error %v", script, err)
 		}
 	}

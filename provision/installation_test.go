@@ -20,6 +20,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
@@ -172,7 +173,7 @@ func about(script string) string {
 		first, _, _ := strings.Cut(strings.TrimSpace(script), "\n")
 		return fmt.Sprintf("%d steps: %.100s", steps, first)
 	}
-	_, own, _ := strings.Cut(script, scriptHeader)
+	_, own, _ := strings.Cut(script, fleet.ScriptHeader)
 	if own == "" {
 		_, own, _ = strings.Cut(script, "trap - HUP INT TERM\n")
 	}
@@ -216,7 +217,7 @@ func TestInstallationTakesFewScripts(t *testing.T) {
 		t.Fatal(diags)
 	}
 	f.steps = p.Steps
-	f.Fleet = NewFleet(inv, f.authorities, Options{})
+	f.Fleet = fleet.New(inv, f.authorities, fleet.Options{})
 	t.Cleanup(func() { f.Close() })
 	f.lockAll(t)
 	delta := f.survey(t)

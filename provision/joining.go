@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -79,7 +80,7 @@ func (j *joining) forget(ctx context.Context, e *Executor) {
 	defer j.mu.Unlock()
 	for _, token := range j.tokens {
 		if err := e.tokens.remove(ctx, token); err != nil {
-			e.Fleet.options.Log(fmt.Sprintf("%s could not be deleted and is good for up to %s more: %v", token, tokenLifetime, err))
+			e.Fleet.Options.Log(fmt.Sprintf("%s could not be deleted and is good for up to %s more: %v", token, tokenLifetime, err))
 		}
 	}
 	j.tokens = nil
@@ -109,9 +110,9 @@ func letJoin(ctx context.Context, t *task, c resource.RotatedCertificate, restar
 	if err != nil {
 		return err
 	}
-	return t.machine.writeFile(ctx, fileWrite{
-		label: t.label(), path: c.Join.File, content: config, own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, anyBefore: true,
-		then: "rm -f -- " + shell.Join(c.Wanted.Path, c.Takes.Path, c.Takes.KeyPath) + "\n" + restart,
+	return t.machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.label(), Path: c.Join.File, Content: config, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true,
+		Then: "rm -f -- " + shell.Join(c.Wanted.Path, c.Takes.Path, c.Takes.KeyPath) + "\n" + restart,
 	})
 }
 
@@ -126,13 +127,13 @@ func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, 
 			return fact.Record{}, err
 		}
 	}
-	return fact.Record{}, t.machine.script(ctx, t.label(), "rm -f -- "+shell.Quote(j.File)+"\n")
+	return fact.Record{}, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(j.File)+"\n")
 }
 
 // issuedBy is a certificate that an authority has issued by now: on a first
 // installation that is younger than the plan.
 func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertificate {
-	c.Wanted.Issuer = t.executor.Fleet.authorities.Certificate(c.Wanted.Authority)
+	c.Wanted.Issuer = t.executor.Fleet.Authorities.Certificate(c.Wanted.Authority)
 	return c
 }
 
@@ -142,7 +143,7 @@ func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertifica
 	defer cancel()
 	link := shell.Quote(c.Wanted.Path)
 	for {
-		out, err := t.machine.look(ctx, t.label(), fmt.Sprintf("for i in 1 2 3 4 5 6 7 8 9 10; do if [ -e %[1]s ]; then echo there; exit; fi; sleep 0.5; done\n", link))
+		out, err := t.machine.Look(ctx, t.label(), fmt.Sprintf("for i in 1 2 3 4 5 6 7 8 9 10; do if [ -e %[1]s ]; then echo there; exit; fi; sleep 0.5; done\n", link))
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -152,7 +153,7 @@ func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertifica
 			continue
 		}
 		c = t.issuedBy(c)
-		facts, _, err := t.machine.ask(ctx, c.Queries())
+		facts, _, err := t.machine.Ask(ctx, c.Queries())
 		if err != nil {
 			return err
 		}

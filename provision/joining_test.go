@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // countedTokens are made by nobody.
@@ -47,7 +48,7 @@ func TestManyWorkersJoin(t *testing.T) {
 	for i := range workers {
 		names = append(names, fmt.Sprintf("worker-%03d", i))
 	}
-	f := newFleet(t, Options{}, names...)
+	f := newFleet(t, fleet.Options{}, names...)
 	authority := resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}
 	if err := f.authorities.Create(authority); err != nil {
 		t.Fatal(err)
@@ -144,7 +145,7 @@ func TestManyWorkersJoin(t *testing.T) {
 
 // A token that can't be made fails the step, and what waits for it, with the reason.
 func TestNoToken(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	executor := f.executor()
 	executor.tokens = &countedTokens{err: errors.New("secrets is forbidden")}

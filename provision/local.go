@@ -74,9 +74,9 @@ func (e *Executor) checkWritable() error {
 		case resource.LockFile:
 			dirs[filepath.Dir(r.Path)] = "the lock file"
 		case resource.Authority:
-			dirs[e.Fleet.inventory.PKI.Dir] = "the authorities"
+			dirs[e.Fleet.Inventory.PKI.Dir] = "the authorities"
 		case resource.EncryptionKey:
-			dirs[e.Fleet.inventory.PKI.Dir] = "the encryption keys"
+			dirs[e.Fleet.Inventory.PKI.Dir] = "the encryption keys"
 		}
 	}
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
@@ -97,8 +97,8 @@ func (e *Executor) checkSigners() error {
 	}
 	var failures []error
 	for _, authority := range []string{plan.AuthorityEtcd, plan.AuthorityKubernetes} {
-		if e.Fleet.inventory.PKI.SignerOf(authority) != nil && e.Fleet.authorities.Exists(authority) {
-			_, err := e.Fleet.clientTLS(authority)
+		if e.Fleet.Inventory.PKI.SignerOf(authority) != nil && e.Fleet.Authorities.Exists(authority) {
+			_, err := e.Fleet.ClientTLS(authority)
 			failures = append(failures, err)
 		}
 	}
@@ -243,7 +243,7 @@ func (e *Executor) checkRoom(sizes map[need]int64) error {
 		}
 	}
 	mirrored := map[string]int64{} // a mirror host keeps all files until the apply ends
-	for _, host := range e.Fleet.inventory.Artifacts.MirrorHosts {
+	for _, host := range e.Fleet.Inventory.Artifacts.MirrorHosts {
 		for _, size := range sizes {
 			mirrored[host] += size
 		}

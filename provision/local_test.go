@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // wantUntouched checks that apply refused for something local, before any host
@@ -53,7 +54,7 @@ func TestApplyWantsToWriteFirst(t *testing.T) {
 		"encryption keys": resource.EncryptionKey{Name: "2026-11"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			f.inventory.PKI.Dir = readOnly + "/pki/etcd"
 			f.step(plan.Operator, r)
 			f.step("shaolin", named("a"))
@@ -85,7 +86,7 @@ func TestMayWrite(t *testing.T) {
 // of them are named.
 func TestApplyFetchesFirst(t *testing.T) {
 	releases := &localReleases{files: map[string]string{}}
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	here := releases.release(t, "example.org/here", []byte("HERE"))
 	digest := strings.Repeat("0", 64)
 	f.step("wudang", named("a"))
@@ -111,7 +112,7 @@ func TestApplyFetchesFirst(t *testing.T) {
 // are named before anything is.
 func TestApplyWantsRoom(t *testing.T) {
 	releases := &localReleases{files: map[string]string{}}
-	f := newFleet(t, Options{}, "shaolin", "wudang", "emei", "huashan")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	big := releases.release(t, "example.org/big", make([]byte, 3<<20))
 	for _, host := range []string{"shaolin", "wudang", "emei", "huashan"} {
 		f.step(host, resource.Artifact{Name: "big", Location: "example.org/big", SHA256: big, Members: []resource.Member{{To: "/test/big"}}})
@@ -138,7 +139,7 @@ func TestApplyWantsRoom(t *testing.T) {
 
 // TestApplyInterruptedWhileFetching: that is an interrupt, and no failure.
 func TestApplyInterruptedWhileFetching(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	f.step("shaolin", named("a"))
 	f.step("shaolin", resource.Artifact{Name: "etcd", Location: "example.org/etcd", SHA256: strings.Repeat("0", 64), Members: []resource.Member{{To: "/test/etcd"}}})
@@ -165,7 +166,7 @@ func (c cancelling) Fetch(ctx context.Context, _, _ string, progress func(done, 
 // TestNothingWithoutTheLockFile: the lock file is stale, so that no host is
 // touched.
 func TestNothingWithoutTheLockFile(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	path := filepath.Join(t.TempDir(), "lab.lock.hcl")
 	if err := os.WriteFile(path, []byte("somebody else's"), 0o600); err != nil {
@@ -176,13 +177,13 @@ func TestNothingWithoutTheLockFile(t *testing.T) {
 	b := f.step("shaolin", named("b"), a)
 	report, err := f.executor().Apply(t.Context(), f.everything(t))
 	got := outcomes(report)
-	if !errors.Is(err, ErrStale) || got[lock] != Failed || got[a] != Skipped || got[b] != Skipped || len(s.begun()) > 0 {
+	if !errors.Is(err, fleet.ErrStale) || got[lock] != Failed || got[a] != Skipped || got[b] != Skipped || len(s.begun()) > 0 {
 		t.Errorf("Apply: %v, %v, ran %v", err, got, s.begun())
 	}
 }
 
 // silent authorities are with a signer that does not answer.
-type silent struct{ Authorities }
+type silent struct{ fleet.Authorities }
 
 func (silent) Exists(string) bool { return true }
 
@@ -192,11 +193,11 @@ func (silent) ClientTLS(authority, _ string, _ []string, _ time.Duration) (*tls.
 
 // A signer that does not work is found before a host is changed.
 func TestApplyAsksSignersFirst(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", named("a"))
 	f.inventory.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{plan.AuthorityEtcd}}}
 	e := f.executor()
-	e.Fleet.authorities = silent{e.Fleet.authorities}
+	e.Fleet.Authorities = silent{e.Fleet.Authorities}
 	err := wantUntouched(t, f, e, f.everything(t), "the signer of etcd gave no answer")
 	if strings.Contains(err.Error(), "kubernetes") {
 		t.Errorf("somebody was asked who signs nothing: %v", err)

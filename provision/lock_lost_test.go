@@ -13,24 +13,25 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // A connection that breaks takes the lock with it. When nobody had it meanwhile,
 // the run goes on over the next connection.
 func TestLockIsTakenBack(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	path := f.directory(t, "shaolin")
 	delta := f.survey(t)
 	for range 2 {
 		f.hosts["shaolin"].DropConnections()
-		<-f.machines["shaolin"].ssh().Done()
+		<-f.Machines["shaolin"].SSH().Done()
 	}
 	f.mustApply(t, delta)
 	if _, err := os.Stat(path); err != nil {
 		t.Error(err)
 	}
-	if _, err := f.other(t, Options{}).Lock(t.Context(), []string{"shaolin"}, "second"); !errors.As(err, new(*ssh.LockedError)) {
+	if _, err := f.other(t, fleet.Options{}).Lock(t.Context(), []string{"shaolin"}, "second"); !errors.As(err, new(*ssh.LockedError)) {
 		t.Errorf("another run's lock: %v", err)
 	}
 }
@@ -38,25 +39,25 @@ func TestLockIsTakenBack(t *testing.T) {
 // A gate, and whatever waits beside the cable that is plugged in again: connect
 // waits for the lock, for as long as it may be had.
 func TestConnectWaitsForTheLock(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	m := f.machines["shaolin"]
-	old := m.ssh()
+	m := f.Machines["shaolin"]
+	old := m.SSH()
 	h.RefuseDials(3)
 	h.DropConnections()
 	<-old.Done()
-	if _, err := f.connect(t.Context(), "shaolin"); err != nil {
+	if _, err := f.Connect(t.Context(), "shaolin"); err != nil {
 		t.Fatal(err)
 	}
-	if m.ssh() == old {
+	if m.SSH() == old {
 		t.Error("the connection is the dead one")
 	}
-	conn, err := m.tunnel(t.Context(), "tcp", listener.Addr().String())
+	conn, err := f.DialFrom(m.Host.Name)(t.Context(), "tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,19 +77,19 @@ func TestLockNotTakenBack(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFleet(t, Options{RetakeTimeout: c.patience}, "shaolin")
+			f := newFleet(t, fleet.Options{RetakeTimeout: c.patience}, "shaolin")
 			path := f.directory(t, "shaolin")
 			delta := f.survey(t)
-			client := f.machines["shaolin"].ssh()
+			client := f.Machines["shaolin"].SSH()
 			c.lose(t, f.hosts["shaolin"])
 			<-client.Done()
 			_, err := f.executor().Apply(t.Context(), delta)
-			var lost *LockLostError
+			var lost *fleet.LockLostError
 			if !errors.As(err, &lost) || lost.Host != "shaolin" || !strings.Contains(err.Error(), c.reason) {
 				t.Errorf("Apply: %v", err)
 			}
 			f.hosts["shaolin"].RefuseDials(0)
-			if err := f.machines["shaolin"].script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
+			if err := f.Machines["shaolin"].Script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
 				t.Errorf("a rollback: %v", err)
 			}
 			absent(t, path)
@@ -99,22 +100,22 @@ func TestLockNotTakenBack(t *testing.T) {
 // When too few locks are left, other hosts are not written to either: another
 // run may have a majority.
 func TestMajorityLost(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang", "emei")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
 	f.lockAll(t)
 	lose := func(name string) {
 		f.hosts[name].claim(t, "bob")
-		if err := f.machines[name].script(t.Context(), "write", "true"); !errors.As(err, new(*LockLostError)) {
+		if err := f.Machines[name].Script(t.Context(), "write", "true"); !errors.As(err, new(*fleet.LockLostError)) {
 			t.Fatalf("%s: %v", name, err)
 		}
 	}
 	path := f.hosts["emei"].path("/etc/made")
 	lose("shaolin")
-	if err := f.machines["emei"].script(t.Context(), "put back", "mkdir "+path); err != nil {
+	if err := f.Machines["emei"].Script(t.Context(), "put back", "mkdir "+path); err != nil {
 		t.Errorf("with two of three locks left: %v", err)
 	}
 	lose("wudang")
-	if err := f.machines["emei"].script(t.Context(), "put back", "rmdir "+path); !errors.As(err, new(*LockLostError)) {
+	if err := f.Machines["emei"].Script(t.Context(), "put back", "rmdir "+path); !errors.As(err, new(*fleet.LockLostError)) {
 		t.Errorf("with one of three locks left: %v", err)
 	}
 	if _, err := os.Stat(path); err != nil {
@@ -125,14 +126,14 @@ func TestMajorityLost(t *testing.T) {
 	if report.Count(Finished) != 0 {
 		t.Errorf("outcomes %v", outcomes(report))
 	}
-	if err := f.mayChangeCluster(); !errors.As(err, new(*LockLostError)) {
+	if err := f.MayChangeCluster(); !errors.As(err, new(*fleet.LockLostError)) {
 		t.Errorf("the cluster's own: %v", err)
 	}
 }
 
 func TestLockLost(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	for _, h := range f.hosts {
 		fake := h.answer
@@ -150,13 +151,13 @@ func TestLockLost(t *testing.T) {
 	go func() {
 		<-began
 		f.hosts["wudang"].steal(t, "bob")
-		ctx, stop := f.whileLocked(t.Context())
+		ctx, stop := f.WhileLocked(t.Context())
 		defer stop()
 		<-ctx.Done()
 		release()
 	}()
 	report, err := f.executor().Apply(t.Context(), delta)
-	var lost *LockLostError
+	var lost *fleet.LockLostError
 	if !errors.As(err, &lost) || lost.Host != "wudang" {
 		t.Errorf("Apply: %v", err)
 	}

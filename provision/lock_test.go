@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -26,7 +29,7 @@ const many = 1 << 30
 func (h *testHost) steal(t *testing.T, by string) {
 	h.RefuseDials(many)
 	h.DropConnections()
-	file, err := os.OpenFile(h.path(lockPath), os.O_RDWR, 0)
+	file, err := os.OpenFile(h.path(fleet.LockPath), os.O_RDWR, 0)
 	if err != nil {
 		t.Error(err)
 		return
@@ -41,14 +44,14 @@ func (h *testHost) steal(t *testing.T, by string) {
 
 // claim writes into the lock's file as somebody does who takes it.
 func (h *testHost) claim(t *testing.T, by string) {
-	if err := os.WriteFile(h.path(lockPath), []byte(by+"\nanother token\n"), 0o644); err != nil {
+	if err := os.WriteFile(h.path(fleet.LockPath), []byte(by+"\nanother token\n"), 0o644); err != nil {
 		t.Error(err)
 	}
 }
 
 // other is a second run of the program on the same hosts.
-func (f *testFleet) other(t *testing.T, options Options) *Fleet {
-	other := NewFleet(f.inventory, f.authorities, options)
+func (f *testFleet) other(t *testing.T, options fleet.Options) *fleet.Fleet {
+	other := fleet.New(f.inventory, f.authorities, options)
 	t.Cleanup(func() { other.Close() })
 	return other
 }
@@ -80,13 +83,13 @@ func absent(t *testing.T, path string) {
 
 // Two runs that change different hosts change one cluster.
 func TestLockOfDisjointHosts(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang", "emei", "huashan")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "emei": inventory.RoleEtcd})
 	free, err := f.Lock(t.Context(), []string{"wudang"}, "first")
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := f.other(t, Options{})
+	other := f.other(t, fleet.Options{})
 	_, err = other.Lock(t.Context(), []string{"huashan"}, "second")
 	var locked *ssh.LockedError
 	if !errors.As(err, &locked) || locked.Host != "shaolin" || !strings.HasPrefix(locked.Holder, "first by ") {
@@ -99,7 +102,7 @@ func TestLockOfDisjointHosts(t *testing.T) {
 	}
 	defer free()
 	for host, want := range map[string]bool{"shaolin": true, "emei": true, "huashan": true, "wudang": false} {
-		content, err := os.ReadFile(f.hosts[host].path(lockPath))
+		content, err := os.ReadFile(f.hosts[host].path(fleet.LockPath))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +114,7 @@ func TestLockOfDisjointHosts(t *testing.T) {
 
 func TestLockWithoutSomeMasters(t *testing.T) {
 	var said []string
-	f := newUnlockedFleet(t, Options{Log: func(text string) { said = append(said, text) }}, "shaolin", "wudang", "emei", "huashan")
+	f := newUnlockedFleet(t, fleet.Options{Log: func(text string) { said = append(said, text) }}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
 	f.hosts["wudang"].Close()
 	free, err := f.Lock(t.Context(), []string{"huashan"}, "first")
@@ -124,28 +127,28 @@ func TestLockWithoutSomeMasters(t *testing.T) {
 	free()
 
 	f.hosts["emei"].Close()
-	_, err = f.other(t, Options{}).Lock(t.Context(), []string{"huashan"}, "second")
-	var few *NoMajorityError
+	_, err = f.other(t, fleet.Options{}).Lock(t.Context(), []string{"huashan"}, "second")
+	var few *fleet.NoMajorityError
 	if !errors.As(err, &few) || few.Locked != 1 || few.Of != 3 || few.Failed["wudang"] == nil || few.Failed["emei"] == nil {
 		t.Fatalf("with one of three masters: %v", err)
 	}
 	for _, name := range []string{"shaolin", "huashan"} { // given back
-		if text := f.hosts[name].read(t, f.hosts[name].path(lockPath)); text != "" {
+		if text := f.hosts[name].read(t, f.hosts[name].path(fleet.LockPath)); text != "" {
 			t.Errorf("%s: the lock's file holds %q", name, text)
 		}
 	}
 }
 
 func TestLockTimeout(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
-	_, err := f.other(t, Options{LockTimeout: time.Millisecond}).Lock(t.Context(), []string{"shaolin"}, "second")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
+	_, err := f.other(t, fleet.Options{LockTimeout: time.Millisecond}).Lock(t.Context(), []string{"shaolin"}, "second")
 	var locked *ssh.LockedError
 	if !errors.As(err, &locked) {
 		t.Fatalf("after the timeout: %v", err)
 	}
 
 	said := make(chan string, 100)
-	patient := f.other(t, Options{LockTimeout: time.Hour, Log: func(text string) { said <- text }})
+	patient := f.other(t, fleet.Options{LockTimeout: time.Hour, Log: func(text string) { said <- text }})
 	ended := make(chan error, 1)
 	go func() {
 		_, err := patient.Lock(t.Context(), []string{"wudang", "shaolin"}, "second")
@@ -172,9 +175,9 @@ func TestLockTimeout(t *testing.T) {
 }
 
 func TestLockTimeoutInterrupted(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	ctx, cancel := context.WithCancel(t.Context())
-	patient := f.other(t, Options{LockTimeout: time.Hour, Log: func(string) { cancel() }})
+	patient := f.other(t, fleet.Options{LockTimeout: time.Hour, Log: func(string) { cancel() }})
 	if _, err := patient.Lock(ctx, []string{"shaolin"}, "second"); !errors.Is(err, context.Canceled) {
 		t.Errorf("Lock: %v", err)
 	}
@@ -205,7 +208,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newUnlockedFleet(t, Options{}, "shaolin", "wudang")
+			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 			good, bad := f.directory(t, "shaolin"), f.directory(t, "wudang")
 			c.break_(t, f.hosts["wudang"])
 			free, err := f.Lock(t.Context(), []string{"shaolin", "wudang"}, "apply")
@@ -214,7 +217,17 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 			}
 			defer free()
 			c.mend(t, f.hosts["wudang"])
-			f.machines["wudang"].failure = nil // which is remembered for some seconds
+			h := f.hosts["wudang"]
+			for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) { // a failure is remembered for some seconds
+				conn, err := f.DialFrom("wudang")(t.Context(), "tcp", net.JoinHostPort(h.Host, strconv.Itoa(h.Port)))
+				if err == nil {
+					conn.Close()
+					break
+				}
+				if time.Since(begin) > time.Minute {
+					t.Fatal(err)
+				}
+			}
 			p := f.plan()
 			observed, err := f.Observe(t.Context(), p)
 			if err != nil {
@@ -233,7 +246,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 			}
 			absent(t, bad)
 			// Nor by any other way.
-			if err := f.machines["wudang"].script(t.Context(), "write", "mkdir "+bad); err == nil {
+			if err := f.Machines["wudang"].Script(t.Context(), "write", "mkdir "+bad); err == nil {
 				t.Error("a script was run on a host that is not locked")
 			}
 			absent(t, bad)
@@ -243,12 +256,12 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 
 // Without any lock, nothing is written at all.
 func TestNothingIsWrittenWithoutLocks(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	path := f.directory(t, "shaolin")
 	delta := f.survey(t)
 	f.unlock()
 	report, err := f.executor().Apply(t.Context(), delta)
-	if !errors.Is(err, errNotLocked) || report.Count(Failed) != 1 {
+	if !errors.Is(err, fleet.ErrNotLocked) || report.Count(Failed) != 1 {
 		t.Errorf("Apply: %v", err)
 	}
 	absent(t, path)
@@ -256,14 +269,14 @@ func TestNothingIsWrittenWithoutLocks(t *testing.T) {
 
 // How to get at a host is said, too: a first apply is often the first contact.
 func TestNoMajorityHint(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster})
 	if err := os.WriteFile(f.hosts["shaolin"].KnownHosts, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err := f.Lock(t.Context(), nil, "apply")
 	var key *ssh.HostKeyError
-	var few *NoMajorityError
+	var few *fleet.NoMajorityError
 	if !errors.As(err, &few) || !errors.As(few.Failed["shaolin"], &key) || !strings.Contains(few.Hint(), "shaolin: "+key.Hint()) {
 		t.Errorf("%v, hint %q", err, ssh.Hint(err))
 	}
@@ -271,14 +284,14 @@ func TestNoMajorityHint(t *testing.T) {
 
 // Two runs that begin at the same moment: one gets all locks.
 func TestLockAtTheSameTime(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang", "emei")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
 	const runs = 4
 	var mu sync.Mutex
 	var won, refused int
 	var group sync.WaitGroup
 	for range runs {
-		other := f.other(t, Options{})
+		other := f.other(t, fleet.Options{})
 		group.Go(func() {
 			_, err := other.Lock(t.Context(), nil, "apply")
 			mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/batch"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -45,14 +46,14 @@ const mirrorTimeout = 2 * time.Minute
 func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	var all []*mirror
 	byHost := map[string]*mirror{}
-	for _, name := range e.Fleet.inventory.Artifacts.MirrorHosts {
+	for _, name := range e.Fleet.Inventory.Artifacts.MirrorHosts {
 		if machine := e.known(name); machine != nil {
-			m := &mirror{host: machine.host}
+			m := &mirror{host: machine.Host}
 			m.serving, m.stop = context.WithCancelCause(ctx)
 			all, byHost[name] = append(all, m), m
 		}
 	}
-	for i, h := range e.Fleet.inventory.Hosts {
+	for i, h := range e.Fleet.Inventory.Hosts {
 		if len(all) > 0 && byHost[h.Name] == nil {
 			byHost[h.Name] = all[i%len(all)]
 		}
@@ -63,13 +64,13 @@ func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 // pass has a task's host download a release from the mirror. After a failure, which the user
 // is told of, that host does without the mirror.
 func (m *mirror) pass(ctx context.Context, t *task, n need, name string) (remote string, ok bool) {
-	host := t.machine.host.Name
+	host := t.machine.Host.Name
 	failed := func() bool { _, is := m.failed.Load(host); return is }
 	if failed() {
 		return "", false
 	}
 	t.report("by way of " + m.host.Name)
-	err := m.fill(inBatch(ctx, nil), *t, n)
+	err := m.fill(batch.With(ctx, nil), *t, n)
 	m.sending.Lock()
 	defer m.sending.Unlock()
 	if failed() {
@@ -85,7 +86,7 @@ func (m *mirror) pass(ctx context.Context, t *task, n need, name string) (remote
 			err = context.Cause(m.serving)
 		}
 		m.failed.Store(host, true)
-		t.executor.Fleet.options.Log(fmt.Sprintf("Warning: %s gets its files without the mirror host %s (%s): %v", host, m.host.Name, m.address(), err))
+		t.executor.Fleet.Options.Log(fmt.Sprintf("Warning: %s gets its files without the mirror host %s (%s): %v", host, m.host.Name, m.address(), err))
 	}
 	return remote, err == nil
 }
@@ -110,7 +111,7 @@ func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
 			m.stop(err)
 		}
 	}()
-	if t.machine, err = t.executor.Fleet.connect(ctx, m.host.Name); err != nil {
+	if t.machine, err = t.executor.Fleet.Connect(ctx, m.host.Name); err != nil {
 		return err
 	}
 	remote, err := t.bringDirectly(ctx, n, n.sha256)
@@ -121,8 +122,8 @@ func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
 		if m.credentials, err = mirrorCredentials(m.host.Address); err != nil {
 			return err
 		}
-		t.executor.Fleet.options.OnPanic.Go(func() {
-			_, err := t.machine.ssh().Run(m.serving, ssh.Command{Label: "serve other hosts", Script: serveScript(path.Dir(remote), m.address()), Stdin: m.credentials})
+		t.executor.Fleet.Options.OnPanic.Go(func() {
+			_, err := t.machine.SSH().Run(m.serving, ssh.Command{Label: "serve other hosts", Script: serveScript(path.Dir(remote), m.address()), Stdin: m.credentials})
 			m.stop(err)
 		})
 	}

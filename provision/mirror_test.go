@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 var mirrorAddress = netip.AddrPortFrom(netip.MustParseAddr("127.0.0.77"), inventory.MirrorPort)
@@ -26,7 +27,7 @@ func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int3
 		names = append(names, fmt.Sprint("host", i))
 	}
 	var sent, warned atomic.Int32
-	f := newFleet(t, Options{Log: func(text string) {
+	f := newFleet(t, fleet.Options{Log: func(text string) {
 		if t.Log(text); strings.Contains(text, "without the mirror host host0") {
 			warned.Add(1)
 		}
@@ -41,7 +42,7 @@ func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int3
 		}
 	}
 	delta := f.survey(t)
-	f.machines["host0"].host.Address = mirrorAddress.Addr()
+	f.Machines["host0"].Host.Address = mirrorAddress.Addr()
 	e := f.withReleases(releases)
 	e.Notify = func(event Event) {
 		switch {

@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -42,7 +43,7 @@ func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	for i := range 30 {
 		names = append(names, fmt.Sprintf("host-%02d", i))
 	}
-	f := newUnlockedFleet(t, Options{}, names...)
+	f := newUnlockedFleet(t, fleet.Options{}, names...)
 	before := map[string]map[string]string{}
 	for _, name := range names {
 		h := f.hosts[name]
@@ -124,7 +125,7 @@ func TestObserveManyHosts(t *testing.T) {
 	for i := range 200 {
 		names = append(names, fmt.Sprintf("host-%03d", i))
 	}
-	template := newUnlockedFleet(t, Options{}, "template")
+	template := newUnlockedFleet(t, fleet.Options{}, "template")
 	steps := func(f *testFleet, host string) {
 		f.step(host, resource.File{Path: "/nonexistent/kinstall", Content: "x"})
 	}
@@ -142,7 +143,7 @@ func TestObserveManyHosts(t *testing.T) {
 	line, _, _ := strings.Cut(text[end+1:], "\n")
 	answer.WriteString("BEGIN kinstall probe" + text[:end+1] + line + "\n")
 
-	f := newUnlockedFleet(t, Options{Parallelism: parallelism}, names...)
+	f := newUnlockedFleet(t, fleet.Options{Parallelism: parallelism}, names...)
 	r := &replay{answer: answer.Bytes(), gate: make(chan struct{}), limit: parallelism}
 	r.dialed = func() int {
 		n := 0
@@ -169,7 +170,7 @@ func TestObserveManyHosts(t *testing.T) {
 
 // A host that can't be reached is named; the rest is observed all the same.
 func TestObserveNamesUnreachableHosts(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 	for name, h := range f.hosts {
 		f.step(name, resource.File{Path: h.path("/etc/x"), Content: "x"})
 	}
@@ -193,7 +194,7 @@ func TestObserveNamesUnreachableHosts(t *testing.T) {
 
 // An answer that was cut off is an error, never "absent".
 func TestObserveRefusesHalfAnAnswer(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.File{Path: h.path("/etc/x"), Content: "x"})
 	h.answer = func(_ string, stdout, _ io.Writer) (int, bool) {
@@ -212,7 +213,7 @@ func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 // A limited plan asks etcd's members all the same, once each; and everybody
 // where one of them has no data and etcd does not answer.
 func TestObserveAsksForMembersLeftOut(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang", "huashan", "hengshan")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "huashan", "hengshan")
 	for i := range 2 {
 		f.inventory.Hosts[i].Roles = []string{inventory.RoleEtcd}
 	}
@@ -224,7 +225,7 @@ func TestObserveAsksForMembersLeftOut(t *testing.T) {
 	look := func(limit ...string) []string {
 		t.Helper()
 		f.Close()
-		f.Fleet = NewFleet(f.inventory, f.authorities, Options{})
+		f.Fleet = fleet.New(f.inventory, f.authorities, fleet.Options{})
 		observed, err := f.Observe(t.Context(), f.plan().Limit(limit))
 		if err != nil {
 			t.Fatal(err)

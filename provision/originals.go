@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -14,11 +15,12 @@ import (
 // noteOriginals has a host note what the things are like that this run takes over there,
 // before it changes any: see plan.Delta.Originals. It does so once; who comes
 // meanwhile waits for it.
-func (e *Executor) noteOriginals(ctx context.Context, m *machine) error {
-	m.noting.Lock()
-	defer m.noting.Unlock()
-	things := e.originals[m.host.Name]
-	if len(things) == 0 || m.noted == e.delta {
+func (e *Executor) noteOriginals(ctx context.Context, m *fleet.Machine) error {
+	w := e.work(m.Host.Name)
+	w.noting.Lock()
+	defer w.noting.Unlock()
+	things := e.originals[m.Host.Name]
+	if len(things) == 0 || w.noted {
 		return nil
 	}
 	var list strings.Builder
@@ -26,16 +28,14 @@ func (e *Executor) noteOriginals(ctx context.Context, m *machine) error {
 		if o.Kind == fact.OriginalSysctl {
 			path, err := probe.SysctlPath(o.Name)
 			if err != nil {
-				return fmt.Errorf("%s: %s: %w", m.host.Name, o.Name, err)
+				return fmt.Errorf("%s: %s: %w", m.Host.Name, o.Name, err)
 			}
 			o.Name = path
 		}
 		fmt.Fprintf(&list, "%s\t%s\n", o.Kind, o.Name)
 	}
-	_, err := m.change(ctx, ssh.Command{Label: "note what was there before", Script: scriptHeader + e.packagesScript(m.host.Name) + noteScript, Stdin: []byte(list.String()), Root: true})
-	if err == nil {
-		m.noted = e.delta
-	}
+	_, err := m.Change(ctx, ssh.Command{Label: "note what was there before", Script: fleet.ScriptHeader + e.packagesScript(m.Host.Name) + noteScript, Stdin: []byte(list.String()), Root: true})
+	w.noted = err == nil
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -34,7 +36,7 @@ type installation []*wantedPackage
 
 func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record, error) {
 	wanted := &wantedPackage{Package: p, task: t}
-	err := together(ctx, wanted, t.machine.packages.install)
+	err := batch.Together(ctx, wanted, t.executor.work(t.item.Step.Host).packages.install)
 	return t.item.Change.Record, cmp.Or(err, wanted.err)
 }
 
@@ -78,7 +80,7 @@ func (i installation) run(ctx context.Context) error {
 		return err
 	}
 	for {
-		err := t.machine.script(ctx, t.label(), script)
+		err := t.machine.Script(ctx, t.label(), script)
 		var exit *ssh.ExitError
 		if !errors.As(err, &exit) || exit.ExitCode != exitBusy {
 			return err
@@ -97,7 +99,7 @@ func (i installation) awaitLocks(ctx context.Context) error {
 	machine, label := i[0].task.machine, i[0].task.label()
 	holder := "another program that installs packages"
 	for begin := time.Now(); ; {
-		found, err := machine.look(ctx, label, lockHolder)
+		found, err := machine.Look(ctx, label, lockHolder)
 		if found = strings.TrimSpace(found); found != "" {
 			holder = found
 		}
@@ -134,9 +136,6 @@ func (t *task) heldBack() []string {
 	return units
 }
 
-// exitBusy is the exit code by which aptScript and dnfScript say that somebody else has a lock.
-const exitBusy = 75
-
 // lockHolder prints who has a lock of the package manager: "apt-get (PID 812,
 // apt-daily.service)". dnf writes down who has its own.
 const lockHolder = `holds() { # PID
@@ -157,3 +156,21 @@ for file in /var/cache/dnf/metadata_lock.pid /var/cache/dnf/download_lock.pid /v
 	if [ -n "$pid" ] && [ -d "/proc/$pid" ]; then holds "$pid"; fi
 done
 `
+
+// busyError says that the package manager was in use for all of a step's time.
+type busyError struct {
+	holder string
+	after  time.Duration
+	err    error
+}
+
+func (e *busyError) Error() string {
+	return fmt.Sprintf("the package manager was in use for %s, by %s", e.after.Round(time.Second), e.holder)
+}
+
+func (e *busyError) Unwrap() error { return e.err }
+
+// Hint is advice for the user.
+func (e *busyError) Hint() string {
+	return "apply again when it has ended, or give it longer with -step-timeout; if it hangs, end it on the host"
+}

@@ -17,7 +17,7 @@ func (e *Executor) findRepositories(ctx context.Context) error {
 		if _, ok := item.Step.Resource.(resource.Package); !ok || !item.Change.Changes() || e.Releases == nil {
 			continue
 		}
-		host := e.Fleet.machines[item.Step.Host].host
+		host := e.Fleet.Machines[item.Step.Host].Host
 		facts := e.facts(host.Name)
 		system := distribution.System(&facts.Host, host.Arch())
 		digest, err := e.Releases.Packages(ctx, system)
@@ -38,7 +38,7 @@ func (t *task) fromBundle(ctx context.Context, install string) (script string, e
 	if !bundled {
 		return install, nil
 	}
-	m := &t.machine.packages
+	m := &t.executor.work(t.item.Step.Host).packages
 	if m.repository == "" {
 		if m.repository, err = t.bring(ctx, n); err != nil {
 			m.repository = ""

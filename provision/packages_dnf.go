@@ -84,3 +84,8 @@ var dnfCauses = []cause{
 
 // deadRepository is what dnf says of one, by its name, and why in the next line.
 var deadRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
+
+// alikeScript has SELinux treat one directory as another one.
+func alikeScript(directory, like string) string {
+	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
+}

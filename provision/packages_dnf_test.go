@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -36,7 +37,7 @@ esac
 // Packages are installed by dnf under the names that they have there, those of the kernel
 // for the one that runs.
 func TestPackagesOfRHEL(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	for _, name := range []string{"conntrack", "kmod", "nginx"} {
 		f.step("shaolin", resource.Package{Name: name, Disables: "/etc/nginx/sites-enabled/default"})
 	}
@@ -57,7 +58,7 @@ func TestPackagesOfRHEL(t *testing.T) {
 // RHEL's keepalived brings a configuration, which takes no address of anybody's: it is no
 // change behind kinstall's back. Neither is a secret that a program makes for itself.
 func TestPackageBringsFile(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	keepalived := f.step("shaolin", resource.Package{Name: "keepalived"})
 	file := h.path("/etc/keepalived/keepalived.conf")
@@ -80,7 +81,7 @@ func TestPackageBringsFile(t *testing.T) {
 
 // One that can't be had fails alone, and says which repository is dead.
 func TestPackageThatNoRepositoryHas(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Package{Name: "socat"})
 	gone := f.step("shaolin", resource.Package{Name: "gone"})
 	delta := f.everything(t)
@@ -101,7 +102,7 @@ func TestPackageThatNoRepositoryHas(t *testing.T) {
 
 // Who has dnf's lock is waited for.
 func TestDNFIsBusy(t *testing.T) {
-	f := newFleet(t, Options{}, "huashan")
+	f := newFleet(t, fleet.Options{}, "huashan")
 	f.step("huashan", resource.Package{Name: "socat"})
 	delta := f.everything(t)
 	f.rocky(t, delta, "huashan", "9.6")
@@ -148,7 +149,7 @@ func TestDNFIsExplained(t *testing.T) {
 
 // Files that a family has elsewhere are written there, and remembered by where they are.
 func TestFileElsewhere(t *testing.T) {
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	there := resource.File{Path: h.path("/usr/share/nginx/modules/zz.conf"), Content: "rhel", Ownership: self(t, 0o644)}
 	f.step("emei", resource.File{Path: h.path("/etc/nginx/modules-enabled/99.conf"), Content: "debian", Ownership: self(t, 0o644),

@@ -5,28 +5,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/kinstall/kinstall/provision/ssh"
 )
-
-// busyError says that the package manager was in use for all of a step's time.
-type busyError struct {
-	holder string
-	after  time.Duration
-	err    error
-}
-
-func (e *busyError) Error() string {
-	return fmt.Sprintf("the package manager was in use for %s, by %s", e.after.Round(time.Second), e.holder)
-}
-
-func (e *busyError) Unwrap() error { return e.err }
-
-// Hint is advice for the user.
-func (e *busyError) Hint() string {
-	return "apply again when it has ended, or give it longer with -step-timeout; if it hangs, end it on the host"
-}
 
 // packageError says in a line why a package can't be installed, and in another one what
 // to do about it, in place of the manager's twenty.
@@ -111,3 +92,6 @@ func deadSources(lists, sources string) string {
 	}
 	return "these sources can't be read: " + strings.Join(dead, "; ") + ". Mend them, or remove the files if nobody needs them, and apply again"
 }
+
+// exitBusy is the exit code by which aptScript and dnfScript say that somebody else has a lock.
+const exitBusy = 75

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -23,7 +24,7 @@ case " $names " in *" gone "*) echo "E: Unable to locate package gone" >&2; exit
 
 // More packages than a host has slots are installed by one call.
 func TestPackagesAreInstalledTogether(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "apt-get", apt)
 	names := []string{"conntrack", "ethtool", "iproute2", "iptables", "kmod", "nginx", "procps", "socat"}
@@ -44,7 +45,7 @@ func TestPackagesAreInstalledTogether(t *testing.T) {
 // On Ubuntu needrestart would restart whatever uses a library that came along, on all hosts
 // at once.
 func TestNothingElseIsRestarted(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "apt-get", `if [ -z "${NEEDRESTART_SUSPEND-}" ]; then echo "nginx.service" >>"$HOST/restarted"; fi`)
 	f.step("shaolin", resource.Package{Name: "conntrack"})
@@ -57,7 +58,7 @@ func TestNothingElseIsRestarted(t *testing.T) {
 // A package that can't be had says so in its own step, and keeps no other from being
 // installed.
 func TestPackageThatIsMissing(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.hosts["shaolin"].program(t, "apt-get", apt)
 	f.step("shaolin", resource.Package{Name: "conntrack"})
 	gone := f.step("shaolin", resource.Package{Name: "gone"})
@@ -78,7 +79,7 @@ func TestPackageThatIsMissing(t *testing.T) {
 
 // What another program has under its lock is waited for, and who that is is told.
 func TestPackageManagerIsBusy(t *testing.T) {
-	f := newFleet(t, Options{}, "huashan")
+	f := newFleet(t, fleet.Options{}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "apt-get", `if mkdir "$HOST/seen"; then echo "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 812 (apt-get)" >&2; exit 100; fi
 `+apt)
@@ -98,7 +99,7 @@ func TestPackageManagerIsBusy(t *testing.T) {
 func TestServicesAreHeldBack(t *testing.T) {
 	for _, own := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own policy %v", own), func(t *testing.T) {
-			f := newFleet(t, Options{}, "emei")
+			f := newFleet(t, fleet.Options{}, "emei")
 			h := f.hosts["emei"]
 			policy := h.path("/bin/policy-rc.d")
 			if own {
@@ -190,7 +191,7 @@ E: Sub-process /usr/bin/dpkg returned an error code (1)
 // step fails with any of them.
 func TestPackagesHaveOtherNames(t *testing.T) {
 	for _, missing := range []bool{false, true} {
-		f := newFleet(t, Options{}, "emei")
+		f := newFleet(t, fleet.Options{}, "emei")
 		h := f.hosts["emei"]
 		script := apt
 		if missing {

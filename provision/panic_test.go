@@ -9,10 +9,11 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // faulty authorities panic where they should issue.
-type faulty struct{ Authorities }
+type faulty struct{ fleet.Authorities }
 
 func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []byte, err error) {
 	var none []int
@@ -21,13 +22,13 @@ func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []b
 
 // TestApplyOutlivesAPanic: a step's panic fails that step; others go on.
 func TestApplyOutlivesAPanic(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	fakes(f)
 	bad := f.step("shaolin", resource.Certificate{Path: "/test/bad.crt", Authority: plan.AuthorityEtcd, CommonName: "bad"})
 	after := f.step("shaolin", named("after"), bad)
 	free := f.step("wudang", named("free"))
 	e := f.executor()
-	e.Fleet.authorities = faulty{e.Fleet.authorities}
+	e.Fleet.Authorities = faulty{e.Fleet.Authorities}
 	var last Event
 	e.Notify = func(event Event) {
 		if event.Kind == Skipped {
@@ -51,39 +52,19 @@ func TestApplyOutlivesAPanic(t *testing.T) {
 	}
 }
 
-// TestPanicsBesideSteps: whatever runs beside the steps, its panic is an error
-// with the trace of where it was, or the fleet's owner is told.
+// A panic while what was started is looked at is an error, with the trace of where it was.
 func TestPanicsBesideSteps(t *testing.T) {
-	t.Run("while what was started is looked at", func(t *testing.T) {
-		f := newFleet(t, Options{}, "shaolin")
-		fakes(f)
-		e := f.executor()
-		e.checks = faultyChecks{}
-		r := newRun(t.Context(), withDelta(e, f.everything(t)))
-		r.started.add(plan.Item{Step: &plan.Step{Host: "shaolin", Resource: resource.Unit{Name: "x.service"}, Rollout: &plan.Rollout{}}})
-		err := panics.Recover(func() error {
-			r.seeStarted()
-			return nil
-		})
-		wantFault(t, err)
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	fakes(f)
+	e := f.executor()
+	e.checks = faultyChecks{}
+	r := newRun(t.Context(), withDelta(e, f.everything(t)))
+	r.started.add(plan.Item{Step: &plan.Step{Host: "shaolin", Resource: resource.Unit{Name: "x.service"}, Rollout: &plan.Rollout{}}})
+	err := panics.Recover(func() error {
+		r.seeStarted()
+		return nil
 	})
-	t.Run("while it is said who is slow", func(t *testing.T) {
-		told := make(chan *panics.Error, 1)
-		f := newUnlockedFleet(t, Options{OnPanic: func(e *panics.Error) { told <- e }, Deadlines: Deadlines{Notice: 1}, Log: func(string) { panic("the log") }}, "shaolin")
-		defer f.waiting.begin("shaolin", "observing")()
-		defer f.nameSlow()()
-		if e := <-told; e.Value != "the log" {
-			t.Errorf("told of %v", e)
-		}
-	})
-	t.Run("while a lock is lost", func(t *testing.T) {
-		told := make(chan *panics.Error, 1)
-		f := newUnlockedFleet(t, Options{OnPanic: func(e *panics.Error) { told <- e }}, "shaolin")
-		f.lockAll(t)
-		f.locks.Load().end(func(error) { panic("told of a lost lock") })
-		f.hosts["shaolin"].steal(t, "somebody")
-		wantFault(t, <-told)
-	})
+	wantFault(t, err)
 }
 
 func wantFault(t *testing.T, err error) {

@@ -83,11 +83,11 @@ func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.
 	for _, p := range wanted {
 		queries = append(queries, p.Query())
 	}
-	m, err := e.Fleet.connect(ctx, host)
+	m, err := e.Fleet.Connect(ctx, host)
 	if err != nil {
 		return nil, err
 	}
-	facts, _, err := m.ask(ctx, queries)
+	facts, _, err := m.Ask(ctx, queries)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // adopt records a resource that is as desired already, so that it counts as
@@ -20,18 +21,18 @@ func (e *Executor) adopt(item plan.Item) {
 		return
 	}
 	if orphan && item.Step.Host == plan.Cluster {
-		for _, host := range e.Fleet.inventory.Hosts { // one may have been a control plane host before
+		for _, host := range e.Fleet.Inventory.Hosts { // one may have been a control plane host before
 			if m := e.known(host.Name); m != nil {
-				m.state.remove(id)
+				m.State.Remove(id)
 			}
 		}
 		return
 	}
 	for _, m := range e.stateHosts(item.Step.Host) {
 		if orphan {
-			m.state.remove(id)
+			m.State.Remove(id)
 		} else {
-			m.state.put(id, record)
+			m.State.Put(id, record)
 		}
 	}
 }
@@ -48,7 +49,7 @@ func (e *Executor) rememberHosts(ctx context.Context) {
 		}
 	}
 	var lived []string
-	for _, host := range plan.ControlPlane(e.Fleet.inventory) {
+	for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
 		if len(e.facts(host.Name).Host.State.Resources) > 0 {
 			lived = append(lived, host.Name)
 		}
@@ -59,26 +60,26 @@ func (e *Executor) rememberHosts(ctx context.Context) {
 // stateHosts are the machines whose state remembers what belongs to a host: the
 // host itself, and for what belongs to the cluster each of its control plane hosts whose
 // state is known.
-func (e *Executor) stateHosts(host string) []*machine {
+func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	if host == plan.Cluster {
-		var all []*machine
-		for _, host := range plan.ControlPlane(e.Fleet.inventory) {
+		var all []*fleet.Machine
+		for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
 			if m := e.known(host.Name); m != nil {
 				all = append(all, m)
 			}
 		}
 		return all
 	}
-	if m, ok := e.Fleet.machines[host]; ok {
-		return []*machine{m}
+	if m, ok := e.Fleet.Machines[host]; ok {
+		return []*fleet.Machine{m}
 	}
 	return nil
 }
 
 // known returns the machine of a host whose state is known, else nil.
-func (e *Executor) known(host string) *machine {
+func (e *Executor) known(host string) *fleet.Machine {
 	if o, ok := e.delta.Observed.Hosts[host]; ok && o.Err == nil {
-		return e.Fleet.machines[host]
+		return e.Fleet.Machines[host]
 	}
 	return nil
 }
@@ -87,18 +88,18 @@ func (e *Executor) known(host string) *machine {
 func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	errs := make([]error, len(hosts))
 	var group panics.Group
-	group.SetLimit(e.Fleet.options.Parallelism)
+	group.SetLimit(e.Fleet.Options.Parallelism)
 	for i, host := range hosts {
-		m, ok := e.Fleet.machines[host]
-		if !ok || m.ssh() == nil {
+		m, ok := e.Fleet.Machines[host]
+		if !ok || m.SSH() == nil {
 			continue // the operator's machine and the cluster's API have no state
 		}
 		group.Go(func() error {
-			if m.state.changed() { // also where nothing was done, but counts as managed now
+			if m.State.Changed() { // also where nothing was done, but counts as managed now
 				errs[i] = e.noteOriginals(ctx, m)
 			}
 			if errs[i] == nil {
-				errs[i] = m.flush(ctx)
+				errs[i] = m.Flush(ctx)
 			}
 			return nil
 		})
@@ -128,8 +129,8 @@ func (e *Executor) latest(host string, id resource.ID) fact.Record {
 	e.pendingMu.Lock()
 	record, ok := e.pending[plan.NewStepID(host, id)]
 	e.pendingMu.Unlock()
-	if m := e.Fleet.machines[host]; !ok && m != nil {
-		record, _ = m.state.record(id)
+	if m := e.Fleet.Machines[host]; !ok && m != nil {
+		record, _ = m.State.Record(id)
 	}
 	return record
 }

@@ -10,18 +10,14 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
-
-// ScriptHeader is what all scripts of a Rehearsal begin with.
-var ScriptHeader = scriptHeader
 
 // Rehearsal tells what is run on hosts to carry out a delta, without any host: the
 // appliers themselves work, on machines that write down what they are given to run.
@@ -33,9 +29,6 @@ func Rehearse(d *plan.Delta) Rehearsal { return Rehearsal{d} }
 
 // uploaded stands for where an upload lies on the host.
 const uploaded = "UPLOAD"
-
-// errAnswer ends a rehearsal: what comes next depends on an answer.
-var errAnswer = errors.New("what else is run depends on what the host and the cluster answer then")
 
 // Scripts are what is run on the host of an item.
 func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
@@ -69,23 +62,20 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	host, _ := r.delta.Plan.Inventory.Host(item.Step.Host)
 	host.Name = item.Step.Host // one that leaves is not in the inventory
 	authorities := &rehearsedAuthorities{}
-	fleet := &Fleet{inventory: r.delta.Plan.Inventory, authorities: authorities, options: Options{Deadlines: Deadlines{}.withDefaults()}}
-	seen := &transcript{}
-	m := &machine{fleet: fleet, host: host, transcript: seen, dialling: semaphore.NewWeighted(1)}
-	fleet.machines = map[string]*machine{host.Name: m}
-	e := &Executor{Fleet: fleet, Releases: noReleases{}, delta: r.delta, joining: &joining{}, pending: map[plan.StepID]fact.Record{}}
+	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, authorities, host)
+	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, delta: r.delta, joining: &joining{}, pending: map[plan.StepID]fact.Record{}}
 	e.checks, e.nodes, e.tokens = clusterChecks{Executor: e}, clusterNodes{e}, authorities
-	t := &task{executor: e, machine: m, item: item, report: func(string) {}, staged: uploaded}
+	t := &task{executor: e, machine: rehearsed.Machines[host.Name], item: item, report: func(string) {}, staged: uploaded}
 	unknown := t.placeholders()
 	_, err := t.perform(ctx)
 
 	hidden := func(f resource.Field) bool { return f.Sensitive }
 	private := item.Change.Sensitive || slices.ContainsFunc(item.Change.Fields, hidden) || authorities.asked || unknown
-	for _, command := range seen.commands {
+	for _, command := range seen.Commands {
 		result.Scripts = append(result.Scripts, shownScript(item, command, private))
 	}
 	switch {
-	case errors.Is(err, errAnswer), err != nil && len(seen.commands) == 0:
+	case errors.Is(err, fleet.ErrAnswer), err != nil && len(seen.Commands) == 0:
 		result.Open = err.Error()
 	case deferred:
 		result.Open = "only if it is needed, which is looked at just before"
@@ -101,7 +91,7 @@ var digests = regexp.MustCompile(`\b[0-9a-f]{64}\b`)
 const mostInput = 4096
 
 func shownScript(item plan.Item, command ssh.Command, private bool) render.Script {
-	s := render.Script{Text: strings.TrimPrefix(command.Script, scriptHeader)}
+	s := render.Script{Text: strings.TrimPrefix(command.Script, fleet.ScriptHeader)}
 	if private {
 		s.Text = digests.ReplaceAllString(s.Text, "SHA-256")
 		return s
@@ -129,25 +119,6 @@ func (t *task) placeholders() bool {
 	return unknown
 }
 
-// transcript is what a machine was given to run, until it was asked something.
-type transcript struct {
-	commands []ssh.Command
-	ended    bool
-}
-
-func (t *transcript) change(command ssh.Command) (ssh.Result, error) {
-	if t.ended {
-		return ssh.Result{}, errAnswer
-	}
-	t.commands = append(t.commands, command)
-	return ssh.Result{}, nil
-}
-
-func (t *transcript) read() (ssh.Result, error) {
-	t.ended = true
-	return ssh.Result{}, errAnswer
-}
-
 // noReleases has no file.
 type noReleases struct{}
 
@@ -156,14 +127,14 @@ func (noReleases) Packages(context.Context, string) (string, error) { return "",
 func (noReleases) URL(string) string { return "" }
 
 func (noReleases) Fetch(context.Context, string, string, func(done, total int64)) (string, error) {
-	return "", errAnswer
+	return "", fleet.ErrAnswer
 }
 
 // rehearsedAuthorities stand for authorities of which nothing is known, and remember that they
 // were asked for what is no part of a plan.
 type rehearsedAuthorities struct{ asked bool }
 
-var _ Authorities = (*rehearsedAuthorities)(nil)
+var _ fleet.Authorities = (*rehearsedAuthorities)(nil)
 
 func (s *rehearsedAuthorities) made() []byte {
 	s.asked = true
@@ -177,11 +148,11 @@ func (*rehearsedAuthorities) Encrypted(string) bool                             
 func (*rehearsedAuthorities) Exists(string) bool                                    { return false }
 func (*rehearsedAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 func (*rehearsedAuthorities) Stage(string) resource.Stage                           { return "" }
-func (*rehearsedAuthorities) Save(string) error                                     { return errAnswer }
-func (*rehearsedAuthorities) Create(resource.Authority) error                       { return errAnswer }
-func (*rehearsedAuthorities) Encrypt(string) error                                  { return errAnswer }
-func (*rehearsedAuthorities) CreateEncryptionKey(string, []byte) error              { return errAnswer }
-func (*rehearsedAuthorities) EncryptEncryptionKey(string) error                     { return errAnswer }
+func (*rehearsedAuthorities) Save(string) error                                     { return fleet.ErrAnswer }
+func (*rehearsedAuthorities) Create(resource.Authority) error                       { return fleet.ErrAnswer }
+func (*rehearsedAuthorities) Encrypt(string) error                                  { return fleet.ErrAnswer }
+func (*rehearsedAuthorities) CreateEncryptionKey(string, []byte) error              { return fleet.ErrAnswer }
+func (*rehearsedAuthorities) EncryptEncryptionKey(string) error                     { return fleet.ErrAnswer }
 func (s *rehearsedAuthorities) EncryptionKey(string) ([]byte, error)                { return s.made(), nil }
 func (s *rehearsedAuthorities) Bytes(string, resource.Part) ([]byte, error)         { return s.made(), nil }
 func (s *rehearsedAuthorities) Issue(context.Context, resource.Certificate) (certificate, key []byte, err error) {
@@ -197,5 +168,5 @@ func (s *rehearsedAuthorities) create(context.Context, time.Duration) (cluster.T
 func (*rehearsedAuthorities) remove(context.Context, cluster.Token) error { return nil }
 
 func (*rehearsedAuthorities) ClientTLS(string, string, []string, time.Duration) (*tls.Config, error) {
-	return nil, errAnswer
+	return nil, fleet.ErrAnswer
 }

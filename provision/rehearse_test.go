@@ -15,11 +15,12 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // What is told beforehand is what hosts are given to run.
 func TestRehearsedIsWhatRuns(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	var mu sync.Mutex
 	ran := ""
 	f.hosts["shaolin"].answer = func(script string, stdout, _ io.Writer) (int, bool) {
@@ -93,7 +94,7 @@ func TestRehearseAllSteps(t *testing.T) {
 		if len(scripts.Scripts) == 0 && scripts.Open == "" && !silent[item.Step.ID().Kind()] {
 			t.Errorf("%s: nothing is told", item.Step.ID())
 		}
-		if item.Step.Host != plan.Cluster && item.Step.Host != plan.Operator && scripts.Open != "" && scripts.Open != errAnswer.Error() && len(scripts.Scripts) == 0 {
+		if item.Step.Host != plan.Cluster && item.Step.Host != plan.Operator && scripts.Open != "" && scripts.Open != fleet.ErrAnswer.Error() && len(scripts.Scripts) == 0 {
 			t.Errorf("%s: %s", item.Step.ID(), scripts.Open)
 		}
 		for _, s := range scripts.Scripts {
@@ -110,7 +111,7 @@ func TestRehearseAllSteps(t *testing.T) {
 // The digest of a secret may tell it, if that is short.
 func TestRehearsedKeepsSecrets(t *testing.T) {
 	const secret = "open sesame\n"
-	f := newUnlockedFleet(t, Options{}, "shaolin")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.File{Path: "/etc/token", Content: secret})
 	item := plan.Item{Step: &f.steps[0], Change: &resource.Change{Action: resource.Update, Sensitive: true, Evidence: resource.SHA256([]byte("before"))}}
 	scripts := Rehearse(&plan.Delta{Plan: f.plan()}).Scripts(t.Context(), item)
@@ -126,7 +127,7 @@ func TestRehearsedKeepsSecrets(t *testing.T) {
 
 // Of what is judged again just before it is carried out, it is told what may be run.
 func TestRehearsedWhenDeferred(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Image{Reference: "registry.k8s.io/pause:3.10.1"})
 	f.step("shaolin", resource.ServingCertificate{})
 	rehearsal := Rehearse(&plan.Delta{Plan: f.plan()})
@@ -143,11 +144,11 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 
 // What depends on a host's answer is said to.
 func TestRehearsedUpToAnAnswer(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Joined{File: "/etc/kubernetes/bootstrap.conf"})
 	item := plan.Item{Step: &f.steps[0], Change: &resource.Change{Action: resource.Create}}
 	scripts := Rehearse(&plan.Delta{Plan: f.plan()}).Scripts(t.Context(), item)
-	if len(scripts.Scripts) != 0 || scripts.Open != errAnswer.Error() {
+	if len(scripts.Scripts) != 0 || scripts.Open != fleet.ErrAnswer.Error() {
 		t.Errorf("%+v", scripts)
 	}
 }

@@ -12,16 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/confirm"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/probe"
 )
 
-const (
-	// DefaultConfirmTimeout is how long a host waits to be reached again after a
-	// revertible step.
-	DefaultConfirmTimeout = time.Minute
-	// putBackShown is how many of the things a host put back an error names.
-	putBackShown = 8
-)
+// putBackShown is how many of the things a host put back an error names.
+const putBackShown = 8
 
 // UndoneError says that a host put back what revertible steps had changed, because it
 // was not reached over a new connection in time.
@@ -187,7 +183,7 @@ func (t *task) revertible(ctx context.Context, do func(context.Context) error) e
 	case t.machine == nil || r == nil:
 		return do(ctx)
 	case r.writes[t.item.Step.ID()] != "": // the unit comes later, and is put back with it
-		return do(context.WithValue(ctx, openingKey{}, "set -e\n"+confirm.Keep([]string{r.writes[t.item.Step.ID()]})))
+		return do(fleet.WithOpening(ctx, "set -e\n"+confirm.Keep([]string{r.writes[t.item.Step.ID()]})))
 	case !t.item.RevertsItself():
 		return do(ctx)
 	}
@@ -198,14 +194,6 @@ func (t *task) revertible(ctx context.Context, do func(context.Context) error) e
 	}
 	// What arrives late, because its connection was lost, must not begin when the host
 	// waits for nobody any more.
-	err = do(context.WithValue(ctx, openingKey{}, s.Guard()))
+	err = do(fleet.WithOpening(ctx, s.Guard()))
 	return h.leave(ctx, t, r, s, err)
-}
-
-// openingKey is the key, in a step's context, of what its scripts begin with.
-type openingKey struct{}
-
-func opening(ctx context.Context) string {
-	script, _ := ctx.Value(openingKey{}).(string)
-	return script
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/provision/confirm"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -50,7 +51,7 @@ func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSess
 			if s.refused == nil {
 				working, stop := context.WithCancel(ctx)
 				s.working = stop
-				t.executor.Fleet.options.OnPanic.Go(func() { t.machine.postpone(working, s.Session) })
+				t.executor.Fleet.Options.OnPanic.Go(func() { postpone(working, t.machine, s.Session) })
 			} else {
 				h.mu.Lock()
 				s.ending, h.session = true, nil
@@ -106,14 +107,14 @@ type revertSession struct {
 }
 
 // beginSession has a host take down how it is and start its timer.
-func beginSession(ctx context.Context, m *machine, s confirm.Session, touched confirm.Touched) error {
-	err := m.script(ctx, "prepare to revert", s.Begin(touched))
+func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touched confirm.Touched) error {
+	err := m.Script(ctx, "prepare to revert", s.Begin(touched))
 	var exit *ssh.ExitError
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &exit) && exit.ExitCode == confirm.ExitUnconfirmed:
-		return fmt.Errorf("%s: %s: %w", m.host.Name, strings.TrimSpace(string(exit.Stderr)), ErrStale)
+		return fmt.Errorf("%s: %s: %w", m.Host.Name, strings.TrimSpace(string(exit.Stderr)), fleet.ErrStale)
 	}
 	return fmt.Errorf("not begun, because it may cut the host off and could not be prepared to undo it: %w", err)
 }
@@ -121,7 +122,7 @@ func beginSession(ctx context.Context, m *machine, s confirm.Session, touched co
 // postpone puts a session off while its steps run, which may take longer than
 // its time. That needs the connection there is: a host that is cut off from it
 // does not wait.
-func (m *machine) postpone(ctx context.Context, s confirm.Session) {
+func postpone(ctx context.Context, m *fleet.Machine, s confirm.Session) {
 	ticker := time.NewTicker(s.Timeout / 3)
 	defer ticker.Stop()
 	for {
@@ -131,7 +132,7 @@ func (m *machine) postpone(ctx context.Context, s confirm.Session) {
 		case <-ticker.C:
 			// The host's own clock ends the session; a failure makes no difference.
 			ctx, cancel := context.WithTimeout(ctx, s.Timeout/3)
-			_ = m.script(ctx, "put off", s.Postpone())
+			_ = m.Script(ctx, "put off", s.Postpone())
 			cancel()
 		}
 	}
@@ -147,7 +148,7 @@ func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error 
 	}
 	undone := &UndoneError{Host: t.item.Step.Host, Within: s.Timeout}
 	for {
-		answer, err := t.executor.Fleet.askAnew(ctx, t.machine, s.Timeout/2, s.Confirm(settled))
+		answer, err := t.executor.Fleet.AskAnew(ctx, t.machine, s.Timeout/2, s.Confirm(settled))
 		switch {
 		case err != nil:
 			undone.Last = err
@@ -172,26 +173,6 @@ func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error 
 	}
 }
 
-// askAnew confirms over a connection of its own.
-func (f *Fleet) askAnew(ctx context.Context, m *machine, limit time.Duration, script string) (confirm.Answer, error) {
-	to := f.wayTo(m)
-	if to.Timeout <= 0 || to.Timeout > limit {
-		to.Timeout = limit
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*to.Timeout)
-	defer cancel()
-	client, err := f.dialer.Dial(ctx, to)
-	if err != nil {
-		return confirm.Answer{}, err
-	}
-	defer client.Close()
-	result, err := client.Run(ctx, ssh.Command{Label: "confirm", Script: script, Root: true})
-	if err != nil {
-		return confirm.Answer{}, err
-	}
-	return confirm.ParseAnswer(string(result.Stdout))
-}
-
 // recordUndone makes the state say of the files of units that were put back what
 // it said before.
 func (t *task) recordUndone(ctx context.Context, r *reverts, s *revertSession) {
@@ -199,12 +180,12 @@ func (t *task) recordUndone(ctx context.Context, r *reverts, s *revertSession) {
 		for _, input := range r.inputs[item.Step.ID()] {
 			id := input.Step.Resource.ID()
 			if record, known := t.executor.facts(input.Step.Host).Host.State.Record(string(id)); known {
-				t.machine.state.put(id, record)
+				t.machine.State.Put(id, record)
 			} else {
-				t.machine.state.remove(id)
+				t.machine.State.Remove(id)
 			}
 		}
 	}
 	// The connection may not have survived; the run's end writes what is left.
-	_, _ = t.executor.Fleet.connect(ctx, t.item.Step.Host)
+	_, _ = t.executor.Fleet.Connect(ctx, t.item.Step.Host)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/confirm"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -109,7 +110,7 @@ var forwards = resource.Sysctl{Key: "net.ipv4.ip_forward", Value: "1"}
 
 func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{ConfirmTimeout: time.Minute}, "shaolin")
+	f := newFleet(t, fleet.Options{ConfirmTimeout: time.Minute}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	f.step("shaolin", forwards)
@@ -140,7 +141,7 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 
 // Two steps that each wait for the other can only end in one session.
 func TestRevertibleStepsShareASession(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	h.program(t, "iptables", `case "$*" in *' -C '*) exit 1 ;; *' -I '*) echo "$*" >>"$HOST/rules" ;; esac`+"\n")
@@ -157,7 +158,7 @@ func TestRevertibleStepsShareASession(t *testing.T) {
 
 func TestHostThatIsCutOffUndoesItself(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{ConfirmTimeout: 2 * time.Second}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin", "wudang")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	h.cutOff(t, "ip_forward'")
@@ -193,7 +194,7 @@ func TestHostThatIsCutOffUndoesItself(t *testing.T) {
 // the host has given up waiting meanwhile: nothing would undo it.
 func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{ConfirmTimeout: time.Second}, "shaolin")
+	f := newFleet(t, fleet.Options{ConfirmTimeout: time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	arrivals := 0
@@ -225,7 +226,7 @@ func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 // The files of a unit are written by steps before the unit's own.
 func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
+	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	h.cutOff(t, "systemctl  restart -- 'bird.service'")
@@ -259,7 +260,7 @@ func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 // A step may take longer than the host waits.
 func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
+	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	// It ends when it was put off a second time: later than the first time limit.
@@ -296,7 +297,7 @@ func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 	h.revertible(t)
 	f.step("shaolin", forwards)
 	delta := f.everything(t)
-	m, err := f.connect(t.Context(), "shaolin")
+	m, err := f.Connect(t.Context(), "shaolin")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +311,7 @@ func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 // The operator's machine dies before it can confirm, and nobody comes in time.
 func TestCrashBeforeConfirming(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, 2*time.Second)
 	if !comesAbout(t.Context(), func() bool {
@@ -319,7 +320,7 @@ func TestCrashBeforeConfirming(t *testing.T) {
 	}) {
 		t.Fatalf("ip_forward is %q, sessions are %v", h.read(t, h.path(ipForward)), h.sessions(t))
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.mustApply(t, f.everything(t))
 	if got := h.read(t, h.path(ipForward)); got != "1\n" {
 		t.Errorf("after that, ip_forward is %q", got)
@@ -330,10 +331,10 @@ func TestCrashBeforeConfirming(t *testing.T) {
 // the host waits for: the change stands, and the run goes on from there.
 func TestNextRunConfirms(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, time.Minute)
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.mustApply(t, f.everything(t))
 	if got := h.read(t, h.path(ipForward)); got != "1\n" {
 		t.Errorf("ip_forward is %q", got)
@@ -350,10 +351,10 @@ func TestNextRunConfirms(t *testing.T) {
 // be begins nothing.
 func TestNextRunConfirmsBeforeItLooks(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, time.Minute)
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	if diff := cmp.Diff([]string{"confirmed"}, h.sessions(t)); diff != "" {
 		t.Errorf("sessions (-want +got):\n%s", diff)
 	}
@@ -366,14 +367,14 @@ func TestNextRunConfirmsBeforeItLooks(t *testing.T) {
 // more than the lock of the host that it cut itself off from.
 func TestRefusedRunConfirmsNothing(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	f.crashUnconfirmed(t, time.Minute)
-	living := NewFleet(f.inventory, f.authorities, Options{})
+	living := fleet.New(f.inventory, f.authorities, fleet.Options{})
 	defer living.Close()
 	if _, err := living.Lock(t.Context(), []string{"wudang"}, "the living"); err != nil {
 		t.Fatal(err)
 	}
-	other := NewFleet(f.inventory, f.authorities, Options{})
+	other := fleet.New(f.inventory, f.authorities, fleet.Options{})
 	defer other.Close()
 	var locked *ssh.LockedError
 	if _, err := other.Lock(t.Context(), []string{"shaolin", "wudang"}, "the other"); !errors.As(err, &locked) {
@@ -389,7 +390,7 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 // not be put back to that.
 func TestConfirmedUnitSettlesFilesOfARunBefore(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	h.file(t, "/etc/bird.conf", "new\n")
@@ -411,7 +412,7 @@ func TestConfirmedUnitSettlesFilesOfARunBefore(t *testing.T) {
 
 func TestStepThatCanNotBeRevertedIsNotBegun(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	h.program(t, "systemd-run", "echo no systemd >&2; exit 1")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -16,38 +17,38 @@ import (
 // its own path: one generation, the last that is known to have served.
 const backupPath = "/var/lib/kinstall/backup"
 
-// keep copies the files a turn is about to replace to their places below
+// keepFiles copies the files a turn is about to replace to their places below
 // backupPath, with owner, mode and times, after all of them have been found to
 // be as planned for; else the error is ErrStale and nothing was changed.
-func (m *machine) keep(ctx context.Context, files []plan.KeptFile) error {
+func keepFiles(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
 	if len(files) == 0 {
 		return nil
 	}
 	var b strings.Builder
-	b.WriteString(scriptHeader)
+	b.WriteString(fleet.ScriptHeader)
 	for _, file := range files {
 		if !isBinary(file) { // to hash those takes a while, and their digests were trusted before
-			b.WriteString(guardScript(file.Path, file.Found))
+			b.WriteString(fleet.GuardScript(file.Path, file.Found))
 		}
 	}
 	for _, file := range files {
 		b.WriteString(keepScript(file))
 	}
-	return m.write(ctx, command("keep what is replaced", b.String()))
+	return m.Write(ctx, fleet.Command("keep what is replaced", b.String()))
 }
 
 // putBack puts a turn's files back, between two further scripts.
-func (m *machine) putBack(ctx context.Context, files []plan.KeptFile, first, then string) error {
+func putBack(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
 	var b strings.Builder
 	b.WriteString(first)
 	for _, file := range files {
 		b.WriteString(restoreScript(file))
 	}
-	return m.script(ctx, "put back "+pathsOf(files), b.String()+then)
+	return m.Script(ctx, "put back "+pathsOf(files), b.String()+then)
 }
 
-// forget removes the copies of secrets that are not needed any more.
-func (m *machine) forget(ctx context.Context, files []plan.KeptFile) error {
+// forgetKept removes the copies of secrets that are not needed any more.
+func forgetKept(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
 	var secrets []string
 	for _, file := range files {
 		if file.Secret {
@@ -57,7 +58,7 @@ func (m *machine) forget(ctx context.Context, files []plan.KeptFile) error {
 	if len(secrets) == 0 {
 		return nil
 	}
-	return m.script(ctx, "remove the copies of previous keys", "rm -f -- "+shell.Join(secrets...)+"\n")
+	return m.Script(ctx, "remove the copies of previous keys", "rm -f -- "+shell.Join(secrets...)+"\n")
 }
 
 // isBinary tells what is large, and replaced by a rename only.
@@ -124,7 +125,7 @@ else
 	exit 1
 fi
 `, shell.Quote(backupPath+file.Path), shell.Quote(file.Served), shell.Quote(file.Found),
-		shell.Quote(stagingDirectory(file.Path)), shell.Quote(file.Path), shell.Quote(path.Dir(file.Path)))
+		shell.Quote(fleet.StagingDirectory(file.Path)), shell.Quote(file.Path), shell.Quote(path.Dir(file.Path)))
 }
 
 // aroundRollback is what goes before and after the files of a member that are

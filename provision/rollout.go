@@ -41,7 +41,7 @@ func (r *run) carryOutCommand(c rollout.Command) {
 		}
 		// Somebody else's failure, or an interrupt, came after its node was drained.
 		r.running++
-		r.executor.Fleet.options.OnPanic.Go(func() {
+		r.executor.Fleet.Options.OnPanic.Go(func() {
 			r.uncordon(n.turn)
 			r.done <- outcome{node: n, end: &c}
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/rollout"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // run is one execution of a delta's graph. Its fields belong to the goroutine
@@ -82,7 +83,7 @@ func newRun(ctx context.Context, e *Executor) *run {
 	}
 	groups := plan.Groups(delta.Plan.Inventory)
 	for i := range groups {
-		groups[i].AtOnce = min(groups[i].AtOnce, e.Fleet.options.Parallelism)
+		groups[i].AtOnce = min(groups[i].AtOnce, e.Fleet.Options.Parallelism)
 	}
 	r.machine = rollout.New(groups, members)
 	return r
@@ -137,7 +138,7 @@ func (r *run) verdict() error {
 	if r.firstErr != nil {
 		failed = &FailedError{Failed: r.report.Count(Failed), Skipped: skipped, First: r.firstErr}
 	}
-	var lost *LockLostError
+	var lost *fleet.LockLostError
 	switch {
 	case errors.As(context.Cause(r.ctx), &lost) && skipped > 0:
 		if failed != nil {
@@ -249,7 +250,7 @@ func (r *run) finish(o outcome) {
 // carryOut does a step's work. It runs in the step's goroutine.
 func (r *run) carryOut(n *graphNode) error {
 	item := n.item()
-	defer n.batch.leave()
+	defer n.batch.Leave()
 	r.executor.tell(Event{Kind: Started, Item: item})
 	task, err := r.executor.begin(r.work, item)
 	if err == nil {

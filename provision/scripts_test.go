@@ -11,18 +11,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // A script finds out itself that the lock has passed to somebody else.
 func TestFencedWrite(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	path := f.directory(t, "shaolin")
 	delta := f.survey(t)
 	h.claim(t, "bob")
 	report, err := f.executor().Apply(t.Context(), delta)
-	var lost *LockLostError
+	var lost *fleet.LockLostError
 	if !errors.As(err, &lost) || lost.Host != "shaolin" || !strings.Contains(err.Error(), "taken meanwhile by bob") {
 		t.Errorf("Apply: %v", err)
 	}
@@ -32,12 +33,12 @@ func TestFencedWrite(t *testing.T) {
 	absent(t, path)
 	// Neither a rollback nor the host's state.
 	before := len(h.ran())
-	m := f.machines["shaolin"]
-	if err := m.script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
+	m := f.Machines["shaolin"]
+	if err := m.Script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
 		t.Errorf("put back: %v", err)
 	}
-	m.state.put("file:/etc/x", delta.Items[0].Change.Record)
-	if err := m.flush(t.Context()); !errors.As(err, &lost) {
+	m.State.Put("file:/etc/x", delta.Items[0].Change.Record)
+	if err := m.Flush(t.Context()); !errors.As(err, &lost) {
 		t.Errorf("flush: %v", err)
 	}
 	if n := len(h.ran()) - before; n != 0 {
@@ -48,9 +49,9 @@ func TestFencedWrite(t *testing.T) {
 // What changed the host when the connection broke is not run again; the host is asked
 // how it ended.
 func TestConnectionLostDuringAChange(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
-	h, m := f.hosts["shaolin"], f.machines["shaolin"]
-	question, _, _ := strings.Cut(m.lock.held.Outcome("", false), "\n")
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
+	question, _, _ := strings.Cut(new(ssh.Lock).Outcome("", false), "\n")
 	asked := make(chan struct{}, 100)
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, question) {
@@ -73,7 +74,7 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 			}
 			ended := make(chan error, 1)
 			go func() {
-				ended <- m.script(t.Context(), "restart", fmt.Sprintf("echo run >>%s\necho >%s\ncat %s >/dev/null\n%s\n", runs, begun, goOn, c.end))
+				ended <- m.Script(t.Context(), "restart", fmt.Sprintf("echo run >>%s\necho >%s\ncat %s >/dev/null\n%s\n", runs, begun, goOn, c.end))
 			}()
 			h.read(t, begun)
 			h.DropConnections()
@@ -95,8 +96,8 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 
 // A script whose input was cut off is not run with a part of it.
 func TestConnectionLostWithInput(t *testing.T) {
-	f := newFleet(t, Options{KeepAlive: 500 * time.Millisecond}, "shaolin")
-	h, m := f.hosts["shaolin"], f.machines["shaolin"]
+	f := newFleet(t, fleet.Options{KeepAlive: 500 * time.Millisecond}, "shaolin")
+	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	path := h.path("/written")
 	arrived := false
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
@@ -107,7 +108,7 @@ func TestConnectionLostWithInput(t *testing.T) {
 		return 0, false
 	}
 	input := bytes.Repeat([]byte("line\n"), 1<<20) // more than is sent unasked
-	if err := m.write(t.Context(), ssh.Command{Label: "write", Root: true, Stdin: input, Script: "wc -l >>" + path + "\n"}); err != nil {
+	if err := m.Write(t.Context(), ssh.Command{Label: "write", Root: true, Stdin: input, Script: "wc -l >>" + path + "\n"}); err != nil {
 		t.Error(err)
 	}
 	h.DropConnections() // the end of the first one's input
@@ -122,8 +123,8 @@ func TestConnectionLostWithInput(t *testing.T) {
 
 // What never arrived is sent again.
 func TestConnectionLostBeforeAChange(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
-	h, m := f.hosts["shaolin"], f.machines["shaolin"]
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	path := h.path("/made")
 	arrivals := 0
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
@@ -131,21 +132,21 @@ func TestConnectionLostBeforeAChange(t *testing.T) {
 			return 0, false
 		}
 		arrivals++
-		if arrivals < attempts {
+		if arrivals < fleet.Attempts {
 			h.DropConnections()
 			return 0, true
 		}
 		return 0, false
 	}
-	if err := m.script(t.Context(), "make", "mkdir "+path+"\n"); err != nil {
+	if err := m.Script(t.Context(), "make", "mkdir "+path+"\n"); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(path); err != nil {
 		t.Error(err)
 	}
 	arrivals = -1
-	if err := m.script(t.Context(), "make", "mkdir "+path+"/more\n"); !ssh.IsConnectionLost(err) || !strings.Contains(err.Error(), "it was not begun") {
-		t.Errorf("after %d attempts: %v", attempts, err)
+	if err := m.Script(t.Context(), "make", "mkdir "+path+"/more\n"); !ssh.IsConnectionLost(err) || !strings.Contains(err.Error(), "it was not begun") {
+		t.Errorf("after %d attempts: %v", fleet.Attempts, err)
 	}
 	absent(t, path+"/more")
 }
@@ -153,17 +154,17 @@ func TestConnectionLostBeforeAChange(t *testing.T) {
 // What a host printed is not lost with the connection, be it by a script that changes
 // something, and so is not run again, or by one that only reads.
 func TestConnectionLostWithOutput(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
-	h, m := f.hosts["shaolin"], f.machines["shaolin"]
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	h.DropAfterOutput(0)
-	if out, err := m.output(t.Context(), "write", "echo written\n"); err != nil || out != "written\n" {
+	if out, err := m.Output(t.Context(), "write", "echo written\n"); err != nil || out != "written\n" {
 		t.Errorf("write: %q, %v", out, err)
 	}
-	if _, err := f.connect(t.Context(), "shaolin"); err != nil {
+	if _, err := f.Connect(t.Context(), "shaolin"); err != nil {
 		t.Fatal(err)
 	}
 	h.DropAfterOutput(0)
-	if out, err := m.look(t.Context(), "look", "echo found\n"); err != nil || out != "found\n" {
+	if out, err := m.Look(t.Context(), "look", "echo found\n"); err != nil || out != "found\n" {
 		t.Errorf("look: %q, %v", out, err)
 	}
 }

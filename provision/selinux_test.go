@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // selinux gives a host the programs of SELinux, which write down what they are told.
@@ -33,7 +34,7 @@ esac
 // What is put in its place has the context of that place; the policy is told of data that
 // lie elsewhere, and of what load balancers do.
 func TestSELinuxStaysEnforcing(t *testing.T) {
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.selinux(t)
 	file, data := h.path("/etc/nginx/stream.d/kinstall.conf"), h.path("/data/etcd")
@@ -60,7 +61,7 @@ func TestSELinuxStaysEnforcing(t *testing.T) {
 
 // Programs that were there before the policy for containers get their contexts with it.
 func TestPolicyComesWithPackages(t *testing.T) {
-	f := newFleet(t, Options{}, "emei")
+	f := newFleet(t, fleet.Options{}, "emei")
 	f.step("emei", resource.Package{Name: "kmod"})
 	delta := f.everything(t)
 	f.rocky(t, delta, "emei", "9.6")

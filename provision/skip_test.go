@@ -9,12 +9,13 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // A host that is down is left for later, and the others are changed, also what
 // would wait for that host.
 func TestSkipUnreachable(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin", "wudang", "emei", "huashan")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster, "huashan": inventory.RoleWorker})
 	made, away := f.directory(t, "shaolin"), f.directory(t, "huashan")
 	waiting := resource.Directory{Path: f.hosts["wudang"].path("/etc/waiting"), Ownership: self(t, 0o755)}

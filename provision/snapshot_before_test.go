@@ -17,6 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
@@ -91,7 +92,7 @@ func TestBeforeARestoration(t *testing.T) {
 		}, fails: "no member of etcd has data of before a restoration"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newUnlockedFleet(t, Options{}, "shaolin", "wudang")
+			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 			f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // each host has its own, see testHost.serve
 			for i := range f.inventory.Hosts {
 				host := &f.inventory.Hosts[i]
@@ -104,7 +105,7 @@ func TestBeforeARestoration(t *testing.T) {
 					etcdData(t, h.path(f.inventory.Etcd.DataDir)+"/"+directory, d.cluster, d.revision, host.Name+"/"+directory)
 				}
 			}
-			f.Fleet = NewFleet(f.inventory, f.authorities, Options{})
+			f.Fleet = fleet.New(f.inventory, f.authorities, fleet.Options{})
 			if err := f.authorities.Create(resource.Authority{Name: plan.AuthorityEtcd, CommonName: "etcd", Validity: 24 * time.Hour}); err != nil {
 				t.Fatal(err)
 			}
@@ -128,10 +129,10 @@ func TestBeforeARestoration(t *testing.T) {
 
 // A member that can't be asked may have later data than the others.
 func TestBeforeARestorationWithoutAMember(t *testing.T) {
-	f := newUnlockedFleet(t, Options{}, "shaolin")
+	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.hosts["shaolin"].Close()
-	var undo *UndoError
+	var undo *fleet.UndoError
 	if _, err := f.Before(t.Context()); !errors.As(err, &undo) || !strings.Contains(err.Error(), "shaolin: ") {
 		t.Errorf("%v", err)
 	}

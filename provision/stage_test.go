@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // failingReleases fetches each location once, before an apply, and then no more
@@ -46,7 +47,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 		{"another change", "example.org/wudang", nil, []string{"before kubelet-masters", "after kubelet-masters"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin", "wudang")
+			f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 			for _, h := range f.hosts { // all but the members themselves is real
 				h.answer = func(script string, _, _ io.Writer) (int, bool) { return 0, strings.Contains(script, "'/test/") }
 			}
@@ -109,7 +110,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 // the member's turn as ever.
 func TestTurnDrainsABalancerThatWasMended(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin", "emei")
+	f := newFleet(t, fleet.Options{}, "shaolin", "emei")
 	balancer, h := f.hosts["emei"], f.hosts["shaolin"]
 	balancer.program(t, "systemctl", systemctl)
 	with := resource.File{Path: balancer.path("/etc/upstreams"), Content: "shaolin\nwudang\n", Ownership: self(t, 0o640)}

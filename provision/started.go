@@ -36,7 +36,7 @@ func (r *run) seeStarted() {
 	}
 	var mu sync.Mutex
 	var group panics.Group
-	group.SetLimit(r.executor.Fleet.options.Parallelism)
+	group.SetLimit(r.executor.Fleet.Options.Parallelism)
 	for _, host := range slices.Sorted(maps.Keys(r.started.byHost)) {
 		group.Go(func() error {
 			items := r.started.byHost[host]
@@ -76,13 +76,13 @@ func (r *run) seeHost(items []plan.Item) (failed plan.Item, err error) {
 		}
 		return items[len(items)-1], err
 	}
-	m := r.executor.Fleet.machines[items[0].Step.Host]
+	m := r.executor.Fleet.Machines[items[0].Step.Host]
 	for _, item := range items {
 		id := item.Step.Resource.ID()
-		if record, known := m.state.record(id); known {
+		if record, known := m.State.Record(id); known {
 			record.Unproven = false
 			record.Started = now.started(*item.Step)
-			m.state.put(id, record)
+			m.State.Put(id, record)
 		}
 	}
 	return plan.Item{}, nil

@@ -9,16 +9,19 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // task is one item being carried out.
 type task struct {
 	executor *Executor
-	machine  *machine // nil for steps of the operator and of the cluster's API
+	machine  *fleet.Machine // nil for steps of the operator and of the cluster's API
 	item     plan.Item
 	report   func(text string) // tells the user how far it is
 	staged   string            // where an artifact's file lies on the host already; "" if it does not
-	batch    *batchStep        // nil for a step by itself, or in a member's turn
+	batch    *batch.Step       // nil for a step by itself, or in a member's turn
 	recorded bool              // the host's state has what is to be remembered of it
 	started  bool              // a process was started that is not seen to work yet
 }
@@ -49,9 +52,9 @@ func (e *Executor) begin(ctx context.Context, item plan.Item) (*task, error) {
 	case plan.Operator:
 		return t, nil
 	case plan.Cluster:
-		return t, e.Fleet.mayChangeCluster()
+		return t, e.Fleet.MayChangeCluster()
 	}
-	m, err := e.Fleet.connect(ctx, item.Step.Host)
+	m, err := e.Fleet.Connect(ctx, item.Step.Host)
 	t.machine = m
 	if err == nil {
 		err = e.noteOriginals(ctx, m)
@@ -75,8 +78,8 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	err := t.revertible(ctx, func(ctx context.Context) (err error) {
 		ctx, cancel := t.limited(ctx)
 		defer cancel()
-		defer t.batch.leave() // before it waits for the others to confirm
-		record, err = apply(inBatch(ctx, t.batch), t)
+		defer t.batch.Leave() // before it waits for the others to confirm
+		record, err = apply(batch.With(ctx, t.batch), t)
 		return err
 	})
 	return record, err
@@ -107,12 +110,12 @@ func (t *task) carryOut(ctx context.Context) error {
 	}
 	switch {
 	case orphan:
-		t.machine.state.remove(r.ID())
+		t.machine.State.Remove(r.ID())
 	case !record.Empty():
-		t.machine.state.put(r.ID(), record)
+		t.machine.State.Put(r.ID(), record)
 	}
 	if d, _ := resource.Describe(kind); d.RecordAtOnce && !t.recorded {
-		return t.machine.flush(ctx)
+		return t.machine.Flush(ctx)
 	}
 	return nil
 }
@@ -137,12 +140,12 @@ func (t *task) start(ctx context.Context) (fact.Record, error) {
 // there, and reports whether anything is to be done.
 func (t *task) diffAgain(ctx context.Context) (bool, error) {
 	r := t.item.Step.Resource
-	facts, _, err := t.machine.ask(ctx, r.Queries())
+	facts, _, err := t.machine.Ask(ctx, r.Queries())
 	if err != nil {
 		return false, err
 	}
 	// Records made since the plan count as well.
-	facts.Host.State = t.machine.state.snapshot()
+	facts.Host.State = t.machine.State.Snapshot()
 	change, err := r.Diff(facts)
 	if err != nil {
 		return false, err
@@ -195,4 +198,13 @@ func failedStep(item plan.Item, err error) error {
 		return nil
 	}
 	return &stepError{item.Step.Host, label(item), err}
+}
+
+// limited bounds a task on its host.
+func (t *task) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+	if t.machine == nil {
+		return context.WithCancel(ctx) // the cluster's API and the operator's machine have times of their own
+	}
+	limit := t.executor.Fleet.Options.Deadlines.OfStep(t.item.Step.Resource.ID().Kind())
+	return ssh.WithTimeout(ctx, t.machine.Host.Name, t.label(), limit)
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -28,7 +30,7 @@ type Releases interface {
 func (t *task) bring(ctx context.Context, n need) (remote string, err error) {
 	// Two steps of one host may need the same file; each has its own copy.
 	name := resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(n.location)
-	if m := t.executor.mirrors[t.machine.host.Name]; m != nil {
+	if m := t.executor.mirrors[t.machine.Host.Name]; m != nil {
 		if remote, ok := m.pass(ctx, t, n, name); ok {
 			return remote, nil
 		}
@@ -39,7 +41,7 @@ func (t *task) bring(ctx context.Context, n need) (remote string, err error) {
 // bringDirectly has the host download a release where the inventory says so, and else, or
 // if that fails, uploads it.
 func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote string, err error) {
-	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.inventory.Artifacts.HostsDownload {
+	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.Inventory.Artifacts.HostsDownload {
 		t.report("the host downloads it")
 		if remote, err = t.download(ctx, url, n.sha256, name, nil); err == nil || ctx.Err() != nil {
 			return remote, err
@@ -52,11 +54,11 @@ func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote s
 	}
 	for attempt := 1; ; attempt++ {
 		remote, err = t.send(ctx, local, name)
-		if !ssh.IsConnectionLost(err) || attempt == attempts {
+		if !ssh.IsConnectionLost(err) || attempt == fleet.Attempts {
 			return remote, err
 		}
 		// What has arrived of it is in nobody's way then, and takes no space.
-		if again := t.machine.script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
+		if again := t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
 			return "", fmt.Errorf("%w; again: %w", err, again)
 		}
 	}
@@ -65,7 +67,7 @@ func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote s
 // download has the host itself bring a file to a private directory. Credentials are those
 // of a mirror host, nil for any other server.
 func (t *task) download(ctx context.Context, url, sha256, name string, credentials []byte) (remote string, err error) {
-	client := t.machine.ssh()
+	client := t.machine.SSH()
 	staging, err := client.StagingDir(ctx)
 	if err != nil {
 		return "", err
@@ -117,14 +119,14 @@ func (t *task) send(ctx context.Context, local, name string) (remote string, err
 
 // sendFrom uploads so many bytes to a private directory of the host, as a file of that name.
 func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name string) (remote string, err error) {
-	client := t.machine.ssh()
+	client := t.machine.SSH()
 	staging, err := client.StagingDir(ctx)
 	if err != nil {
 		return "", err
 	}
 	report := t.transfer("uploading")
 	file := ssh.File{Path: path.Join(staging, name), Content: content, Size: size, Progress: func(sent int64) { report(sent, size) }}
-	return file.Path, together(ctx, file, func(ctx context.Context, files []ssh.File) error { return client.Upload(ctx, files...) })
+	return file.Path, batch.Together(ctx, file, func(ctx context.Context, files []ssh.File) error { return client.Upload(ctx, files...) })
 }
 
 // transferInterval lies between two reports of how far a transfer is: they come

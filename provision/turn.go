@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // turn is the change of one member while it is carried out: what package
@@ -74,9 +75,9 @@ func (r *run) changeMember(t *turn) error {
 	}
 	t.before = before
 	t.before.reloaded = goesOn(member)
-	m, err := e.Fleet.connect(r.work, host)
+	m, err := e.Fleet.Connect(r.work, host)
 	if err == nil {
-		err = m.keep(r.work, t.node.turnPlan.Kept)
+		err = keepFiles(r.work, m, t.node.turnPlan.Kept)
 	}
 	if err != nil {
 		return untouchedError{err}
@@ -99,7 +100,7 @@ func (r *run) changeMember(t *turn) error {
 			if item.Step.ID() != member.Step.ID() {
 				err = fmt.Errorf("%s: %w", label(item), err)
 			}
-			if len(t.changed) == 0 && (errors.Is(err, ErrStale) || errors.As(err, new(*RefusedError))) {
+			if len(t.changed) == 0 && (errors.Is(err, fleet.ErrStale) || errors.As(err, new(*fleet.RefusedError))) {
 				r.undrain(t)
 				return untouchedError{err}
 			}
@@ -159,9 +160,9 @@ func (r *run) rollBack(t *turn) error {
 	for _, d := range t.node.turnPlan.Owned {
 		first = handOverScript(d) + first
 	}
-	m, err := e.Fleet.connect(r.work, member.Step.Host)
+	m, err := e.Fleet.Connect(r.work, member.Step.Host)
 	if err == nil && len(files) > 0 {
-		err = m.putBack(r.work, files, first, then)
+		err = putBack(r.work, m, files, first, then)
 	}
 	if err != nil {
 		return fmt.Errorf("putting back %s failed: %w", pathsOf(files), err)
@@ -175,25 +176,25 @@ func (r *run) rollBack(t *turn) error {
 
 // record writes down what was seen to work.
 func (r *run) record(t *turn) error {
-	m, err := r.executor.Fleet.connect(r.work, t.member().Step.Host)
+	m, err := r.executor.Fleet.Connect(r.work, t.member().Step.Host)
 	if err != nil {
 		return err
 	}
 	for _, c := range t.changed {
 		id := c.item.Step.Resource.ID()
 		if _, orphan := c.item.Step.Resource.(resource.Orphan); orphan {
-			m.state.remove(id)
+			m.State.Remove(id)
 			continue
 		}
 		if c.item.Step.ID() == t.member().Step.ID() {
 			c.record.Started = t.now.started(*c.item.Step)
 		}
 		if !c.record.Empty() {
-			m.state.put(id, c.record)
+			m.State.Put(id, c.record)
 		}
 	}
-	if err := m.flush(r.work); err != nil {
+	if err := m.Flush(r.work); err != nil {
 		return fmt.Errorf("it works, but that could not be recorded: %w", err)
 	}
-	return m.forget(r.work, t.node.turnPlan.Kept)
+	return forgetKept(r.work, m, t.node.turnPlan.Kept)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // fakeChecks is a cluster of which a test says how it is.
@@ -76,7 +77,7 @@ func TestTurnsOneAtATimeWhereItServes(t *testing.T) {
 	for name, living := range map[string]bool{"first bring-up": false, "living cluster": true} {
 		t.Run(name, func(t *testing.T) {
 			hosts := []string{"shaolin", "wudang", "emei"}
-			f := newFleet(t, Options{}, hosts...)
+			f := newFleet(t, fleet.Options{}, hosts...)
 			s := fakes(f)
 			checks := &fakeChecks{}
 			for _, host := range hosts {
@@ -124,7 +125,7 @@ func TestTurnsOneAtATimeWhereItServes(t *testing.T) {
 // Where the others can't do without a member, it is not touched, and nor is
 // any other of its group.
 func TestTurnLeavesAnIllClusterAlone(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	first := f.add(plan.Step{Host: "shaolin", Resource: named("a"), Rollout: &plan.Rollout{Group: "etcd"}})
 	second := f.add(plan.Step{Host: "wudang", Resource: named("b"), Rollout: &plan.Rollout{Group: "etcd"}})
@@ -150,7 +151,7 @@ func TestTurnLeavesAnIllClusterAlone(t *testing.T) {
 // An interrupt keeps the next member of a group from being changed; the turn
 // under way is finished.
 func TestTurnsInterrupted(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin", "wudang")
+	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	began, release := s.block("a")
 	defer release()
@@ -185,7 +186,7 @@ func TestTurnsInterrupted(t *testing.T) {
 // A member that is restarted with the files it had has none to be put back, and its error
 // doesn't speak of any.
 func TestRollBackWithoutFiles(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	f.add(plan.Step{Host: "shaolin", Resource: named("a"), Rollout: &plan.Rollout{Group: "etcd"}})
 	delta := f.everything(t)
@@ -259,7 +260,7 @@ func (f *testFleet) member(t *testing.T, host, content string) (config resource.
 func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
-	f := newFleet(t, Options{}, hosts...)
+	f := newFleet(t, fleet.Options{}, hosts...)
 	for _, host := range hosts {
 		f.hosts[host].program(t, "systemctl", systemctl)
 		f.member(t, host, "good\n")
@@ -274,7 +275,7 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 		good[host] = f.hosts[host].stateFile(t)
 	}
 
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	units := map[string]plan.StepID{}
 	for _, host := range hosts {
@@ -364,7 +365,7 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 	}
 
 	// The next plan sees a change of the inventory, not of the host's.
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	for _, item := range f.survey(t).Items {
 		for _, reason := range item.Change.Reasons {
 			if reason.Cause == resource.Drift {
@@ -378,7 +379,7 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 // has recorded nothing: the next one looks, and takes back what does not work.
 func TestRollBackAcrossRuns(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	f.member(t, "shaolin", "good\n")
@@ -400,7 +401,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 		{"bad 3\n", true, "bad 3\n"},
 		{"bad 4\n", false, "good\n"},
 	} {
-		f.connectAnew(t, Options{})
+		f.connectAnew(t, fleet.Options{})
 		f.steps = nil
 		f.member(t, "shaolin", c.content)
 		delta := f.survey(t)
@@ -436,7 +437,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 			t.Errorf("%d: recorded without having been seen (-want +got):\n%s", i, diff)
 		}
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.member(t, "shaolin", "good\n")
 	if found := changes(f.survey(t)); len(found) > 0 {
@@ -455,7 +456,7 @@ func TestTurnThatFailsPutsBackAManifest(t *testing.T) {
 		{"and still fails", false, "was put back, but still: no answer"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin")
+			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
 			manifest := plan.ManifestDirectory + "/kube-apiserver.yaml"
 			if err := os.WriteFile(h.path(manifest), []byte("good\n"), 0o600); err != nil {
@@ -496,7 +497,7 @@ func TestTurnThatFailsPutsBackAManifest(t *testing.T) {
 // A file that somebody else changed is neither overwritten nor put back.
 func TestTurnLeavesAStaleFileAlone(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	manifest := plan.ManifestDirectory + "/kube-apiserver.yaml"
 	if err := os.WriteFile(h.path(manifest), []byte("of somebody else\n"), 0o600); err != nil {
@@ -510,7 +511,7 @@ func TestTurnLeavesAStaleFileAlone(t *testing.T) {
 	e := f.executor()
 	checks := &fakeChecks{}
 	e.checks = checks
-	if _, err := e.Apply(t.Context(), delta); !errors.Is(err, ErrStale) || strings.Contains(err.Error(), "put back") {
+	if _, err := e.Apply(t.Context(), delta); !errors.Is(err, fleet.ErrStale) || strings.Contains(err.Error(), "put back") {
 		t.Errorf("Apply: %v", err)
 	}
 	if got := h.read(t, h.path(manifest)); got != "of somebody else\n" {
@@ -527,7 +528,7 @@ func TestTurnDrainsTheBalancers(t *testing.T) {
 	needRoot(t)
 	for name, works := range map[string]error{"it works": nil, "it does not": errors.New("no answer")} {
 		t.Run(name, func(t *testing.T) {
-			f := newFleet(t, Options{}, "shaolin", "emei")
+			f := newFleet(t, fleet.Options{}, "shaolin", "emei")
 			balancer, h := f.hosts["emei"], f.hosts["shaolin"]
 			balancer.program(t, "systemctl", systemctl)
 			with := resource.File{Path: balancer.path("/etc/upstreams"), Content: "shaolin\nwudang\n", Ownership: self(t, 0o640)}
@@ -598,10 +599,10 @@ func TestGoesOn(t *testing.T) {
 // before: what it has is what served last, and stays.
 func TestPuttingBackWhatServedLast(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	file := h.path("/etc/member.env")
-	m, err := f.connect(t.Context(), "shaolin")
+	m, err := f.Connect(t.Context(), "shaolin")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -613,18 +614,18 @@ func TestPuttingBackWhatServedLast(t *testing.T) {
 		sum := resource.SHA256([]byte(content))
 		return plan.KeptFile{Step: "shaolin/file:/etc/member.env", Path: file, Found: sum, Served: sum}
 	}
-	if err := m.keep(t.Context(), []plan.KeptFile{write("one\n")}); err != nil {
+	if err := keepFiles(t.Context(), m, []plan.KeptFile{write("one\n")}); err != nil {
 		t.Fatal(err)
 	}
 	two := write("two\n")
-	if err := m.putBack(t.Context(), []plan.KeptFile{two}, "", ""); err != nil {
+	if err := putBack(t.Context(), m, []plan.KeptFile{two}, "", ""); err != nil {
 		t.Error(err)
 	}
 	if got := h.read(t, file); got != "two\n" {
 		t.Errorf("it holds %q", got)
 	}
 	write("three\n") // nobody knows where that came from
-	if err := m.putBack(t.Context(), []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not what was replaced") {
+	if err := putBack(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not what was replaced") {
 		t.Errorf("another file: %v", err)
 	}
 }
@@ -633,7 +634,7 @@ func TestPuttingBackWhatServedLast(t *testing.T) {
 // are put back and it is not started anew.
 func TestRollBackOfWhatWasNotStarted(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	member := func(content string) {
@@ -650,7 +651,7 @@ func TestRollBackOfWhatWasNotStarted(t *testing.T) {
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
 		t.Fatal(err)
 	}
-	f.connectAnew(t, Options{})
+	f.connectAnew(t, fleet.Options{})
 	member("new\n")
 	delta := f.survey(t)
 	for i := range delta.Items { // the second file can't be written

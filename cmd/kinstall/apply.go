@@ -18,6 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func (a *app) applyCommand() *cli.Command {
@@ -183,7 +184,7 @@ func (a *app) conclude(c *cli.Context, file string, approved *approvedPlan, delt
 		return err
 	}
 	var failed *provision.FailedError
-	var lost *provision.LockLostError
+	var lost *fleet.LockLostError
 	expected := err == nil || errors.As(err, &failed) || errors.Is(err, provision.ErrInterrupted) || errors.As(err, &lost)
 	if c.Bool("json") {
 		if err := a.event(newReportEvent(delta, report)); err != nil {
@@ -277,7 +278,7 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 func carryOutFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-		&cli.DurationFlag{Name: "confirm-timeout", Value: provision.DefaultConfirmTimeout, Usage: "`DURATION` a host waits so long to be reached again before it undoes what is marked (reverts) (default 1m0s)"},
+		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` a host waits so long to be reached again before it undoes what is marked (reverts) (default 1m0s)"},
 		&cli.DurationFlag{Name: "step-timeout", Usage: "`DURATION` a step has failed that takes longer on its host (default 10m0s, or 30m0s where files are uploaded or packages fetched)", Action: notNegative("step-timeout")},
 		&cli.BoolFlag{Name: "json", Usage: "print the plan, then what happens, as one JSON object a line (docs/plan-json.md); needs -yes"},
 		&cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` wait for another apply to end, as 90s or 10m; without it, refuse at once", Action: notNegative("lock-timeout")},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
-	"github.com/kinstall/kinstall/provision"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func (a *app) approveCommand() *cli.Command {
@@ -54,18 +54,18 @@ func (a *app) approve(c *cli.Context) error {
 	for _, h := range inv.With(inventory.RoleMaster) {
 		masters = append(masters, h.Name)
 	}
-	fleet, leave := a.connect(c, prepared, become, nil)
+	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
-	if err := fleet.CheckAccess(ctx, masters); err != nil {
+	if err := hosts.CheckAccess(ctx, masters); err != nil {
 		return fmt.Errorf("no host was connected to: %w", err)
 	}
-	decisions, err := fleet.ApproveRequests(ctx, prepared.plan)
+	decisions, err := hosts.ApproveRequests(ctx, prepared.plan)
 	return a.tellDecisions(ctx, decisions, err)
 }
 
 // tellDecisions prints what was decided, and what came of it. Requests are called
 // whatever those say who make them.
-func (a *app) tellDecisions(ctx context.Context, decisions []provision.Decision, err error) error {
+func (a *app) tellDecisions(ctx context.Context, decisions []fleet.Decision, err error) error {
 	made, refused := 0, 0
 	for _, d := range decisions {
 		fmt.Fprintln(a.out, render.Clean(d.String()))

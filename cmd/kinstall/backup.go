@@ -14,9 +14,9 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
-	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/archive"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func (a *app) backupCommand() *cli.Command {
@@ -117,13 +117,13 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	if err != nil {
 		return "", "", err
 	}
-	fleet, leave := a.connect(c, prepared, become, nil)
+	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
 	done := a.status("Taking a snapshot of etcd …")
 	defer done()
-	take := func() (*provision.Snapshot, error) { return fleet.Snapshot(ctx, from) }
+	take := func() (*fleet.Snapshot, error) { return hosts.Snapshot(ctx, from) }
 	if c.Bool("undo") {
-		take = func() (*provision.Snapshot, error) { return fleet.Before(ctx) }
+		take = func() (*fleet.Snapshot, error) { return hosts.Before(ctx) }
 	}
 	return out, secret, writeBackup(ctx, take, out, secret, archive.Header{Cluster: inv.Cluster.Name, Taken: taken}, archived)
 }
@@ -145,7 +145,7 @@ func checkMember(c *cli.Context, inv *inventory.Inventory, host string) error {
 
 // writeBackup writes the file under its name when it is whole, and for nobody else to
 // read.
-func writeBackup(ctx context.Context, take func() (*provision.Snapshot, error), out, secret string, h archive.Header, files []archive.File) error {
+func writeBackup(ctx context.Context, take func() (*fleet.Snapshot, error), out, secret string, h archive.Header, files []archive.File) error {
 	snapshot, err := take()
 	if err != nil {
 		return err

@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/archive"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 // Snapshot implements fleet: etcd has what a database begins with, at revision 41.
-func (f *fakeFleet) Snapshot(_ context.Context, from string) (*provision.Snapshot, error) {
+func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, error) {
 	f.calls = append(f.calls, "snapshot "+from)
 	if f.snapshotErr != nil {
 		return nil, f.snapshotErr
@@ -25,11 +25,11 @@ func (f *fakeFleet) Snapshot(_ context.Context, from string) (*provision.Snapsho
 	copy(content[16:], []byte{0xed, 0xda, 0x0c, 0xed})
 	sum := sha256.Sum256(content)
 	content = append(content, sum[:]...)
-	return &provision.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
+	return &fleet.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
 }
 
 // Before implements fleet: an hour ago etcd had the same, and was restored then.
-func (f *fakeFleet) Before(ctx context.Context) (*provision.Snapshot, error) {
+func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {
 	s, err := f.Snapshot(ctx, "before")
 	if err == nil {
 		s.Taken, s.Seen = time.Date(2026, 3, 14, 8, 26, 53, 0, time.UTC), 4141

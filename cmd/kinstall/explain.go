@@ -14,6 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/spelling"
 	"github.com/kinstall/kinstall/provision"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
 func (a *app) explainCommand() *cli.Command {
@@ -113,7 +114,7 @@ func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(p
 
 // scriptsOf are what is run for the changes and gates of a delta, or for one of them.
 func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
-	table := &render.ScriptTable{Header: provision.ScriptHeader}
+	table := &render.ScriptTable{Header: fleet.ScriptHeader}
 	rehearsal := provision.Rehearse(d)
 	for _, item := range d.Items {
 		if item.Change.Action != resource.NoOp && (only == "" || item.Step.ID() == only) {

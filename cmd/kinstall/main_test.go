@@ -23,6 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -73,7 +74,7 @@ type theater struct {
 	out, err lockedBuffer
 	signals  chan os.Signal
 	fleet    *fakeFleet
-	options  provision.Options
+	options  fleet.Options
 	restored provision.Snapshots // that a plan restores
 	inv      *inventory.Inventory
 	login    login          // that a kubeconfig was asked for
@@ -125,7 +126,7 @@ func (th *theater) run(args ...string) int {
 		if rotate != "" {
 			p.Steps = append(p.Steps, plan.Step{Host: plan.Operator, Resource: resource.Authority{Name: rotate, Exists: true, Stage: th.stage}})
 		}
-		return &prepared{plan: p, connect: func(o provision.Options, snapshots provision.Snapshots) fleet {
+		return &prepared{plan: p, connect: func(o fleet.Options, snapshots provision.Snapshots) connectedFleet {
 			th.options, th.restored = o, snapshots
 			return th.fleet
 		}}, nil, nil
@@ -137,7 +138,7 @@ func (th *theater) run(args ...string) int {
 				originals(o)
 			}
 		}
-		return &prepared{plan: plan.Dismantle(inv, how), connect: func(provision.Options, provision.Snapshots) fleet { return th.fleet }}, nil
+		return &prepared{plan: plan.Dismantle(inv, how), connect: func(fleet.Options, provision.Snapshots) connectedFleet { return th.fleet }}, nil
 	}
 	return run(th.console, b, th.signals, args)
 }
@@ -177,7 +178,7 @@ func (th *theater) plan(inv *inventory.Inventory) *plan.Plan {
 
 // fakeFleet records what was asked of it.
 type fakeFleet struct {
-	decisions   []provision.Decision
+	decisions   []fleet.Decision
 	decisionErr error
 	decide      func(context.Context) error // instead of decisionErr
 	observed    plan.Observed
@@ -217,7 +218,7 @@ func (f *fakeFleet) Apply(ctx context.Context, d *plan.Delta, notify func(provis
 	return f.apply(ctx, d, notify)
 }
 
-func (f *fakeFleet) ApproveRequests(ctx context.Context, _ *plan.Plan) ([]provision.Decision, error) {
+func (f *fakeFleet) ApproveRequests(ctx context.Context, _ *plan.Plan) ([]fleet.Decision, error) {
 	f.calls = append(f.calls, "approve")
 	if f.decide != nil {
 		return f.decisions, f.decide(ctx)
@@ -293,7 +294,7 @@ func exitFailed(command string) error {
 }
 
 // requested has kubelets ask for certificates, of which it is decided like this.
-func requested(decisions ...provision.Decision) func(*theater) {
+func requested(decisions ...fleet.Decision) func(*theater) {
 	return func(th *theater) {
 		write(th.t, "lab.hcl", labInventory+"\nkubelet {\n  serving_certificates = \"requested\"\n}\n")
 		th.fleet.decisions = decisions
@@ -315,10 +316,10 @@ func TestSessions(t *testing.T) {
 		{name: "approve-planned", args: []string{"approve", "lab.hcl"}, code: exitFailure},
 		{name: "approve-none", setup: requested(), args: []string{"approve", "lab.hcl"}, calls: []string{"approve", "close"}},
 		{name: "approve-refused", setup: requested(
-			provision.Decision{Request: "csr-a", User: "system:node:emei"},
-			provision.Decision{Request: "csr-b", User: "system:node:huashan", Misfits: []string{"the address 10.27.52.71 is not its own", "the address 10.27.52.80 is missing"}},
-			provision.Decision{Request: "csr-c", User: "system:node:\x1b[2Jmallory", Unknown: true},
-			provision.Decision{Request: "\x1b[2Jcsr-d\ncsr-e", User: "system:node:emei"},
+			fleet.Decision{Request: "csr-a", User: "system:node:emei"},
+			fleet.Decision{Request: "csr-b", User: "system:node:huashan", Misfits: []string{"the address 10.27.52.71 is not its own", "the address 10.27.52.80 is missing"}},
+			fleet.Decision{Request: "csr-c", User: "system:node:\x1b[2Jmallory", Unknown: true},
+			fleet.Decision{Request: "\x1b[2Jcsr-d\ncsr-e", User: "system:node:emei"},
 		), args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
 		{name: "approve-no-api", setup: func(th *theater) { requested()(th); th.fleet.decisionErr = errors.New("no API server answers yet") },
 			args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
@@ -373,7 +374,7 @@ func TestSessions(t *testing.T) {
 			th.fleet.lockErr = &ssh.LockedError{Host: "emei", Path: "/run/kinstall.lock", Holder: "kinstall apply by ann on desk"}
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure, calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "close"}},
 		{name: "apply-no-majority", setup: func(th *theater) {
-			th.fleet.lockErr = &provision.NoMajorityError{Locked: 1, Of: 3, Failed: map[string]error{
+			th.fleet.lockErr = &fleet.NoMajorityError{Locked: 1, Of: 3, Failed: map[string]error{
 				"wudang": errors.New("wudang: connect to 10.24.138.208:22: no route to host"),
 				"emei":   errors.New("emei: lock /run/kinstall.lock: exit code 70: flock: 9: No locks available"),
 			}}
@@ -383,7 +384,7 @@ func TestSessions(t *testing.T) {
 		{name: "apply-failed-json", setup: func(th *theater) { th.fleet.apply = failFirst(exitFailed("write file")) },
 			args: []string{"apply", "lab.hcl", "-yes", "-json", "-limit", "emei"}, code: exitFailure},
 		{name: "apply-stale", setup: func(th *theater) {
-			th.fleet.apply = failFirst(fmt.Errorf("emei: create file:/etc/kinstall.conf: %w", provision.ErrStale))
+			th.fleet.apply = failFirst(fmt.Errorf("emei: create file:/etc/kinstall.conf: %w", fleet.ErrStale))
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitStale},
 		{name: "apply-crash", setup: func(th *theater) { th.fleet.apply = failFirst(crash("emei")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
 		{name: "apply-crash-elsewhere", setup: func(th *theater) {
@@ -641,7 +642,7 @@ func TestInterruptWhileAsking(t *testing.T) {
 // TestInterruptWhileApproving: what was decided stands, and is not denied.
 func TestInterruptWhileApproving(t *testing.T) {
 	th := newTheater(t)
-	requested(provision.Decision{Request: "csr-a", User: "system:node:emei"}, provision.Decision{Request: "csr-b", User: "system:node:mallory", Unknown: true})(th)
+	requested(fleet.Decision{Request: "csr-a", User: "system:node:emei"}, fleet.Decision{Request: "csr-b", User: "system:node:mallory", Unknown: true})(th)
 	th.fleet.decide = func(ctx context.Context) error {
 		th.signals <- os.Interrupt
 		<-ctx.Done()

@@ -22,6 +22,7 @@ import (
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/archive"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -160,13 +161,13 @@ func plural(n int, noun string) string {
 // learnt from.
 type survey struct {
 	delta   *plan.Delta
-	fleet   fleet
+	fleet   connectedFleet
 	sources []saved.Source // what the plan was computed from
 	close   func()         // frees locks and connections
 }
 
 // survey loads, compiles, connects, observes and compares. With a description
-// it takes locks first: see provision.Fleet.Lock.
+// it takes locks first: see fleet.Fleet.Lock.
 func (a *app) survey(c *cli.Context, r request, description string) (*survey, error) {
 	ctx := c.Context
 	l := a.read(r)
@@ -230,26 +231,26 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if r.restore != nil {
 		p, snapshots = p.Restore(snapshotOf(r.restore)), r.restore.Snapshot
 	}
-	fleet, leave := a.connect(c, prepared, become, snapshots)
+	hosts, leave := a.connect(c, prepared, become, snapshots)
 	release := func() {}
-	s := &survey{fleet: fleet, sources: slices.Concat(l.sources, variables(r, a.environ), prepared.sources), close: func() { release(); leave() }}
+	s := &survey{fleet: hosts, sources: slices.Concat(l.sources, variables(r, a.environ), prepared.sources), close: func() { release(); leave() }}
 	fail := func(err error) (*survey, error) {
 		s.close()
 		return nil, err
 	}
-	if err := fleet.CheckAccess(ctx, p.Hosts()); err != nil {
+	if err := hosts.CheckAccess(ctx, p.Hosts()); err != nil {
 		return fail(fmt.Errorf("no host was connected to: %w", err))
 	}
 	done = a.status(fmt.Sprintf("Observing %s …", plural(len(p.Hosts()), "host")))
 	defer done()
 	if description != "" {
-		free, err := fleet.Lock(ctx, p.Hosts(), description)
+		free, err := hosts.Lock(ctx, p.Hosts(), description)
 		if err != nil {
 			return fail(orInterrupted(ctx, notLocked(err)))
 		}
 		release = free
 	}
-	observed, err := fleet.Observe(ctx, p)
+	observed, err := hosts.Observe(ctx, p)
 	if err != nil {
 		return fail(err)
 	}
@@ -264,12 +265,12 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 }
 
 // connect makes the fleet, as the command's flags say. It is closed by the function returned.
-func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshots provision.Snapshots) (fleet, func()) {
+func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshots provision.Snapshots) (connectedFleet, func()) {
 	leave := a.enter(remote)
-	f := p.connect(provision.Options{
+	f := p.connect(fleet.Options{
 		Parallelism: c.Int("parallelism"), ConfirmTimeout: c.Duration("confirm-timeout"), TrustOnFirstUse: c.Bool("trust-on-first-use"),
 		BecomePassword: become, LockTimeout: c.Duration("lock-timeout"),
-		Deadlines: provision.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.say,
+		Deadlines: fleet.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.say,
 	}, snapshots)
 	return f, func() { _ = f.Close(); leave() }
 }
@@ -302,7 +303,7 @@ func panicIn(observed plan.Observed) error {
 // notLocked gives an error of locking the exit code that it has when hosts can't be
 // reached.
 func notLocked(err error) error {
-	var few *provision.NoMajorityError
+	var few *fleet.NoMajorityError
 	if errors.As(err, &few) {
 		return &exitError{code: exitUnreachable, err: fmt.Errorf("nothing was changed: %w", err), hint: few.Hint()}
 	}
@@ -450,4 +451,4 @@ func agreeing(n int, noun, one, many string) string {
 }
 
 // isStale reports whether an error says that a host is no longer as planned.
-func isStale(err error) bool { return errors.Is(err, provision.ErrStale) }
+func isStale(err error) bool { return errors.Is(err, fleet.ErrStale) }

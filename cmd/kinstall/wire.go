@@ -21,6 +21,7 @@ import (
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/pki"
 	"github.com/kinstall/kinstall/provision/release"
 	"github.com/kinstall/kinstall/provision/signer"
@@ -45,19 +46,19 @@ type prepared struct {
 }
 
 // connector makes the fleet. Snapshots are those of a plan that restores one, else nil.
-type connector func(provision.Options, provision.Snapshots) fleet
+type connector func(fleet.Options, provision.Snapshots) connectedFleet
 
-// fleet is the hosts of an inventory. Its methods are those of
-// provision.Fleet and provision.Executor.
-type fleet interface {
+// connectedFleet is the hosts of an inventory. Its methods are those of
+// fleet.Fleet and provision.Executor.
+type connectedFleet interface {
 	CheckAccess(ctx context.Context, hosts []string) error
 	Lock(ctx context.Context, hosts []string, description string) (release func(), err error)
 	Observe(context.Context, *plan.Plan) (plan.Observed, error)
 	Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error)
 	Look(context.Context, *plan.Delta, []resource.Check) map[resource.Check]error
-	ApproveRequests(context.Context, *plan.Plan) ([]provision.Decision, error)
-	Snapshot(ctx context.Context, from string) (*provision.Snapshot, error)
-	Before(context.Context) (*provision.Snapshot, error)
+	ApproveRequests(context.Context, *plan.Plan) ([]fleet.Decision, error)
+	Snapshot(ctx context.Context, from string) (*fleet.Snapshot, error)
+	Before(context.Context) (*fleet.Snapshot, error)
 	Outdated(ctx context.Context, authority string, next resource.Stage) (cluster.Outdated, error)
 	Restart(ctx context.Context, workloads []cluster.Workload, told func(string)) error
 	Close() error
@@ -153,11 +154,11 @@ func dismantle(inv *inventory.Inventory, how resource.Reset, secret passphrase) 
 	return &prepared{plan: plan.Dismantle(inv, how), connect: connectTo(inv, authorities, nil, true)}, nil
 }
 
-// connectTo returns what makes the fleet of an inventory; see provision.Options.Standalone.
+// connectTo returns what makes the fleet of an inventory; see fleet.Options.Standalone.
 func connectTo(inv *inventory.Inventory, authorities *pki.Store, releases *release.Store, standalone bool) connector {
-	return func(o provision.Options, snapshots provision.Snapshots) fleet {
+	return func(o fleet.Options, snapshots provision.Snapshots) connectedFleet {
 		o.SSHConfig, o.Standalone = sshConfig(o.Log), standalone
-		return &realFleet{Fleet: provision.NewFleet(inv, authorities, o), releases: releases, snapshots: snapshots}
+		return &realFleet{Fleet: fleet.New(inv, authorities, o), releases: releases, snapshots: snapshots}
 	}
 }
 
@@ -230,7 +231,7 @@ func wanted(r plan.Release) release.Wanted {
 
 // realFleet adds to a Fleet the Executor that works on it.
 type realFleet struct {
-	*provision.Fleet
+	*fleet.Fleet
 	releases  *release.Store
 	snapshots provision.Snapshots
 }

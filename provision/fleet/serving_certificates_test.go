@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
 // heldRequests are requests that nobody has decided on.
@@ -44,7 +45,7 @@ func TestDecide(t *testing.T) {
 		{Name: "csr-a", Username: "system:node:emei"}, {Name: "csr-b", Username: "system:node:emei"}, {Name: "csr-c", Username: "system:node:mallory"}, {Name: "csr-d", Username: "system:node:emei"},
 		{Name: "csr-e", Username: "system:node:emei"},
 	}}
-	decisions, err := decide(t.Context(), api, map[string]resource.Certificate{"system:node:emei": {CommonName: "system:node:emei"}})
+	decisions, err := DecideRequests(t.Context(), api, map[string]resource.Certificate{"system:node:emei": {CommonName: "system:node:emei"}})
 	if err == nil {
 		t.Error("a request that could not be decided on is no error")
 	}
@@ -66,14 +67,14 @@ func TestDecide(t *testing.T) {
 
 // Where no API server answers, approving ends, and says why.
 func TestApproveWithoutAPI(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
-	if err := f.authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}); err != nil {
+	f := oneHost(t, Options{}, sshtest.Options{})
+	if err := f.Authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	f.inventory.Hosts[0].Roles = []string{inventory.RoleMaster}
-	f.step("shaolin", resource.ServingCertificate{Certificate: resource.RotatedCertificate{Wanted: resource.Certificate{Path: "/current.pem", CommonName: "system:node:shaolin"}}})
+	f.Inventory.Hosts[0].Roles = []string{inventory.RoleMaster}
+	step := plan.Step{Host: "shaolin", Resource: resource.ServingCertificate{Certificate: resource.RotatedCertificate{Wanted: resource.Certificate{Path: "/current.pem", CommonName: "system:node:shaolin"}}}}
 	begin := time.Now()
-	decisions, err := f.approveWithin(t.Context(), f.plan(), time.Second)
+	decisions, err := f.approveWithin(t.Context(), &plan.Plan{Inventory: f.Inventory, Steps: []plan.Step{step}}, time.Second)
 	if err == nil || len(decisions) > 0 || !strings.Contains(err.Error(), "given up after 1s") || !strings.Contains(err.Error(), "API server shaolin") {
 		t.Errorf("%v, %v", decisions, err)
 	}
@@ -90,7 +91,7 @@ func TestDecideGivesUp(t *testing.T) {
 		api.held = append(api.held, resource.CertificateRequest{Name: "csr-a", Username: "system:node:emei"})
 	}
 	cancel()
-	_, err := decide(ctx, api, map[string]resource.Certificate{"system:node:emei": {CommonName: "system:node:emei"}})
+	_, err := DecideRequests(ctx, api, map[string]resource.Certificate{"system:node:emei": {CommonName: "system:node:emei"}})
 	if err == nil || err.Error() != "no" {
 		t.Errorf("%v", err)
 	}

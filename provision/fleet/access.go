@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -53,12 +53,12 @@ func (e *AccessError) Hint() string {
 func (f *Fleet) CheckAccess(ctx context.Context, hosts []string) error {
 	e := &AccessError{}
 	for _, name := range hosts {
-		m, ok := f.machines[name]
+		m, ok := f.Machines[name]
 		if !ok {
 			continue
 		}
-		err := f.dialer.Check(ctx, f.target(m.host))
-		if err == nil || f.dialer.Check(ctx, targetBy(nil, m.host)) == nil {
+		err := f.dialer.Check(ctx, f.target(m.Host))
+		if err == nil || f.dialer.Check(ctx, targetBy(nil, m.Host)) == nil {
 			continue
 		}
 		text := strings.TrimPrefix(err.Error(), name+": ")

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"bytes"
@@ -8,14 +8,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
 // What a member has that can't serve is read from its disk, and ends like any snapshot.
 func TestDatabaseOfASurvivor(t *testing.T) {
-	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
-	h := f.hosts["shaolin"]
-	f.inventory.Etcd.DataDir = h.path("/var/lib/etcd")
+	bin := t.TempDir()
+	f := oneHost(t, Options{}, sshtest.Options{Env: []string{"PATH=" + bin + ":/usr/local/bin:" + os.Getenv("PATH")}})
+	f.Inventory.Etcd.DataDir = t.TempDir()
 	path := f.memberDirectory() + "/snap/db"
 	content := bytes.Repeat([]byte("etcd"), databaseBlock/3) // more than a block
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
@@ -25,7 +26,10 @@ func TestDatabaseOfASurvivor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.program(t, "etcdutl", `if [ "$1" = version ]; then echo "etcdutl version: 3.6.16"; else printf '"Hash" : 1\n"Revision" : 41\n'; fi`+"\n")
+	etcdutl := "#!/bin/sh\n" + `if [ "$1" = version ]; then echo "etcdutl version: 3.6.16"; else printf '"Hash" : 1\n"Revision" : 41\n'; fi`
+	if err := os.WriteFile(filepath.Join(bin, "etcdutl"), []byte(etcdutl), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	s, err := f.database(t.Context(), "shaolin", f.memberDirectory())
 	if err != nil {
 		t.Fatal(err)

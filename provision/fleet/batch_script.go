@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"cmp"
@@ -11,46 +11,47 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// scriptPart is a step's part of the script of its batch.
-type scriptPart struct {
-	command    ssh.Command
+// ScriptPart is a step's part of the script of its batch.
+type ScriptPart struct {
+	Command    ssh.Command
 	repeatable bool
-	// records go into the host's state by the same script, if all its parts succeed.
-	records map[resource.ID]fact.Record
+	// Records go into the host's state by the same script, if all its parts succeed.
+	Records map[resource.ID]fact.Record
 
 	result   ssh.Result
 	err      error
-	recorded bool
+	Recorded bool
 }
 
-// changeTogether is change for a step of a batch.
-func (m *machine) changeTogether(ctx context.Context, part *scriptPart) (ssh.Result, error) {
-	part.command.Script = opening(ctx) + part.command.Script
-	part.repeatable = batchStepOf(ctx).repeatable
-	err := together(context.WithValue(ctx, openingKey{}, ""), part, m.runParts)
+// ChangeTogether is change for a step of a batch.
+func (m *Machine) ChangeTogether(ctx context.Context, part *ScriptPart) (ssh.Result, error) {
+	part.Command.Script = opening(ctx) + part.Command.Script
+	part.repeatable = batch.Of(ctx).Repeatable
+	err := batch.Together(WithOpening(ctx, ""), part, m.runParts)
 	return part.result, cmp.Or(err, part.err)
 }
 
 // runParts runs the script of a batch, and gives each part its outcome.
-func (m *machine) runParts(ctx context.Context, parts []*scriptPart) error {
+func (m *Machine) runParts(ctx context.Context, parts []*ScriptPart) error {
 	records := map[resource.ID]fact.Record{}
 	for _, p := range parts {
-		maps.Copy(records, p.records)
+		maps.Copy(records, p.Records)
 	}
 	switch {
 	case len(records) > 0:
-		m.recordWith(records, func(state fileWrite) bool {
+		m.recordWith(records, func(state FileWrite) bool {
 			recorded := m.runJoined(ctx, parts, &state) == nil
 			for _, p := range parts {
-				p.recorded = recorded
+				p.Recorded = recorded
 			}
 			return recorded
 		})
 	case len(parts) == 1:
-		parts[0].result, parts[0].err = m.change(ctx, parts[0].command)
+		parts[0].result, parts[0].err = m.Change(ctx, parts[0].Command)
 	default:
 		_ = m.runJoined(ctx, parts, nil)
 	}
@@ -59,17 +60,17 @@ func (m *machine) runParts(ctx context.Context, parts []*scriptPart) error {
 
 // runJoined runs joinedScript. If no part fails, that writes the state, unless it is nil. The
 // error is nil if all of it succeeded.
-func (m *machine) runJoined(ctx context.Context, parts []*scriptPart, state *fileWrite) error {
-	label, mark := parts[0].command.Label, "kinstall_"+ssh.NewToken()
+func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *FileWrite) error {
+	label, mark := parts[0].Command.Label, "kinstall_"+ssh.NewToken()
 	if len(parts) > 1 {
 		label += fmt.Sprintf(" and %d more", len(parts)-1)
 	}
-	joined := command(label, joinedScript(parts, mark))
+	joined := Command(label, joinedScript(parts, mark))
 	if state != nil {
-		joined.Script += "[ -z \"$kinstall_failed\" ] || exit 0\nbegin\n" + placeScript(*state, "sent")
-		joined.Stdin = state.content
+		joined.Script += "[ -z \"$kinstall_failed\" ] || exit 0\nbegin\n" + PlaceScript(*state, "sent")
+		joined.Stdin = state.Content
 	}
-	result, err := m.change(ctx, joined)
+	result, err := m.Change(ctx, joined)
 	printed, said := string(result.Stdout), strings.Split(string(result.Stderr), mark+"\n")
 	failed := err
 	for i, p := range parts {
@@ -79,10 +80,10 @@ func (m *machine) runJoined(ctx context.Context, parts []*scriptPart, state *fil
 		printed, p.result = rest, ssh.Result{Stdout: []byte(output), ExitCode: exit}
 		switch {
 		case !ended:
-			p.err = cmp.Or(err, fmt.Errorf("%s: %s: it was not seen to end; apply again to find out", m.host.Name, p.command.Label))
+			p.err = cmp.Or(err, fmt.Errorf("%s: %s: it was not seen to end; apply again to find out", m.Host.Name, p.Command.Label))
 		case garbled != nil || exit != 0:
 			// Of very much that was said, the middle is missing.
-			p.err = &ssh.ExitError{Host: m.host.Name, Command: p.command.Label, ExitCode: exit, Stderr: []byte(said[min(i, len(said)-1)])}
+			p.err = &ssh.ExitError{Host: m.Host.Name, Command: p.Command.Label, ExitCode: exit, Stderr: []byte(said[min(i, len(said)-1)])}
 		}
 		failed = cmp.Or(failed, p.err)
 	}
@@ -96,14 +97,14 @@ func (m *machine) runJoined(ctx context.Context, parts []*scriptPart, state *fil
 // Repeatable parts are first run by one shell, which saves most processes, and puts no file in
 // its place before all of them have come to their end. Where that fails, each is run by
 // itself, and says what is the matter.
-func joinedScript(parts []*scriptPart, mark string) string {
+func joinedScript(parts []*ScriptPart, mark string) string {
 	var b, names strings.Builder
-	fmt.Fprintf(&b, "begin() {\n%s}\n", scriptHeader)
+	fmt.Fprintf(&b, "begin() {\n%s}\n", ScriptHeader)
 	for i, p := range parts {
-		fmt.Fprintf(&b, "step%d() {\nkinstall_text=\n%s\n}\n", i, strings.Replace(p.command.Script, scriptHeader, "", 1))
+		fmt.Fprintf(&b, "step%d() {\nkinstall_text=\n%s\n}\n", i, strings.Replace(p.Command.Script, ScriptHeader, "", 1))
 		fmt.Fprintf(&names, " step%d", i)
 	}
-	if !slices.ContainsFunc(parts, func(p *scriptPart) bool { return !p.repeatable }) {
+	if !slices.ContainsFunc(parts, func(p *ScriptPart) bool { return !p.repeatable }) {
 		fmt.Fprintf(&b, `(
 begin
 later=yes

@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
-	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -30,7 +29,7 @@ const awkward = "it's $HOME `x` \\c \\0101 %s \x81\x88\xff1 …\\\n"
 // be written keeps none of the others from it, and says why.
 func TestBatchedStepsShareScripts(t *testing.T) {
 	needRoot(t)
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	dir := t.TempDir()
 	own := resource.Ownership{Mode: 0o640, Owner: "root", Group: "root"}
 	const files = 20
@@ -61,7 +60,7 @@ func TestBatchedStepsShareScripts(t *testing.T) {
 
 // Steps of whose end the host says nothing are not done.
 func TestBatchedStepsWithoutAnEnd(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	joined := 0
 	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {
 		joined += len(joinedStep.FindAllString(script, -1))
@@ -78,7 +77,7 @@ func TestBatchedStepsWithoutAnEnd(t *testing.T) {
 
 // When a script is killed, the steps that it has not reached fail, and say how it ended.
 func TestBatchedStepsThatAreKilled(t *testing.T) {
-	f := newFleet(t, Options{}, "shaolin")
+	f := newFleet(t, fleet.Options{}, "shaolin")
 	killed := 0
 	f.hosts["shaolin"].answer = func(script string, stdout, _ io.Writer) (int, bool) {
 		mark := joinedMark.FindStringSubmatch(script)
@@ -109,7 +108,7 @@ func TestBatchedStepsThatAreKilled(t *testing.T) {
 func TestProgramsShareAScript(t *testing.T) {
 	needRoot(t)
 	for _, broken := range []string{"none", "b.service"} {
-		f := newFleet(t, Options{}, "shaolin")
+		f := newFleet(t, fleet.Options{}, "shaolin")
 		h, file := f.hosts["shaolin"], filepath.Join(t.TempDir(), "config")
 		h.program(t, "journalctl", "")
 		h.program(t, "systemctl", `[ "$1" = restart ] || exit 0
@@ -140,37 +139,5 @@ if [ "$3" = `+broken+` ]; then echo "$3 is broken" >&2; exit 1; fi`)
 				t.Errorf("%s is broken, and of %s the state says: %s, %v", broken, name, state, err)
 			}
 		}
-	}
-}
-
-// A batch waits for its slowest step, and not for one that has left.
-func TestTogether(t *testing.T) {
-	const steps = 4
-	b := make(batch, steps)
-	go b.serve(steps)
-	var calls []string
-	numbers := func(_ context.Context, jobs []int) error { calls = append(calls, fmt.Sprint(jobs)); return nil }
-	words := func(_ context.Context, jobs []string) error {
-		calls = append(calls, fmt.Sprint(jobs))
-		panic("no words")
-	}
-	panics.Each(steps, func(i int) {
-		s := &batchStep{batch: b, index: i}
-		defer s.leave()
-		ctx := inBatch(t.Context(), s)
-		switch i {
-		case 1:
-			return
-		case 2:
-			if err := together(ctx, "two", words); err == nil {
-				t.Error("a panic is no error")
-			}
-		}
-		if err := together(ctx, i, numbers); err != nil {
-			t.Error(err)
-		}
-	})
-	if got, want := strings.Join(calls, " "), "[0 3] [two] [2]"; got != want {
-		t.Errorf("calls: %s, want %s", got, want)
 	}
 }

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"cmp"
@@ -67,8 +67,8 @@ func (w *waiting) slow(now time.Time, than time.Duration) string {
 // nameSlow says now and then who is waited for, until stop is called.
 func (f *Fleet) nameSlow() (stop func()) {
 	end := make(chan struct{})
-	f.options.OnPanic.Go(func() {
-		every := f.options.Deadlines.Notice
+	f.Options.OnPanic.Go(func() {
+		every := f.Options.Deadlines.Notice
 		ticker := time.NewTicker(every)
 		defer ticker.Stop()
 		for {
@@ -77,7 +77,7 @@ func (f *Fleet) nameSlow() (stop func()) {
 				return
 			case now := <-ticker.C:
 				if text := f.waiting.slow(now, every); text != "" {
-					f.options.Log("waiting for " + text)
+					f.Options.Log("waiting for " + text)
 				}
 			}
 		}

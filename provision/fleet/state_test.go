@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"testing"
@@ -20,8 +20,8 @@ func TestStateIsWrittenWhenARecordDiffers(t *testing.T) {
 		"another process": {fact.Record{Digest: "d", Files: record.Files, Inputs: record.Inputs, Started: "boot/2"}, true},
 	} {
 		var keeper stateKeeper
-		keeper.load(fact.State{Resources: map[string]*fact.Record{"unit:a.service": &record}})
-		keeper.put("unit:a.service", test.record)
+		keeper.Load(fact.State{Resources: map[string]*fact.Record{"unit:a.service": &record}})
+		keeper.Put("unit:a.service", test.record)
 		if written := keeper.take() != nil; written != test.write {
 			t.Errorf("%s: written: %v", name, written)
 		}

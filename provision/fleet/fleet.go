@@ -1,14 +1,10 @@
-// Package provision gets a plan carried out: it observes hosts, executes a
-// delta's graph, holds the lock and keeps each host's state. It is the only
-// package that changes anything.
+// Package fleet is the hosts of an inventory: it connects to them, holds their locks, observes
+// them, runs scripts and writes files there, and keeps each host's state. It knows nothing of
+// the order of steps, nor how a kind of resource is carried out.
 //
-// Contract: Fleet owns the SSH connections, one a host, and closes them.
-// Observe changes nothing on a host. Nothing is written to a host whose lock is
-// not held, see Fleet.Lock. Executor.Apply carries out a Delta and
-// nothing else; before it overwrites a file it checks that the file is still
-// what the delta was computed from. How a kind of resource is carried out
-// stands in one table, in appliers.go.
-package provision
+// A Fleet owns the SSH connections, one a host, and closes them. Observe changes nothing.
+// Nothing is written to a host whose lock is not held, see Fleet.Lock.
+package fleet
 
 import (
 	"cmp"
@@ -20,7 +16,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/ssh"
@@ -28,6 +23,9 @@ import (
 
 // DefaultParallelism is how many hosts are worked on at a time.
 const DefaultParallelism = 32
+
+// DefaultConfirmTimeout is how long a host waits to be reached again after a revertible step.
+const DefaultConfirmTimeout = time.Minute
 
 // Options configure a Fleet.
 type Options struct {
@@ -64,12 +62,12 @@ type Options struct {
 
 // Fleet is the hosts of an inventory and the connections to them.
 type Fleet struct {
-	inventory   *inventory.Inventory
-	authorities Authorities
-	options     Options
+	Inventory   *inventory.Inventory
+	Authorities Authorities
+	Options     Options
 	dialer      *ssh.Dialer
 
-	machines map[string]*machine // by host; only Observe adds to the map, before anything uses what it adds
+	Machines map[string]*Machine // by host; only Observe adds to the map, before anything uses what it adds
 
 	locks atomic.Pointer[lockSet] // nil while none are held
 
@@ -81,10 +79,10 @@ type Fleet struct {
 	release func() // of the locks; nil if there were none
 }
 
-// machine is one host: its connection and what is remembered there.
-type machine struct {
+// Machine is one host: its connection and what is remembered there.
+type Machine struct {
 	fleet *Fleet
-	host  inventory.Host
+	Host  inventory.Host
 
 	lock hostLock
 
@@ -97,18 +95,14 @@ type machine struct {
 	answersMu sync.Mutex
 	answers   int64 // bytes taken of commonAnswers
 
-	state    stateKeeper
-	packages packageManager
-
-	noting sync.Mutex
-	noted  *plan.Delta // of which it was noted what was there before, see noteOriginals
+	State stateKeeper
 
 	// transcript takes what would be run on the host, see Rehearsal; nil on a real one.
 	transcript *transcript
 }
 
-// NewFleet returns the fleet of an inventory; nothing is dialled yet.
-func NewFleet(inv *inventory.Inventory, authorities Authorities, options Options) *Fleet {
+// New returns the fleet of an inventory; nothing is dialled yet.
+func New(inv *inventory.Inventory, authorities Authorities, options Options) *Fleet {
 	options.Parallelism = cmp.Or(options.Parallelism, DefaultParallelism)
 	options.ConfirmTimeout = cmp.Or(options.ConfirmTimeout, DefaultConfirmTimeout)
 	options.RetakeTimeout = cmp.Or(options.RetakeTimeout, DefaultRetakeTimeout)
@@ -116,7 +110,7 @@ func NewFleet(inv *inventory.Inventory, authorities Authorities, options Options
 	if options.Log == nil {
 		options.Log = func(string) {}
 	}
-	f := &Fleet{inventory: inv, authorities: authorities, options: options, machines: map[string]*machine{}, parsing: semaphore.NewWeighted(mostParsed)}
+	f := &Fleet{Inventory: inv, Authorities: authorities, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(mostParsed)}
 	f.dialer = ssh.NewDialer(ssh.Options{
 		TrustOnFirstUse: options.TrustOnFirstUse,
 		OnPanic:         options.OnPanic,
@@ -125,7 +119,7 @@ func NewFleet(inv *inventory.Inventory, authorities Authorities, options Options
 		OnTrust:         options.Log,
 	})
 	for _, host := range inv.Hosts {
-		f.machines[host.Name] = &machine{fleet: f, host: host, dialling: semaphore.NewWeighted(1)}
+		f.Machines[host.Name] = &Machine{fleet: f, Host: host, dialling: semaphore.NewWeighted(1)}
 	}
 	return f
 }
@@ -139,13 +133,13 @@ func (f *Fleet) Close() error {
 		release()
 	}
 	var group panics.Group
-	for _, m := range f.machines {
+	for _, m := range f.Machines {
 		group.Go(func() error {
 			if err := m.dialling.Acquire(context.Background(), 1); err != nil {
 				return err
 			}
 			defer m.dialling.Release(1)
-			if client := m.ssh(); client != nil {
+			if client := m.SSH(); client != nil {
 				return client.Close()
 			}
 			return nil
@@ -160,10 +154,10 @@ func (f *Fleet) Counts() (connections, execs int) {
 	return int(counts.Connections), int(counts.Execs)
 }
 
-// hostsWith names the hosts of a role, in the inventory's order.
-func (f *Fleet) hostsWith(role string) []string {
+// HostsWith names the hosts of a role, in the inventory's order.
+func (f *Fleet) HostsWith(role string) []string {
 	var names []string
-	for _, host := range f.inventory.With(role) {
+	for _, host := range f.Inventory.With(role) {
 		names = append(names, host.Name)
 	}
 	return names

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
-	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // requests are those of kubelets for certificates to serve with.
@@ -41,10 +39,10 @@ func (d Decision) String() string {
 	return fmt.Sprintf("%s of %s is approved of", d.Request, d.User)
 }
 
-// decide judges all requests that nobody has decided on by the certificates that
+// DecideRequests judges all requests that nobody has decided on by the certificates that
 // nodes are to have, by their users. Those that were gone by then, or decided on,
 // are not told of.
-func decide(ctx context.Context, api requests, wanted map[string]resource.Certificate) ([]Decision, error) {
+func DecideRequests(ctx context.Context, api requests, wanted map[string]resource.Certificate) ([]Decision, error) {
 	found, err := api.ServingRequests(ctx)
 	if err != nil {
 		return nil, err
@@ -93,64 +91,12 @@ func (f *Fleet) approveWithin(ctx context.Context, p *plan.Plan, limit time.Dura
 	if len(wanted) == 0 {
 		return nil, nil
 	}
-	client, err := f.kubernetes(ctx, f.hostsWith(inventory.RoleMaster))
+	client, err := f.Kubernetes(ctx, f.HostsWith(inventory.RoleMaster))
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("given up after %s", limit))
 	defer cancel()
-	return decide(ctx, client, wanted)
-}
-
-// servingTimeout is how long a kubelet that runs may take to ask for the
-// certificate that it serves with and get it. It asks again later and later.
-const servingTimeout = 5 * time.Minute
-
-// applyServingCertificate decides on requests of the node until it has its
-// certificate. Those of others are left to their own steps.
-func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCertificate) (fact.Record, error) {
-	api, err := t.executor.kubernetes(ctx)
-	if err != nil {
-		return fact.Record{}, err
-	}
-	c := s.Certificate
-	t.report("waiting for the kubelet to ask for its certificate")
-	ctx, cancel := context.WithTimeoutCause(ctx, servingTimeout, fmt.Errorf("the kubelet got no certificate to serve with within %s", servingTimeout))
-	defer cancel()
-	own := map[string]resource.Certificate{c.Wanted.CommonName: c.Wanted}
-	var refused string
-	for {
-		decisions, err := decide(ctx, api, own)
-		if err != nil {
-			return fact.Record{}, err
-		}
-		for _, d := range decisions {
-			if len(d.Misfits) > 0 {
-				refused = "; " + d.String()
-				t.report(d.String())
-			}
-		}
-		out, err := t.machine.look(ctx, t.label(), fmt.Sprintf("if [ -e %[1]s ]; then echo there; else sleep 1; if [ -e %[1]s ]; then echo there; fi; fi\n", shell.Quote(c.Wanted.Path)))
-		switch {
-		case ctx.Err() != nil:
-			return fact.Record{}, fmt.Errorf("%w%s", context.Cause(ctx), refused)
-		case err != nil:
-			return fact.Record{}, err
-		case out == "":
-			continue
-		}
-		facts, _, err := t.machine.ask(ctx, s.Queries())
-		if err != nil {
-			return fact.Record{}, err
-		}
-		s.Certificate = t.issuedBy(s.Certificate)
-		if change, err := s.Diff(facts); err != nil || change.Action == resource.NoOp {
-			return fact.Record{}, err
-		}
-		select { // the kubelet is to replace it
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
-	}
+	return DecideRequests(ctx, client, wanted)
 }

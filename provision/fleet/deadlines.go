@@ -1,12 +1,10 @@
-package provision
+package fleet
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // Deadlines bound what is done on a host, from beginning to end: progress on the
@@ -30,7 +28,7 @@ const (
 	defaultLockTime    = 30 * time.Second
 	defaultObserveTime = 2 * time.Minute
 	defaultStepTime    = 10 * time.Minute
-	longStepTime       = 30 * time.Minute
+	LongStepTime       = 30 * time.Minute
 	defaultNotice      = 10 * time.Second
 )
 
@@ -41,23 +39,14 @@ func (d Deadlines) withDefaults() Deadlines {
 	return d
 }
 
-// step is how long a step may take by its resource's kind; "" for any script that
+// OfStep is how long a step may take by its resource's kind; "" for any script that
 // changes a host.
-func (d Deadlines) step(kind resource.Kind) time.Duration {
+func (d Deadlines) OfStep(kind resource.Kind) time.Duration {
 	switch {
 	case d.Step > 0:
 		return d.Step
 	case kind == "" || kind == resource.KindArtifact || kind == resource.KindImage || kind == resource.KindEtcdSnapshot || kind == resource.KindPackage || kind == resource.KindReset:
-		return longStepTime
+		return LongStepTime
 	}
 	return defaultStepTime
-}
-
-// limited bounds a task on its host.
-func (t *task) limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	if t.machine == nil {
-		return context.WithCancel(ctx) // the cluster's API and the operator's machine have times of their own
-	}
-	limit := t.executor.Fleet.options.Deadlines.step(t.item.Step.Resource.ID().Kind())
-	return ssh.WithTimeout(ctx, t.machine.host.Name, t.label(), limit)
 }

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kinstall/kinstall/provision/batch"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -23,10 +24,10 @@ const (
 	longestPause = 5 * time.Second
 )
 
-// attempts is how often a script is sent whose connection breaks.
-const attempts = 3
+// Attempts is how often a script is sent whose connection breaks.
+const Attempts = 3
 
-// scriptHeader opens every script but the probe's: fail at the first error, nothing
+// ScriptHeader opens every script but the probe's: fail at the first error, nothing
 // readable by others, no temporary file left behind however it ends.
 //
 // systemd, Docker and containerd are given a time: a client that waits for a
@@ -41,9 +42,9 @@ const attempts = 3
 // the next run that writes to a directory removes those of earlier ones.
 //
 //go:embed header.sh
-var scriptHeader string
+var ScriptHeader string
 
-// change runs a script that changes the host: under the host's lock, which the
+// Change runs a script that changes the host: under the host's lock, which the
 // script itself looks at before it begins (see ssh.Lock.Fence), and only while no
 // other kinstall can be at work on the cluster.
 //
@@ -51,20 +52,20 @@ var scriptHeader string
 // became of the script, and it is sent again if it was not begun.
 //
 // Errors: *LockLostError, with nothing done; what ssh.Client.Run returns.
-func (m *machine) change(ctx context.Context, command ssh.Command) (ssh.Result, error) {
+func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, error) {
 	if m.transcript != nil {
 		return m.transcript.change(command)
 	}
 	command = withText(command)
-	if batchStepOf(ctx) != nil && len(command.Stdin) == 0 {
-		return m.changeTogether(ctx, &scriptPart{command: command})
+	if batch.Of(ctx) != nil && len(command.Stdin) == 0 {
+		return m.ChangeTogether(ctx, &ScriptPart{Command: command})
 	}
-	name := m.host.Name
+	name := m.Host.Name
 	locks := m.fleet.locks.Load()
 	if locks == nil {
-		return ssh.Result{}, fmt.Errorf("%s: %s: %w", name, command.Label, errNotLocked)
+		return ssh.Result{}, fmt.Errorf("%s: %s: %w", name, command.Label, ErrNotLocked)
 	}
-	ctx, cancel := ssh.WithTimeout(ctx, name, command.Label, m.fleet.options.Deadlines.step(""))
+	ctx, cancel := ssh.WithTimeout(ctx, name, command.Label, m.fleet.Options.Deadlines.OfStep(""))
 	defer cancel()
 	command.Script = opening(ctx) + command.Script
 	for attempt := 1; ; attempt++ {
@@ -76,19 +77,19 @@ func (m *machine) change(ctx context.Context, command ssh.Command) (ssh.Result, 
 			return ssh.Result{}, fmt.Errorf("%s: %s: not begun: %w", name, command.Label, err)
 		}
 		id := ssh.NewToken()
-		result, err := m.ssh().Run(ctx, lock.Fence(id, command))
+		result, err := m.SSH().Run(ctx, lock.Fence(id, command))
 		state, _ := ssh.Unended(err)
 		if ssh.IsConnectionLost(err) || ctx.Err() != nil {
 			result, state, err = m.outcome(ctx, command, id, err)
 		}
 		if state == ssh.NotBegun {
-			if attempt < attempts && ctx.Err() == nil {
+			if attempt < Attempts && ctx.Err() == nil {
 				continue
 			}
 			return result, fmt.Errorf("%w; it was not begun", err)
 		}
 		if holder, fenced := ssh.Fenced(err); fenced {
-			lost := &LockLostError{Host: name, Err: &ssh.TokenError{Host: name, Path: lockPath, Holder: holder}}
+			lost := &LockLostError{Host: name, Err: &ssh.TokenError{Host: name, Path: LockPath, Holder: holder}}
 			m.lock.set(nil, lost)
 			locks.lose(lost)
 			return ssh.Result{}, lost
@@ -104,7 +105,7 @@ func (m *machine) change(ctx context.Context, command ssh.Command) (ssh.Result, 
 // would have returned. If there is no outcome, or it can't be learnt, the error is the
 // one that Run did return; the state says more, as far as it is known. When ctx has
 // ended, the script is killed, so that it does not go on beside what follows.
-func (m *machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
+func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
 	ask := func(ctx context.Context, kill bool) (ssh.Result, error) {
 		lock, err := m.fleet.locked(ctx, m)
 		if err != nil {
@@ -142,18 +143,18 @@ func (m *machine) outcome(ctx context.Context, command ssh.Command, id string, u
 
 // read runs a script that changes nothing, again when the connection breaks
 // meanwhile, within Deadlines.Observe in all.
-func (m *machine) read(ctx context.Context, command ssh.Command) (ssh.Result, error) {
+func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, error) {
 	if m.transcript != nil {
 		return m.transcript.read()
 	}
-	ctx, cancel := ssh.WithTimeout(ctx, m.host.Name, command.Label, m.fleet.options.Deadlines.Observe)
+	ctx, cancel := ssh.WithTimeout(ctx, m.Host.Name, command.Label, m.fleet.Options.Deadlines.Observe)
 	defer cancel()
 	for attempt := 1; ; attempt++ {
-		result, err := m.ssh().Run(ctx, command)
-		if !ssh.IsConnectionLost(err) || attempt == attempts || ctx.Err() != nil {
+		result, err := m.SSH().Run(ctx, command)
+		if !ssh.IsConnectionLost(err) || attempt == Attempts || ctx.Err() != nil {
 			return result, err
 		}
-		if _, again := m.fleet.connect(ctx, m.host.Name); again != nil {
+		if _, again := m.fleet.Connect(ctx, m.Host.Name); again != nil {
 			return result, fmt.Errorf("%w; again: %w", err, again)
 		}
 	}
@@ -182,26 +183,39 @@ func withText(command ssh.Command) ssh.Command {
 	return command
 }
 
-// command is a script without payload, run as root.
-func command(label, script string) ssh.Command {
+// Command is a script without payload, run as root.
+func Command(label, script string) ssh.Command {
 	return ssh.Command{Label: label, Script: script, Root: true}
 }
 
-// script runs a short script without payload as root.
-func (m *machine) script(ctx context.Context, label, body string) error {
-	_, err := m.output(ctx, label, body)
+// Script runs a short script without payload as root.
+func (m *Machine) Script(ctx context.Context, label, body string) error {
+	_, err := m.Output(ctx, label, body)
 	return err
 }
 
-// output runs a script that changes the host as root and returns what it printed.
-func (m *machine) output(ctx context.Context, label, body string) (string, error) {
-	result, err := m.change(ctx, command(label, scriptHeader+body))
+// Output runs a script that changes the host as root and returns what it printed.
+func (m *Machine) Output(ctx context.Context, label, body string) (string, error) {
+	result, err := m.Change(ctx, Command(label, ScriptHeader+body))
 	return string(result.Stdout), err
 }
 
-// look runs a script that changes nothing as root and returns what it printed. It
+// Look runs a script that changes nothing as root and returns what it printed. It
 // needs no lock, and is run again when the connection breaks.
-func (m *machine) look(ctx context.Context, label, body string) (string, error) {
-	result, err := m.read(ctx, command(label, scriptHeader+body))
+func (m *Machine) Look(ctx context.Context, label, body string) (string, error) {
+	result, err := m.read(ctx, Command(label, ScriptHeader+body))
 	return string(result.Stdout), err
+}
+
+// openingKey is the key, in a step's context, of what its scripts begin with.
+type openingKey struct{}
+
+func opening(ctx context.Context) string {
+	script, _ := ctx.Value(openingKey{}).(string)
+	return script
+}
+
+// WithOpening has all scripts that change a host in this context begin with another.
+func WithOpening(ctx context.Context, script string) context.Context {
+	return context.WithValue(ctx, openingKey{}, script)
 }

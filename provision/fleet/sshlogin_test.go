@@ -1,8 +1,6 @@
-package provision
+package fleet
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -47,24 +45,6 @@ permitopen any
 	}
 }
 
-// What sshd forbids stays forbidden: nobody waits for what is behind it.
-func TestWaitEndsWithProhibitedForwarding(t *testing.T) {
-	s := sshtest.New(t, sshtest.Options{NoForwarding: true})
-	host := inventory.Host{Name: "emei", Address: netip.MustParseAddr(s.Host),
-		SSH: inventory.SSH{User: "root", Port: s.Port, KeyFiles: []string{s.ClientKey}, KnownHosts: s.KnownHosts, Timeout: 10 * time.Second}}
-	f := NewFleet(&inventory.Inventory{Hosts: []inventory.Host{host}}, nil, Options{})
-	t.Cleanup(func() { f.Close() })
-	tries := 0
-	err := clusterChecks{Executor: &Executor{Fleet: f}}.until(t.Context(), func(string) {}, func(ctx context.Context) error {
-		tries++
-		_, err := f.dialFrom("emei")(ctx, "tcp", "127.0.0.1:2379")
-		return errors.New("0 of 1 members healthy: " + err.Error()) // whatever becomes of the cause
-	})
-	if tries != 1 || err == nil || !strings.Contains(ssh.Hint(err), "AllowTcpForwarding") {
-		t.Errorf("%d tries: %v; hint %q", tries, err, ssh.Hint(err))
-	}
-}
-
 // What the inventory says stays, and what it does not is taken from the operator's own
 // configuration; a host that left the inventory is reached likewise.
 func TestTarget(t *testing.T) {
@@ -84,7 +64,7 @@ func TestTarget(t *testing.T) {
 	elsewhere.Address = "huashan.mgmt"
 	gone := defaults
 	remembered(&gone, fact.HostRecord{Address: "10.0.0.1", Port: 22, User: "root", HostKey: "SHA256:x"})
-	f := NewFleet(&inventory.Inventory{}, nil, Options{SSHConfig: config})
+	f := New(&inventory.Inventory{}, nil, Options{SSHConfig: config})
 	t.Cleanup(func() { f.Close() })
 	for _, tt := range []struct {
 		name, host string
@@ -122,12 +102,12 @@ func TestConfigLeadsAstray(t *testing.T) {
 	host := inventory.Host{Name: "emei", Address: netip.MustParseAddr(s.Host), SSH: inventory.SSH{User: "root", Port: s.Port,
 		KeyFiles: []string{s.ClientKey}, KnownHosts: s.KnownHosts, Timeout: 10 * time.Second, Defaulted: inventory.Defaulted{Port: true, KnownHosts: true}}}
 	var said []string
-	f := NewFleet(&inventory.Inventory{Hosts: []inventory.Host{host}}, nil, Options{SSHConfig: config, Log: func(text string) { said = append(said, text) }})
+	f := New(&inventory.Inventory{Hosts: []inventory.Host{host}}, nil, Options{SSHConfig: config, Log: func(text string) { said = append(said, text) }})
 	t.Cleanup(func() { f.Close() })
 	if err := f.CheckAccess(t.Context(), []string{"emei"}); err != nil {
 		t.Error(err)
 	}
-	if _, err := f.connect(t.Context(), "emei"); err != nil {
+	if _, err := f.Connect(t.Context(), "emei"); err != nil {
 		t.Fatal(err)
 	}
 	if len(said) != 1 || !strings.Contains(said[0], "ssh configuration") {

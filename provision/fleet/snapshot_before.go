@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ type kept struct {
 // these data in use. All members must answer: any may have the latest. Nothing on hosts is
 // changed. The error is an *UndoError where there is no such snapshot.
 func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
-	hosts := f.hostsWith(inventory.RoleEtcd)
+	hosts := f.HostsWith(inventory.RoleEtcd)
 	found, errs := make([]kept, len(hosts)), make([]error, len(hosts))
 	panics.Each(len(hosts), func(i int) { found[i], errs[i] = f.kept(ctx, hosts[i]) })
 	if err := cmp.Or(errs...); err != nil {
@@ -60,7 +60,7 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 		}
 	}
 	if last.data == nil {
-		return nil, &UndoError{text: "no member of etcd has data of before a restoration", hint: "there was none, or they were deleted since; a backup can be restored: kinstall restore " + f.inventory.Path + " BACKUP"}
+		return nil, &UndoError{text: "no member of etcd has data of before a restoration", hint: "there was none, or they were deleted since; a backup can be restored: kinstall restore " + f.Inventory.Path + " BACKUP"}
 	}
 	latest := last.data
 	for i, k := range found {
@@ -83,13 +83,13 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 // kept looks at one host. What was moved aside is named after the cluster that took its
 // place, so that there is no doubt which data were replaced last.
 func (f *Fleet) kept(ctx context.Context, host string) (k kept, err error) {
-	m, err := f.connect(ctx, host)
+	m, err := f.Connect(ctx, host)
 	if err != nil {
 		return k, err
 	}
 	whose := func(member string) (uint64, error) {
 		log := fact.Query{Kind: fact.KindEtcdData, Name: member + "/wal"}
-		facts, _, err := m.ask(ctx, []fact.Query{log})
+		facts, _, err := m.Ask(ctx, []fact.Query{log})
 		if err != nil {
 			return 0, err
 		}
@@ -99,7 +99,7 @@ func (f *Fleet) kept(ctx context.Context, host string) (k kept, err error) {
 	if k.cluster, err = whose(f.memberDirectory()); err != nil {
 		return k, err
 	}
-	directory, began := f.inventory.Etcd.DataDir, k.cluster
+	directory, began := f.Inventory.Etcd.DataDir, k.cluster
 	if began == 0 { // perhaps it was killed between moving the old data away and the new ones in
 		if began, err = whose(resource.EtcdSnapshot{Directory: directory}.Ready() + "/member"); err != nil {
 			return k, err

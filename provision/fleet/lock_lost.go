@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -62,7 +62,7 @@ func (l *hostLock) wait(ctx context.Context) (*ssh.Lock, error) {
 		case err != nil:
 			return nil, err
 		case held == nil:
-			return nil, errNotLocked
+			return nil, ErrNotLocked
 		}
 		select {
 		case <-held.Lost():
@@ -78,8 +78,8 @@ func (l *hostLock) wait(ctx context.Context) (*ssh.Lock, error) {
 }
 
 // locked returns the lock of a machine that has a connection that lives.
-func (f *Fleet) locked(ctx context.Context, m *machine) (*ssh.Lock, error) {
-	name := m.host.Name
+func (f *Fleet) locked(ctx context.Context, m *Machine) (*ssh.Lock, error) {
+	name := m.Host.Name
 	for {
 		lock, err := m.lock.wait(ctx)
 		if err != nil {
@@ -88,7 +88,7 @@ func (f *Fleet) locked(ctx context.Context, m *machine) (*ssh.Lock, error) {
 			}
 			return nil, err
 		}
-		if m.ssh().Err() == nil {
+		if m.SSH().Err() == nil {
 			return lock, nil
 		}
 		select {
@@ -100,7 +100,7 @@ func (f *Fleet) locked(ctx context.Context, m *machine) (*ssh.Lock, error) {
 }
 
 // keepLock takes a host's lock back whenever it is lost, until ctx ends.
-func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *machine, lock *ssh.Lock) {
+func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *Machine, lock *ssh.Lock) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *machine, lock *ss
 			return
 		}
 		if err != nil {
-			lost := &LockLostError{Host: m.host.Name, Err: err}
+			lost := &LockLostError{Host: m.Host.Name, Err: err}
 			m.lock.set(nil, lost)
 			set.lose(lost)
 			return
@@ -125,15 +125,15 @@ func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *machine, lock *ss
 }
 
 // retake connects to a host again, if need be, and takes its lock back.
-func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *machine) (*ssh.Lock, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.options.RetakeTimeout)
+func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *Machine) (*ssh.Lock, error) {
+	ctx, cancel := context.WithTimeout(ctx, f.Options.RetakeTimeout)
 	defer cancel()
 	var last error
 	for {
 		err := f.dial(ctx, m, true)
 		if err == nil {
 			var lock *ssh.Lock
-			if lock, err = m.ssh().Retake(ctx, lockPath, claim); err == nil {
+			if lock, err = m.SSH().Retake(ctx, LockPath, claim); err == nil {
 				return lock, nil
 			}
 		}
@@ -147,7 +147,7 @@ func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *machine) (*ssh.L
 		select {
 		case <-time.After(retakePause):
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%s: its connection was lost, and within %s the lock could not be taken back: %w", m.host.Name, f.options.RetakeTimeout, last)
+			return nil, fmt.Errorf("%s: its connection was lost, and within %s the lock could not be taken back: %w", m.Host.Name, f.Options.RetakeTimeout, last)
 		}
 	}
 }
@@ -179,9 +179,9 @@ func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.ends = append(l.ends, cancel)
 }
 
-// whileLocked returns a context that ends with a *LockLostError as its cause
+// WhileLocked returns a context that ends with a *LockLostError as its cause
 // when a lock that the fleet holds is lost.
-func (f *Fleet) whileLocked(ctx context.Context) (_ context.Context, stop func()) {
+func (f *Fleet) WhileLocked(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if locks := f.locks.Load(); locks != nil {
 		locks.end(cancel)
@@ -206,12 +206,12 @@ func (l *lockSet) alone() error {
 	return nil
 }
 
-// mayChangeCluster reports an error where nothing may be written to what belongs
+// MayChangeCluster reports an error where nothing may be written to what belongs
 // to no single host.
-func (f *Fleet) mayChangeCluster() error {
+func (f *Fleet) MayChangeCluster() error {
 	locks := f.locks.Load()
 	if locks == nil {
-		return errNotLocked
+		return ErrNotLocked
 	}
 	return locks.alone()
 }

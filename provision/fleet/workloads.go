@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.St
 	if !ofCertificates && !ofTokens {
 		return cluster.Outdated{}, nil
 	}
-	client, err := f.kubernetes(ctx, f.hostsWith(inventory.RoleMaster))
+	client, err := f.Kubernetes(ctx, f.HostsWith(inventory.RoleMaster))
 	if err != nil {
 		return cluster.Outdated{}, err
 	}
@@ -34,7 +34,7 @@ func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.St
 	if ofTokens {
 		return client.BeforeAPIServers(ctx)
 	}
-	certificates, err := f.authorities.Bytes(authority, resource.PartBundle)
+	certificates, err := f.Authorities.Bytes(authority, resource.PartBundle)
 	if err != nil {
 		return cluster.Outdated{}, err
 	}
@@ -45,7 +45,7 @@ func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.St
 
 // Restart has workloads bring their pods anew, and waits until they have.
 func (f *Fleet) Restart(ctx context.Context, workloads []cluster.Workload, told func(string)) error {
-	client, err := f.kubernetes(ctx, f.hostsWith(inventory.RoleMaster))
+	client, err := f.Kubernetes(ctx, f.HostsWith(inventory.RoleMaster))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
 )
 
 // stateKeeper is the state of one host while it is worked on. What steps
@@ -21,7 +22,7 @@ type stateKeeper struct {
 	writing sync.Mutex
 }
 
-func (k *stateKeeper) load(state fact.State) {
+func (k *stateKeeper) Load(state fact.State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.state, k.written = state, k.changes
@@ -39,7 +40,7 @@ func (k *stateKeeper) claim(cluster string) {
 	}
 }
 
-func (k *stateKeeper) put(id resource.ID, record fact.Record) {
+func (k *stateKeeper) Put(id resource.ID, record fact.Record) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.set(id, record)
@@ -56,7 +57,7 @@ func (k *stateKeeper) set(id resource.ID, record fact.Record) {
 	k.changes++
 }
 
-func (k *stateKeeper) remove(id resource.ID) {
+func (k *stateKeeper) Remove(id resource.ID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.state.Resources[string(id)] != nil {
@@ -65,14 +66,14 @@ func (k *stateKeeper) remove(id resource.ID) {
 	}
 }
 
-func (k *stateKeeper) record(id resource.ID) (fact.Record, bool) {
+func (k *stateKeeper) Record(id resource.ID) (fact.Record, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.state.Record(string(id))
 }
 
-// snapshot returns the state as it is now.
-func (k *stateKeeper) snapshot() fact.State {
+// Snapshot returns the state as it is now.
+func (k *stateKeeper) Snapshot() fact.State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	state := k.state
@@ -116,8 +117,8 @@ func (k *stateKeeper) recorded(records map[resource.ID]fact.Record, changes int)
 	}
 }
 
-// changed reports whether there is something to write.
-func (k *stateKeeper) changed() bool {
+// Changed reports whether there is something to write.
+func (k *stateKeeper) Changed() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.written != k.changes
@@ -129,55 +130,41 @@ func (k *stateKeeper) touch() {
 	k.changes++
 }
 
-// flush claims the host for its cluster, and writes its state if it has changed.
-func (m *machine) flush(ctx context.Context) error {
-	m.state.writing.Lock()
-	defer m.state.writing.Unlock()
-	m.state.claim(m.fleet.inventory.Cluster.Name)
-	data := m.state.take()
+// Flush claims the host for its cluster, and writes its state if it has changed.
+func (m *Machine) Flush(ctx context.Context) error {
+	m.State.writing.Lock()
+	defer m.State.writing.Unlock()
+	m.State.claim(m.fleet.Inventory.Cluster.Name)
+	data := m.State.take()
 	if data == nil {
 		return nil
 	}
-	err := m.writeFile(inBatch(ctx, nil), stateWrite(data))
+	err := m.WriteFile(batch.With(ctx, nil), stateWrite(data))
 	if err != nil {
-		m.state.touch()
+		m.State.touch()
 	}
 	return err
 }
 
-func stateWrite(data []byte) fileWrite {
-	return fileWrite{
-		label:   "write " + fact.StatePath,
-		path:    fact.StatePath,
-		content: data,
-		own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
+func stateWrite(data []byte) FileWrite {
+	return FileWrite{
+		Label:   "write " + fact.StatePath,
+		Path:    fact.StatePath,
+		Content: data,
+		Own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
 		// The lock is held: what is there was read by this very process, or
 		// is lost.
-		anyBefore: true,
+		AnyBefore: true,
 	}
 }
 
 // recordWith is flush for records that hold only if the script that writes them succeeds.
-func (m *machine) recordWith(records map[resource.ID]fact.Record, write func(state fileWrite) (ok bool)) {
-	m.state.writing.Lock()
-	defer m.state.writing.Unlock()
-	m.state.claim(m.fleet.inventory.Cluster.Name)
-	next, changes := m.state.with(records)
+func (m *Machine) recordWith(records map[resource.ID]fact.Record, write func(state FileWrite) (ok bool)) {
+	m.State.writing.Lock()
+	defer m.State.writing.Unlock()
+	m.State.claim(m.fleet.Inventory.Cluster.Name)
+	next, changes := m.State.with(records)
 	if write(stateWrite(next.Format())) {
-		m.state.recorded(records, changes)
+		m.State.recorded(records, changes)
 	}
-}
-
-// startAndRecord runs a script that starts a program, and has the same script record that in
-// the host's state. It does not in a member's turn, which is recorded when the member was seen
-// to work, nor where the host may undo the step.
-func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
-	if t.batch == nil || t.item.RevertsItself() {
-		return t.machine.script(ctx, t.label(), script)
-	}
-	record.Unproven = t.item.Step.Rollout != nil
-	part := &scriptPart{command: command(t.label(), scriptHeader+script), records: map[resource.ID]fact.Record{t.item.Step.Resource.ID(): record}}
-	_, err := t.machine.changeTogether(ctx, part)
-	t.recorded = part.recorded
-	return err
 }

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 // target is how a host is reached: by what the inventory says, and where it says nothing, by
 // what the operator's own configuration of ssh does. There a host may be called by the address
 // that it is logged in by, or else by its name or its address in the cluster.
-func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.options.SSHConfig, host) }
+func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.Options.SSHConfig, host) }
 
 func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
 	said := host.SSH

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -33,10 +33,10 @@ func (f *Fleet) observeCluster(ctx context.Context, p *plan.Plan, observed plan.
 // observeAPI asks the first API server that answers.
 func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []string) (fact.Set, error) {
 	none := fact.NewSet(fact.Host{})
-	if len(queries) == 0 || len(masters) == 0 || !f.authorities.Exists(plan.AuthorityKubernetes) {
+	if len(queries) == 0 || len(masters) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return none, nil
 	}
-	client, err := f.kubernetes(ctx, masters)
+	client, err := f.Kubernetes(ctx, masters)
 	if errors.Is(err, cluster.ErrNoAPI) { // no master can be reached
 		return none, nil
 	}
@@ -57,10 +57,10 @@ func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []
 // observeEtcd adds the answers to what is asked of etcd's content: keys, who may use
 // them, and how objects are stored.
 func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.Query, hosts []string) error {
-	if len(queries) == 0 || len(hosts) == 0 || !f.authorities.Exists(plan.AuthorityEtcd) {
+	if len(queries) == 0 || len(hosts) == 0 || !f.Authorities.Exists(plan.AuthorityEtcd) {
 		return nil
 	}
-	members, config, err := f.etcd(ctx, hosts)
+	members, config, err := f.Etcd(ctx, hosts)
 	if err != nil {
 		return err
 	}
@@ -88,10 +88,10 @@ func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.
 // observeMembers adds etcd's list of its members. Where etcd does not answer,
 // the plan judges by what the hosts have.
 func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []string) {
-	if len(f.inventory.With(inventory.RoleEtcd)) == 0 || len(hosts) == 0 || !f.authorities.Exists(plan.AuthorityEtcd) {
+	if len(f.Inventory.With(inventory.RoleEtcd)) == 0 || len(hosts) == 0 || !f.Authorities.Exists(plan.AuthorityEtcd) {
 		return
 	}
-	members, config, err := f.etcd(ctx, hosts)
+	members, config, err := f.Etcd(ctx, hosts)
 	if err != nil {
 		return
 	}
@@ -103,10 +103,10 @@ func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []stri
 // observeLater adds the answers to what is asked only where a minor version
 // changes. What can't be learnt is in the answers, or left as it was.
 func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact.Query) {
-	if len(queries) == 0 || !f.authorities.Exists(plan.AuthorityKubernetes) {
+	if len(queries) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return
 	}
-	config, err := f.clientTLS(plan.AuthorityKubernetes)
+	config, err := f.ClientTLS(plan.AuthorityKubernetes)
 	if err != nil {
 		return // as it was before, for the same reason
 	}
@@ -122,7 +122,7 @@ func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact
 		masters = append(masters, q.Name)
 		group.Go(func() error {
 			found := fact.Deprecated{}
-			apis, err := cluster.Instance{Server: f.apiServer(q.Name), TLS: config}.Deprecated(ctx)
+			apis, err := cluster.Instance{Server: f.APIServer(q.Name), TLS: config}.Deprecated(ctx)
 			if err != nil {
 				found.Err = err.Error()
 			}
@@ -137,7 +137,7 @@ func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact
 	if len(nodes) == 0 || len(masters) == 0 {
 		return
 	}
-	client, err := f.kubernetes(ctx, masters)
+	client, err := f.Kubernetes(ctx, masters)
 	if err != nil {
 		return
 	}
@@ -156,7 +156,7 @@ func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact
 // installed are the hosts of a role on which kinstall has been at work.
 func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	var names []string
-	for _, host := range f.inventory.With(role) {
+	for _, host := range f.Inventory.With(role) {
 		o, ok := observed.Hosts[host.Name]
 		if ok && o.Err == nil && len(o.Facts.Host.State.Resources) > 0 {
 			names = append(names, host.Name)
@@ -169,14 +169,14 @@ func (f *Fleet) installed(role string, observed plan.Observed) []string {
 // because kinstall made them members once.
 func (f *Fleet) members(observed plan.Observed) []string {
 	var names []string
-	for _, host := range f.inventory.Hosts {
+	for _, host := range f.Inventory.Hosts {
 		facts, ok := observed.Learnt(host.Name)
-		if ok && (plan.WasMember(f.inventory, facts) || host.Has(inventory.RoleEtcd) && len(facts.Host.State.Resources) > 0) {
+		if ok && (plan.WasMember(f.Inventory, facts) || host.Has(inventory.RoleEtcd) && len(facts.Host.State.Resources) > 0) {
 			names = append(names, host.Name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(observed.Leaving)) {
-		if facts, ok := observed.Learnt(name); ok && plan.WasMember(f.inventory, facts) {
+		if facts, ok := observed.Learnt(name); ok && plan.WasMember(f.Inventory, facts) {
 			names = append(names, name)
 		}
 	}
@@ -186,8 +186,8 @@ func (f *Fleet) members(observed plan.Observed) []string {
 // lacksMembers reports whether a host that should be a member of etcd has no
 // data of it.
 func (f *Fleet) lacksMembers(observed plan.Observed) bool {
-	for _, host := range f.inventory.With(inventory.RoleEtcd) {
-		if facts, ok := observed.Learnt(host.Name); ok && plan.LacksData(f.inventory, facts) {
+	for _, host := range f.Inventory.With(inventory.RoleEtcd) {
+		if facts, ok := observed.Learnt(host.Name); ok && plan.LacksData(f.Inventory, facts) {
 			return true
 		}
 	}

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -55,7 +55,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 // ones named, as far as they were not asked yet.
 func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Observed, elsewhere []string) {
 	asked := asking{fleet: f}
-	asked.group.SetLimit(f.options.Parallelism)
+	asked.group.SetLimit(f.Options.Parallelism)
 	asked.ask(ctx, observed.Hosts, p.Hosts(), p.Queries)
 	asked.ask(ctx, observed.Elsewhere, elsewhere, p.ElsewhereQueries)
 	_ = asked.group.Wait()
@@ -68,7 +68,7 @@ type asking struct {
 	group panics.Group
 }
 
-// ask begins to ask hosts, as far as they were not asked yet.
+// Ask begins to ask hosts, as far as they were not asked yet.
 func (a *asking) ask(ctx context.Context, into map[string]plan.Observation, names []string, queries func(string) []fact.Query) {
 	for _, name := range names {
 		a.mu.Lock()
@@ -94,25 +94,25 @@ func (a *asking) ask(ctx context.Context, into map[string]plan.Observation, name
 }
 
 func (f *Fleet) observeHost(ctx context.Context, name string, queries []fact.Query) plan.Observation {
-	m, err := f.connect(ctx, name)
+	m, err := f.Connect(ctx, name)
 	if err != nil {
 		return plan.Observation{Err: err}
 	}
-	facts, skew, err := m.ask(ctx, queries)
+	facts, skew, err := m.Ask(ctx, queries)
 	if err != nil {
 		return plan.Observation{Err: err}
 	}
-	m.state.load(facts.Host.State)
-	return plan.Observation{Facts: facts, Skew: skew, HostKey: m.ssh().HostKey(), SSH: m.sshLogin(ctx, facts)}
+	m.State.Load(facts.Host.State)
+	return plan.Observation{Facts: facts, Skew: skew, HostKey: m.SSH().HostKey(), SSH: m.sshLogin(ctx, facts)}
 }
 
-// ask runs the probe.
-func (m *machine) ask(ctx context.Context, queries []fact.Query) (fact.Set, time.Duration, error) {
-	script, err := probe.Script(queries, m.host.Address.String())
+// Ask runs the probe.
+func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time.Duration, error) {
+	script, err := probe.Script(queries, m.Host.Address.String())
 	if err != nil {
-		return fact.Set{}, 0, fmt.Errorf("%s: %w", m.host.Name, err)
+		return fact.Set{}, 0, fmt.Errorf("%s: %w", m.Host.Name, err)
 	}
-	defer m.fleet.waiting.begin(m.host.Name, "observing")()
+	defer m.fleet.waiting.begin(m.Host.Name, "observing")()
 	before := time.Now()
 	result, err := m.read(ctx, ssh.Command{Label: "observe", Functions: probe.Functions, Script: script, Root: true, MaxOutput: probe.MaxOutput})
 	if err != nil {
@@ -123,12 +123,12 @@ func (m *machine) ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 		return fact.Set{}, 0, err
 	}
 	if err := m.fleet.parsing.Acquire(ctx, 1); err != nil {
-		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.host.Name, err)
+		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.Host.Name, err)
 	}
 	defer m.fleet.parsing.Release(1)
 	facts, err := probe.Parse(result.Stdout, queries)
 	if err != nil {
-		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.host.Name, err)
+		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.Host.Name, err)
 	}
 	// The host read its clock somewhere between sending and receiving: only
 	// what lies outside that window is known to be skew.
@@ -151,7 +151,7 @@ const (
 
 // keepAnswers makes sure that there is room for the answers of a host, which are
 // kept in memory in a form several times as large.
-func (m *machine) keepAnswers(size int) error {
+func (m *Machine) keepAnswers(size int) error {
 	more := int64(max(0, size-shareOfAnswers))
 	m.answersMu.Lock()
 	defer m.answersMu.Unlock()
@@ -160,7 +160,7 @@ func (m *machine) keepAnswers(size int) error {
 	}
 	if taken := m.fleet.answers.Add(more - m.answers); taken > commonAnswers {
 		m.fleet.answers.Add(m.answers - more)
-		return fmt.Errorf("%s: observe: it answers with %d bytes, and the answers of other hosts take the memory there is for more than %d: leave some hosts out with -limit", m.host.Name, size, shareOfAnswers)
+		return fmt.Errorf("%s: observe: it answers with %d bytes, and the answers of other hosts take the memory there is for more than %d: leave some hosts out with -limit", m.Host.Name, size, shareOfAnswers)
 	}
 	m.answers = more
 	return nil

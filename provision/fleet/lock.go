@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"cmp"
@@ -19,9 +19,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// lockPath is held with flock(2) while kinstall changes a host. It lies in
+// LockPath is held with flock(2) while kinstall changes a host. It lies in
 // memory: a reboot frees it.
-const lockPath = "/run/kinstall.lock"
+const LockPath = "/run/kinstall.lock"
 
 const (
 	// lockPause and as much again at most, at random, lie between two attempts to
@@ -63,8 +63,8 @@ func (e *NoMajorityError) Hint() string {
 	return strings.Join(hints, "\n")
 }
 
-// errNotLocked keeps a host from being written to whose lock nobody took.
-var errNotLocked = errors.New("its lock is not held; nothing is written to it")
+// ErrNotLocked keeps a host from being written to whose lock nobody took.
+var ErrNotLocked = errors.New("its lock is not held; nothing is written to it")
 
 // lockSet is what Fleet.Lock took.
 type lockSet struct {
@@ -133,7 +133,7 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	}
 	for _, host := range quorum {
 		if err := failed[host]; err != nil && !slices.Contains(hosts, host) {
-			f.options.Log(fmt.Sprintf("%s can't be locked, and is left alone; enough of the others are: %s", host, strings.TrimPrefix(err.Error(), host+": ")))
+			f.Options.Log(fmt.Sprintf("%s can't be locked, and is left alone; enough of the others are: %s", host, strings.TrimPrefix(err.Error(), host+": ")))
 		}
 	}
 
@@ -148,7 +148,7 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 		set.heartbeats.Wait()
 		held := map[string]*ssh.Lock{}
 		for _, name := range set.names {
-			l := &f.machines[name].lock
+			l := &f.Machines[name].lock
 			l.mu.Lock()
 			if l.held != nil {
 				held[name] = l.held
@@ -172,11 +172,11 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 // locks are held: whoever lost only one of them is alive.
 func (f *Fleet) adopt(ctx context.Context, taken map[string]*ssh.Lock) error {
 	group, ctx := panics.WithContext(ctx)
-	group.SetLimit(f.options.Parallelism)
+	group.SetLimit(f.Options.Parallelism)
 	for name, lock := range taken {
 		if lock.Found() {
 			group.Go(func() error {
-				return f.machines[name].script(ctx, "confirm what a run before changed", confirm.Settle())
+				return f.Machines[name].Script(ctx, "confirm what a run before changed", confirm.Settle())
 			})
 		}
 	}
@@ -188,10 +188,10 @@ func (f *Fleet) adopt(ctx context.Context, taken map[string]*ssh.Lock) error {
 func (l *lockSet) hold(f *Fleet, names []string, taken map[string]*ssh.Lock, failed map[string]error) {
 	l.names = append(l.names, names...)
 	for _, name := range names {
-		m := f.machines[name]
+		m := f.Machines[name]
 		m.lock.set(taken[name], failed[name])
 		if lock := taken[name]; lock != nil {
-			l.heartbeats.Go(func() { f.options.OnPanic.Guard(func() { f.keepLock(l.keeping, l, m, lock) }) })
+			l.heartbeats.Go(func() { f.Options.OnPanic.Guard(func() { f.keepLock(l.keeping, l, m, lock) }) })
 		}
 	}
 }
@@ -199,11 +199,11 @@ func (l *lockSet) hold(f *Fleet, names []string, taken map[string]*ssh.Lock, fai
 // quorum are the masters and the members of etcd, in the inventory's order; none where
 // hosts are Standalone.
 func (f *Fleet) quorum() []string {
-	if f.options.Standalone {
+	if f.Options.Standalone {
 		return nil
 	}
 	var names []string
-	for _, host := range f.inventory.Hosts {
+	for _, host := range f.Inventory.Hosts {
 		if host.Has(inventory.RoleMaster) || host.Has(inventory.RoleEtcd) {
 			names = append(names, host.Name)
 		}
@@ -222,7 +222,7 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 			return taken, failed, err
 		}
 		if deadline.IsZero() { // connecting to the hosts took its own time
-			deadline = time.Now().Add(f.options.LockTimeout)
+			deadline = time.Now().Add(f.Options.LockTimeout)
 		}
 		left := time.Until(deadline)
 		if left <= 0 {
@@ -230,7 +230,7 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 		}
 		if time.Since(said) >= waitingInterval {
 			said = time.Now()
-			f.options.Log(fmt.Sprintf("Waiting up to %s: %v", left.Round(time.Second), locked))
+			f.Options.Log(fmt.Sprintf("Waiting up to %s: %v", left.Round(time.Second), locked))
 		}
 		select {
 		case <-time.After(min(left, lockPause+rand.N(lockPause))):
@@ -245,12 +245,12 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) (taken map[string]*ssh.Lock, failed map[string]error, err error) {
 	var mu sync.Mutex
 	taken, failed = map[string]*ssh.Lock{}, map[string]error{}
-	each := func(names []string, do func(ctx context.Context, m *machine) (*ssh.Lock, error)) error {
+	each := func(names []string, do func(ctx context.Context, m *Machine) (*ssh.Lock, error)) error {
 		group, ctx := panics.WithContext(ctx)
-		group.SetLimit(f.options.Parallelism)
+		group.SetLimit(f.Options.Parallelism)
 		for _, name := range names {
 			group.Go(func() error {
-				lock, err := do(ctx, f.machines[name])
+				lock, err := do(ctx, f.Machines[name])
 				mu.Lock()
 				defer mu.Unlock()
 				var locked *ssh.LockedError
@@ -267,18 +267,18 @@ func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) 
 		}
 		return group.Wait()
 	}
-	dial := func(ctx context.Context, m *machine) (*ssh.Lock, error) { return nil, f.dial(ctx, m, false) }
-	hold := func(ctx context.Context, m *machine) (*ssh.Lock, error) {
+	dial := func(ctx context.Context, m *Machine) (*ssh.Lock, error) { return nil, f.dial(ctx, m, false) }
+	hold := func(ctx context.Context, m *Machine) (*ssh.Lock, error) {
 		mu.Lock()
-		unreachable := failed[m.host.Name]
+		unreachable := failed[m.Host.Name]
 		mu.Unlock()
 		if unreachable != nil {
 			return nil, unreachable
 		}
-		defer f.waiting.begin(m.host.Name, "locking")()
-		ctx, cancel := ssh.WithTimeout(ctx, m.host.Name, "lock", f.options.Deadlines.Lock)
+		defer f.waiting.begin(m.Host.Name, "locking")()
+		ctx, cancel := ssh.WithTimeout(ctx, m.Host.Name, "lock", f.Options.Deadlines.Lock)
 		defer cancel()
-		return m.ssh().Hold(ctx, lockPath, claim)
+		return m.SSH().Hold(ctx, LockPath, claim)
 	}
 	err = each(names, dial)
 	// One by one until the first is had, so that of two runs that begin at the

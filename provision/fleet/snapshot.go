@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -33,11 +33,11 @@ type Snapshot struct {
 // of its own. One that can't serve without its peers is read from its disk. Nothing on
 // hosts is changed.
 func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
-	hosts := f.hostsWith(inventory.RoleEtcd)
+	hosts := f.HostsWith(inventory.RoleEtcd)
 	if from != "" {
 		hosts = []string{from}
 	}
-	members, config, err := f.etcd(ctx, hosts)
+	members, config, err := f.Etcd(ctx, hosts)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
 }
 
 // memberDirectory is where a member keeps its data.
-func (f *Fleet) memberDirectory() string { return f.inventory.Etcd.DataDir + "/member" }
+func (f *Fleet) memberDirectory() string { return f.Inventory.Etcd.DataDir + "/member" }
 
 // databaseScript prints the size of a member's database and when it was written to, etcd's
 // version, and its revision where nobody has the database open.
@@ -64,12 +64,12 @@ timeout 60 etcdutl snapshot status %[1]s -w fields 2>/dev/null | sed -n 's/^"Rev
 // database reads that of a member which does not serve, by the directory that it keeps its
 // data in. Without a quorum nothing is written to it; whether that held is seen at its end.
 func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, error) {
-	m, err := f.connect(ctx, host)
+	m, err := f.Connect(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	path := member + "/snap/db"
-	said, err := m.look(ctx, "look at etcd's database", fmt.Sprintf(databaseScript, shell.Quote(path)))
+	said, err := m.Look(ctx, "look at etcd's database", fmt.Sprintf(databaseScript, shell.Quote(path)))
 	if err != nil {
 		return nil, fmt.Errorf("%s has no data of etcd that can be read: %w", host, err)
 	}
@@ -92,7 +92,7 @@ const databaseBlock = 8 << 20
 // database is a file of a host, and behind it its checksum.
 type database struct {
 	ctx     context.Context //nolint:containedctx // of a reader that is used up in one call
-	machine *machine
+	machine *Machine
 	path    string
 	next    int // block
 	left    int64
@@ -119,12 +119,12 @@ func (d *database) fetch() error {
 		return io.EOF
 	case d.left == 0:
 		d.ended, d.block = true, d.sum.Sum(nil)
-		said, err := d.machine.look(d.ctx, "verify etcd's database", "sha256sum <"+shell.Quote(d.path)+"\n")
+		said, err := d.machine.Look(d.ctx, "verify etcd's database", "sha256sum <"+shell.Quote(d.path)+"\n")
 		if err != nil {
 			return err
 		}
 		if !strings.HasPrefix(said, fmt.Sprintf("%x ", d.block)) {
-			return errors.New(d.machine.host.Name + ": etcd's database has changed while it was read: stop etcd there first (systemctl stop etcd)")
+			return errors.New(d.machine.Host.Name + ": etcd's database has changed while it was read: stop etcd there first (systemctl stop etcd)")
 		}
 		return nil
 	}
@@ -135,7 +135,7 @@ func (d *database) fetch() error {
 		return err
 	}
 	if int64(len(result.Stdout)) != size {
-		return fmt.Errorf("%s: %s: %w", d.machine.host.Name, d.path, io.ErrUnexpectedEOF)
+		return fmt.Errorf("%s: %s: %w", d.machine.Host.Name, d.path, io.ErrUnexpectedEOF)
 	}
 	d.sum.Write(result.Stdout)
 	d.block, d.left, d.next = result.Stdout, d.left-size, d.next+1

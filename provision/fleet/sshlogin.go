@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"context"
@@ -26,13 +26,13 @@ const limitsTimeout = 10 * time.Second
 // sshLogin tries what an apply needs of a host's sshd later on. That takes no further
 // connection, and a script only where something is refused, to learn why. What can't be
 // learnt counts as allowed.
-func (m *machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
-	client := m.ssh()
+func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
+	client := m.SSH()
 	found := plan.SSHLogin{Address: client.Address(), User: client.User()}
 	try, cancel := context.WithTimeout(ctx, limitsTimeout)
 	defer cancel()
-	for _, port := range plan.PortsForwarded(m.host) {
-		at := func(port int) string { return net.JoinHostPort(m.host.Address.String(), strconv.Itoa(port)) }
+	for _, port := range plan.PortsForwarded(m.Host) {
+		at := func(port int) string { return net.JoinHostPort(m.Host.Address.String(), strconv.Itoa(port)) }
 		if _, taken := facts.Host.Listening[port]; taken && client.Forwards(try, at(unusedPort)) {
 			continue
 		}
@@ -93,11 +93,11 @@ func parseSettings(text string) []plan.SSHSetting {
 	return settings
 }
 
-// prohibited returns an sshd's refusal to forward, nil for none. It lasts as long as the
+// Prohibited returns an sshd's refusal to forward, nil for none. It lasts as long as the
 // connection does, so that there is no use in waiting for what is behind it.
-func (f *Fleet) prohibited() error {
-	for _, host := range f.inventory.Hosts {
-		if client := f.machines[host.Name].ssh(); client != nil && client.Err() == nil && client.Prohibited() != nil {
+func (f *Fleet) Prohibited() error {
+	for _, host := range f.Inventory.Hosts {
+		if client := f.Machines[host.Name].SSH(); client != nil && client.Err() == nil && client.Prohibited() != nil {
 			return client.Prohibited()
 		}
 	}

@@ -1,4 +1,4 @@
-package provision
+package fleet
 
 import (
 	"fmt"
@@ -46,8 +46,8 @@ func (e *RefusedError) Hint() string {
 // script ends, there is nothing to put back. Where there is no file yet to be
 // covered, a copy of its directory is, in memory; the working directory is still
 // the real one when the copy covers it.
-func testScript(w fileWrite) string {
-	words := w.test.Command()
+func testScript(w FileWrite) string {
+	words := w.Test.Command()
 	if len(words) == 0 {
 		return ""
 	}
@@ -72,8 +72,8 @@ exec "$@" </dev/null >&2 3>&-
 	if [ "$asked" != asked ]; then echo %[3]s" can't be tried out" >&2; exit 1; fi
 	if [ "$code" -ne 0 ]; then printf '%%s %%s\n' "$code" %[6]s; exit %[7]d; fi
 fi
-`, shell.Quote(words[0]), shell.Quote(private), shell.Quote(w.path), testLimit, shell.Join(words...),
-		shell.Quote(strings.Join(append([]string{string(w.test)}, w.path), " ")), exitRefused)
+`, shell.Quote(words[0]), shell.Quote(private), shell.Quote(w.Path), testLimit, shell.Join(words...),
+		shell.Quote(strings.Join(append([]string{string(w.Test)}, w.Path), " ")), exitRefused)
 }
 
 // refused reads what testScript printed before it ended a script: the program's

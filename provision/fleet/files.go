@@ -1,0 +1,143 @@
+package fleet
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/shell"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// ErrStale is the cause of a failed step whose host was changed by somebody
+// else between the plan and its execution.
+var ErrStale = errors.New("changed on the host since it was planned; plan again")
+
+// ExitStale is the exit code by which a script says ErrStale, see planned in header.sh.
+const ExitStale = 97
+
+// FileWrite is one file to be written atomically.
+type FileWrite struct {
+	Label   string
+	Path    string
+	Content []byte
+	Own     resource.Ownership
+	// Before is the SHA-256 the file must have now, "" for absent; not looked
+	// at if anyBefore is set.
+	Before    string
+	AnyBefore bool
+	// First and then are scripts that run before and after the file is put in
+	// its place.
+	First, Then string
+	// Renew is a script for what runs already, if anything does: then it calls place.
+	Renew string
+	// Test is asked about the configuration with the new file, see
+	// resource.File.Test.
+	Test resource.ConfigTest
+	// LikeBefore keeps the owner and mode of the file that is replaced.
+	LikeBefore bool
+}
+
+// GuardScript checks that a file is still what the plan was computed from.
+func GuardScript(file, before string) string { return guardEither(file, before, before) }
+
+// guardEither takes a file for as planned, too, that has been written already.
+func guardEither(file, before, wanted string) string {
+	return "planned " + shell.Join(file, before, wanted) + "\n"
+}
+
+// PlaceScript writes one file from a command that prints its content: private
+// from the first byte, then owner and mode, on disk, then renamed into place.
+func PlaceScript(w FileWrite, content string) string {
+	var b strings.Builder
+	b.WriteString(w.First)
+	file, dir := shell.Quote(w.Path), shell.Quote(path.Dir(w.Path))
+	fmt.Fprintf(&b, "directory %s\n", dir)
+	fmt.Fprintf(&b, "temporary %s; tmp=$made\n%s > \"$tmp\"\n", shell.Quote(StagingDirectory(w.Path)), content)
+	mode := fmt.Sprintf("%04o", w.Own.Mode)
+	switch owner := w.Own.Owner + ":" + w.Own.Group; {
+	case w.LikeBefore:
+		fmt.Fprintf(&b, "if [ -e %[1]s ]; then chown --reference=%[1]s -- \"$tmp\"; mode=$(stat -c %%a -- %[1]s); else mode=0644; fi\n", file)
+		mode = `"$mode"`
+	case owner == "root:root": // as whoever runs it, unless the directory gives its group
+		b.WriteString("[ -O \"$tmp\" ] && [ -G \"$tmp\" ] || chown -- root:root \"$tmp\"\n")
+	default:
+		fmt.Fprintf(&b, "chown -- %s \"$tmp\"\n", shell.Quote(owner))
+	}
+	if test := testScript(w); test != "" {
+		fmt.Fprintf(&b, "chmod -- %s \"$tmp\"\n%s", mode, test)
+	}
+	fmt.Fprintf(&b, "put %s %s %s\n", file, mode, resource.SHA256(w.Content))
+	b.WriteString(w.Renew)
+	if w.Then != "" {
+		b.WriteString("place\n" + w.Then)
+	}
+	return b.String()
+}
+
+// WriteFile writes one file whose content is sent with the script.
+func (m *Machine) WriteFile(ctx context.Context, w FileWrite) error {
+	return m.Write(ctx, ssh.Command{
+		Label:  w.Label,
+		Script: ScriptHeader + guards(w) + PlaceScript(w, "sent"),
+		Stdin:  w.Content,
+		Root:   true,
+	})
+}
+
+// WriteFiles writes several files of text in order with one exec, after all of them
+// have been found to be as planned for.
+func (m *Machine) WriteFiles(ctx context.Context, label string, writes ...FileWrite) error {
+	var script strings.Builder
+	var payload []byte
+	script.WriteString(ScriptHeader + guards(writes...))
+	for _, w := range writes {
+		payload = append(payload, w.Content...)
+		script.WriteString(PlaceScript(w, fmt.Sprintf("lines %d", bytes.Count(w.Content, []byte("\n")))))
+	}
+	return m.Write(ctx, ssh.Command{Label: label, Script: script.String(), Stdin: payload, Root: true})
+}
+
+func guards(writes ...FileWrite) string {
+	var b strings.Builder
+	for _, w := range writes {
+		if !w.AnyBefore {
+			b.WriteString(guardEither(w.Path, w.Before, resource.SHA256(w.Content)))
+		}
+	}
+	return b.String()
+}
+
+// Write runs a script that writes files; its error is ErrStale where one of
+// them is not as it was planned for, and *RefusedError where the program that
+// reads one would not take it.
+func (m *Machine) Write(ctx context.Context, command ssh.Command) error {
+	result, err := m.Change(ctx, command)
+	var exit *ssh.ExitError
+	if !errors.As(err, &exit) {
+		return err
+	}
+	switch exit.ExitCode {
+	case exitRefused:
+		return refused(exit, string(result.Stdout))
+	case ExitStale:
+		return fmt.Errorf("%s: %s: %s: %w", exit.Host, exit.Command, strings.TrimSpace(string(exit.Stderr)), ErrStale)
+	}
+	return err
+}
+
+// StagingDirectory is where the temporary file for a path is made: beside it,
+// so that the rename is atomic, but never in a directory that a daemon reads
+// as a whole.
+func StagingDirectory(file string) string {
+	dir := path.Dir(file)
+	if dir == plan.ManifestDirectory {
+		return path.Dir(dir)
+	}
+	return dir
+}

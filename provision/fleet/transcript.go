@@ -1,0 +1,39 @@
+package fleet
+
+import (
+	"errors"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// ErrAnswer ends a rehearsal: what comes next depends on an answer.
+var ErrAnswer = errors.New("what else is run depends on what the host and the cluster answer then")
+
+// transcript is what a machine was given to run, until it was asked something.
+type transcript struct {
+	Commands []ssh.Command
+	ended    bool
+}
+
+func (t *transcript) change(command ssh.Command) (ssh.Result, error) {
+	if t.ended {
+		return ssh.Result{}, ErrAnswer
+	}
+	t.Commands = append(t.Commands, command)
+	return ssh.Result{}, nil
+}
+
+func (t *transcript) read() (ssh.Result, error) {
+	t.ended = true
+	return ssh.Result{}, ErrAnswer
+}
+
+// NewRehearsed returns a fleet of one host that is never dialled, and writes down its scripts.
+func NewRehearsed(inv *inventory.Inventory, authorities Authorities, host inventory.Host) (*Fleet, *transcript) {
+	f, seen := &Fleet{Inventory: inv, Authorities: authorities, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &transcript{}
+	f.Machines = map[string]*Machine{host.Name: {fleet: f, Host: host, transcript: seen, dialling: semaphore.NewWeighted(1)}}
+	return f, seen
+}
