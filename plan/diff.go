@@ -8,6 +8,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/keyring"
+	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -74,8 +76,8 @@ type Delta struct {
 	Turns []Turn
 
 	restoration []resource.EtcdRestore // of etcd's members; nil where they go on with what they have
-	members     []memberChange         // of etcd's list
-	keys        []keyChange            // of what API servers encrypt with
+	members     []membership.Change    // of etcd's list
+	keys        []keyring.Change       // of what API servers encrypt with
 }
 
 // Diff compares the plan with what was observed.

@@ -161,8 +161,8 @@ func narrowed(path []string) bool {
 	return len(path) > 1 && (path[0] == "pool" || path[0] == "host") && path[1] != "ssh"
 }
 
-// membership puts the host of other blocks' tests into the pool that is tested.
-func membership(a textAttribute, block, value string) string {
+// poolMembership puts the host of other blocks' tests into the pool that is tested.
+func poolMembership(a textAttribute, block, value string) string {
 	switch {
 	case block != "host" || a.Path[0] != "pool":
 		return ""
@@ -191,7 +191,7 @@ func inventoryWith(t *testing.T, a textAttribute, value string) string {
 	var text strings.Builder
 	for _, name := range []string{"cluster", "host"} {
 		if a.Path[0] != name {
-			fmt.Fprintf(&text, "%s %q {\n  %s\n%s}\n", name, labels()[name], strings.Join(needed()[name], "\n  "), membership(a, name, value))
+			fmt.Fprintf(&text, "%s %q {\n  %s\n%s}\n", name, labels()[name], strings.Join(needed()[name], "\n  "), poolMembership(a, name, value))
 		}
 	}
 	if a.Path[0] == "host" && a.Name == "pool" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -25,12 +26,12 @@ func encryptionQueries(h inventory.Host) []fact.Query {
 func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	holders, _ := p.keyholders(observed)
 	unknown := func(string) (fact.Stored, bool) { return fact.Stored{}, false }
-	if len(planKeyrings(holders, p.keyring, unknown)) == 0 {
+	if len(keyring.Plan(holders, p.keyring, unknown)) == 0 {
 		return nil
 	}
 	names := p.keyring.Resources()
 	for _, h := range holders {
-		names = append(names, h.ring.Resources()...)
+		names = append(names, h.Ring.Resources()...)
 	}
 	slices.Sort(names)
 	var queries []fact.Query
@@ -42,7 +43,7 @@ func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 
 // keyholders are the masters of the plan, as far as they were reached, and what is
 // wrong with their files.
-func (p *Plan) keyholders(observed Observed) (holders []keyholder, problems []Problem) {
+func (p *Plan) keyholders(observed Observed) (holders []keyring.Holder, problems []Problem) {
 	for _, h := range p.Inventory.With(inventory.RoleMaster) {
 		o, ok := observed.Hosts[h.Name]
 		if !ok || o.Err != nil {
@@ -52,13 +53,13 @@ func (p *Plan) keyholders(observed Observed) (holders []keyholder, problems []Pr
 		if err != nil && !errors.Is(err, fact.ErrNotObserved) {
 			problems = append(problems, Problem{h.Name, err.Error(), ""})
 		}
-		holder := keyholder{host: h.Name, ring: ring, exists: exists, seen: seen}
+		holder := keyring.Holder{Host: h.Name, Ring: ring, Exists: exists, Seen: seen}
 		if manifest, err := o.Facts.File(manifestPath(apiServerPod)); err == nil && manifest.Exists {
-			holder.living = true
-			holder.runs = bytes.Contains(manifest.Content, []byte("--"+encryptionFlag+"="))
+			holder.Living = true
+			holder.Runs = bytes.Contains(manifest.Content, []byte("--"+encryptionFlag+"="))
 		}
-		if holder.living && !holder.runs && len(p.keyring) == 0 {
-			holder.ring, holder.exists = nil, false
+		if holder.Living && !holder.Runs && len(p.keyring) == 0 {
+			holder.Ring, holder.Exists = nil, false
 		}
 		holders = append(holders, holder)
 	}
@@ -66,7 +67,7 @@ func (p *Plan) keyholders(observed Observed) (holders []keyholder, problems []Pr
 }
 
 // keyChanges computes how the API servers' keys change, and what is in the way of it.
-func keyChanges(p *Plan, observed Observed) ([]keyChange, []Problem) {
+func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 	if !p.Inventory.Kubernetes() {
 		return nil, nil
 	}
@@ -75,7 +76,7 @@ func keyChanges(p *Plan, observed Observed) ([]keyChange, []Problem) {
 		found, err := observed.Cluster.Stored(name)
 		return found, err == nil
 	}
-	changes := planKeyrings(holders, p.keyring, stored)
+	changes := keyring.Plan(holders, p.keyring, stored)
 	if len(problems) == 0 {
 		problems = p.lostKeys(holders, changes)
 	}
@@ -90,16 +91,16 @@ func keyChanges(p *Plan, observed Observed) ([]keyChange, []Problem) {
 
 // lostKeys finds keys that API servers use and that are not beside the authorities:
 // another one of the same name would make what they encrypted unreadable.
-func (p *Plan) lostKeys(holders []keyholder, changes []keyChange) []Problem {
+func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Problem {
 	var problems []Problem
 	var all []resource.StorageKey
 	user := map[resource.StorageKey]string{} // a host, by the key with its fingerprint
 	missing := len(holders) > 0
 	for _, h := range holders {
-		missing = missing && h.runs && !h.exists
-		for _, key := range h.ring.Keys() {
+		missing = missing && h.Runs && !h.Exists
+		for _, key := range h.Ring.Keys() {
 			if user[key] == "" {
-				all, user[key] = append(all, key), h.host
+				all, user[key] = append(all, key), h.Host
 			}
 		}
 	}
@@ -128,11 +129,11 @@ func (p *Plan) lostKeys(holders []keyholder, changes []keyChange) []Problem {
 }
 
 // unreadable finds objects that no API server has the key of.
-func (p *Plan) unreadable(holders []keyholder, observed Observed) []Problem {
+func (p *Plan) unreadable(holders []keyring.Holder, observed Observed) []Problem {
 	var problems []Problem
 	known := func(name, prefix string) bool {
 		has := func(key resource.StorageKey) bool { return key.Prefix() == prefix }
-		return !encrypted(prefix) || slices.ContainsFunc(holders, func(h keyholder) bool { return slices.ContainsFunc(h.ring[name], has) }) ||
+		return !keyring.Encrypted(prefix) || slices.ContainsFunc(holders, func(h keyring.Holder) bool { return slices.ContainsFunc(h.Ring[name], has) }) ||
 			slices.ContainsFunc(p.keyring[name], has)
 	}
 	for _, q := range p.StoredQueries(observed) {
@@ -142,7 +143,7 @@ func (p *Plan) unreadable(holders []keyholder, observed Observed) []Problem {
 		}
 		for _, prefix := range slices.Compact([]string{found.First, found.Last}) {
 			if !known(q.Name, prefix) {
-				problems = append(problems, Problem{Cluster, fmt.Sprintf("%s lie in etcd %s, which no API server has", q.Name, storedUnder(prefix)),
+				problems = append(problems, Problem{Cluster, fmt.Sprintf("%s lie in etcd %s, which no API server has", q.Name, keyring.StoredUnder(prefix)),
 					"name that key in encryption.key, with its file in " + p.Inventory.PKI.Dir + ", and apply; then change over to another one"})
 			}
 		}
@@ -151,13 +152,13 @@ func (p *Plan) unreadable(holders []keyholder, observed Observed) []Problem {
 }
 
 // twicePlugged finds a KMS plugin in different lists of keys, which API servers refuse.
-func twicePlugged(changes []keyChange) []Problem {
+func twicePlugged(changes []keyring.Change) []Problem {
 	for _, c := range changes {
-		for _, key := range c.after.Keys() {
+		for _, key := range c.After.Keys() {
 			lists := map[string]bool{}
-			for _, name := range c.after.Resources() {
-				if key.Endpoint != "" && slices.ContainsFunc(c.after[name], key.Is) {
-					lists[c.after.Words(name)] = true
+			for _, name := range c.After.Resources() {
+				if key.Endpoint != "" && slices.ContainsFunc(c.After[name], key.Is) {
+					lists[c.After.Words(name)] = true
 				}
 			}
 			if len(lists) > 1 {

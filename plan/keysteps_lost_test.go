@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -20,9 +21,9 @@ func TestKeysOfOneName(t *testing.T) {
 		keys:      map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "known", Length: 32}},
 	}
 	for _, order := range [][]string{{"known", "other"}, {"other", "known"}} {
-		var holders []keyholder
+		var holders []keyring.Holder
 		for _, fingerprint := range order {
-			holders = append(holders, keyholder{host: "master-" + fingerprint, runs: true, exists: true, ring: resource.Keyring{"secrets": {key(fingerprint)}}})
+			holders = append(holders, keyring.Holder{Host: "master-" + fingerprint, Runs: true, Exists: true, Ring: resource.Keyring{"secrets": {key(fingerprint)}}})
 		}
 		problems := p.lostKeys(holders, nil)
 		if len(problems) != 1 || !strings.Contains(problems[0].Summary, "master-other") {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -108,7 +109,7 @@ func LacksData(inv *inventory.Inventory, facts fact.Set) bool {
 // Where etcd answers, its own list counts. Where it does not, it does not exist
 // yet, its first start was interrupted, or it is down; then the hosts tell, and
 // no change of the list is planned.
-func memberChanges(p *Plan, observed Observed) ([]memberChange, []Problem) {
+func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) {
 	if len(p.Inventory.With(inventory.RoleEtcd)) == 0 {
 		return nil, nil
 	}
@@ -120,7 +121,12 @@ func memberChanges(p *Plan, observed Observed) ([]memberChange, []Problem) {
 	if problems := earlierCluster(memberHosts, found); len(problems) > 0 {
 		return nil, problems
 	}
-	changes, problems := planMembers(memberHosts, found, etcdctl(p.Inventory))
+	changes, refused := membership.Plan(memberHosts, found, etcdctl(p.Inventory))
+	var problems []Problem
+	for _, r := range refused {
+		r.Host = cmp.Or(r.Host, Cluster)
+		problems = append(problems, Problem(r))
+	}
 	problems = append(problems, p.withoutServers(changes, found)...)
 	if len(problems) > 0 {
 		return nil, problems
@@ -132,13 +138,13 @@ func memberChanges(p *Plan, observed Observed) ([]memberChange, []Problem) {
 // members have begun another one together. That happens where a machine had data of an
 // earlier etcd when an installation began. A cluster that a restoration has begun is the
 // later one, however many machines come back with the data of the one before.
-func earlierCluster(memberHosts []memberHost, found fact.EtcdMembers) []Problem {
+func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Problem {
 	answering := found.ClusterID
 	hosts := map[uint64][]string{}
 	most := answering
 	for _, s := range memberHosts {
-		if id := s.whose.ClusterID; s.wanted && s.whose.Known() {
-			hosts[id] = append(hosts[id], s.host)
+		if id := s.Whose.ClusterID; s.Wanted && s.Whose.Known() {
+			hosts[id] = append(hosts[id], s.Host)
 			if len(hosts[id]) > len(hosts[most]) {
 				most = id
 			}
@@ -149,9 +155,9 @@ func earlierCluster(memberHosts []memberHost, found fact.EtcdMembers) []Problem 
 	}
 	var problems []Problem
 	for _, s := range memberHosts {
-		if s.whose.ClusterID == answering {
-			problems = append(problems, Problem{s.host, fmt.Sprintf("its etcd goes on with the data of an earlier cluster; %s have begun another one together", enumerate(hosts[most])),
-				fmt.Sprintf("if nobody needs the earlier one any more, move its data aside and apply again:\nsystemctl stop etcd; mv %[1]s %[1]s.old", s.directory)})
+		if s.Whose.ClusterID == answering {
+			problems = append(problems, Problem{s.Host, fmt.Sprintf("its etcd goes on with the data of an earlier cluster; %s have begun another one together", enumerate(hosts[most])),
+				fmt.Sprintf("if nobody needs the earlier one any more, move its data aside and apply again:\nsystemctl stop etcd; mv %[1]s %[1]s.old", s.Directory)})
 		}
 	}
 	return problems
@@ -159,10 +165,10 @@ func earlierCluster(memberHosts []memberHost, found fact.EtcdMembers) []Problem 
 
 // memberHostsIn are the hosts of the inventory that are members of etcd, or are to be,
 // then those that leave it.
-func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []memberHost {
+func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []membership.Host {
 	inv := p.Inventory
 	leftOut := p.Elsewhere("")
-	var memberHosts []memberHost
+	var memberHosts []membership.Host
 	for _, h := range inv.Hosts {
 		member := h.Has(inventory.RoleEtcd)
 		if !member && !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool {
@@ -170,28 +176,28 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []memberH
 		}) {
 			continue // of many workers
 		}
-		s := memberHost{host: h.Name, peerURL: peerURL(h), wanted: member, directory: memberDirectory(inv)}
+		s := membership.Host{Host: h.Name, PeerURL: peerURL(h), Wanted: member, Directory: memberDirectory(inv)}
 		o, inPlan := observed.Hosts[h.Name]
-		s.planned = inPlan && o.Err == nil
-		s.leftOut = slices.Contains(leftOut, h.Name)
+		s.Planned = inPlan && o.Err == nil
+		s.LeftOut = slices.Contains(leftOut, h.Name)
 		if facts, ok := observed.Learnt(h.Name); ok {
-			s.data = !LacksData(inv, facts)
+			s.Data = !LacksData(inv, facts)
 			if whose, err := facts.EtcdData(logDirectory(inv)); err == nil {
-				s.whose, s.told = whose, true
+				s.Whose, s.Told = whose, true
 			}
 			unit, err := facts.Unit(etcdUnit)
-			s.runs = err == nil && unit.LoadState != "not-found" && !slices.Contains([]string{"", "inactive", "failed"}, unit.ActiveState)
+			s.Runs = err == nil && unit.LoadState != "not-found" && !slices.Contains([]string{"", "inactive", "failed"}, unit.ActiveState)
 			if dir := cmp.Or(dataDirectoryIn(facts), flagIn(facts, etcdConfig, "ETCD_DATA_DIR")); dir != "" && dir != inv.Etcd.DataDir {
-				s.elsewhere = dir
+				s.Elsewhere = dir
 			}
 		}
 		memberHosts = append(memberHosts, s)
 	}
 	for _, l := range p.Departures(observed) {
 		facts, asked := observed.Learnt(l.Name)
-		memberHosts = append(memberHosts, memberHost{
-			host: l.Name, peerURL: "https://" + net.JoinHostPort(l.Address, strconv.Itoa(EtcdPeerPort)), directory: memberDirectory(inv),
-			planned: asked, data: asked && !LacksData(inv, facts),
+		memberHosts = append(memberHosts, membership.Host{
+			Host: l.Name, PeerURL: "https://" + net.JoinHostPort(l.Address, strconv.Itoa(EtcdPeerPort)), Directory: memberDirectory(inv),
+			Planned: asked, Data: asked && !LacksData(inv, facts),
 		})
 	}
 	return memberHosts
@@ -199,10 +205,10 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []memberH
 
 // withoutServers finds API servers that -limit leaves out though the members
 // that they should know of change.
-func (p *Plan) withoutServers(changes []memberChange, found fact.EtcdMembers) []Problem {
-	if !slices.ContainsFunc(changes, func(c memberChange) bool {
-		replaced := slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { return slices.Equal(m.PeerURLs, c.entry.PeerURLs) })
-		return c.late || c.action == addLearner && !replaced
+func (p *Plan) withoutServers(changes []membership.Change, found fact.EtcdMembers) []Problem {
+	if !slices.ContainsFunc(changes, func(c membership.Change) bool {
+		replaced := slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { return slices.Equal(m.PeerURLs, c.Entry.PeerURLs) })
+		return c.Late || c.Action == membership.AddLearner && !replaced
 	}) {
 		return nil
 	}
@@ -227,16 +233,6 @@ func etcdctl(inv *inventory.Inventory) string {
 		}
 	}
 	return "etcdctl --cacert " + etcdCAFile + " --cert " + certificate + " --key " + keyFile(certificate)
-}
-
-// nameMembers lists members by name, or by address where they have none yet.
-func nameMembers(members []fact.EtcdMember) string {
-	var names []string
-	for _, m := range members {
-		names = append(names, entryOf(m).String())
-	}
-	slices.Sort(names)
-	return strings.Join(names, ", ")
 }
 
 // guessMembers judges by what hosts have, where etcd does not answer. An

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -132,7 +133,7 @@ func (s etcdStory) observe(t *testing.T) (*Plan, Observed) {
 }
 
 // tellSteps writes changes of etcd's list in a few words.
-func tellSteps(changes []memberChange) (told []string) {
+func tellSteps(changes []membership.Change) (told []string) {
 	names := func(list resource.EtcdList) string {
 		var all []string
 		for _, e := range list {
@@ -146,11 +147,11 @@ func tellSteps(changes []memberChange) (told []string) {
 		return strings.Join(all, " ")
 	}
 	for _, c := range changes {
-		text := map[memberAction]string{clearData: "clear " + c.host, removeMember: "remove " + c.entry.String(), addLearner: "add " + c.host, startMember: "start " + c.host, promoteMember: "promote " + c.host}[c.action]
-		if c.late {
+		text := map[membership.Action]string{membership.ClearData: "clear " + c.Host, membership.RemoveMember: "remove " + c.Entry.String(), membership.AddLearner: "add " + c.Host, membership.StartMember: "start " + c.Host, membership.PromoteMember: "promote " + c.Host}[c.Action]
+		if c.Late {
 			text += " in the end"
 		}
-		told = append(told, text+" ("+names(c.list)+")")
+		told = append(told, text+" ("+names(c.List)+")")
 	}
 	return told
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/templates"
 )
@@ -18,7 +19,7 @@ func (d *Delta) asFound(step Step, facts fact.Set) (Step, fact.Set) {
 	case bootstrapID:
 		return d.bootstrap(step, facts)
 	case EtcdUnit:
-		if d.memberStep(clearData, step.Host) != nil {
+		if d.memberStep(membership.ClearData, step.Host) != nil {
 			return step, withoutEtcd(facts)
 		}
 	}
@@ -44,8 +45,8 @@ func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
 		return step, facts
 	}
 	content := []byte(nil)
-	if joins := d.memberStep(startMember, step.Host); joins != nil {
-		content = templates.New().Render(bootstrapFile[1:], bootstrapFlags(d.Plan.Inventory, initialCluster(joins.list), "existing"))
+	if joins := d.memberStep(membership.StartMember, step.Host); joins != nil {
+		content = templates.New().Render(bootstrapFile[1:], bootstrapFlags(d.Plan.Inventory, initialCluster(joins.List), "existing"))
 		if found.SHA256 == file.Digest() { // then its content was not fetched
 			found.Content, found.HasContent = []byte(file.Content), true
 		} else if found.SHA256 == resource.SHA256(content) {
@@ -77,9 +78,9 @@ func initialCluster(list resource.EtcdList) string {
 }
 
 // memberStep is what is to be done about the member on a host, nil if it is not.
-func (d *Delta) memberStep(action memberAction, host string) *memberChange {
+func (d *Delta) memberStep(action membership.Action, host string) *membership.Change {
 	for i := range d.members {
-		if c := &d.members[i]; c.action == action && c.host == host {
+		if c := &d.members[i]; c.Action == action && c.Host == host {
 			return c
 		}
 	}
@@ -89,10 +90,10 @@ func (d *Delta) memberStep(action memberAction, host string) *memberChange {
 // MovesInEtcd reports whether the member on a host joins etcd or leaves it: it
 // may then be listed or not, with a vote or without.
 func (d *Delta) MovesInEtcd(host string) bool {
-	return slices.ContainsFunc(d.members, func(c memberChange) bool { return c.host == host && c.host != "" })
+	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Host == host && c.Host != "" })
 }
 
 // removesLate reports whether a member is removed that serves until then.
 func (d *Delta) removesLate(r resource.EtcdRemoval) bool {
-	return slices.ContainsFunc(d.members, func(c memberChange) bool { return c.late && c.entry.ID == r.Entry.ID })
+	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
 }

@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -58,48 +59,48 @@ func (d *Delta) encrypt(o order) []Item {
 
 // add brings one change among the items; what a host has in the end is an item
 // already.
-func (k *keyOrder) add(c keyChange) {
+func (k *keyOrder) add(c keyring.Change) {
 	wanted := len(k.delta.Plan.keyring) > 0
-	if c.stage != stageRead && wanted && !k.crossed {
+	if c.Stage != keyring.StageRead && wanted && !k.crossed {
 		k.crossed = true
 		k.last = slices.Concat(k.last, k.reads, k.pods, k.delta.apiServerGates())
 	}
-	switch c.stage {
-	case stageRewrite:
-		key := k.delta.Plan.keyring.Of(c.resource)[0]
-		found, err := k.delta.Observed.Cluster.Stored(c.resource)
-		k.put(Cluster, resource.Rewrite{Resource: c.resource, Key: key, Found: describeStored(found, err == nil)})
-	case stageDrop:
-		item := k.items[NewStepID(c.host, resource.EncryptionConfig{Path: encryptionFile}.ID())]
+	switch c.Stage {
+	case keyring.StageRewrite:
+		key := k.delta.Plan.keyring.Of(c.Resource)[0]
+		found, err := k.delta.Observed.Cluster.Stored(c.Resource)
+		k.put(Cluster, resource.Rewrite{Resource: c.Resource, Key: key, Found: keyring.DescribeStored(found, err == nil)})
+	case keyring.StageDrop:
+		item := k.items[NewStepID(c.Host, resource.EncryptionConfig{Path: encryptionFile}.ID())]
 		if item == nil {
 			return
 		}
 		config, _ := item.Step.Resource.(resource.EncryptionConfig)
-		config.Before, config.Read = c.before, true
+		config.Before, config.Read = c.Before, true
 		item.Step.Resource = config
-		item.Change.Fields = config.Keyring.Changes(c.before)
+		item.Change.Fields = config.Keyring.Changes(c.Before)
 		k.order.wait(item.Step.ID(), k.last...)
 		k.last = []StepID{item.Step.ID()}
 	default:
-		id := NewStepID(c.host, resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile}, Stage: string(c.stage)}.ID())
-		k.put(c.host, resource.EncryptionStage{
-			EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: c.after, Before: c.before, Read: k.readsAnew(c)},
-			Stage:            string(c.stage), Reason: reasonOf(c),
+		id := NewStepID(c.Host, resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile}, Stage: string(c.Stage)}.ID())
+		k.put(c.Host, resource.EncryptionStage{
+			EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: c.After, Before: c.Before, Read: k.readsAnew(c)},
+			Stage:            string(c.Stage), Reason: reasonOf(c),
 		})
-		if c.stage == stageRead && wanted {
+		if c.Stage == keyring.StageRead && wanted {
 			k.reads = append(k.reads, id)
-			k.order.wait(serverStep(c.host), id)
+			k.order.wait(serverStep(c.Host), id)
 		}
 	}
 }
 
 // readsAnew reports whether an API server reads the file in that stage without being
 // started anew.
-func (k *keyOrder) readsAnew(c keyChange) bool {
-	if c.stage != stageRead || len(k.delta.Plan.keyring) == 0 {
+func (k *keyOrder) readsAnew(c keyring.Change) bool {
+	if c.Stage != keyring.StageRead || len(k.delta.Plan.keyring) == 0 {
 		return true
 	}
-	item := k.items[serverStep(c.host)]
+	item := k.items[serverStep(c.Host)]
 	return item != nil && !isWritten(item.Change.Action)
 }
 
@@ -108,11 +109,11 @@ func isWritten(a resource.Action) bool {
 	return slices.Contains([]resource.Action{resource.Create, resource.Update, resource.Replace, resource.Deferred}, a)
 }
 
-func reasonOf(c keyChange) resource.Reason {
+func reasonOf(c keyring.Change) resource.Reason {
 	switch {
-	case c.before != nil && c.before.Equal(c.after):
+	case c.Before != nil && c.Before.Equal(c.After):
 		return resource.Reason{Cause: resource.Unknown, Text: "the API server was not seen to have read it as it is"}
-	case c.stage == stageWrite:
+	case c.Stage == keyring.StageWrite:
 		return resource.Reason{Cause: resource.Follows, Text: "every API server can read it by then"}
 	}
 	return resource.Reason{Cause: resource.Intent, Text: "before any API server writes with another key, all can read it"}

@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -25,7 +26,7 @@ func (d *Delta) changeMembers(o order, gone []Item) []Item {
 	items := d.byStep()
 	for _, item := range d.Items {
 		id := item.Step.ID()
-		if item.Step.Resource.ID() != EtcdUnit || !item.Change.Changes() || d.memberStep(startMember, item.Step.Host) != nil {
+		if item.Step.Resource.ID() != EtcdUnit || !item.Change.Changes() || d.memberStep(membership.StartMember, item.Step.Host) != nil {
 			continue
 		}
 		if serves(item.Step.Resource, d.Observed.Facts(item.Step.Host)) {
@@ -37,31 +38,31 @@ func (d *Delta) changeMembers(o order, gone []Item) []Item {
 	var steps []Item
 	last := down
 	for _, c := range d.members {
-		unit := NewStepID(c.host, EtcdUnit)
+		unit := NewStepID(c.Host, EtcdUnit)
 		step := Step{Host: Cluster}
 		var after []StepID
-		switch c.action {
-		case startMember:
+		switch c.Action {
+		case membership.StartMember:
 			o.wait(unit, last...)
 			last = []StepID{unit}
 			continue
-		case clearData:
-			step = Step{Host: c.host, Resource: resource.EtcdData{Directory: memberDirectory(d.Plan.Inventory), Unit: etcdUnit, Reason: c.reason}}
-		case addLearner:
-			step.Resource = resource.EtcdLearner{Entry: c.entry, List: c.list}
+		case membership.ClearData:
+			step = Step{Host: c.Host, Resource: resource.EtcdData{Directory: memberDirectory(d.Plan.Inventory), Unit: etcdUnit, Reason: c.Reason}}
+		case membership.AddLearner:
+			step.Resource = resource.EtcdLearner{Entry: c.Entry, List: c.List}
 			after = d.readyToStart(items[unit])
-		case promoteMember:
-			step.Resource = resource.EtcdVoter{Entry: c.entry, List: c.list}
+		case membership.PromoteMember:
+			step.Resource = resource.EtcdVoter{Entry: c.Entry, List: c.List}
 			if !slices.Contains(up, unit) { // else it was started by an apply before
 				after = []StepID{unit}
 			}
-		case removeMember:
-			step.Resource = resource.EtcdRemoval{Entry: c.entry, List: c.list, Reason: c.reason}
-			if c.late {
+		case membership.RemoveMember:
+			step.Resource = resource.EtcdRemoval{Entry: c.Entry, List: c.List, Reason: c.Reason}
+			if c.Late {
 				after = slices.Concat(up, d.learnsOfMembers())
 			}
 		}
-		if !c.late {
+		if !c.Late {
 			o.wait(NewStepID(Cluster, etcdGateID), step.ID())
 			for _, id := range up {
 				o.wait(id, step.ID())
@@ -75,7 +76,7 @@ func (d *Delta) changeMembers(o order, gone []Item) []Item {
 		}
 		steps = append(steps, Item{&step, &change})
 		last = []StepID{step.ID()}
-		if c.action == removeMember {
+		if c.Action == membership.RemoveMember {
 			for _, orphan := range gone {
 				if orphan.Step.ID() == unit {
 					o.wait(unit, step.ID())

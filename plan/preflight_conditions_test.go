@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/membership"
 )
 
 func TestConditionsAreDocumented(t *testing.T) {
@@ -208,22 +209,22 @@ func TestForwarding(t *testing.T) {
 
 // TestEarlierCluster: whose data is in the way is told by what most members have.
 func TestEarlierCluster(t *testing.T) {
-	memberHosts := func(clusters ...uint64) []memberHost {
-		var memberHosts []memberHost
+	memberHosts := func(clusters ...uint64) []membership.Host {
+		var memberHosts []membership.Host
 		for i, id := range clusters {
-			memberHosts = append(memberHosts, memberHost{host: []string{"shaolin", "wudang", "emei"}[i], wanted: true, directory: "/var/lib/etcd/member", whose: fact.EtcdData{MemberID: id * 10, ClusterID: id}})
+			memberHosts = append(memberHosts, membership.Host{Host: []string{"shaolin", "wudang", "emei"}[i], Wanted: true, Directory: "/var/lib/etcd/member", Whose: fact.EtcdData{MemberID: id * 10, ClusterID: id}})
 		}
 		return memberHosts
 	}
 	for _, tt := range []struct {
 		name        string
-		memberHosts []memberHost
+		memberHosts []membership.Host
 		answering   uint64
 		revision    int64
 		want        []string
 	}{
 		{"one cluster", memberHosts(7, 7, 7), 7, 1, nil},
-		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // for planMembers
+		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // for membership.Plan
 		{"the earlier one answers", memberHosts(8, 7, 7), 8, 1, []string{"shaolin: its etcd goes on with the data of an earlier cluster; wudang and emei have begun another one together"}},
 		{"it was restored, and lost machines come back", memberHosts(8, 7, 7), 8, RevisionBump + 5000, nil},
 		{"members that are new", memberHosts(8, 0, 0), 8, 1, nil},

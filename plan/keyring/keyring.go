@@ -1,4 +1,5 @@
-package plan
+// Package keyring plans how the keys with which API servers encrypt are changed, in stages.
+package keyring
 
 import (
 	"slices"
@@ -8,69 +9,69 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyholder is a master, and with what its API server reads and writes what is stored
+// Holder is a master, and with what its API server reads and writes what is stored
 // in etcd.
-type keyholder struct {
-	host string
-	// living: it has an API server, if perhaps one that is down. One that is still to
+type Holder struct {
+	Host string
+	// Living: it has an API server, if perhaps one that is down. One that is still to
 	// come reads the file when it starts.
-	living bool
-	// runs: its API server is started with the file, and reads it anew when it changes.
-	runs   bool
-	exists bool // the file
-	ring   resource.Keyring
-	seen   bool // the API server was seen to have read the file as it is
+	Living bool
+	// Runs: its API server is started with the file, and reads it anew when it changes.
+	Runs   bool
+	Exists bool // the file
+	Ring   resource.Keyring
+	Seen   bool // the API server was seen to have read the file as it is
 }
 
 // keyStage is a stage on the way from some keys to others.
 type keyStage string
 
 const (
-	stageRead    keyStage = "read"    // an API server learns to read with all keys that are needed
-	stageWrite   keyStage = "write"   // it writes with the wanted ones
-	stageRewrite keyStage = "rewrite" // all objects of a resource are stored anew
-	stageDrop    keyStage = "drop"    // it forgets the others
+	StageRead    keyStage = "read"    // an API server learns to read with all keys that are needed
+	StageWrite   keyStage = "write"   // it writes with the wanted ones
+	StageRewrite keyStage = "rewrite" // all objects of a resource are stored anew
+	StageDrop    keyStage = "drop"    // it forgets the others
 )
 
-// keyChange is one step on that way.
-type keyChange struct {
-	stage         keyStage
-	host          string           // "" where objects are rewritten
-	before, after resource.Keyring // before is nil where there is no file
-	resource      string           // of objects that are rewritten
+// Change is one step on that way.
+type Change struct {
+	Stage         keyStage
+	Host          string           // "" where objects are rewritten
+	Before, After resource.Keyring // before is nil where there is no file
+	Resource      string           // of objects that are rewritten
 }
 
 // storedIn tells how the objects of a resource lie in etcd; false if it is not known.
 type storedIn func(resource string) (fact.Stored, bool)
 
-// planKeyrings computes how the keys of API servers become the wanted ones, so that at
+// Plan computes how the keys of API servers become the wanted ones, so that at
 // each moment every API server can read whatever any of them writes or wrote:
 // first all of them learn to read with the wanted keys, then they write with them,
 // then all objects are rewritten, and when etcd holds nothing else the other keys go.
 // Nothing is remembered of how far a change got: the API servers' files and what lies
 // in etcd say so, and a change that was killed, or overtaken by another one, is taken
 // further from there. No encryption is a key among others (resource.InTheClear).
-func planKeyrings(holders []keyholder, wanted resource.Keyring, stored storedIn) []keyChange {
+func Plan(holders []Holder, wanted resource.Keyring, stored storedIn) []Change {
 	p := keyPlanner{holders: slices.Clone(holders), wanted: wanted, stored: stored}
 	if !p.needed() {
 		return nil
 	}
-	p.stage(stageRead, p.readable)
-	p.stage(stageWrite, p.written)
+	p.stage(StageRead, p.readable)
+	p.stage(StageWrite, p.written)
 	p.rewrite()
 	if len(wanted) > 0 { // else the file goes, when no API server is started with it
-		p.stage(stageDrop, func(name string, _ []resource.StorageKey) []resource.StorageKey { return wanted[name] })
+		p.stage(StageDrop, func(name string, _ []resource.StorageKey) []resource.StorageKey { return wanted[name] })
 	}
 	return p.changes
 }
 
-// keyPlanner is the computation of planKeyrings.
+// keyPlanner is the computation of Plan.
 type keyPlanner struct {
-	holders []keyholder
+	holders []Holder
 	wanted  resource.Keyring
 	stored  storedIn
 	names   []string // of all resources
-	changes []keyChange
+	changes []Change
 }
 
 // needed reports whether an API server that lives has other keys than those wanted.
@@ -78,8 +79,8 @@ func (p *keyPlanner) needed() bool {
 	p.names = p.wanted.Resources()
 	needed := false
 	for _, h := range p.holders {
-		p.names = append(p.names, h.ring.Resources()...)
-		needed = needed || h.living && !h.ring.Equal(p.wanted)
+		p.names = append(p.names, h.Ring.Resources()...)
+		needed = needed || h.Living && !h.Ring.Equal(p.wanted)
 	}
 	slices.Sort(p.names)
 	p.names = slices.Compact(p.names)
@@ -87,8 +88,8 @@ func (p *keyPlanner) needed() bool {
 		return false
 	}
 	for i, h := range p.holders {
-		if !h.living || h.runs && !h.exists { // it gets what the others have
-			p.holders[i].ring = p.known()
+		if !h.Living || h.Runs && !h.Exists { // it gets what the others have
+			p.holders[i].Ring = p.known()
 		}
 	}
 	return true
@@ -97,37 +98,37 @@ func (p *keyPlanner) needed() bool {
 // known is what an API server has that has a file.
 func (p *keyPlanner) known() resource.Keyring {
 	for _, h := range p.holders {
-		if h.living && (h.exists || !h.runs) {
-			return h.ring
+		if h.Living && (h.Exists || !h.Runs) {
+			return h.Ring
 		}
 	}
 	return resource.Keyring{}
 }
 
-// stage gives each holder what it has in a stage, if that is something else than
+// Stage gives each holder what it has in a stage, if that is something else than
 // before, or if it was not seen to have read what is there.
 func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource.StorageKey) []resource.StorageKey) {
 	for i := range p.holders {
 		h := &p.holders[i]
-		if h.living && !h.runs && len(p.wanted) == 0 {
+		if h.Living && !h.Runs && len(p.wanted) == 0 {
 			continue // it has no use for the file any more
 		}
 		after := resource.Keyring{}
 		for _, name := range p.names {
-			if ring := keys(name, h.ring.Of(name)); len(ring) > 1 || len(ring) == 1 && ring[0] != resource.InTheClear() {
+			if ring := keys(name, h.Ring.Of(name)); len(ring) > 1 || len(ring) == 1 && ring[0] != resource.InTheClear() {
 				after[name] = ring
 			}
 		}
-		look := stage == stageRead && (!h.exists && (!h.living || h.runs) || h.exists && h.runs && !h.seen)
-		if after.Equal(h.ring) && !look {
+		look := stage == StageRead && (!h.Exists && (!h.Living || h.Runs) || h.Exists && h.Runs && !h.Seen)
+		if after.Equal(h.Ring) && !look {
 			continue
 		}
-		change := keyChange{stage: stage, host: h.host, after: after}
-		if h.exists {
-			change.before = h.ring
+		change := Change{Stage: stage, Host: h.Host, After: after}
+		if h.Exists {
+			change.Before = h.Ring
 		}
 		p.changes = append(p.changes, change)
-		h.ring, h.exists = after, true
+		h.Ring, h.Exists = after, true
 	}
 }
 
@@ -138,7 +139,7 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource.StorageKey {
 	need := []resource.StorageKey{p.key(name)}
 	for _, h := range p.holders {
-		keys := h.ring.Of(name)
+		keys := h.Ring.Of(name)
 		if p.settled(name) {
 			keys = keys[:1]
 		}
@@ -169,10 +170,10 @@ func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.
 func (p *keyPlanner) rewrite() {
 	for _, name := range p.names {
 		key := p.key(name)
-		if slices.ContainsFunc(p.holders, func(h keyholder) bool {
-			return slices.ContainsFunc(h.ring.Of(name), func(other resource.StorageKey) bool { return !other.Is(key) })
+		if slices.ContainsFunc(p.holders, func(h Holder) bool {
+			return slices.ContainsFunc(h.Ring.Of(name), func(other resource.StorageKey) bool { return !other.Is(key) })
 		}) {
-			p.changes = append(p.changes, keyChange{stage: stageRewrite, resource: name})
+			p.changes = append(p.changes, Change{Stage: StageRewrite, Resource: name})
 		}
 	}
 }
@@ -186,23 +187,23 @@ func (p *keyPlanner) settled(name string) bool {
 	return known && found.All(p.key(name).Prefix())
 }
 
-// describeStored says how objects lie in etcd.
-func describeStored(found fact.Stored, known bool) string {
+// DescribeStored says how objects lie in etcd.
+func DescribeStored(found fact.Stored, known bool) string {
 	switch {
 	case !known:
 		return "not known"
 	case found.Count == 0:
 		return "none"
-	case found.First == found.Last || !encrypted(found.First) && !encrypted(found.Last):
-		return storedUnder(found.First)
+	case found.First == found.Last || !Encrypted(found.First) && !Encrypted(found.Last):
+		return StoredUnder(found.First)
 	}
-	return storedUnder(found.First) + " and " + storedUnder(found.Last)
+	return StoredUnder(found.First) + " and " + StoredUnder(found.Last)
 }
 
-func encrypted(prefix string) bool { return strings.HasPrefix(prefix, fact.EncryptedPrefix) }
+func Encrypted(prefix string) bool { return strings.HasPrefix(prefix, fact.EncryptedPrefix) }
 
-// storedUnder names a prefix: "under secretbox key 2026-11".
-func storedUnder(prefix string) string {
+// StoredUnder names a prefix: "under secretbox key 2026-11".
+func StoredUnder(prefix string) string {
 	rest, ok := strings.CutPrefix(prefix, fact.EncryptedPrefix)
 	if !ok {
 		return "in the clear"

@@ -1,4 +1,5 @@
-package plan
+// Package membership plans how etcd's members come and go, so that it keeps its quorum.
+package membership
 
 import (
 	"fmt"
@@ -9,53 +10,59 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// memberHost is a host of the inventory that is a member of etcd, or is to be one.
-type memberHost struct {
-	host    string
-	peerURL string
-	wanted  bool // it has the role `etcd`; else its member is to leave
-	planned bool // it is in the plan and was reached: it may be changed
-	leftOut bool // by -limit
-	data    bool // it has a member's data
-	whose   fact.EtcdData
-	told    bool // whose is known, or known not to be told by the data
-	runs    bool // its etcd.service runs or tries to
-	// elsewhere is the data directory that its etcd was configured with last, where
+// Host is a host of the inventory that is a member of etcd, or is to be one.
+type Host struct {
+	Host    string
+	PeerURL string
+	Wanted  bool // it has the role `etcd`; else its member is to leave
+	Planned bool // it is in the plan and was reached: it may be changed
+	LeftOut bool // by -limit
+	Data    bool // it has a member's data
+	Whose   fact.EtcdData
+	Told    bool // whose is known, or known not to be told by the data
+	Runs    bool // its etcd.service runs or tries to
+	// Elsewhere is the data directory that its etcd was configured with last, where
 	// that is another one.
-	elsewhere string
-	directory string // where its data lies, or would
+	Elsewhere string
+	Directory string // where its data lies, or would
 }
 
 // holds reports whether a host has the data of a member. Data that could not be
 // looked into counts as that of whoever is listed there.
-func (s memberHost) holds(m fact.EtcdMember) bool {
-	return s.data && (!s.told || s.whose.MemberID == m.ID)
+func (s Host) holds(m fact.EtcdMember) bool {
+	return s.Data && (!s.Told || s.Whose.MemberID == m.ID)
 }
 
-// memberAction is what one step does about a member.
-type memberAction int
+// Action is what one step does about a member.
+type Action int
 
 const (
-	clearData     memberAction = iota // stop the unit, and move aside what it has of another member
-	removeMember                      // take it off the list
-	addLearner                        // put it on the list, without a vote
-	startMember                       // have its unit start with the list as it then is
-	promoteMember                     // give it its vote
+	ClearData     Action = iota // stop the unit, and move aside what it has of another member
+	RemoveMember                // take it off the list
+	AddLearner                  // put it on the list, without a vote
+	StartMember                 // have its unit start with the list as it then is
+	PromoteMember               // give it its vote
 )
 
-// memberChange is one step on the way from etcd's list of members to that of
+// Change is one step on the way from etcd's list of members to that of
 // the inventory.
-type memberChange struct {
-	action memberAction
-	host   string // of the inventory, "" for none
-	entry  resource.EtcdEntry
-	list   resource.EtcdList // just before
-	reason resource.Reason
-	// late changes wait until nobody needs the member any more.
-	late bool
+type Change struct {
+	Action Action
+	Host   string // of the inventory, "" for none
+	Entry  resource.EtcdEntry
+	List   resource.EtcdList // just before
+	Reason resource.Reason
+	// Late changes wait until nobody needs the member any more.
+	Late bool
 }
 
-// planMembers computes how etcd's list of members becomes that of the
+// Problem is why the members can't be changed.
+type Problem struct {
+	Host          string // "" where it is one of the whole cluster
+	Summary, Hint string
+}
+
+// Plan computes how etcd's list of members becomes that of the
 // inventory: one change at a time, in an order in which a quorum is kept at each
 // moment. What can't be done so is a problem, and then nothing is done.
 //
@@ -67,7 +74,7 @@ type memberChange struct {
 //
 // A member that was listed and has not joined yet is taken further from where
 // it stands: so an apply that was killed is resumed.
-func planMembers(memberHosts []memberHost, found fact.EtcdMembers, etcdctl string) ([]memberChange, []Problem) {
+func Plan(memberHosts []Host, found fact.EtcdMembers, etcdctl string) ([]Change, []Problem) {
 	c := memberPlanner{etcdctl: etcdctl, found: found, memberHosts: memberHosts, at: hostsOf(memberHosts, found)}
 	c.sort()
 	if len(c.problems) > 0 || !c.changes() {
@@ -83,17 +90,17 @@ func planMembers(memberHosts []memberHost, found fact.EtcdMembers, etcdctl strin
 // hostsOf finds the host of each listed member, by its place in the list: the
 // host that has its data, else the one that it is reached at, else the one
 // that has its name; -1 for none.
-func hostsOf(memberHosts []memberHost, found fact.EtcdMembers) []int {
+func hostsOf(memberHosts []Host, found fact.EtcdMembers) []int {
 	at := make([]int, len(found.Members))
 	for i := range at {
 		at[i] = -1
 	}
-	for _, fits := range []func(memberHost, fact.EtcdMember) bool{
-		func(s memberHost, m fact.EtcdMember) bool {
-			return s.whose.Known() && s.whose.MemberID == m.ID && s.whose.ClusterID == found.ClusterID
+	for _, fits := range []func(Host, fact.EtcdMember) bool{
+		func(s Host, m fact.EtcdMember) bool {
+			return s.Whose.Known() && s.Whose.MemberID == m.ID && s.Whose.ClusterID == found.ClusterID
 		},
-		func(s memberHost, m fact.EtcdMember) bool { return slices.Contains(m.PeerURLs, s.peerURL) },
-		func(s memberHost, m fact.EtcdMember) bool { return s.host == m.Name },
+		func(s Host, m fact.EtcdMember) bool { return slices.Contains(m.PeerURLs, s.PeerURL) },
+		func(s Host, m fact.EtcdMember) bool { return s.Host == m.Name },
 	} {
 		for i, m := range found.Members {
 			for j, s := range memberHosts {
@@ -106,11 +113,11 @@ func hostsOf(memberHosts []memberHost, found fact.EtcdMembers) []int {
 	return at
 }
 
-// memberPlanner is the computation of planMembers.
+// memberPlanner is the computation of Plan.
 type memberPlanner struct {
 	etcdctl     string // how people ask etcd, for hints
 	found       fact.EtcdMembers
-	memberHosts []memberHost
+	memberHosts []Host
 	at          []int // the host of each listed member, -1 for none
 
 	dead     []int  // listed members that can't serve any more, by their place in the list
@@ -122,7 +129,7 @@ type memberPlanner struct {
 	reasons  map[int]string
 
 	list     resource.EtcdList
-	steps    []memberChange
+	steps    []Change
 	problems []Problem
 }
 
@@ -143,11 +150,11 @@ func (c *memberPlanner) sort() {
 		}
 		s := c.memberHosts[c.at[i]]
 		switch {
-		case !s.wanted && s.leftOut:
+		case !s.Wanted && s.LeftOut:
 			c.leftOut(s, "leaves etcd")
-		case !s.wanted && (!m.Healthy || m.Learner):
+		case !s.Wanted && (!m.Healthy || m.Learner):
 			c.departed = append(c.departed, i)
-		case !s.wanted:
+		case !s.Wanted:
 			c.leaving = append(c.leaving, i)
 		default:
 			c.stays(i, m, s)
@@ -155,21 +162,21 @@ func (c *memberPlanner) sort() {
 	}
 	for j, s := range c.memberHosts {
 		switch {
-		case !s.wanted:
-		case s.whose.Known() && c.found.ClusterID != 0 && s.whose.ClusterID != c.found.ClusterID:
-			c.problem(s.host, fmt.Sprintf("has the data of another etcd in %s: that of cluster %x, and this one is %x", s.directory, s.whose.ClusterID, c.found.ClusterID),
-				fmt.Sprintf("if nobody needs it any more, move it aside on the host and plan again:\nsystemctl stop etcd; mv %[1]s %[1]s.other", s.directory))
+		case !s.Wanted:
+		case s.Whose.Known() && c.found.ClusterID != 0 && s.Whose.ClusterID != c.found.ClusterID:
+			c.problem(s.Host, fmt.Sprintf("has the data of another etcd in %s: that of cluster %x, and this one is %x", s.Directory, s.Whose.ClusterID, c.found.ClusterID),
+				fmt.Sprintf("if nobody needs it any more, move it aside on the host and plan again:\nsystemctl stop etcd; mv %[1]s %[1]s.other", s.Directory))
 		case slices.Contains(c.at, j):
-		case s.leftOut:
+		case s.LeftOut:
 			c.leftOut(s, "is to become a member of etcd")
-		case s.planned:
+		case s.Planned:
 			c.joining = append(c.joining, j)
 		}
 	}
 }
 
-func (c *memberPlanner) leftOut(s memberHost, what string) {
-	c.problem(s.host, fmt.Sprintf("%s, and -limit leaves the host out", what),
+func (c *memberPlanner) leftOut(s Host, what string) {
+	c.problem(s.Host, fmt.Sprintf("%s, and -limit leaves the host out", what),
 		"add it to -limit, or give the role `etcd` to the hosts that have it in etcd's own list: "+nameMembers(c.found.Members))
 }
 
@@ -177,36 +184,36 @@ func (c *memberPlanner) leftOut(s memberHost, what string) {
 func (c *memberPlanner) unknown(m fact.EtcdMember) {
 	name := entryOf(m).String()
 	if m.Learner {
-		c.problem(Cluster, fmt.Sprintf("%s is being added to etcd by somebody else: it is listed without a vote, and no host of the inventory is reached there", name),
+		c.problem("", fmt.Sprintf("%s is being added to etcd by somebody else: it is listed without a vote, and no host of the inventory is reached there", name),
 			fmt.Sprintf("wait until that is done and add the host to the inventory; or, if nobody is at it any more, take the member off etcd's list:\n%s member remove %x", c.etcdctl, m.ID))
 		return
 	}
-	c.problem(Cluster, fmt.Sprintf("%s is a member of etcd and not one in the inventory; its members are %s", name, nameMembers(c.found.Members)),
+	c.problem("", fmt.Sprintf("%s is a member of etcd and not one in the inventory; its members are %s", name, nameMembers(c.found.Members)),
 		fmt.Sprintf("add its host to the inventory, with the role `etcd` or without; or take it off etcd's list on a member that stays:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
 // stays says how a listed member stands whose host has the role.
-func (c *memberPlanner) stays(i int, m fact.EtcdMember, s memberHost) {
+func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	served := len(m.ClientURLs) > 0
-	moved := !slices.Contains(m.PeerURLs, s.peerURL)
+	moved := !slices.Contains(m.PeerURLs, s.PeerURL)
 	switch {
-	case moved && (!s.planned || s.holds(m)):
-		c.problem(s.host, fmt.Sprintf("is known to etcd as %s, the inventory says %s", strings.Join(m.PeerURLs, ", "), s.peerURL),
-			fmt.Sprintf("put the address back; or, once the host has the new one, tell etcd of it on a member that stays:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.peerURL))
-	case !s.planned:
+	case moved && (!s.Planned || s.holds(m)):
+		c.problem(s.Host, fmt.Sprintf("is known to etcd as %s, the inventory says %s", strings.Join(m.PeerURLs, ", "), s.PeerURL),
+			fmt.Sprintf("put the address back; or, once the host has the new one, tell etcd of it on a member that stays:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
+	case !s.Planned:
 	case s.holds(m):
-		c.live[i] = m.Healthy || !s.runs // what is down is started first
+		c.live[i] = m.Healthy || !s.Runs // what is down is started first
 		if m.Learner || !served && m.Name == "" {
 			c.begun = append(c.begun, i)
 		}
-	case s.elsewhere != "" && !s.data:
-		c.problem(s.host, fmt.Sprintf("has its data of etcd in %s, the inventory says %s", s.elsewhere, s.directory),
+	case s.Elsewhere != "" && !s.Data:
+		c.problem(s.Host, fmt.Sprintf("has its data of etcd in %s, the inventory says %s", s.Elsewhere, s.Directory),
 			"change `data_dir` back; or move the data while etcd is stopped, one member at a time, before you plan again")
 	case served || moved:
 		c.dead, c.live[i] = append(c.dead, i), false
-		c.reasons[i] = "its data is gone: " + s.directory + " is not there"
-		if s.data {
-			c.reasons[i] = "its data is gone: " + s.directory + " is " + s.others()
+		c.reasons[i] = "its data is gone: " + s.Directory + " is not there"
+		if s.Data {
+			c.reasons[i] = "its data is gone: " + s.Directory + " is " + s.others()
 		}
 	default:
 		c.begun, c.live[i] = append(c.begun, i), false
@@ -214,11 +221,11 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s memberHost) {
 }
 
 // others says whose data a host has.
-func (s memberHost) others() string {
-	if !s.whose.Known() {
+func (s Host) others() string {
+	if !s.Whose.Known() {
 		return "without a log that says whose it is"
 	}
-	return fmt.Sprintf("that of member %x, which is not on etcd's list", s.whose.MemberID)
+	return fmt.Sprintf("that of member %x, which is not on etcd's list", s.Whose.MemberID)
 }
 
 // changes reports whether anything is to be done. Where all members are listed
@@ -254,12 +261,12 @@ func (c *memberPlanner) order() {
 		for _, i := range c.dead {
 			why += fmt.Sprintf("; %s: %s", entryOf(c.found.Members[i]), c.reasons[i])
 		}
-		c.problem(Cluster, serve+why,
+		c.problem("", serve+why,
 			"start the members that have their data; if `data_dir` was changed, change it back; if the others are lost for good, make a new cluster of the last one (docs/operations.md#quorum-is-lost)")
 		return
 	}
 	if len(away) > 0 && len(c.joining)+len(c.dead) > 0 {
-		c.problem(Cluster, fmt.Sprintf("%s does not serve; etcd adds members only while all others do", strings.Join(away, ", ")),
+		c.problem("", fmt.Sprintf("%s does not serve; etcd adds members only while all others do", strings.Join(away, ", ")),
 			"bring it back first; or, if it is gone for good, give its role `etcd` to another host")
 		return
 	}
@@ -307,7 +314,7 @@ func (c *memberPlanner) order() {
 	for _, i := range c.leaving {
 		voters, live = voters-1, live-1
 		if 2*live <= voters {
-			c.problem(Cluster, fmt.Sprintf("%s can't leave etcd: of the %d members that stay %d would serve, and %d are needed; %s", entryOf(c.found.Members[i]), voters, max(live, 0), voters/2+1, serve),
+			c.problem("", fmt.Sprintf("%s can't leave etcd: of the %d members that stay %d would serve, and %d are needed; %s", entryOf(c.found.Members[i]), voters, max(live, 0), voters/2+1, serve),
 				"bring the other members back first, or leave the role `etcd` with more hosts that serve")
 			return
 		}
@@ -328,57 +335,57 @@ func (c *memberPlanner) position(id uint64) int {
 	return slices.IndexFunc(c.list, func(e resource.EtcdEntry) bool { return e.ID == id })
 }
 
-func (c *memberPlanner) step(s memberChange) {
-	s.list = slices.Clone(c.list)
+func (c *memberPlanner) step(s Change) {
+	s.List = slices.Clone(c.list)
 	c.steps = append(c.steps, s)
 }
 
 // clear has a host that joins begin without what it has of another member, and
 // without a process that may try to go on with it.
-func (c *memberPlanner) clear(s memberHost) {
+func (c *memberPlanner) clear(s Host) {
 	text := "etcd runs without it"
-	if s.data {
+	if s.Data {
 		text = "it is " + s.others()
 	}
-	if s.data || s.runs {
-		c.step(memberChange{action: clearData, host: s.host, reason: resource.Reason{Cause: resource.Follows, Text: text}})
+	if s.Data || s.Runs {
+		c.step(Change{Action: ClearData, Host: s.Host, Reason: resource.Reason{Cause: resource.Follows, Text: text}})
 	}
 }
 
 // join takes a member further from where it stands: an entry without an ID is
 // not listed yet.
-func (c *memberPlanner) join(s memberHost, entry resource.EtcdEntry) {
+func (c *memberPlanner) join(s Host, entry resource.EtcdEntry) {
 	listed := c.position(entry.ID)
 	fresh := entry.ID == 0
 	i := slices.IndexFunc(c.found.Members, func(m fact.EtcdMember) bool { return !fresh && m.ID == entry.ID })
 	begun := i >= 0 && s.holds(c.found.Members[i])
-	dead := slices.ContainsFunc(c.steps, func(done memberChange) bool { return done.action == clearData && done.host == s.host })
+	dead := slices.ContainsFunc(c.steps, func(done Change) bool { return done.Action == ClearData && done.Host == s.Host })
 	if !begun && !dead {
 		c.clear(s)
 	}
 	if fresh {
-		entry = resource.EtcdEntry{Name: s.host, PeerURLs: []string{s.peerURL}, Replaces: entry.Replaces}
-		c.step(memberChange{action: addLearner, host: s.host, entry: entry})
+		entry = resource.EtcdEntry{Name: s.Host, PeerURLs: []string{s.PeerURL}, Replaces: entry.Replaces}
+		c.step(Change{Action: AddLearner, Host: s.Host, Entry: entry})
 		entry.Learner = true
 		listed = len(c.list)
 		c.list = append(c.list, entry)
 	}
-	entry.Name = s.host // it may be listed without a name yet
-	c.list[listed].Name = s.host
+	entry.Name = s.Host // it may be listed without a name yet
+	c.list[listed].Name = s.Host
 	if !begun {
-		c.step(memberChange{action: startMember, host: s.host, entry: entry})
+		c.step(Change{Action: StartMember, Host: s.Host, Entry: entry})
 	}
 	if entry.Learner {
-		c.step(memberChange{action: promoteMember, host: s.host, entry: entry})
+		c.step(Change{Action: PromoteMember, Host: s.Host, Entry: entry})
 		c.list[listed].Learner = false
 	}
 }
 
 func (c *memberPlanner) remove(i int, reason resource.Reason, late bool) {
 	m := c.found.Members[i]
-	change := memberChange{action: removeMember, entry: entryOf(m), reason: reason, late: late}
+	change := Change{Action: RemoveMember, Entry: entryOf(m), Reason: reason, Late: late}
 	if c.at[i] >= 0 {
-		change.host = c.memberHosts[c.at[i]].host
+		change.Host = c.memberHosts[c.at[i]].Host
 	}
 	c.step(change)
 	at := c.position(m.ID)
@@ -387,4 +394,14 @@ func (c *memberPlanner) remove(i int, reason resource.Reason, late bool) {
 
 func entryOf(m fact.EtcdMember) resource.EtcdEntry {
 	return resource.EtcdEntry{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, Learner: m.Learner}
+}
+
+// nameMembers lists members by name, or by address where they have none yet.
+func nameMembers(members []fact.EtcdMember) string {
+	var names []string
+	for _, m := range members {
+		names = append(names, entryOf(m).String())
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
 }

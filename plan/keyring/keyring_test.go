@@ -1,0 +1,310 @@
+package keyring
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"pgregory.net/rapid"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+func storageKey(name string) resource.StorageKey {
+	if name == "" {
+		return resource.InTheClear()
+	}
+	return resource.StorageKey{Provider: "secretbox", Name: name, Fingerprint: "of " + name}
+}
+
+// ringOf reads "new,old": keys of secrets, "-" for none.
+func ringOf(text string) resource.Keyring {
+	if text == "" {
+		return nil
+	}
+	ring := resource.Keyring{}
+	if text == "-" {
+		return ring
+	}
+	for name := range strings.SplitSeq(text, ",") {
+		ring["secrets"] = append(ring["secrets"], storageKey(strings.TrimPrefix(name, "clear")))
+	}
+	return ring
+}
+
+func ringText(ring resource.Keyring) string {
+	var words []string
+	for _, key := range ring["secrets"] {
+		words = append(words, key.Name)
+		if key.Name == "" {
+			words[len(words)-1] = "clear"
+		}
+	}
+	return strings.Join(words, ",")
+}
+
+// holderOf reads "a new,old": with "+" in front it runs with the file, with "?" it was
+// not seen to have read it; one without keys has no file, "a new" has no API server.
+func holderOf(text string) Holder {
+	name, keys, _ := strings.Cut(text, " ")
+	h := Holder{Host: strings.TrimLeft(name, "+?*"), Living: !strings.Contains(name, "*"), Runs: strings.Contains(name, "+"), Exists: keys != "", Ring: ringOf(keys)}
+	h.Seen = h.Exists && !strings.Contains(name, "?")
+	return h
+}
+
+func storedAs(first, last string) storedIn {
+	return func(string) (fact.Stored, bool) {
+		return fact.Stored{Count: 2, First: storageKey(first).Prefix(), Last: storageKey(last).Prefix()}, true
+	}
+}
+
+func unknownStored(string) (fact.Stored, bool) { return fact.Stored{}, false }
+
+// What is left to do follows from what is found, wherever an apply was killed.
+func TestKeyStages(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		holders []string
+		wanted  string
+		stored  storedIn
+		want    []string
+	}{
+		{"a first installation", []string{"*a", "*b"}, "new", unknownStored, nil},
+		{"as it is", []string{"+a new", "+b new"}, "new", unknownStored, nil},
+		{"none, none wanted", []string{"a", "b"}, "-", unknownStored, nil},
+
+		{"switched on", []string{"a", "b"}, "new", storedAs("", ""), []string{
+			"read a: clear,new", "read b: clear,new", "write a: new,clear", "write b: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
+		{"one has its file", []string{"a clear,new", "b"}, "new", storedAs("", ""), []string{
+			"read b: clear,new", "write a: new,clear", "write b: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
+		{"one writes", []string{"+a new,clear", "+b clear,new"}, "new", storedAs("", ""), []string{
+			"write b: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
+		{"both write", []string{"+a new,clear", "+b new,clear"}, "new", storedAs("", "new"), []string{
+			"rewrite secrets", "drop a: new", "drop b: new"}},
+		{"written, and not seen to be read", []string{"+a new,clear", "+?b new,clear"}, "new", storedAs("", "new"), []string{
+			"read b: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
+		{"rewritten", []string{"+a new,clear", "+b new,clear"}, "new", storedAs("new", "new"), []string{
+			"rewrite secrets", "drop a: new", "drop b: new"}},
+		{"one has dropped", []string{"+a new", "+b new,clear"}, "new", storedAs("new", "new"), []string{
+			"rewrite secrets", "drop b: new"}},
+		{"one has dropped, and somebody wrote what it can't read", []string{"+a new", "+b new,clear"}, "new", storedAs("", "new"), []string{
+			"read a: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
+		{"a master more", []string{"+a new", "*b"}, "new", unknownStored, nil},
+		{"a master more, meanwhile", []string{"+a old", "*b"}, "new", storedAs("old", "old"), []string{
+			"read a: old,new", "read b: old,new", "write a: new,old", "write b: new,old", "rewrite secrets", "drop a: new", "drop b: new"}},
+
+		{"another key", []string{"+a old"}, "new", storedAs("old", "old"), []string{
+			"read a: old,new", "write a: new,old", "rewrite secrets", "drop a: new"}},
+		{"overtaken by a third", []string{"+a new,old", "+b old,new"}, "third", storedAs("new", "old"), []string{
+			"read a: new,old,third", "read b: old,new,third", "write a: third,new,old", "write b: third,old,new", "rewrite secrets", "drop a: third", "drop b: third"}},
+		{"taken back", []string{"+a new,old", "+b old,new"}, "old", storedAs("new", "old"), []string{
+			"write a: old,new", "rewrite secrets", "drop a: old", "drop b: old"}},
+		{"a file that is gone", []string{"+a", "+b old"}, "new", storedAs("old", "old"), []string{
+			"read a: old,new", "read b: old,new", "write a: new,old", "write b: new,old", "rewrite secrets", "drop a: new", "drop b: new"}},
+
+		{"switched off", []string{"+a new", "+b new"}, "-", storedAs("new", "new"), []string{
+			"read a: new,clear", "read b: new,clear", "write a: clear,new", "write b: clear,new", "rewrite secrets"}},
+		{"one is started without", []string{"a", "+b clear,new"}, "-", storedAs("", ""), []string{"rewrite secrets"}},
+		{"all are", []string{"a", "b"}, "-", storedAs("", ""), nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var holders []Holder
+			for _, text := range tt.holders {
+				holders = append(holders, holderOf(text))
+			}
+			var got []string
+			for _, c := range Plan(holders, ringOf(tt.wanted), tt.stored) {
+				if c.Stage == StageRewrite {
+					got = append(got, "rewrite "+c.Resource)
+				} else {
+					got = append(got, fmt.Sprintf("%s %s: %s", c.Stage, c.Host, ringText(c.After)))
+				}
+			}
+			if diff := cmp.Diff(tt.want, got); diff != "" {
+				t.Errorf("(-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+// keyWorld is API servers with one etcd.
+type keyWorld struct {
+	servers []*keyServer
+	objects map[string][]resource.StorageKey // by resource, with what each was written
+	wanted  resource.Keyring
+}
+
+// keyServer is an API server: what its file holds, and what it has read.
+type keyServer struct {
+	Holder
+	loaded resource.Keyring
+}
+
+func (w *keyWorld) stored(name string) (fact.Stored, bool) {
+	var prefixes []string
+	for _, key := range w.objects[name] {
+		prefixes = append(prefixes, key.Prefix())
+	}
+	if len(prefixes) == 0 {
+		return fact.Stored{}, true
+	}
+	return fact.Stored{Count: int64(len(prefixes)), First: slices.Min(prefixes), Last: slices.Max(prefixes)}, true
+}
+
+// live is what happens all the time: API servers write, start anew, and read their
+// files anew.
+func (w *keyWorld) live(rt *rapid.T) {
+	s := rapid.SampledFrom(w.servers).Draw(rt, "server")
+	switch rapid.IntRange(0, 3).Draw(rt, "event") {
+	case 0:
+		name := rapid.SampledFrom([]string{"secrets", "configmaps"}).Draw(rt, "resource")
+		w.objects[name] = append(w.objects[name], s.loaded.Of(name)[0])
+	case 1, 2:
+		w.reload(s)
+	}
+	for _, s := range w.servers {
+		for name, keys := range w.objects {
+			for _, key := range keys {
+				if !slices.Contains(s.loaded.Of(name), key) {
+					rt.Fatalf("%s reads %s with %v, and one lies under %s", s.Host, name, s.loaded.Of(name), key)
+				}
+			}
+		}
+	}
+}
+
+func (w *keyWorld) reload(s *keyServer) {
+	if s.Runs {
+		s.loaded = s.Ring
+	}
+}
+
+// apply does what a plan says, in the order of Delta.encrypt, and dies where it is
+// told to. It reports whether it came to its end.
+func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
+	on := len(w.wanted) > 0
+	var holders []Holder
+	for _, s := range w.servers {
+		h := s.Holder
+		if !on && !h.Runs {
+			h.Ring, h.Exists = nil, false
+		}
+		holders = append(holders, h)
+	}
+	changes := Plan(holders, w.wanted, w.stored)
+	step := 0
+	next := func() bool {
+		step++
+		w.live(rt)
+		return step != dies
+	}
+	crossed := false
+	cross := func() bool { // API servers are started with the file, or without
+		crossed = true
+		for _, s := range w.servers {
+			if s.Runs != on {
+				s.Runs = on
+				s.loaded = nil
+				w.reload(s)
+			}
+			if !next() {
+				return false
+			}
+		}
+		return true
+	}
+	for _, c := range changes {
+		if on && c.Stage != StageRead && !crossed && !cross() {
+			return false
+		}
+		if c.Stage == StageRewrite {
+			for i := range w.objects[c.Resource] {
+				writer := rapid.SampledFrom(w.servers).Draw(rt, "writer")
+				w.objects[c.Resource][i] = writer.loaded.Of(c.Resource)[0]
+				if !next() {
+					return false
+				}
+			}
+			continue
+		}
+		for _, s := range w.servers {
+			if s.Host != c.Host {
+				continue
+			}
+			s.Ring, s.Exists, s.Seen = c.After, true, false
+			if !next() {
+				return false
+			}
+			w.reload(s)
+			s.Seen = s.Runs
+			if !next() {
+				return false
+			}
+		}
+	}
+	if !crossed && !cross() {
+		return false
+	}
+	for _, s := range w.servers {
+		if !on {
+			s.Ring, s.Exists, s.Seen = nil, false, false
+			continue
+		}
+		s.Ring, s.Exists = w.wanted, true // where nothing changed in stages
+		w.reload(s)
+		s.Seen = true
+	}
+	return true
+}
+
+// Whatever is wanted, and wherever applies die: each API server can read all that lies
+// in etcd, always, and in the end all of it lies as wanted.
+func TestKeysAreNeverMissed(t *testing.T) {
+	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // make test-changes gives another
+		if err := seed.Value.Set("1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rapid.Check(t, func(rt *rapid.T) {
+		w := &keyWorld{objects: map[string][]resource.StorageKey{"secrets": {resource.InTheClear()}, "configmaps": {resource.InTheClear()}}}
+		for i := range rapid.IntRange(1, 3).Draw(rt, "servers") {
+			w.servers = append(w.servers, &keyServer{Holder: Holder{Host: fmt.Sprint("master-", i), Living: true}})
+		}
+		for range rapid.IntRange(1, 8).Draw(rt, "applies") {
+			w.wanted = resource.Keyring{}
+			if key := rapid.SampledFrom([]string{"", "a", "b", "c"}).Draw(rt, "key"); key != "" {
+				w.wanted["secrets"] = []resource.StorageKey{storageKey(key)}
+				if rapid.Bool().Draw(rt, "more") {
+					w.wanted["configmaps"] = w.wanted["secrets"]
+				}
+			}
+			w.apply(rt, rapid.IntRange(0, 40).Draw(rt, "dies"))
+		}
+		if !w.apply(rt, 0) {
+			rt.Fatal("it does not come to its end")
+		}
+		for name, keys := range w.objects {
+			for _, key := range keys {
+				if key != w.wanted.Of(name)[0] {
+					rt.Fatalf("one of %s lies under %s, wanted is %v", name, key, w.wanted)
+				}
+			}
+		}
+		for _, s := range w.servers {
+			if !s.Ring.Equal(w.wanted) || !s.loaded.Equal(w.wanted) {
+				rt.Fatalf("%s has %v and has read %v", s.Host, s.Ring, s.loaded)
+			}
+		}
+		var holders []Holder
+		for _, s := range w.servers {
+			holders = append(holders, s.Holder)
+		}
+		if left := Plan(holders, w.wanted, w.stored); len(left) > 0 {
+			rt.Fatalf("left: %+v", left)
+		}
+	})
+}

@@ -1,0 +1,184 @@
+package plan
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// keyAuthorities are a directory with keys.
+type keyAuthorities struct {
+	authority
+	keys map[string]resource.EncryptionKeyFile
+}
+
+func (a keyAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return a.keys }
+
+// encrypting is a plan of the lab with a key, "" for none.
+func encrypting(t *testing.T, a keyAuthorities, key string) *Plan {
+	t.Helper()
+	inv := load(t, "lab")
+	if key != "" {
+		inv.AtRest = &inventory.AtRest{Provider: inventory.ProviderSecretbox, Resources: []string{"secrets"}, Key: key}
+	}
+	p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, a, operatorFiles(inv))
+	if diags.HasErrors() {
+		t.Fatal(diags)
+	}
+	return p
+}
+
+// encryptedBy is what is observed of a cluster that is as one plan wants it, and is to
+// become as another one does.
+func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.Stored) Observed {
+	t.Helper()
+	observed := becomes(t, a.authority, old, next)
+	for _, s := range old.Steps {
+		pod, ok := s.Resource.(resource.StaticPod)
+		if !ok {
+			continue
+		}
+		key := fact.Key{Kind: fact.KindFile, Name: pod.Path}
+		facts := observed.Hosts[s.Host].Facts
+		found, err := facts.File(pod.Path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ := pod.Render(facts)
+		found.Content, found.HasContent, found.SHA256 = []byte(text), true, resource.SHA256([]byte(text))
+		facts.Put(key, found)
+		record := fact.Record{Files: map[string]string{pod.Path: found.SHA256}}
+		facts.Host.State.Resources[string(pod.ID())] = &record
+	}
+	observed.Cluster.Put(fact.Key{Kind: fact.KindStored, Name: "secrets"}, stored)
+	return observed
+}
+
+// The stages of a change of keys stand among the other steps so that nobody meets what
+// it can't read.
+func TestKeysInOrder(t *testing.T) {
+	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
+	const (
+		file    = "encryption:" + encryptionFile
+		stage   = "encryption-stage:" + encryptionFile
+		server  = "staticpod:/etc/kubernetes/manifests/kube-apiserver.yaml"
+		rewrite = "(cluster)/rewrite:secrets"
+	)
+	for _, tt := range []struct {
+		name, old, new string
+		stored         fact.Stored
+		chains         [][]StepID
+		restarts       bool
+	}{
+		{"on", "", "new", fact.Stored{Count: 3}, [][]StepID{
+			{"shaolin/directory:" + encryptionDirectory, "shaolin/" + stage + "/read", "shaolin/" + server, "shaolin/" + stage + "/write", "wudang/" + stage + "/write",
+				"emei/" + stage + "/write", rewrite, "shaolin/" + file, "wudang/" + file, "emei/" + file},
+			{"emei/" + stage + "/read", "emei/" + server, "(cluster)/gate:apiserver/emei", "shaolin/" + stage + "/write"},
+		}, true},
+		{"another", "old", "new", fact.Stored{Count: 3, First: "k8s:enc:secretbox:v1:old:", Last: "k8s:enc:secretbox:v1:old:"}, [][]StepID{
+			{"shaolin/" + stage + "/read", "wudang/" + stage + "/read", "emei/" + stage + "/read", "shaolin/" + stage + "/write", "wudang/" + stage + "/write",
+				"emei/" + stage + "/write", rewrite, "shaolin/" + file, "wudang/" + file, "emei/" + file},
+		}, false},
+		{"off", "old", "", fact.Stored{Count: 3, First: "k8s:enc:secretbox:v1:old:", Last: "k8s:enc:secretbox:v1:old:"}, [][]StepID{
+			{"shaolin/" + stage + "/read", "emei/" + stage + "/read", "shaolin/" + stage + "/write", "emei/" + stage + "/write", rewrite, "shaolin/" + server, "shaolin/" + file},
+			{rewrite, "emei/" + server, "shaolin/" + file},
+		}, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			old, next := encrypting(t, a, tt.old), encrypting(t, a, tt.new)
+			delta := next.Diff(encryptedBy(t, a, old, next, tt.stored))
+			for _, p := range delta.Problems {
+				t.Errorf("problem: %s: %s", p.Host, p.Summary)
+			}
+			steps := map[StepID]Step{}
+			for _, item := range delta.Items {
+				steps[item.Step.ID()] = *item.Step
+			}
+			order := ordered(t, delta)
+			for _, chain := range tt.chains {
+				for i := range chain {
+					if _, ok := steps[chain[i]]; !ok {
+						t.Errorf("%s is not in the plan", chain[i])
+					} else if i > 0 && !waitsFor(steps, chain[i], chain[i-1], map[StepID]bool{}) {
+						t.Errorf("%s does not wait for %s", chain[i], chain[i-1])
+					}
+				}
+			}
+			if restarts := slices.Contains(order, "wudang/"+server); restarts != tt.restarts {
+				t.Errorf("an API server is started anew: %v", restarts)
+			}
+			if t.Failed() {
+				t.Logf("in order:\n%s", order)
+			}
+		})
+	}
+	t.Run("nothing to do", func(t *testing.T) {
+		p := encrypting(t, a, "old")
+		for _, item := range p.Diff(encryptedBy(t, a, p, p, fact.Stored{})).Items {
+			if strings.Contains(string(item.Step.ID()), "encrypt") && item.Change.Changes() {
+				t.Errorf("%s %s: %v", item.Change.Action, item.Step.ID(), item.Change.Reasons)
+			}
+		}
+	})
+}
+
+// A key that is needed and not there is found before anything is changed.
+func TestLostKeys(t *testing.T) {
+	both := map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}
+	a := keyAuthorities{newAuthority(t), both}
+	under := func(key string) fact.Stored {
+		return fact.Stored{Count: 1, First: "k8s:enc:secretbox:v1:" + key + ":", Last: "k8s:enc:secretbox:v1:" + key + ":"}
+	}
+	for _, tt := range []struct {
+		name, wanted string
+		keys         map[string]resource.EncryptionKeyFile
+		stored       fact.Stored
+		want         string
+	}{
+		{"all are there", "new", both, under("old"), ""},
+		{"the one in use is gone", "old", nil, under("old"), "encryption-old.key is not there, and the API server of shaolin has the secretbox key old"},
+		{"the former one is gone", "new", map[string]resource.EncryptionKeyFile{"new": both["new"]}, under("old"), "encryption-old.key is not there"},
+		{"it is gone, and none is wanted any more", "", nil, under("old"), "encryption-old.key is not there"},
+		{"another one in its place", "old", map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "another", Length: 32}}, under("old"), "encryption-old.key is another key"},
+		{"one that nobody has", "new", both, under("ancient"), "secrets lie in etcd under secretbox key ancient, which no API server has"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			old := encrypting(t, a, "old")
+			next := encrypting(t, keyAuthorities{a.authority, tt.keys}, tt.wanted)
+			delta := next.Diff(encryptedBy(t, a, old, next, tt.stored))
+			var said []string
+			for _, p := range delta.Problems {
+				said = append(said, p.Summary)
+				if p.Hint == "" {
+					t.Errorf("%s: nothing says what to do", p.Summary)
+				}
+			}
+			if text := strings.Join(said, "; "); (text == "") != (tt.want == "") || !strings.Contains(text, tt.want) {
+				t.Errorf("got %q, want %q", text, tt.want)
+			}
+		})
+	}
+	t.Run("a master that -limit leaves out", func(t *testing.T) {
+		old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
+		delta := next.Limit([]string{"shaolin"}).Diff(encryptedBy(t, a, old, next, under("old")))
+		if len(delta.Problems) == 0 || !strings.Contains(delta.Problems[0].Summary, "-limit leaves the host out") {
+			t.Errorf("%+v", delta.Problems)
+		}
+	})
+	t.Run("a master that is away", func(t *testing.T) {
+		old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
+		observed := encryptedBy(t, a, old, next, under("old"))
+		observed.Hosts["emei"] = Observation{Err: errors.New("no route")}
+		delta := next.SkipUnreachable().Diff(observed)
+		for _, item := range delta.Items {
+			if strings.Contains(string(item.Step.ID()), "encrypt") && item.Step.Host != Operator && item.Change.Changes() || item.Step.Resource.ID().Kind() == resource.KindRewrite {
+				t.Errorf("%s is not left for later", item.Step.ID())
+			}
+		}
+	})
+}
