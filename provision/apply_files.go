@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -73,9 +74,8 @@ func labelScript(d resource.Directory) string {
 	fi
 	%s	restorecon -R "$dir"
 fi
-`, alikeScript(shell.Quote(d.Path), shell.Quote(d.Like)))
+`, packages.AlikeScript(shell.Quote(d.Path), shell.Quote(d.Like)))
 }
-
 
 func applyBlock(ctx context.Context, t *task, b resource.Block) (fact.Record, error) {
 	if t.item.Change.Text == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/batch"
+	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -41,20 +42,20 @@ func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record
 }
 
 // install installs packages, and tells each that could not be why.
-func (m *packageManager) install(ctx context.Context, packages []*wantedPackage) error {
+func (m *packageManager) install(ctx context.Context, wanted []*wantedPackage) error {
 	m.busy.Lock()
 	defer m.busy.Unlock()
-	err := installation(packages).run(ctx)
+	err := installation(wanted).run(ctx)
 	exit, ended := errors.AsType[*ssh.ExitError](err)
 	if !ended {
 		return err
 	}
-	for _, p := range packages {
+	for _, p := range wanted {
 		for _, name := range p.names() {
-			p.err = cmp.Or(p.err, explainPackage(name, p.task.label(), exit))
+			p.err = cmp.Or(p.err, packages.Explain(name, p.task.label(), exit))
 		}
-		if e, ok := errors.AsType[*packageError](p.err); ok && e.sources && m.repository != "" {
-			e.hint = "the bundle is the only source of packages: make it again for this inventory, with -packages-from a machine that is as up to date as the host"
+		if m.repository != "" {
+			packages.BlameBundle(p.err)
 		}
 	}
 	return nil
@@ -71,9 +72,9 @@ func (i installation) run(ctx context.Context) error {
 			links = append(links, p.Disables)
 		}
 	}
-	script := aptScript(names, links, t.heldBack())
+	script := packages.APTScript(names, links, t.heldBack())
 	if t.executor.dnf(t.item.Step.Host) {
-		script = dnfScript(names)
+		script = packages.DNFScript(names)
 	}
 	script, err := t.fromBundle(ctx, script)
 	if err != nil {
@@ -82,7 +83,7 @@ func (i installation) run(ctx context.Context) error {
 	for {
 		err := t.machine.Script(ctx, t.label(), script)
 		var exit *ssh.ExitError
-		if !errors.As(err, &exit) || exit.ExitCode != exitBusy {
+		if !errors.As(err, &exit) || exit.ExitCode != packages.ExitBusy {
 			return err
 		}
 		if err := i.awaitLocks(ctx); err != nil {
@@ -99,7 +100,7 @@ func (i installation) awaitLocks(ctx context.Context) error {
 	machine, label := i[0].task.machine, i[0].task.label()
 	holder := "another program that installs packages"
 	for begin := time.Now(); ; {
-		found, err := machine.Look(ctx, label, lockHolder)
+		found, err := machine.Look(ctx, label, packages.LockHolder)
 		if found = strings.TrimSpace(found); found != "" {
 			holder = found
 		}
@@ -135,27 +136,6 @@ func (t *task) heldBack() []string {
 	}
 	return units
 }
-
-// lockHolder prints who has a lock of the package manager: "apt-get (PID 812,
-// apt-daily.service)". dnf writes down who has its own.
-const lockHolder = `holds() { # PID
-	name='a program'
-	read -r name 2>/dev/null <"/proc/$1/comm" || true
-	unit=$(sed -n 's,.*/\([^/]*[.]service\).*,\1,p' "/proc/$1/cgroup" 2>/dev/null | head -n 1)
-	echo "$name (PID $1${unit:+, $unit})"
-	exit 0
-}
-for file in /var/lib/dpkg/lock-frontend /var/lib/dpkg/lock /var/lib/apt/lists/lock /var/cache/apt/archives/lock; do
-	inode=$(stat -c %i "$file" 2>/dev/null) || continue
-	while read -r _ kind _ _ pid at _; do
-		case $kind/$at in POSIX/*":$inode") holds "$pid" ;; esac
-	done </proc/locks
-done
-for file in /var/cache/dnf/metadata_lock.pid /var/cache/dnf/download_lock.pid /var/lib/dnf/rpmdb_lock.pid; do
-	pid=$(cat "$file" 2>/dev/null) || continue
-	if [ -n "$pid" ] && [ -d "/proc/$pid" ]; then holds "$pid"; fi
-done
-`
 
 // busyError says that the package manager was in use for all of a step's time.
 type busyError struct {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/release"
 	"github.com/kinstall/kinstall/provision/shell"
 )
@@ -46,9 +47,9 @@ func (t *task) fromBundle(ctx context.Context, install string) (script string, e
 		}
 	}
 	t.report("installing from " + n.location)
-	only := onlyForAPT
+	only := packages.OnlyForAPT
 	if t.executor.dnf(t.item.Step.Host) {
-		only = onlyForDNF
+		only = packages.OnlyForDNF
 	}
 	return fmt.Sprintf(`upload=%s
 echo "%s  $upload" | sha256sum --check --quiet >&2
@@ -58,17 +59,3 @@ tar -xf "$upload" -C "$tmp" --no-same-owner
 %s)
 `, shell.Quote(m.repository), n.sha256, only, install), nil
 }
-
-// Signatures were checked when the bundle was made; the archive's digest stands for them.
-const (
-	onlyForAPT = `mkdir -p "$tmp/lists/partial" "$tmp/none"
-echo "deb [trusted=yes] file:$tmp ./" >"$tmp/sources.list"
-printf '%s "%s";\n' Dir::Etc::sourcelist "$tmp/sources.list" Dir::Etc::sourceparts "$tmp/none" Dir::State::lists "$tmp/lists" \
-	Dir::Cache::pkgcache '' Dir::Cache::srcpkgcache '' APT::Sandbox::User root >"$tmp/apt.conf"
-export APT_CONFIG="$tmp/apt.conf"
-apt-get -q update >/dev/null 2>&1 || true
-`
-	onlyForDNF = `printf '[kinstall]\nname=bundle\nbaseurl=file://%s\ngpgcheck=0\nrepo_gpgcheck=0\n' "$tmp" >"$tmp/kinstall.repo"
-dnf() { command dnf --setopt=reposdir="$tmp" --setopt=cachedir="$tmp/cache" --repo=kinstall "$@"; }
-`
-)

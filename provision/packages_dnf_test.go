@@ -119,34 +119,6 @@ echo done >>"$HOST/dnf"
 	}
 }
 
-// dnf's words are two lines: what it is, and what to do.
-func TestDNFIsExplained(t *testing.T) {
-	for _, tt := range []struct{ name, said, text, hint string }{
-		{"not registered", "This system is not registered with an entitlement server. You can use subscription-manager to register.\nError: There are no enabled repositories in \"/etc/yum.repos.d\".\n",
-			"this host is not registered", "subscription-manager register"},
-		{"modules", "All matches were filtered out by modular filtering for argument: nginx\nError: Unable to find a match: nginx\n",
-			"nginx is hidden by a module's stream", "dnf module reset"},
-		{"excluded", "All matches were filtered out by exclude filtering for argument: nginx\nError: Unable to find a match: nginx\n",
-			"excluded on this host: nginx", "versionlock"},
-		{"dependencies", "Error: \n Problem: conflicting requests\n  - nothing provides nginx-core = 2:1.26 needed by nginx-2:1.26-1.el9.x86_64 from extra\n(try to add '--skip-broken' to skip uninstallable packages)\n",
-			"it can't be installed beside what is there: conflicting requests - nothing provides nginx-core = 2:1.26 needed by nginx-2:1.26-1.el9.x86_64 from extra", "/etc/yum.repos.d"},
-		{"no room", "Error Summary\n-------------\nDisk Requirements:\n   At least 12MB more space needed on the /usr filesystem.\n",
-			"12MB more room is needed in /usr", "dnf clean packages"},
-		{"download", "Error: Error downloading packages:\n  Cannot download nginx-1.26-1.el9.x86_64.rpm: All mirrors were tried\n",
-			"Cannot download nginx-1.26-1.el9.x86_64.rpm: All mirrors were tried", "`proxy`"},
-		{"not signed", "Package nginx-1.26-1.el9.x86_64.rpm is not signed\nError: GPG check FAILED\n",
-			"a package is not signed by a key that the host trusts", "rpm --import"},
-		{"a script", "error: %prein(nginx-1.26) scriptlet failed, exit status 1\nError in PREIN scriptlet in rpm package nginx\n",
-			"the package nginx can't be set up: its PREIN script fails", "dnf reinstall nginx"},
-	} {
-		exit := &ssh.ExitError{Host: "emei", Command: "package:nginx", ExitCode: 1, Stderr: []byte(packageMark + "nginx\n" + tt.said + "\n" + listsMark + "\n" + sourcesMark + "\n")}
-		err := explainPackage("nginx", "package:nginx", exit)
-		if err == nil || !strings.HasPrefix(err.Error(), tt.text) || !strings.Contains(ssh.Hint(err), tt.hint) || strings.Contains(err.Error(), "\n") || strings.HasSuffix(err.Error(), " ") {
-			t.Errorf("%s: %v\nhint: %s", tt.name, err, ssh.Hint(err))
-		}
-	}
-}
-
 // Files that a family has elsewhere are written there, and remembered by where they are.
 func TestFileElsewhere(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")

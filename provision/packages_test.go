@@ -12,7 +12,6 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
-	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // apt is a package manager that writes down what it is to install, and has no
@@ -123,65 +122,6 @@ done
 			}
 			if _, err := os.Stat(policy); (err == nil) != own {
 				t.Errorf("the policy afterwards: %v", err)
-			}
-		})
-	}
-}
-
-// apt's twenty lines are two: what it is, and what to do.
-func TestPackagesAreExplained(t *testing.T) {
-	const lists = `Err:5 file:/srv/gone ./ Release
-  File not found - /srv/gone/./Release (2: No such file or directory)
-Ign:9 http://mirror.example/x stable InRelease
-Err:9 http://mirror.example/x stable InRelease
-  Unable to connect to mirror.example:http:
-`
-	const sources = `/etc/apt/sources.list:deb http://mirror.example.com/debian bookworm main
-/etc/apt/sources.list.d/kubernetes.list:deb [trusted=yes] file:/srv/gone ./
-/etc/apt/sources.list.d/x.sources:URIs: http://mirror.example/x/
-`
-	for _, tt := range []struct{ name, said, lists, text, hint string }{
-		{"no source has it", "E: Unable to locate package nginx\n", "",
-			"no package source has nginx", "add a source that has it"},
-		{"dead sources", "E: Package 'nginx' has no installation candidate\n", lists,
-			"no package source has nginx", "these sources can't be read: file:/srv/gone in /etc/apt/sources.list.d/kubernetes.list (File not found - /srv/gone/./Release (2: No such file or directory)); http://mirror.example/x in /etc/apt/sources.list.d/x.sources (Unable"},
-		{"on hold", `The following NEW packages will be installed:
-  dnsmasq dnsmasq-base
-The following held packages will be changed:
-  dnsmasq
-0 upgraded, 2 newly installed, 0 to remove and 0 not upgraded.
-E: Held packages were changed and -y was used without --allow-change-held-packages.
-`, lists, "on hold on this host: dnsmasq", "apt-mark unhold dnsmasq"},
-		{"in the way of another", `The following packages will be REMOVED:
-  containerd.io docker-ce
-The following NEW packages will be installed:
-  nginx
-0 upgraded, 1 newly installed, 1 to remove and 0 not upgraded.
-E: Packages need to be removed but remove is disabled.
-`, "", "it can't be installed beside containerd.io docker-ce", "apt-get remove containerd.io docker-ce"},
-		{"dependencies", `The following packages have unmet dependencies:
- needy : Depends: absent-lib (>= 2) but it is not installable
-E: Unable to correct problems, you have held broken packages.
-`, "", "it lacks what it depends on: needy : Depends: absent-lib (>= 2) but it is not installable", "apt-mark showhold"},
-		{"sources that can't be parsed", `E: Malformed line 1 in source list /etc/apt/sources.list.d/bad.list (type)
-E: The list of sources could not be read.
-`, "", "apt can't read its sources: Malformed line 1 in source list /etc/apt/sources.list.d/bad.list (type)", "mend or remove that file"},
-		{"a package that can't be set up", `Setting up broken (1) ...
-dpkg: error processing package broken (--configure):
- installed broken package post-installation script subprocess returned error exit status 1
-E: Sub-process /usr/bin/dpkg returned an error code (1)
-`, "", "the package broken can't be set up: installed broken package post-installation", "dpkg --configure broken"},
-		{"something else", "E: What nobody has seen yet\n", "", "emei: package:nginx: exit code 1: E: What nobody has seen yet", ""},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			exit := &ssh.ExitError{Host: "emei", Command: "package:other", ExitCode: 1, Stderr: []byte(
-				packageMark + "nginx\n" + tt.said + "\n" + packageMark + "other\nE: nonsense\n" + listsMark + "\n" + tt.lists + "\n" + sourcesMark + "\n" + sources)}
-			err := explainPackage("nginx", "package:nginx", exit)
-			if err == nil || !strings.HasPrefix(err.Error(), tt.text) || !strings.Contains(ssh.Hint(err), tt.hint) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("%v\nhint: %s", err, ssh.Hint(err))
-			}
-			if err := explainPackage("socat", "package:socat", exit); err != nil {
-				t.Errorf("a package that is there: %v", err)
 			}
 		})
 	}

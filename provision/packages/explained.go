@@ -1,6 +1,9 @@
-package provision
+// Package packages has what apt and dnf differ in: the scripts that install, and what their
+// errors mean.
+package packages
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -21,7 +24,7 @@ func (e *packageError) Error() string { return e.text }
 // Hint is advice for the user.
 func (e *packageError) Hint() string { return e.hint }
 
-// What aptScript and dnfScript write before the words about a package, with its name, before
+// What APTScript and DNFScript write before the words about a package, with its name, before
 // those about the lists, and before the lines that name sources.
 const (
 	packageMark = "kinstall: package "
@@ -37,9 +40,9 @@ type cause struct {
 	sources    bool // one that can't be read may be why
 }
 
-// explainPackage finds out from what the script wrote why a package is not installed;
+// Explain finds out from what the script wrote why a package is not installed;
 // nil if it is.
-func explainPackage(name, label string, exit *ssh.ExitError) error {
+func Explain(name, label string, exit *ssh.ExitError) error {
 	all, rest, complete := strings.Cut(string(exit.Stderr), listsMark+"\n")
 	if !complete {
 		return exit
@@ -93,5 +96,9 @@ func deadSources(lists, sources string) string {
 	return "these sources can't be read: " + strings.Join(dead, "; ") + ". Mend them, or remove the files if nobody needs them, and apply again"
 }
 
-// exitBusy is the exit code by which aptScript and dnfScript say that somebody else has a lock.
-const exitBusy = 75
+// BlameBundle corrects the hint of an error that is due to the sources, where a bundle was the only one.
+func BlameBundle(err error) {
+	if e, ok := errors.AsType[*packageError](err); ok && e.sources {
+		e.hint = "the bundle is the only source of packages: make it again for this inventory, with -packages-from a machine that is as up to date as the host"
+	}
+}

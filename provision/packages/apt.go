@@ -1,4 +1,4 @@
-package provision
+package packages
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// aptScript installs packages and starts none of the units that are held back.
+// APTScript installs packages and starts none of the units that are held back.
 //
 // Nothing is removed to make room (docker-ce for docker.io): that is the user's to
 // decide. The lists may be old on a machine that has been up for long: they are
@@ -18,7 +18,7 @@ import (
 //
 // Services are restarted by steps of the plan, in turns. Ubuntu's needrestart, which would
 // restart those whose libraries were replaced, leaves that to the next use of apt.
-func aptScript(names, disabled, heldBack []string) string {
+func APTScript(names, disabled, heldBack []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 apt() {
@@ -31,7 +31,7 @@ install() {
 	apt --no-install-recommends --no-remove -o Dpkg::Options::=--force-confold install "$@" && return
 	found=$(dpkg-query -W -f '${db:Status-Status}\n' -- "$@" 2>/dev/null) && [ "$(printf '%%s\n' "$found" | sort -u)" = installed ]
 }
-`, exitBusy)
+`, ExitBusy)
 	if len(heldBack) > 0 {
 		fmt.Fprintf(&b, holdBackScript, shell.Quote(strings.Join(heldBack, " ")))
 	}

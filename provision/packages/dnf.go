@@ -1,4 +1,4 @@
-package provision
+package packages
 
 import (
 	"fmt"
@@ -11,13 +11,13 @@ import (
 // packages, wants other contexts than were there before it.
 var labelled = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
 
-// dnfScript installs packages by dnf, which starts no services and removes nothing to make
+// DNFScript installs packages by dnf, which starts no services and removes nothing to make
 // room. As with apt, what counts in the end is whether they are there.
 //
 // Repositories that can't be read are left out: dnf would install nothing at all. Parts of
 // the kernel are installed for the one that runs; the newest would be of use after a reboot.
 // dnf ends with 200 when somebody else has a lock.
-func dnfScript(names []string) string {
+func DNFScript(names []string) string {
 	return fmt.Sprintf(`label() {
 	if ! selinux; then return; fi
 	if command -v semanage >/dev/null; then # scripts that keepalived runs are programs
@@ -55,7 +55,7 @@ if [ "$#" -eq 0 ]; then exit 0; fi
 printf '%[4]s\n%%s\n%[5]s\n' "$lists" >&2
 grep -r -H -s '^[[]' /etc/yum.repos.d >&2 || true
 exit 1
-`, shell.Join(names...), exitBusy, packageMark, listsMark, sourcesMark, shell.Join(labelled...), alikeScript("/usr/local/lib/kinstall", "/usr/local/bin"))
+`, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(labelled...), AlikeScript("/usr/local/lib/kinstall", "/usr/local/bin"))
 }
 
 // dnfCauses are the known reasons for dnf to fail, looked for in this order.
@@ -85,7 +85,7 @@ var dnfCauses = []cause{
 // deadRepository is what dnf says of one, by its name, and why in the next line.
 var deadRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
 
-// alikeScript has SELinux treat one directory as another one.
-func alikeScript(directory, like string) string {
+// AlikeScript has SELinux treat one directory as another one.
+func AlikeScript(directory, like string) string {
 	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
 }
