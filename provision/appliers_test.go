@@ -1,6 +1,10 @@
 package provision
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/kinstall/kinstall/plan"
@@ -30,6 +34,29 @@ func TestEveryKindIsCarriedOut(t *testing.T) {
 		if !known[kind] {
 			t.Errorf("%q has a remover and no descriptor", kind)
 		}
+	}
+}
+
+// A kind that is declared in plan/resource/NAME.go is carried out in apply_NAME.go.
+func TestAppliersAreNamedAsTheirKinds(t *testing.T) {
+	applier := regexp.MustCompile(`(?m)^func apply\w+\(.* resource\.(\w+)\) \(fact\.Record`)
+	files, _ := filepath.Glob("*.go")
+	found := 0
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		kinds := filepath.Join("../plan/resource", strings.TrimPrefix(file, "apply_"))
+		for _, match := range applier.FindAllStringSubmatch(string(source), -1) {
+			found++
+			if declared, _ := os.ReadFile(kinds); !strings.Contains(string(declared), "\ntype "+match[1]+" ") {
+				t.Errorf("%s applies a %s, which %s does not declare", file, match[1], kinds)
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no applier was found")
 	}
 }
 

@@ -158,3 +158,10 @@ func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record
 	}
 	return fact.Record{}, fmt.Errorf("not all %s lie in etcd %s after they were rewritten %d times: somebody else writes there, or an API server that is not in the inventory", r.Resource, r.Key, rewrites)
 }
+
+func applyEncryptionKey(_ context.Context, t *task, k resource.EncryptionKey) (fact.Record, error) {
+	if k.Exists {
+		return fact.Record{}, t.executor.Fleet.Authorities.EncryptEncryptionKey(k.Name)
+	}
+	return fact.Record{}, t.executor.Fleet.Authorities.CreateEncryptionKey(k.Name, k.Given)
+}

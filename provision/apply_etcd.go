@@ -47,14 +47,3 @@ func removeEtcdKeys(ctx context.Context, t *task, o resource.Orphan) error {
 	}
 	return cluster.DeleteEtcdKeys(ctx, members, config, o.Was.Name())
 }
-
-// applyEtcdAccess makes etcd's users and roles as the plan showed. Where etcd was
-// not there to be compared with, those that are not wanted stay: nobody was told
-// of them.
-func applyEtcdAccess(ctx context.Context, t *task, a resource.EtcdAccess) (fact.Record, error) {
-	members, config, err := t.executor.etcd(ctx)
-	if err != nil {
-		return fact.Record{}, err
-	}
-	return fact.Record{}, cluster.WriteEtcdAccess(ctx, members, config, a, t.item.Change.Action != resource.Deferred)
-}

@@ -71,54 +71,51 @@ func removeRotatedCertificate(ctx context.Context, t *task, o resource.Orphan) e
 	return t.machine.Script(ctx, t.label(), fmt.Sprintf("rm -f -- %s %s[0-9]*.pem\n", shell.Join(link, firstPair(link)), shell.Quote(strings.TrimSuffix(link, currentPair))))
 }
 
-// applyServingCertificate decides on requests of the node until it has its
-// certificate. Those of others are left to their own steps.
-func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCertificate) (fact.Record, error) {
-	api, err := t.executor.kubernetes(ctx)
-	if err != nil {
-		return fact.Record{}, err
-	}
-	c := s.Certificate
-	t.report("waiting for the kubelet to ask for its certificate")
-	ctx, cancel := context.WithTimeoutCause(ctx, servingTimeout, fmt.Errorf("the kubelet got no certificate to serve with within %s", servingTimeout))
-	defer cancel()
-	own := map[string]resource.Certificate{c.Wanted.CommonName: c.Wanted}
-	var refused string
-	for {
-		decisions, err := fleet.DecideRequests(ctx, api, own)
-		if err != nil {
+// joinTimeout is how long a kubelet that was started may take to get a certificate.
+const joinTimeout = 5 * time.Minute
+
+// applyJoined waits for the certificate and takes the token away.
+func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, error) {
+	if t.item.Change.Action != resource.Update {
+		t.report("waiting for the kubelet to get its certificate")
+		if err := t.awaitCertificate(ctx, j.Certificate); err != nil {
 			return fact.Record{}, err
 		}
-		for _, d := range decisions {
-			if len(d.Misfits) > 0 {
-				refused = "; " + d.String()
-				t.report(d.String())
-			}
-		}
-		out, err := t.machine.Look(ctx, t.label(), fmt.Sprintf("if [ -e %[1]s ]; then echo there; else sleep 1; if [ -e %[1]s ]; then echo there; fi; fi\n", shell.Quote(c.Wanted.Path)))
+	}
+	return fact.Record{}, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(j.File)+"\n")
+}
+
+// issuedBy is a certificate that an authority has issued by now: on a first
+// installation that is younger than the plan.
+func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertificate {
+	c.Wanted.Issuer = t.executor.Fleet.Authorities.Certificate(c.Wanted.Authority)
+	return c
+}
+
+// awaitCertificate waits until a kubelet has a certificate that is as it must be.
+func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertificate) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, fmt.Errorf("the kubelet got no certificate within %s; its log says why: journalctl -u %s", joinTimeout, c.Unit))
+	defer cancel()
+	link := shell.Quote(c.Wanted.Path)
+	for {
+		out, err := t.machine.Look(ctx, t.label(), fmt.Sprintf("for i in 1 2 3 4 5 6 7 8 9 10; do if [ -e %[1]s ]; then echo there; exit; fi; sleep 0.5; done\n", link))
 		switch {
 		case ctx.Err() != nil:
-			return fact.Record{}, fmt.Errorf("%w%s", context.Cause(ctx), refused)
+			return context.Cause(ctx)
 		case err != nil:
-			return fact.Record{}, err
+			return err
 		case out == "":
 			continue
 		}
-		facts, _, err := t.machine.Ask(ctx, s.Queries())
+		c = t.issuedBy(c)
+		facts, _, err := t.machine.Ask(ctx, c.Queries())
 		if err != nil {
-			return fact.Record{}, err
+			return err
 		}
-		s.Certificate = t.issuedBy(s.Certificate)
-		if change, err := s.Diff(facts); err != nil || change.Action == resource.NoOp {
-			return fact.Record{}, err
+		change, err := c.Diff(facts)
+		if err == nil && change.Action != resource.NoOp {
+			err = fmt.Errorf("the kubelet has a certificate that it can't use: %s", change.Reasons[0].Text)
 		}
-		select { // the kubelet is to replace it
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		return err
 	}
 }
-
-// servingTimeout is how long a kubelet that runs may take to ask for the
-// certificate that it serves with and get it. It asks again later and later.
-const servingTimeout = 5 * time.Minute

@@ -10,7 +10,6 @@ import (
 
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
 
-	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -114,53 +113,4 @@ func letJoin(ctx context.Context, t *task, c resource.RotatedCertificate, restar
 		Label: t.label(), Path: c.Join.File, Content: config, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true,
 		Then: "rm -f -- " + shell.Join(c.Wanted.Path, c.Takes.Path, c.Takes.KeyPath) + "\n" + restart,
 	})
-}
-
-// joinTimeout is how long a kubelet that was started may take to get a certificate.
-const joinTimeout = 5 * time.Minute
-
-// applyJoined waits for the certificate and takes the token away.
-func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, error) {
-	if t.item.Change.Action != resource.Update {
-		t.report("waiting for the kubelet to get its certificate")
-		if err := t.awaitCertificate(ctx, j.Certificate); err != nil {
-			return fact.Record{}, err
-		}
-	}
-	return fact.Record{}, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(j.File)+"\n")
-}
-
-// issuedBy is a certificate that an authority has issued by now: on a first
-// installation that is younger than the plan.
-func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertificate {
-	c.Wanted.Issuer = t.executor.Fleet.Authorities.Certificate(c.Wanted.Authority)
-	return c
-}
-
-// awaitCertificate waits until a kubelet has a certificate that is as it must be.
-func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertificate) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, fmt.Errorf("the kubelet got no certificate within %s; its log says why: journalctl -u %s", joinTimeout, c.Unit))
-	defer cancel()
-	link := shell.Quote(c.Wanted.Path)
-	for {
-		out, err := t.machine.Look(ctx, t.label(), fmt.Sprintf("for i in 1 2 3 4 5 6 7 8 9 10; do if [ -e %[1]s ]; then echo there; exit; fi; sleep 0.5; done\n", link))
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			return err
-		case out == "":
-			continue
-		}
-		c = t.issuedBy(c)
-		facts, _, err := t.machine.Ask(ctx, c.Queries())
-		if err != nil {
-			return err
-		}
-		change, err := c.Diff(facts)
-		if err == nil && change.Action != resource.NoOp {
-			err = fmt.Errorf("the kubelet has a certificate that it can't use: %s", change.Reasons[0].Text)
-		}
-		return err
-	}
 }

@@ -3,7 +3,106 @@ package resource
 import (
 	"fmt"
 	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
 )
+
+// Block is a part of a file that others write too, between marker lines
+// "# BEGIN kinstall NAME" and "# END kinstall NAME".
+type Block struct {
+	Path    string
+	Name    string
+	Content string // whole lines, each with its newline
+	// Of the content, and of it with the lines that enclose it, in lower-case hex;
+	// "" to have them computed when asked for.
+	SHA256, LinesSHA256 string
+}
+
+func (b Block) ID() ID { return NewID(KindBlock, b.Path+"#"+b.Name) }
+
+// WithDigests returns the block with its digests, for many hosts to share.
+func (b Block) WithDigests() Block {
+	begin, end := b.Markers()
+	b.SHA256, b.LinesSHA256 = SHA256([]byte(b.Content)), SHA256([]byte(begin+"\n"+b.Content+end+"\n"))
+	return b
+}
+
+// Queries ask for the whole file unless the block is as wanted.
+func (b Block) Queries() []fact.Query {
+	if b.LinesSHA256 == "" {
+		b = b.WithDigests()
+	}
+	return []fact.Query{{Kind: fact.KindFile, Name: b.Path, Content: true, Block: true, WantSHA256: b.LinesSHA256}}
+}
+
+// Markers returns the lines that enclose the block, without newlines.
+func (b Block) Markers() (begin, end string) {
+	return "# BEGIN kinstall " + b.Name, "# END kinstall " + b.Name
+}
+
+// Splice returns the file's content with the block in it: replaced in place,
+// appended where it is missing, removed where b.Content is empty. Everything
+// else stays byte for byte.
+func (b Block) Splice(content string) (string, error) {
+	begin, end := b.Markers()
+	before, _, after, found, err := cutBlock(content, begin, end)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", b.Path, err)
+	}
+	wanted := ""
+	if b.Content != "" {
+		wanted = begin + "\n" + b.Content + end + "\n"
+	}
+	if !found && wanted != "" && before != "" && before[len(before)-1] != '\n' {
+		before += "\n"
+	}
+	return before + wanted + after, nil
+}
+
+func (b Block) Diff(facts fact.Set) (Change, error) {
+	found, err := facts.File(b.Path)
+	if err != nil {
+		return Change{}, err
+	}
+	if found.Exists && found.Type != "file" {
+		return Change{}, fmt.Errorf("%s: a %s, not a file", b.Path, found.Type)
+	}
+	if b.SHA256 == "" {
+		b = b.WithDigests()
+	}
+	change := Change{
+		Action:   NoOp,
+		Evidence: found.SHA256,
+		Record:   fact.Record{Files: map[string]string{b.Path + "#" + b.Name: b.SHA256}},
+	}
+	if found.BlockAsWanted {
+		return change, nil
+	}
+	current := string(found.Content)
+	want, err := b.Splice(current)
+	if err != nil {
+		return Change{}, err
+	}
+	begin, end := b.Markers()
+	_, inside, _, had, err := cutBlock(current, begin, end)
+	if err != nil {
+		return Change{}, err
+	}
+	if want == current {
+		return change, nil
+	}
+	change.Action = Update
+	if !had {
+		change.Action = Create
+		if _, ok := recorded(facts, b.ID()); ok {
+			change.because(Drift, "deleted on the host")
+		}
+	} else {
+		change.Reasons = append(change.Reasons, cause(facts, b.ID(), b.Path+"#"+b.Name, b.SHA256, SHA256([]byte(inside))))
+	}
+	change.Text = &Text{Name: "content", Before: current, After: want}
+	return change, nil
+}
 
 // cutBlock splits content around the lines between begin and end. The marker
 // lines belong to neither part. An unfinished block is an error: guessing

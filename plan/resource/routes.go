@@ -220,3 +220,68 @@ func (r InterimRoutes) Queries() []fact.Query { return nil }
 
 // Diff finds nothing: whether they are needed is the plan's to say.
 func (r InterimRoutes) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }
+
+// RouteMetric is that of kinstall's static routes. Routing programs leave it
+// alone: flannel's routes have none, bird's have 32 unless told otherwise. So
+// one network can follow another without the two taking routes from each other.
+const RouteMetric = 64
+
+// Route is a live static route of metric RouteMetric; its network's own unit
+// sets it again at boot. Hosts that another version of kinstall worked on
+// remember one for each other host, in place of StaticRoutes.
+type Route struct {
+	Destination string // prefix: "10.244.1.0/24"
+	Via         string // next hop; "" for a network that Device itself leads to
+	Device      string // "" for the one the next hop is found by
+}
+
+// Way is where the route leads, in the words of ip-route(8).
+func (r Route) Way() []string {
+	if r.Via == "" {
+		return []string{"dev", r.Device}
+	}
+	return []string{"via", r.Via}
+}
+
+func (r Route) ID() ID { return NewID(KindRoute, r.Destination) }
+
+func (r Route) Queries() []fact.Query {
+	return []fact.Query{{Kind: fact.KindRoute, Name: r.question()}}
+}
+
+func (r Route) question() string { return fact.RouteOfMetric(r.Destination, RouteMetric) }
+
+func (r Route) Diff(facts fact.Set) (Change, error) {
+	found, err := facts.Route(r.question())
+	if err != nil {
+		return Change{}, err
+	}
+	name, before, after := "via", found.Via, r.Via
+	if r.Via == "" {
+		name, before, after = "dev", found.Device, r.Device
+	}
+	change := Change{Action: NoOp, Record: fact.Record{Digest: after}}
+	if found.Exists && found.Via == r.Via && before == after {
+		return change, nil
+	}
+	change.Action = Create
+	if found.Exists {
+		change.Action = Update
+	}
+	change.Fields = []Field{{Name: name, Before: before, After: after}}
+	change.compareRecord(facts, r.ID(), after)
+	return change, nil
+}
+
+// DynamicRoutes are routes into a network by way of other hosts that a program
+// of the plan keeps up to date. As with Link, they matter when that program has
+// left and its routes are still there.
+type DynamicRoutes struct{ Network string } // prefix: "10.244.0.0/16"
+
+func (r DynamicRoutes) ID() ID { return NewID(KindDynamicRoutes, r.Network) }
+
+func (r DynamicRoutes) Queries() []fact.Query { return nil }
+
+func (r DynamicRoutes) Diff(fact.Set) (Change, error) {
+	return Change{Action: NoOp, Record: fact.Record{Digest: "made by their program"}}, nil
+}

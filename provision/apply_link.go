@@ -15,18 +15,6 @@ func removeLink(ctx context.Context, t *task, o resource.Orphan) error {
 		"if ip link show dev %[1]s >/dev/null 2>&1; then ip link del dev %[1]s; fi\n", name))
 }
 
-// applySwitch runs the script that makes all switches of a host as they should
-// be and leaves alone what is right.
-func applySwitch(ctx context.Context, t *task, s resource.Switch) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), shell.Quote(s.Script)+"\n")
-}
-
-func removeSwitch(ctx context.Context, t *task, o resource.Orphan) error {
-	// The database remembers it over reboots: without Open vSwitch there is none.
-	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
-		"if command -v ovs-vsctl >/dev/null; then ovs-vsctl -t 30 --if-exists del-br %s; fi\n", shell.Quote(o.Was.Name())))
-}
-
 // applyPodMTU sets the MTU of a bridge, of its ports, and of the interfaces at
 // their other ends, in the pods. Kernels keep TCP connections to the new size.
 func applyPodMTU(ctx context.Context, t *task, m resource.PodMTU) (fact.Record, error) {

@@ -39,24 +39,3 @@ func applySysctl(ctx context.Context, t *task, s resource.Sysctl) (fact.Record, 
 func applyModule(ctx context.Context, t *task, m resource.Module) (fact.Record, error) {
 	return t.item.Change.Record, t.machine.Script(ctx, t.label(), "modprobe -- "+shell.Quote(m.Name)+"\n")
 }
-
-func applySwapOff(ctx context.Context, t *task, _ resource.SwapOff) (fact.Record, error) {
-	script := "swapoff -a\n"
-	if services := t.item.Change.Removes; len(services) > 0 {
-		script = fmt.Sprintf("systemctl disable --now --quiet -- %s\n", shell.Join(services...)) + script
-	}
-	if len(t.facts().Host.SwapUnits) > 0 {
-		script = "systemctl daemon-reload\n" + script // resource.SwapDropIn holds from then on
-	}
-	if err := t.machine.Script(ctx, t.label(), script); err != nil {
-		return fact.Record{}, err
-	}
-	if text := t.item.Change.Text; text != nil {
-		if err := t.machine.WriteFile(ctx, fleet.FileWrite{
-			Label: t.label(), Path: "/etc/fstab", Content: []byte(text.After), Before: t.item.Change.Evidence, LikeBefore: true,
-		}); err != nil {
-			return fact.Record{}, err
-		}
-	}
-	return t.item.Change.Record, nil
-}

@@ -27,10 +27,6 @@ func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, er
 	return fact.Record{}, err
 }
 
-func removeNode(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.executor.nodes.remove(ctx, o.Was.Name())
-}
-
 // removeHost has the host itself forget what belonged to no single host, as far
 // as it was asked. Control plane hosts forget the host as they do any orphan.
 func removeHost(ctx context.Context, t *task, o resource.Orphan) error {

@@ -3,31 +3,12 @@ package provision
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/shell"
 )
-
-func applyFile(ctx context.Context, t *task, f resource.File) (fact.Record, error) {
-	f = f.On(t.facts())
-	return t.item.Change.Record, t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.item.Change.Evidence, AnyBefore: t.brought(f.Packages), Test: f.Test, Renew: readDropIn(f.Path),
-	})
-}
-
-// brought reports whether one of these packages was not there when the plan was made: it
-// may have come with a file of its own by now.
-func (t *task) brought(packages []string) bool {
-	return slices.ContainsFunc(packages, func(name string) bool {
-		found, err := t.facts().Package(name)
-		return err == nil && !found.Installed
-	})
-}
 
 func applyDirectory(ctx context.Context, t *task, d resource.Directory) (fact.Record, error) {
 	own, dir := d.Own(), shell.Quote(d.Path)
@@ -75,37 +56,4 @@ func labelScript(d resource.Directory) string {
 	%s	restorecon -R "$dir"
 fi
 `, packages.AlikeScript(shell.Quote(d.Path), shell.Quote(d.Like)))
-}
-
-func applyBlock(ctx context.Context, t *task, b resource.Block) (fact.Record, error) {
-	if t.item.Change.Text == nil {
-		return fact.Record{}, fmt.Errorf("%s: no text planned", t.label())
-	}
-	return t.item.Change.Record, t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: b.Path, Content: []byte(t.item.Change.Text.After), Before: t.item.Change.Evidence, LikeBefore: true,
-	})
-}
-
-func removeFiles(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Join(o.Paths()...)+"\n")
-}
-
-func removeBlock(ctx context.Context, t *task, o resource.Orphan) error {
-	file, name, _ := strings.Cut(o.Was.Name(), "#")
-	block := resource.Block{Path: file, Name: name}
-	facts, _, err := t.machine.Ask(ctx, block.Queries())
-	if err != nil {
-		return err
-	}
-	found, err := facts.File(file)
-	if err != nil || !found.Exists {
-		return err
-	}
-	content, err := block.Splice(string(found.Content))
-	if err != nil || content == string(found.Content) {
-		return err
-	}
-	return t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: file, Content: []byte(content), Before: found.SHA256, LikeBefore: true,
-	})
 }

@@ -11,24 +11,6 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-func applyNode(ctx context.Context, t *task, n resource.Node) (fact.Record, error) {
-	client, err := t.executor.kubernetes(ctx)
-	if err != nil {
-		return fact.Record{}, err
-	}
-	patching, cancel := context.WithTimeout(ctx, gateTimeout)
-	defer cancel()
-	t.report("waiting for the kubelet to register")
-	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained {
-		return fact.Record{}, err
-	}
-	err = t.executor.drain(ctx, n.Name, t.report)
-	if found, unknown := t.executor.delta.Observed.Cluster.Node(n.Name); err != nil && (unknown != nil || !found.Unschedulable) {
-		err = errors.Join(err, t.executor.nodes.uncordon(ctx, n.Name, resource.CordonForState))
-	}
-	return fact.Record{}, err
-}
-
 func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, error) {
 	client, err := t.executor.kubernetes(ctx)
 	if err != nil {

@@ -10,17 +10,6 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-func applyAuthorityFile(ctx context.Context, t *task, f resource.AuthorityFile) (fact.Record, error) {
-	content, err := t.executor.Fleet.Authorities.Bytes(f.Authority, f.Part)
-	if err != nil {
-		return fact.Record{}, err
-	}
-	own := f.Own()
-	return own.Record(map[string]string{f.Path: resource.SHA256(content)}), t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: f.Path, Content: content, Own: own, Before: t.item.Change.Evidence, AnyBefore: t.brought(f.Packages),
-	})
-}
-
 func applyCertificate(ctx context.Context, t *task, c resource.Certificate) (fact.Record, error) {
 	if t.item.Change.Action == resource.Update { // only modes and owners
 		own, keyOwn := c.Own(), c.KeyOwn()

@@ -1,0 +1,75 @@
+package resource
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// FirewallRule is a rule that must stand at the top of an iptables chain, so
+// that a policy of DROP (dockerd leaves one) does not stop pod traffic.
+type FirewallRule struct {
+	Table string   // "filter"
+	Chain string   // "FORWARD"
+	Rule  []string // words after the chain: "-s", "10.244.0.0/16", "-j", "ACCEPT"
+}
+
+// ID is "firewall:filter/FORWARD -s 10.244.0.0/16 -j ACCEPT".
+func (r FirewallRule) ID() ID {
+	return NewID(KindFirewallRule, r.Table+"/"+r.Chain+" "+strings.Join(r.Rule, " "))
+}
+
+// ParseFirewallRule reads a rule back from its ID, for deletion.
+func ParseFirewallRule(id ID) (FirewallRule, error) {
+	words := strings.Fields(id.Name())
+	if len(words) < 2 {
+		return FirewallRule{}, fmt.Errorf("%s: not a firewall rule", id)
+	}
+	table, chain, ok := strings.Cut(words[0], "/")
+	if !ok {
+		return FirewallRule{}, fmt.Errorf("%s: not a firewall rule", id)
+	}
+	return FirewallRule{Table: table, Chain: chain, Rule: words[1:]}, nil
+}
+
+// Program is the one that sets the rule: that of the addresses in it.
+func (r FirewallRule) Program() string {
+	for _, word := range r.Rule {
+		address, _, _ := strings.Cut(word, "/")
+		if a, err := netip.ParseAddr(address); err == nil && a.Is6() {
+			return "ip6tables"
+		}
+	}
+	return "iptables"
+}
+
+func (r FirewallRule) Queries() []fact.Query {
+	return []fact.Query{{Kind: fact.KindFirewall, Name: r.ID().Name(), Args: append([]string{r.Table, r.Chain}, r.Rule...)}}
+}
+
+func (r FirewallRule) Diff(facts fact.Set) (Change, error) {
+	found, err := facts.Firewall(r.ID().Name())
+	if err != nil {
+		return Change{}, err
+	}
+	change := Change{Action: NoOp, Record: fact.Record{Digest: "present"}}
+	if !found.Exists {
+		change.Action = Create
+		change.compareRecord(facts, r.ID(), "present")
+	}
+	return change, nil
+}
+
+// PolicyRules are the firewall rules by which kube-router enforces network policies. As
+// with Link, they matter when it has left: they would go on refusing packets.
+type PolicyRules struct{}
+
+func (PolicyRules) ID() ID { return NewID(KindPolicyRules, "kube-router") }
+
+func (PolicyRules) Queries() []fact.Query { return nil }
+
+func (PolicyRules) Diff(fact.Set) (Change, error) {
+	return Change{Action: NoOp, Record: fact.Record{Digest: "made by their program"}}, nil
+}

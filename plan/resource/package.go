@@ -1,0 +1,51 @@
+package resource
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// Package is a package of the distribution.
+type Package struct {
+	Name string // as Debian calls it
+	// Disables is a link by which the package enables a file of its own when it is
+	// installed, and which goes then; "" for none. What was there before stays.
+	Disables string
+}
+
+func (p Package) ID() ID { return NewID(KindPackage, p.Name) }
+
+func (p Package) Queries() []fact.Query {
+	return []fact.Query{{Kind: fact.KindPackage, Name: p.Name}}
+}
+
+// Names are what the host's distribution has in the package's place.
+func (p Package) Names(facts fact.Set) []string {
+	release, _ := distribution.Of(&facts.Host)
+	return release.Packages(p.Name)
+}
+
+// InputDigest is the same for any installed version.
+func (p Package) InputDigest(fact.Set) (string, bool) { return "installed", true }
+
+func (p Package) Diff(facts fact.Set) (Change, error) {
+	found, err := facts.Package(p.Name)
+	if err != nil {
+		return Change{}, err
+	}
+	change := Change{Action: NoOp, Record: fact.Record{Digest: "installed"}}
+	if !found.Installed {
+		change.Action = Create
+		if names := p.Names(facts); !slices.Equal(names, []string{p.Name}) {
+			change.Fields = append(change.Fields, Field{Name: "installs", After: strings.Join(names, ", ")})
+		}
+		if release, _ := distribution.Of(&facts.Host); p.Disables != "" && !release.Installs(distribution.DNF) {
+			change.Fields = append(change.Fields, Field{Name: p.Disables, Before: "enabled by the package", After: "disabled"})
+		}
+		change.compareRecord(facts, p.ID(), "installed")
+	}
+	return change, nil
+}

@@ -1,0 +1,83 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/release"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, error) {
+	local, err := t.executor.Releases.Fetch(ctx, i.Location, i.SHA256, t.transfer("fetching"))
+	if err != nil {
+		return fact.Record{}, err
+	}
+	names, err := release.ArchiveTags(local)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	if len(names) == 0 {
+		return fact.Record{}, fmt.Errorf("the archive %s names no image", i.Location)
+	}
+	remote, err := t.bring(ctx, need{i.Location, i.SHA256})
+	if err != nil {
+		return fact.Record{}, err
+	}
+	t.report("importing")
+	return t.imported(ctx, importScript(i, remote, names))
+}
+
+// importScript imports an image from an uploaded archive, which has these names for
+// it, and prints what the wanted name stands for then.
+func importScript(i resource.Image, remote string, names []string) string {
+	var b strings.Builder
+	b.WriteString(verifyScript(remote, i.SHA256))
+	// Release archives carry the architecture in the name.
+	renamed := !slices.Contains(names, i.Reference)
+	if i.Docker {
+		b.WriteString("docker load --quiet --input \"$upload\" >/dev/null\n")
+		if renamed {
+			b.WriteString("docker tag " + shell.Join(names[0], i.Reference) + " >/dev/null\n")
+		}
+		b.WriteString("docker image inspect --format '{{.Id}}' -- " + shell.Quote(i.Reference) + "\n")
+		return b.String()
+	}
+	const ctr = "ctr -n k8s.io images "
+	b.WriteString(ctr + "import --local \"$upload\" >/dev/null\n")
+	if renamed {
+		b.WriteString(ctr + "tag --force " + shell.Join(names[0], i.Reference) + " >/dev/null\n")
+	}
+	// Pinned: the kubelet's garbage collection must not remove what a host
+	// without a registry can't fetch again.
+	b.WriteString(ctr + "label " + shell.Quote(i.Reference) + " io.cri-containerd.pinned=pinned >/dev/null\n")
+	b.WriteString(ctr + "ls | awk -v name=" + shell.Quote(i.Reference) + " '$1 == name { print $3 }'\n")
+	return b.String()
+}
+
+// imported runs a script that imports an image and prints what its name stands
+// for then, and returns what is to be remembered of it.
+func (t *task) imported(ctx context.Context, script string) (fact.Record, error) {
+	record := t.item.Change.Record
+	printed, err := t.machine.Output(ctx, t.label(), script)
+	record.Content = ""
+	if digest := strings.TrimSpace(printed); strings.HasPrefix(digest, "sha256:") {
+		record.Content = digest
+	}
+	return record, err
+}
+
+func removeImage(ctx context.Context, t *task, o resource.Orphan) error {
+	// Only the name goes: containers that still run keep the content.
+	if t.executor.Fleet.Inventory.Runtime.Kind == inventory.RuntimeDocker {
+		name := shell.Quote(o.Was.Name())
+		return t.machine.Script(ctx, t.label(), fmt.Sprintf(
+			"if docker image inspect -- %[1]s >/dev/null 2>&1; then docker image rm --force --no-prune -- %[1]s >/dev/null; fi\n", name))
+	}
+	return t.machine.Script(ctx, t.label(), "ctr -n k8s.io images remove "+shell.Quote(o.Was.Name())+" >/dev/null\n")
+}

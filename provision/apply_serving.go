@@ -1,0 +1,64 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// servingTimeout is how long a kubelet that runs may take to ask for the
+// certificate that it serves with and get it. It asks again later and later.
+const servingTimeout = 5 * time.Minute
+
+// applyServingCertificate decides on requests of the node until it has its
+// certificate. Those of others are left to their own steps.
+func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCertificate) (fact.Record, error) {
+	api, err := t.executor.kubernetes(ctx)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	c := s.Certificate
+	t.report("waiting for the kubelet to ask for its certificate")
+	ctx, cancel := context.WithTimeoutCause(ctx, servingTimeout, fmt.Errorf("the kubelet got no certificate to serve with within %s", servingTimeout))
+	defer cancel()
+	own := map[string]resource.Certificate{c.Wanted.CommonName: c.Wanted}
+	var refused string
+	for {
+		decisions, err := fleet.DecideRequests(ctx, api, own)
+		if err != nil {
+			return fact.Record{}, err
+		}
+		for _, d := range decisions {
+			if len(d.Misfits) > 0 {
+				refused = "; " + d.String()
+				t.report(d.String())
+			}
+		}
+		out, err := t.machine.Look(ctx, t.label(), fmt.Sprintf("if [ -e %[1]s ]; then echo there; else sleep 1; if [ -e %[1]s ]; then echo there; fi; fi\n", shell.Quote(c.Wanted.Path)))
+		switch {
+		case ctx.Err() != nil:
+			return fact.Record{}, fmt.Errorf("%w%s", context.Cause(ctx), refused)
+		case err != nil:
+			return fact.Record{}, err
+		case out == "":
+			continue
+		}
+		facts, _, err := t.machine.Ask(ctx, s.Queries())
+		if err != nil {
+			return fact.Record{}, err
+		}
+		s.Certificate = t.issuedBy(s.Certificate)
+		if change, err := s.Diff(facts); err != nil || change.Action == resource.NoOp {
+			return fact.Record{}, err
+		}
+		select { // the kubelet is to replace it
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
