@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/confirm"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
@@ -195,16 +196,16 @@ func TestDropPort22(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fleet := provision.NewFleet(inv, authorities, provision.Options{ConfirmTimeout: 10 * time.Second})
-	defer fleet.Close()
+	hosts := fleet.New(inv, authorities, fleet.Options{ConfirmTimeout: 10 * time.Second})
+	defer hosts.Close()
 	rule := resource.FirewallRule{Table: "filter", Chain: "INPUT", Rule: []string{"-p", "tcp", "--dport", "22", "-j", "DROP"}}
 	p := &plan.Plan{Inventory: inv, Steps: []plan.Step{{Host: "taishan", Resource: rule}}}
-	release, err := fleet.Lock(t.Context(), p.Hosts(), "TestDropPort22")
+	release, err := hosts.Lock(t.Context(), p.Hosts(), "TestDropPort22")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer release()
-	observed, err := fleet.Observe(t.Context(), p)
+	observed, err := hosts.Observe(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +213,7 @@ func TestDropPort22(t *testing.T) {
 	delta := &plan.Delta{Plan: p, Observed: observed, Items: []plan.Item{
 		{Step: &p.Steps[0], Change: &resource.Change{Action: resource.Create}},
 	}}
-	if _, err := (&provision.Executor{Fleet: fleet}).Apply(t.Context(), delta); err != nil {
+	if _, err := (&provision.Executor{Fleet: hosts}).Apply(t.Context(), delta); err != nil {
 		t.Fatal(err)
 	}
 }

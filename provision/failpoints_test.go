@@ -14,7 +14,7 @@ import (
 
 // traced are the commands before each of which a script that changes a host can be
 // stopped. Shell functions of these names stand in front of them.
-var traced = []string{"base64", "cat", "chmod", "chown", "cp", "install", "ln", "mkdir", "mktemp", "mv", "rm", "sha256sum", "sync", "timeout"}
+var traced = []string{"base64", "cat", "chmod", "chown", "cp", "install", "ln", "mkdir", "mktemp", "mv", "openssl", "rm", "sha256sum", "sync", "timeout"}
 
 // failpoints are the boundaries between the commands of all scripts that change
 // hosts. Those of one host are counted, in the order in which they are come to. At one

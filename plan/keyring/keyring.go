@@ -26,6 +26,7 @@ type Holder struct {
 // keyStage is a stage on the way from some keys to others.
 type keyStage string
 
+// The stages, in their order.
 const (
 	StageRead    keyStage = "read"    // an API server learns to read with all keys that are needed
 	StageWrite   keyStage = "write"   // it writes with the wanted ones
@@ -200,6 +201,7 @@ func DescribeStored(found fact.Stored, known bool) string {
 	return StoredUnder(found.First) + " and " + StoredUnder(found.Last)
 }
 
+// Encrypted reports whether what begins so in etcd is encrypted.
 func Encrypted(prefix string) bool { return strings.HasPrefix(prefix, fact.EncryptedPrefix) }
 
 // StoredUnder names a prefix: "under secretbox key 2026-11".

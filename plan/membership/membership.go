@@ -36,6 +36,7 @@ func (s Host) holds(m fact.EtcdMember) bool {
 // Action is what one step does about a member.
 type Action int
 
+// The actions.
 const (
 	ClearData     Action = iota // stop the unit, and move aside what it has of another member
 	RemoveMember                // take it off the list

@@ -24,6 +24,7 @@ type Deadlines struct {
 	Notice time.Duration
 }
 
+// The defaults of Deadlines.
 const (
 	defaultLockTime    = 30 * time.Second
 	defaultObserveTime = 2 * time.Minute

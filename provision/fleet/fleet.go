@@ -95,10 +95,10 @@ type Machine struct {
 	answersMu sync.Mutex
 	answers   int64 // bytes taken of commonAnswers
 
-	State stateKeeper
+	State StateKeeper
 
-	// transcript takes what would be run on the host, see Rehearsal; nil on a real one.
-	transcript *transcript
+	// transcript takes what would be run on the host, see NewRehearsed; nil on a real one.
+	transcript *Transcript
 }
 
 // New returns the fleet of an inventory; nothing is dialled yet.

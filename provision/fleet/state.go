@@ -10,10 +10,10 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// stateKeeper is the state of one host while it is worked on. What steps
+// StateKeeper is the state of one host while it is worked on. What steps
 // record is kept here and written in one go when flush is called; a flush that
 // finds another under way waits for it and then writes what has come since.
-type stateKeeper struct {
+type StateKeeper struct {
 	mu    sync.Mutex
 	state fact.State
 	// changes counts those made to the state, written those that the host has.
@@ -22,7 +22,8 @@ type stateKeeper struct {
 	writing sync.Mutex
 }
 
-func (k *stateKeeper) Load(state fact.State) {
+// Load begins anew with what the host has.
+func (k *StateKeeper) Load(state fact.State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.state, k.written = state, k.changes
@@ -31,7 +32,7 @@ func (k *stateKeeper) Load(state fact.State) {
 
 // claim says which cluster the host belongs to. One on which nothing is
 // managed belongs to none.
-func (k *stateKeeper) claim(cluster string) {
+func (k *StateKeeper) claim(cluster string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.state.Cluster != cluster && len(k.state.Resources) > 0 {
@@ -40,13 +41,14 @@ func (k *stateKeeper) claim(cluster string) {
 	}
 }
 
-func (k *stateKeeper) Put(id resource.ID, record fact.Record) {
+// Put records a resource.
+func (k *StateKeeper) Put(id resource.ID, record fact.Record) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.set(id, record)
 }
 
-func (k *stateKeeper) set(id resource.ID, record fact.Record) {
+func (k *StateKeeper) set(id resource.ID, record fact.Record) {
 	if old := k.state.Resources[string(id)]; old != nil && old.Equal(record) {
 		return
 	}
@@ -57,7 +59,8 @@ func (k *stateKeeper) set(id resource.ID, record fact.Record) {
 	k.changes++
 }
 
-func (k *stateKeeper) Remove(id resource.ID) {
+// Remove forgets a resource.
+func (k *StateKeeper) Remove(id resource.ID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.state.Resources[string(id)] != nil {
@@ -66,14 +69,15 @@ func (k *stateKeeper) Remove(id resource.ID) {
 	}
 }
 
-func (k *stateKeeper) Record(id resource.ID) (fact.Record, bool) {
+// Record returns what is recorded of a resource.
+func (k *StateKeeper) Record(id resource.ID) (fact.Record, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.state.Record(string(id))
 }
 
 // Snapshot returns the state as it is now.
-func (k *stateKeeper) Snapshot() fact.State {
+func (k *StateKeeper) Snapshot() fact.State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	state := k.state
@@ -82,7 +86,7 @@ func (k *stateKeeper) Snapshot() fact.State {
 }
 
 // take returns the bytes to write, or nil when nothing has changed.
-func (k *stateKeeper) take() []byte {
+func (k *StateKeeper) take() []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.written == k.changes {
@@ -93,10 +97,10 @@ func (k *stateKeeper) take() []byte {
 }
 
 // with returns the state with more records, and how many changes it has without.
-func (k *stateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
+func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	next := stateKeeper{state: k.state}
+	next := StateKeeper{state: k.state}
 	next.state.Resources = maps.Clone(next.state.Resources)
 	for id, record := range records {
 		next.set(id, record)
@@ -105,7 +109,7 @@ func (k *stateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int
 }
 
 // recorded is called when the host has what with returned.
-func (k *stateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
+func (k *StateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	more := k.changes > changes // has come since
@@ -118,13 +122,13 @@ func (k *stateKeeper) recorded(records map[resource.ID]fact.Record, changes int)
 }
 
 // Changed reports whether there is something to write.
-func (k *stateKeeper) Changed() bool {
+func (k *StateKeeper) Changed() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.written != k.changes
 }
 
-func (k *stateKeeper) touch() {
+func (k *StateKeeper) touch() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.changes++

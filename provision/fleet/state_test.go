@@ -19,7 +19,7 @@ func TestStateIsWrittenWhenARecordDiffers(t *testing.T) {
 		"another input":   {fact.Record{Digest: "d", Files: record.Files, Started: record.Started}, true},
 		"another process": {fact.Record{Digest: "d", Files: record.Files, Inputs: record.Inputs, Started: "boot/2"}, true},
 	} {
-		var keeper stateKeeper
+		var keeper StateKeeper
 		keeper.Load(fact.State{Resources: map[string]*fact.Record{"unit:a.service": &record}})
 		keeper.Put("unit:a.service", test.record)
 		if written := keeper.take() != nil; written != test.write {

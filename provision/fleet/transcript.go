@@ -12,13 +12,13 @@ import (
 // ErrAnswer ends a rehearsal: what comes next depends on an answer.
 var ErrAnswer = errors.New("what else is run depends on what the host and the cluster answer then")
 
-// transcript is what a machine was given to run, until it was asked something.
-type transcript struct {
+// Transcript is what a machine was given to run, until it was asked something.
+type Transcript struct {
 	Commands []ssh.Command
 	ended    bool
 }
 
-func (t *transcript) change(command ssh.Command) (ssh.Result, error) {
+func (t *Transcript) change(command ssh.Command) (ssh.Result, error) {
 	if t.ended {
 		return ssh.Result{}, ErrAnswer
 	}
@@ -26,14 +26,14 @@ func (t *transcript) change(command ssh.Command) (ssh.Result, error) {
 	return ssh.Result{}, nil
 }
 
-func (t *transcript) read() (ssh.Result, error) {
+func (t *Transcript) read() (ssh.Result, error) {
 	t.ended = true
 	return ssh.Result{}, ErrAnswer
 }
 
 // NewRehearsed returns a fleet of one host that is never dialled, and writes down its scripts.
-func NewRehearsed(inv *inventory.Inventory, authorities Authorities, host inventory.Host) (*Fleet, *transcript) {
-	f, seen := &Fleet{Inventory: inv, Authorities: authorities, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &transcript{}
+func NewRehearsed(inv *inventory.Inventory, authorities Authorities, host inventory.Host) (*Fleet, *Transcript) {
+	f, seen := &Fleet{Inventory: inv, Authorities: authorities, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &Transcript{}
 	f.Machines = map[string]*Machine{host.Name: {fleet: f, Host: host, transcript: seen, dialling: semaphore.NewWeighted(1)}}
 	return f, seen
 }
