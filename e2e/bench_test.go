@@ -28,7 +28,8 @@ func TestBenchmarkInstall(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench", kubernetes("cluster")...)
 
-	ours := w.apply(t).elapsed
+	first := w.apply(t, "-json")
+	ours := first.elapsed
 	noop := w.apply(t)
 	report := lastReport(t, w.apply(t, "-json").stdout)
 
@@ -57,10 +58,11 @@ func TestBenchmarkInstall(t *testing.T) {
 	settling := time.Since(begin)
 
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
-	t.Logf("kinstall: four bare machines to all nodes Ready, binaries and images uploaded on the way: %s", seconds(ours))
+	t.Logf("kinstall: four bare machines to pods that reach each other, binaries and images uploaded on the way: %s, %d execs",
+		seconds(ours), lastReport(t, first.stdout).Execs)
 	t.Logf("kubeadm: three prepared machines, init + join + join: %s + %s + %s = %s; all Ready %s later",
 		seconds(theirs[0]), seconds(theirs[1]), seconds(theirs[2]), seconds(total), seconds(settling))
-	t.Logf("ratio kubeadm/kinstall: %.1f", (total+settling).Seconds()/ours.Seconds())
+	t.Logf("ratio kinstall/kubeadm: %.2f", ours.Seconds()/(total+settling).Seconds())
 	t.Logf("kinstall, second apply without changes: %s, %d connections, %d execs (the lock's included)",
 		seconds(noop.elapsed), report.Connections, report.Execs)
 }

@@ -43,7 +43,7 @@ func batchKindOf(n *graphNode) batchKind {
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Directory:
-		if r.Unit == "" { // else its program is stopped, and all its files get an owner
+		if r.Unit == "" || item.Change.Action == resource.Create { // else its program is stopped, and all its files get an owner
 			return batchDirectories
 		}
 	case resource.Module:

@@ -20,11 +20,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// named is a step's resource of which tests want to know only when it is done. Its
-// unit keeps it from going to the host together with others.
-func named(name string) resource.Directory {
-	return resource.Directory{Path: "/test/" + name, Unit: "test.service"}
-}
+// named is a step's resource of which tests want to know only when it is done: one of a kind
+// that goes to the host by itself.
+func named(name string) resource.PodMTU { return resource.PodMTU{Bridge: "/test/" + name} }
 
 // fakeHosts are hosts whose scripts do nothing but what a test says.
 type fakeHosts struct {
@@ -193,11 +191,11 @@ func TestApplyGoesOnAfterAFailure(t *testing.T) {
 		t.Fatalf("Apply: %v", err)
 	}
 	var exit *ssh.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode != 7 || exit.Host != "shaolin" || exit.Command != "create directory:/test/bad" || string(exit.Stderr) != "no such device\n" {
+	if !errors.As(err, &exit) || exit.ExitCode != 7 || exit.Host != "shaolin" || exit.Command != "create podmtu:/test/bad" || string(exit.Stderr) != "no such device\n" {
 		t.Errorf("the error does not carry the failed command: %+v", exit)
 	}
 	// The host and the step once each.
-	if got, want := failed.First.Error(), "shaolin: create directory:/test/bad: exit code 7: no such device"; got != want {
+	if got, want := failed.First.Error(), "shaolin: create podmtu:/test/bad: exit code 7: no such device"; got != want {
 		t.Errorf("error:\n got %s\nwant %s", got, want)
 	}
 	if diff := cmp.Diff([]EventKind{Started, Failed}, events); diff != "" {

@@ -78,8 +78,11 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	err := t.revertible(ctx, func(ctx context.Context) (err error) {
 		ctx, cancel := t.limited(ctx)
 		defer cancel()
-		defer t.batch.Leave() // before it waits for the others to confirm
 		record, err = apply(batch.With(ctx, t.batch), t)
+		if t.item.RevertsItself() { // it waits for the others to confirm, so they must not wait for it
+			t.batch.Leave()
+			t.batch = nil
+		}
 		return err
 	})
 	return record, err
@@ -115,7 +118,7 @@ func (t *task) carryOut(ctx context.Context) error {
 		t.machine.State.Put(r.ID(), record)
 	}
 	if d, _ := resource.Describe(kind); d.RecordAtOnce && !t.recorded {
-		return t.machine.Flush(ctx)
+		return batch.Together(batch.With(ctx, t.batch), t, func(ctx context.Context, _ []*task) error { return t.machine.Flush(ctx) })
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ var descriptors = map[Kind]Descriptor{
 	KindRotatedCertificate: {Removable: true},
 	KindUnit:               {Removable: true, RecordAtOnce: true, StartedBy: Restart},
 	KindStaticPod:          {Removable: true},
-	KindArtifact:           {Removable: true},
+	KindArtifact:           {Removable: true, RecordAtOnce: true},
 	KindImage:              {Removable: true},
 	KindHostname:           {CutsOff: true},
 	KindSwap:               {},
