@@ -96,3 +96,16 @@ func anchorsOf(page string, anchors map[string]bool) {
 		anchors[again] = true
 	}
 }
+
+// The files and folders that architecture.md sends its reader to are there.
+func TestArchitectureNamesWhatIsThere(t *testing.T) {
+	page, err := os.ReadFile("architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, match := range regexp.MustCompile("`((?:cmd|plan|provision|e2e)/[a-z0-9_/*.]+)`").FindAllStringSubmatch(string(page), -1) {
+		if found, _ := filepath.Glob("../" + match[1]); len(found) == 0 {
+			t.Errorf("%s is not there", match[1])
+		}
+	}
+}

@@ -56,7 +56,7 @@ func Of(ctx context.Context) *Step {
 	return s
 }
 
-// request is a call of together that waits.
+// request is a call of Together that waits.
 type request struct {
 	index int
 	job   any

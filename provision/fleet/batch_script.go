@@ -27,7 +27,7 @@ type ScriptPart struct {
 	Recorded bool
 }
 
-// ChangeTogether is change for a step of a batch.
+// ChangeTogether is Change for a step of a batch.
 func (m *Machine) ChangeTogether(ctx context.Context, part *ScriptPart) (ssh.Result, error) {
 	part.Command.Script = opening(ctx) + part.Command.Script
 	part.repeatable = batch.Of(ctx).Repeatable

@@ -11,7 +11,7 @@ import (
 )
 
 // StateKeeper is the state of one host while it is worked on. What steps
-// record is kept here and written in one go when flush is called; a flush that
+// record is kept here and written in one go when Flush is called; a flush that
 // finds another under way waits for it and then writes what has come since.
 type StateKeeper struct {
 	mu    sync.Mutex
@@ -162,7 +162,7 @@ func stateWrite(data []byte) FileWrite {
 	}
 }
 
-// recordWith is flush for records that hold only if the script that writes them succeeds.
+// recordWith is Flush for records that hold only if the script that writes them succeeds.
 func (m *Machine) recordWith(records map[resource.ID]fact.Record, write func(state FileWrite) (ok bool)) {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()
