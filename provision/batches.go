@@ -8,8 +8,8 @@ import (
 // one call of the package manager.
 type batchKind int
 
-// A host does one batch at a time, with all steps that are ready for it: that of the first
-// of these kinds which has any. Binaries take long, and only programs and images wait for them.
+// A host's next batch is of the first of these kinds that has steps ready, and begins when the
+// one before has ended. Binaries take long: only programs and images wait for them.
 const (
 	unbatched batchKind = iota // a step by itself, at any time
 	batchDirectories
@@ -17,7 +17,7 @@ const (
 	batchPackages
 	batchRevertible // the host is reached over a new connection once for all of them
 	batchFiles
-	batchPrograms
+	batchPrograms // units, and new static pods
 	batchImages
 )
 

@@ -9,7 +9,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -139,5 +141,41 @@ if [ "$3" = `+broken+` ]; then echo "$3 is broken" >&2; exit 1; fi`)
 				t.Errorf("%s is broken, and of %s the state says: %s, %v", broken, name, state, err)
 			}
 		}
+	}
+}
+
+// A program that hangs takes nothing from those that the same script has started before it.
+func TestProgramHangsInABatch(t *testing.T) {
+	needRoot(t)
+	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 5 * time.Second}}, "shaolin")
+	h := f.hosts["shaolin"]
+	h.program(t, "systemctl", `[ "$*" != "restart -- b.service" ] || exec sleep 600`)
+	inputs := []resource.Input{resource.File{Path: "/config", Content: "x"}}
+	a, b := f.step("shaolin", resource.Unit{Name: "a.service", Inputs: inputs}), f.step("shaolin", resource.Unit{Name: "b.service", Inputs: inputs})
+	report, err := f.executor().Apply(t.Context(), f.everything(t))
+	if got := outcomes(report); got[a] != Finished || got[b] != Failed || !strings.Contains(err.Error(), "shaolin: create unit:b.service: not done within") {
+		t.Errorf("%v: %v", got, err)
+	}
+	if state := h.stateFile(t).Resources; state["unit:a.service"] == nil || state["unit:b.service"] != nil {
+		t.Errorf("the state has %v", state)
+	}
+}
+
+// A file that does not fit keeps no other of its upload from the host.
+func TestUploadFailsInABatch(t *testing.T) {
+	needRoot(t)
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {
+		return 1, strings.Contains(script, "receive()") && strings.Contains(script, "-huge'")
+	}
+	releases, steps := &localReleases{files: map[string]string{}}, map[string]plan.StepID{}
+	for _, name := range []string{"small", "huge"} {
+		steps[name] = f.step("shaolin", resource.Artifact{
+			Name: name, Location: name, SHA256: releases.release(t, name, []byte(name)), Members: []resource.Member{{To: filepath.Join(t.TempDir(), name)}},
+		})
+	}
+	report, err := f.withReleases(releases).Apply(t.Context(), f.everything(t))
+	if got := outcomes(report); got[steps["small"]] != Finished || got[steps["huge"]] != Failed {
+		t.Errorf("%v: %v", got, err)
 	}
 }

@@ -57,14 +57,15 @@ type Executor struct {
 
 // hostWork is what the steps of one host share.
 type hostWork struct {
-	packages packageManager
+	packages  packageManager
+	transfers chan struct{} // one for each that runs
 
 	noting sync.Mutex
 	noted  bool // what was there before, see noteOriginals
 }
 
 func (e *Executor) work(host string) *hostWork {
-	stored, _ := e.hosts.LoadOrStore(host, &hostWork{})
+	stored, _ := e.hosts.LoadOrStore(host, &hostWork{transfers: make(chan struct{}, transfersPerHost)})
 	w, _ := stored.(*hostWork)
 	return w
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -81,7 +82,6 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 		record, err = apply(batch.With(ctx, t.batch), t)
 		if t.item.RevertsItself() { // it waits for the others to confirm, so they must not wait for it
 			t.batch.Leave()
-			t.batch = nil
 		}
 		return err
 	})
@@ -209,5 +209,8 @@ func (t *task) limited(ctx context.Context) (context.Context, context.CancelFunc
 		return context.WithCancel(ctx) // the cluster's API and the operator's machine have times of their own
 	}
 	limit := t.executor.Fleet.Options.Deadlines.OfStep(t.item.Step.Resource.ID().Kind())
+	if kind := t.item.Step.Resource.ID().Kind(); kind == resource.KindArtifact || kind == resource.KindImage {
+		limit *= time.Duration(t.batch.Size()) // its file may be the last of one upload
+	}
 	return ssh.WithTimeout(ctx, t.machine.Host.Name, t.label(), limit)
 }

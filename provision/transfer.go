@@ -54,7 +54,12 @@ func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote s
 	}
 	for attempt := 1; ; attempt++ {
 		remote, err = t.send(ctx, local, name)
-		if !ssh.IsConnectionLost(err) || attempt == fleet.Attempts {
+		// Where all files did not come through at once, some may by themselves.
+		shared := err != nil && ctx.Err() == nil && batch.Of(ctx).Size() > 1
+		if shared {
+			batch.Of(ctx).Leave()
+		}
+		if !shared && !ssh.IsConnectionLost(err) || attempt == fleet.Attempts {
 			return remote, err
 		}
 		// What has arrived of it is in nobody's way then, and takes no space.
@@ -73,6 +78,7 @@ func (t *task) download(ctx context.Context, url, sha256, name string, credentia
 		return "", err
 	}
 	remote = path.Join(staging, name)
+	defer t.transferSlot()()
 	_, err = client.Run(ctx, ssh.Command{Label: t.label(), Script: downloadScript(remote, url, sha256), Stdin: credentials})
 	return remote, err
 }
@@ -126,7 +132,21 @@ func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name
 	}
 	report := t.transfer("uploading")
 	file := ssh.File{Path: path.Join(staging, name), Content: content, Size: size, Progress: func(sent int64) { report(sent, size) }}
-	return file.Path, batch.Together(ctx, file, func(ctx context.Context, files []ssh.File) error { return client.Upload(ctx, files...) })
+	return file.Path, batch.Together(ctx, file, func(ctx context.Context, files []ssh.File) error {
+		defer t.transferSlot()()
+		return client.Upload(ctx, files...)
+	})
+}
+
+// transfersPerHost leaves sessions of a connection free for what can't wait, such as putting
+// off a revert.
+const transfersPerHost = 3
+
+// transferSlot waits until the host may begin another upload or download.
+func (t *task) transferSlot() (release func()) {
+	slots := t.executor.work(t.machine.Host.Name).transfers
+	slots <- struct{}{}
+	return func() { <-slots }
 }
 
 // transferInterval lies between two reports of how far a transfer is: they come

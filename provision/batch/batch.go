@@ -7,7 +7,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
+	"sync/atomic"
 
 	"github.com/kinstall/kinstall/plan/panics"
 )
@@ -28,18 +28,26 @@ func New(size int) []*Step {
 
 // Step is one step's part in a batch.
 type Step struct {
-	batch   batch
-	index   int
-	leaving sync.Once
+	batch batch
+	index int
+	left  atomic.Bool
 	// Repeatable says that its script is quick, prints nothing that is read, and may be run twice.
 	Repeatable bool
 }
 
-// Leave says that the others are not to wait for this step any more. It may be nil.
+// Leave has a step go on by itself: the others do not wait for it any more. It may be nil.
 func (s *Step) Leave() {
-	if s != nil {
-		s.leaving.Do(func() { s.batch <- nil })
+	if s != nil && !s.left.Swap(true) {
+		s.batch <- nil
 	}
+}
+
+// Size is how many steps the batch began with, 1 for nil.
+func (s *Step) Size() int {
+	if s == nil {
+		return 1
+	}
+	return cap(s.batch)
 }
 
 // batchKey is the key of a *Step in the context of its applier.
@@ -50,10 +58,12 @@ func With(ctx context.Context, s *Step) context.Context {
 	return context.WithValue(ctx, batchKey{}, s)
 }
 
-// Of returns the step of a context, nil outside a batch.
+// Of returns the step of a context, nil outside a batch or once it has left.
 func Of(ctx context.Context) *Step {
-	s, _ := ctx.Value(batchKey{}).(*Step)
-	return s
+	if s, _ := ctx.Value(batchKey{}).(*Step); s != nil && !s.left.Load() {
+		return s
+	}
+	return nil
 }
 
 // request is a call of Together that waits.

@@ -3,6 +3,7 @@ package fleet
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -73,12 +74,17 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 	result, err := m.Change(ctx, joined)
 	printed, said := string(result.Stdout), strings.Split(string(result.Stderr), mark+"\n")
 	failed := err
+	late, timedOut := errors.AsType[*ssh.TimeoutError](err)
 	for i, p := range parts {
 		output, rest, ended := strings.Cut(printed, mark+" ")
 		code, rest, _ := strings.Cut(rest, "\n")
 		exit, garbled := strconv.Atoi(code)
 		printed, p.result = rest, ssh.Result{Stdout: []byte(output), ExitCode: exit}
 		switch {
+		case !ended && timedOut: // the deadline is named for the first part
+			own := *late
+			own.Op = p.Command.Label
+			p.err = fmt.Errorf("%w; whether it took effect is not known: apply again to find out", &own)
 		case !ended:
 			p.err = cmp.Or(err, fmt.Errorf("%s: %s: it was not seen to end; apply again to find out", m.Host.Name, p.Command.Label))
 		case garbled != nil || exit != 0:
@@ -104,7 +110,7 @@ func joinedScript(parts []*ScriptPart, mark string) string {
 		fmt.Fprintf(&b, "step%d() {\nkinstall_text=\n%s\n}\n", i, strings.Replace(p.Command.Script, ScriptHeader, "", 1))
 		fmt.Fprintf(&names, " step%d", i)
 	}
-	if !slices.ContainsFunc(parts, func(p *ScriptPart) bool { return !p.repeatable }) {
+	if !slices.ContainsFunc(parts, func(p *ScriptPart) bool { return !p.repeatable || len(p.Records) > 0 }) {
 		fmt.Fprintf(&b, `(
 begin
 later=yes

@@ -128,7 +128,7 @@ func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, u
 		state, unended := ssh.Unended(err)
 		switch {
 		case state == ssh.NotBegun, state == ssh.Killed:
-			return ssh.Result{}, state, unseen
+			return result, state, unseen
 		case !unended && (err == nil || errors.As(err, new(*ssh.ExitError))):
 			return result, "", err
 		case over, errors.As(err, new(*LockLostError)):

@@ -325,7 +325,7 @@ fi
 
 // Outcome returns a script that prints and ends as another one did which Fence runs, and
 // whose end was not seen. If that has not ended, or never will, Unended says so of the
-// error; with kill, one that still runs is killed.
+// error; with kill, one that still runs is killed. What a killed one has printed is printed, too.
 func (l *Lock) Outcome(id string, kill bool) string {
 	whenRunning := "unended " + Running
 	if kill {
@@ -346,7 +346,7 @@ if [ "$state" = begun ] && kinstall_runs "$pid"; then %[4]s; fi
 look
 case $state in
 never) unended '%[5]s' ;;
-begun) unended %[6]s ;;
+begun) cat "$run.out" 2>/dev/null; cat "$run.err" >&2; unended %[6]s ;;
 '') unended %[7]s ;; # it is about to say that it has begun
 esac
 cat "$run.out"
