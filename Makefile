@@ -142,9 +142,14 @@ test-all: test test-networks test-changes test-access test-operations test-addon
 test-faults: ## applies are killed, cut off, without power, disk or lock between any two commands of their scripts, and begun again; the figures go to docs/reliability.md (80 minutes)
 	. .ci/go-toolchain && KINSTALL_FAULTS=all go test -timeout 300m -parallel 8 -count 1 -v -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
 
+# Tests that take seconds each: simulations, faults, hostile input, timeouts, the browser.
+SLOW_TESTS := Simul Promises UpgradeInterrupted UpgradeEdges UpgradeProblems PhasesOfChanges CompileIs CompileGrows \
+	Faults KilledWhile TwoApplies ManyWorkers Hostile HundredHostile DiagnosticsAreBounded \
+	WaitingInVain WaitingEnds NotLocked ProgramHangs StepHasADeadline FenceKeeps OpenSSH Page
+
 .PHONY: test-short
 test-short: lint ## the linter, and the quick tests that need no lab
-	$(GO) test -short ./...
+	$(GO) test -short -skip "^Test($$(echo $(SLOW_TESTS) | tr ' ' '|'))" ./...
 
 FUZZTIME ?= 60s
 # Go spends up to a minute on making each new input smaller, and counts no
