@@ -30,7 +30,7 @@ pool "gpu" {
     settings = {
       maxPods        = 32
       evictionHard   = { "memory.available" = "2Gi" } # and nodefs.available as above
-      systemReserved = { cpu = "2", memory = "4Gi" }
+      systemReserved = { cpu = "1", memory = "4Gi" }
     }
   }
 
@@ -71,7 +71,7 @@ host "gpu-old" {
   labels  = { disk = null }
 
   kubelet {
-    settings = { systemReserved = { memory = "1Gi" } } # and two CPUs, as the pool says
+    settings = { systemReserved = { memory = "1Gi" } } # and one CPU, as the pool says
   }
 }
 

@@ -122,7 +122,7 @@ host "gpu-0" {
       }
       maxPods = 32
       systemReserved = {
-        cpu    = "2"
+        cpu    = "1"
         memory = "4Gi"
       }
     }
@@ -152,7 +152,7 @@ host "gpu-1" {
       }
       maxPods = 32
       systemReserved = {
-        cpu    = "2"
+        cpu    = "1"
         memory = "4Gi"
       }
     }
@@ -181,7 +181,7 @@ host "gpu-old" {
       }
       maxPods = 32
       systemReserved = {
-        cpu    = "2"
+        cpu    = "1"
         memory = "1Gi"
       }
     }
