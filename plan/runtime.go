@@ -138,6 +138,9 @@ func (c *compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	}))
 }
 
+// proxyInput is the drop-in for whose change a runtime is restarted.
+const proxyInput = "kinstall-proxy.conf"
+
 // proxy adds a drop-in that tells a runtime's unit by which proxy it reaches
 // registries; nothing where there is none. What lies inside the cluster is
 // dialled directly.
@@ -154,7 +157,7 @@ func (c *compiler) proxy(h inventory.Host, unit string) []resource.Input {
 	}
 	data := map[string]any{"HTTP": p.HTTP, "HTTPS": p.HTTPS, "NoProxy": strings.Join(append(direct, p.NoProxy...), ",")}
 	last := c.dropIn(h.Name, unit, ProxyDropIn, "proxy-last.conf", data)
-	return []resource.Input{c.dropIn(h.Name, unit, "kinstall-proxy.conf", "proxy.conf", data, step(h.Name, last))}
+	return []resource.Input{c.dropIn(h.Name, unit, proxyInput, "proxy.conf", data, step(h.Name, last))}
 }
 
 // registryCredentials adds what a client of registries logs in with, in

@@ -661,3 +661,27 @@ func (r *simRun) finished() {
 		}
 	}
 }
+
+// A runtime that does not come up with a proxy is rolled back to one without, in all its drop-ins.
+func TestProxyIsRolledBack(t *testing.T) {
+	seeded(t)
+	unlessSaid(t, "rapid.checks", "2")
+	for _, runtime := range []string{"containerd", "docker"} {
+		a, d := modelAuthority(), draft{masters: 1, runtime: runtime, network: `"routes" {}`}
+		before := compileWith(t, loadDraft(t, d), a)
+		d.proxy = "http://proxy.example.com:3128"
+		after := compileWith(t, loadDraft(t, d), a)
+		rapid.Check(t, func(rt *rapid.T) {
+			w := newWorld(t, a)
+			newSimRun(rt, w, w.diff(rt, before)).execute()
+			process := w.hosts["master-0"].processes[runtime+".service"]
+			process.only = process.loaded
+			r := newSimRun(rt, w, w.diff(rt, after))
+			r.execute()
+			left := slices.DeleteFunc(changes(w.diff(rt, before)), func(change string) bool { return !strings.Contains(change, "proxy.conf") })
+			if len(r.failed) == 0 || len(left) > 0 {
+				rt.Fatalf("failed: %v; left: %v", r.failed, left)
+			}
+		})
+	}
+}

@@ -91,6 +91,11 @@ func (d *Delta) turns() []Turn {
 			}
 		}
 		for _, id := range slices.Concat(inputSteps(step.Host, resource.InputsOf(step.Resource)), dropIns[step.ID()]) {
+			// The proxy stands in two drop-ins. The second is no input, since it restarts
+			// nothing by itself, but has to be rolled back with the first.
+			if dir, proxy := strings.CutSuffix(string(id), "/"+proxyInput); proxy && items[id] != nil && isPart(*items[id], facts) {
+				claim(StepID(dir + "/" + ProxyDropIn))
+			}
 			claim(id)
 		}
 		turn.keep(d.Items[i], facts)
