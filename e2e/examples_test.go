@@ -89,6 +89,7 @@ func applyTwice(t *testing.T, w *world) {
 				t.Fatal(r)
 			}
 		}
+		w.settles(t, 3*time.Minute, "when pods have a network")
 	}
 	eventually(t, 2*time.Minute, "all nodes are Ready", func() string {
 		r := w.kubectl(t, "get", "nodes", "--no-headers")
