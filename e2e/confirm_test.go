@@ -250,7 +250,7 @@ func (s confirmStory) clean(t *testing.T) {
 	if r := s.run(t, "plan", "-detailed-exitcode", s.inventory); r.code != 0 {
 		t.Error(r)
 	}
-	if found := s.ssh(t, "taishan", "find /var/lib/kinstall/revert/kept -type f"); found != "" {
+	if found := s.ssh(t, "taishan", "find /var/lib/kinstall/revert -path '*/kept/*' -type f"); found != "" {
 		t.Errorf("put aside and never settled: %s", found)
 	}
 }
