@@ -139,17 +139,21 @@ test-examples: build ## every example inventory on machines of its own, applied 
 test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-faults ## all of these (6 hours)
 
 .PHONY: test-faults
-test-faults: ## applies are killed, cut off, without power, disk or lock between any two commands of their scripts, and begun again; the figures go to docs/reliability.md (80 minutes)
+test-faults: ## applies are killed, cut off, without power, disk or lock between any two commands of their scripts, and begun again; the figures go to docs/reliability.md (50 minutes)
 	. .ci/go-toolchain && KINSTALL_FAULTS=all go test -timeout 300m -parallel 8 -count 1 -v -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
 
 # Tests that take seconds each: simulations, faults, hostile input, timeouts, the browser.
 SLOW_TESTS := Simul Promises UpgradeInterrupted UpgradeEdges UpgradeProblems PhasesOfChanges CompileIs CompileGrows \
 	Faults KilledWhile TwoApplies ManyWorkers Hostile HundredHostile DiagnosticsAreBounded \
-	WaitingInVain WaitingEnds NotLocked ProgramHangs StepHasADeadline FenceKeeps OpenSSH Page
+	WaitingInVain WaitingEnds NotLocked ProgramHangs StepHasADeadline FenceKeeps OpenSSH Page \
+	MirrorHosts LongRevertible UndoneUnit HostThatIsCutOff CrashBeforeConfirming ConnectionLost RevertibleStepThatArrives
+
+# The packages that test-short and lint look at.
+PKG = ./...
 
 .PHONY: test-short
-test-short: lint ## the linter, and the quick tests that need no lab
-	$(GO) test -short -skip "^Test($$(echo $(SLOW_TESTS) | tr ' ' '|'))" ./...
+test-short: lint ## the linter, and the quick tests that need no lab (PKG=./plan for one package)
+	$(GO) test -short -skip "^Test($$(echo $(SLOW_TESTS) | tr ' ' '|'))" $(PKG)
 
 FUZZTIME ?= 60s
 # Go spends up to a minute on making each new input smaller, and counts no
@@ -167,7 +171,7 @@ test-fuzz: ## each fuzz target for a minute (FUZZTIME)
 
 .PHONY: lint
 lint: $(GOLANGCI) ## golangci-lint, strict and short
-	. .ci/go-toolchain && $(GOLANGCI) run ./...
+	. .ci/go-toolchain && $(GOLANGCI) run $(PKG)
 
 $(GOLANGCI):
 	. .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
