@@ -360,7 +360,7 @@ func hostPort(address netip.Addr, port int) string {
 
 // inOrder sorts steps so that each stands after those it depends on, and
 // otherwise as they were added. A cycle, or an edge to a step that does not
-// exist, is a programmer's mistake.
+// exist, is a bug.
 func inOrder(steps []Step) []Step {
 	places := make(map[StepID]int, len(steps))
 	for i, s := range steps {

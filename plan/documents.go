@@ -67,7 +67,7 @@ var (
 	stepForm  = regexp.MustCompile(`[^.\[\]]+|\[[^\]]*\]`)
 )
 
-// yamlProblems are the mistakes that a reader of YAML told of, with their lines.
+// yamlProblems are the errors of the YAML parser, with their lines.
 func yamlProblems(err error) []fileProblem {
 	var all []fileProblem
 	for _, m := range lineForm.FindAllStringSubmatch(err.Error(), -1) {

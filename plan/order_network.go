@@ -9,7 +9,7 @@ import (
 )
 
 // handOver orders the change from one pod network to another, so that pods
-// reach each other all the time and a mistake reaches one host only.
+// reach each other all the time and a bad change reaches one host only.
 //
 // The new network comes first, beside the old one: host by host, and before
 // the next host a gate sees that the pods of this one and of all others still

@@ -183,7 +183,7 @@ func newBuilder(inv *inventory.Inventory, lock inventory.Lock, authorities Autho
 }
 
 // add appends a step and returns its ID. Adding a resource twice on one host
-// is a mistake of the programmer, unless it is of a kind that several
+// is a bug, unless it is of a kind that several
 // components may ask for: then the edges are joined.
 func (b *builder) add(host string, r resource.Resource, after ...[]StepID) StepID {
 	return b.addStep(Step{Host: host, Resource: r}, after...)

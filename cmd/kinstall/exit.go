@@ -50,7 +50,7 @@ func (e *exitError) Hint() string { return e.hint }
 // silently ends the program with a code when everything has been said.
 func silently(code int) error { return &exitError{code: code} }
 
-// usageError is a mistake on the command line.
+// usageError is a problem with the command line.
 func usageError(hint, format string, args ...any) error {
 	return &exitError{code: exitFailure, err: fmt.Errorf(format, args...), hint: hint}
 }

@@ -16,7 +16,7 @@ changes nothing.
 
 const overviewExamples = `
   kinstall init lab.hcl               write an inventory to start from
-  kinstall validate lab.hcl           find its mistakes, without any connection
+  kinstall validate lab.hcl           find its problems, without any connection
   kinstall plan lab.hcl               see what would change, where and why
   kinstall apply lab.hcl              see it again, say yes, and have it done
   kinstall kubeconfig lab.hcl -out kubeconfig

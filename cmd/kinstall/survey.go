@@ -96,7 +96,7 @@ func (a *app) read(r request) *loaded {
 	return l
 }
 
-// load reads the inventory that a command names. Mistakes and warnings have
+// load reads the inventory that a command names. Errors and warnings have
 // been printed when it returns; the error then says nothing more.
 func (a *app) load(c *cli.Context) (*inventory.Inventory, *inventory.Lock, error) {
 	r, err := requestOf(c)
@@ -144,7 +144,7 @@ func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.
 }
 
 // diagnosticsEvent is the only line of apply -json where the inventory has
-// mistakes.
+// problems.
 type diagnosticsEvent struct {
 	Type        string                     `json:"type"` // "diagnostics"
 	Diagnostics []inventory.JSONDiagnostic `json:"diagnostics"`

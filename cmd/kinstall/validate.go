@@ -11,9 +11,9 @@ import (
 func (a *app) validateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "validate", ArgsUsage: "FILE",
-		Usage: "find an inventory's mistakes, without any connection",
+		Usage: "find an inventory's problems, without any connection",
 		Description: `
-Find all mistakes of an inventory at once, each with its place and a hint; also
+Find all problems of an inventory at once, each with its place and a hint; also
 those in files that API servers would be started with (policies, kubeconfigs of
 webhooks). No host is connected to. docs/inventory.md describes every block and
 attribute.`,

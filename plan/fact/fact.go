@@ -435,7 +435,7 @@ type EtcdMembers struct {
 	// Full says that a database has reached its quota: etcd takes no writes until the
 	// alarm NOSPACE is disarmed.
 	Full bool
-	// Alarms are all that are armed: "CORRUPT on wudang".
+	// Alarms are all that are active: "CORRUPT on wudang".
 	Alarms []string
 }
 

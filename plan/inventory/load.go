@@ -97,7 +97,7 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 }
 
 // complete fills in every default but the endpoint's, which takes hosts that are without
-// mistakes (rules.endpoint).
+// problems (rules.endpoint).
 func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
 	// First the kinds: which other defaults there are depends on them.
 	if d.good(&inv.Runtime.Kind) {

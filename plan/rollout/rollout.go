@@ -154,7 +154,7 @@ type Machine struct {
 
 // New returns a machine for the given members; those that are ready at the
 // same time have their turns in the order given. A group that is not listed
-// takes one member at a time. A name given twice is a programmer's mistake.
+// takes one member at a time. A name given twice is a bug.
 func New(groups []Group, members []Member) *Machine {
 	m := &Machine{groups: map[string]*group{}, members: map[string]*member{}}
 	programs := map[string]*program{}
@@ -186,7 +186,7 @@ func New(groups []Group, members []Member) *Machine {
 }
 
 // Step takes in an event and returns what is to be done now. An event that
-// can't happen in the state the member is in is a programmer's mistake.
+// can't happen in the state the member is in is a bug.
 func (m *Machine) Step(e Event) []Command {
 	if e.Kind == Stop {
 		m.stopped = true
