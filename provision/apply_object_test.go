@@ -24,9 +24,9 @@ func TestSeenObject(t *testing.T) {
 		action   resource.Action
 		want     bool
 	}{
-		"seen":         {observed, resource.Update, true},
-		"judged later": {observed, resource.Deferred, false},
-		"not observed": {&Executor{delta: &plan.Delta{}}, resource.Deferred, false},
+		"seen":              {observed, resource.Update, true},
+		"known after apply": {observed, resource.Deferred, false},
+		"not observed":      {&Executor{delta: &plan.Delta{}}, resource.Deferred, false},
 	} {
 		task := &task{executor: tt.executor, item: plan.Item{Change: &resource.Change{Action: tt.action}}}
 		if seen := task.seen(o); (seen != nil) != tt.want || seen != nil && seen.Live != "a" {

@@ -86,7 +86,7 @@ func TestCompare(t *testing.T) {
 				Planned: "update, found sha256 aaaaaaaaaaaa…", Found: "update, found sha256 aaaaaaaaaaaa…, into something else"}}}},
 		{name: "not planned", planned: resource.Change{Action: resource.NoOp}, now: update, before: lab, after: lab,
 			want: saved.Comparison{Moved: []saved.Moved{{Host: "emei", ID: "file:/etc/token", Planned: "no change", Found: "update, found sha256 aaaaaaaaaaaa…"}}}},
-		{name: "judged later", planned: resource.Change{Action: resource.Deferred}, now: update, before: lab, after: lab},
+		{name: "known after apply", planned: resource.Change{Action: resource.Deferred}, now: update, before: lab, after: lab},
 		{name: "the inventory changed", planned: update, now: update, before: lab, after: sources("lab.hcl", "x = 2"), want: saved.Comparison{Inputs: []string{"lab.hcl changed"}}},
 		{name: "a file is gone", planned: update, now: update, before: sources("lab.hcl", "x = 1", "policy", "y"), after: sources("lab.hcl", "x = 1", "policy", ""),
 			want: saved.Comparison{Inputs: []string{"policy was there and is not any more"}}},
