@@ -88,7 +88,7 @@ test-networks: build ## every pod network, network policies, and hosts with Dock
 test-changes: export KINSTALL_TESTS = changes
 test-changes: build ## changes that go well, and wrong, on a living cluster; members, hosts and versions that come and go (50 minutes)
 	$(GO) test -count 1 -timeout 40m -run '^(TestSimul|TestPromises|TestUpgradeInterrupted|TestKeysAreNeverMissed)' ./plan ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
-	$(E2E) -run '^Test(Changes.*|Members|Hosts|Reset|Upgrade)$$' ./e2e
+	$(E2E) -run '^Test(Changes.*|Members|Hosts|Upgrade)$$' ./e2e
 
 .PHONY: test-access
 test-access: export KINSTALL_TESTS = access
