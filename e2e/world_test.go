@@ -69,9 +69,12 @@ var prepared = sync.OnceValues(func() (world, error) {
 	}
 	binary := filepath.Join(dir, "kinstall")
 	build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", binary, "github.com/kinstall/kinstall/cmd/kinstall")
+	if other := os.Getenv("KINSTALL_E2E_BINARY"); other != "" {
+		build = exec.Command("cp", other, binary)
+	}
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		return world{}, fmt.Errorf("go build: %w\n%s", err, out)
+		return world{}, fmt.Errorf("%s: %w\n%s", build, err, out)
 	}
 	return world{kinstall: binary, mirror: mirror}, nil
 })
