@@ -21,7 +21,7 @@ func (a *app) statusCommand() *cli.Command {
 		Description: `
 Tell how the cluster is. The first line says that it is well, or what is worst;
 then come hosts, etcd, API servers, nodes, and which certificate ends next.
-Nothing is changed or locked. docs/operations.md says what to do about what.
+Nothing is changed or locked. docs/status.md says what to do about what.
 
 The exit code is 0 if all is well, 1 if not, and 4 if a host can't be reached.`,
 		UsageText: `

@@ -225,9 +225,9 @@ func TestManyHosts(t *testing.T) {
 	}
 }
 
-// docs/operations.md shows a page as it is printed.
+// docs/status.md shows a page as it is printed.
 func TestDocsShowTrueOutput(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/status.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestDocsShowTrueOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), "```\n"+string(printed)+"```\n") {
-		t.Errorf("docs/operations.md does not show\n%s", printed)
+		t.Errorf("docs/status.md does not show\n%s", printed)
 	}
 }
 
