@@ -1,0 +1,107 @@
+// Package keyset describes the keys of a cluster by their fingerprints, and decides
+// whether a pki directory is current, newer, older or from another cluster.
+//
+// Control-plane nodes store a Record. The package is pure and never sees a private key.
+package keyset
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Prefixes of the names in a Set. The other names are those of the CAs, and
+// "service-account".
+const (
+	EncryptionPrefix = "encryption-"
+	StepPrefix       = "step-"
+)
+
+// Set describes a pki directory, by the name of each entry.
+type Set map[string]Key
+
+// Key describes one entry: a CA, the service account key pair, an encryption key or the
+// secret of a step. The zero Key is an entry that does not exist.
+type Key struct {
+	// Digest changes whenever hosts would receive different content.
+	Digest string `json:"digest"`
+	// Signer is the fingerprint of the key that signs, and Trusted lists all keys whose
+	// signatures are accepted. Both are empty for a symmetric secret.
+	Signer  string   `json:"signer,omitempty"`
+	Trusted []string `json:"trusted,omitempty"`
+	// Next is the fingerprint of the key that a rotation has created and that does not
+	// sign yet.
+	Next string `json:"next,omitempty"`
+	// External reports that an external signer has the private key.
+	External bool `json:"external,omitempty"`
+}
+
+// Describe names an entry for people: "the etcd CA".
+func Describe(name string) string {
+	if key, ok := strings.CutPrefix(name, EncryptionPrefix); ok {
+		return fmt.Sprintf("the encryption key %q", key)
+	}
+	if step, ok := strings.CutPrefix(name, StepPrefix); ok {
+		return fmt.Sprintf("the secret of step %q", step)
+	}
+	if name == "service-account" {
+		return "the service account key"
+	}
+	return "the " + name + " CA"
+}
+
+// Digest returns a 128-bit fingerprint of data, in hex.
+func Digest(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:16])
+}
+
+// Fingerprint identifies a public key. It returns "" for an unsupported type of key.
+func Fingerprint(key crypto.PublicKey) string {
+	der, err := x509.MarshalPKIXPublicKey(key)
+	if err != nil {
+		return ""
+	}
+	return Digest(der)
+}
+
+// Trusted returns the sorted fingerprints of the certificates and public keys in a PEM
+// file. It leaves out the issuers of an intermediate CA: they may change while the CA
+// keeps its key.
+func Trusted(file []byte) []string {
+	var trusted []string
+	var certs []*x509.Certificate
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certs = append(certs, cert)
+		} else if key, err := x509.ParsePKIXPublicKey(block.Bytes); err == nil {
+			trusted = append(trusted, Fingerprint(key))
+		}
+	}
+	for _, cert := range certs {
+		issuedBy := func(other *x509.Certificate) bool {
+			return bytes.Equal(other.RawIssuer, cert.RawSubject) && !bytes.Equal(other.RawIssuer, other.RawSubject)
+		}
+		if !slices.ContainsFunc(certs, issuedBy) {
+			trusted = append(trusted, Fingerprint(cert.PublicKey))
+		}
+	}
+	slices.Sort(trusted)
+	return slices.Compact(trusted)
+}
+
+// Subset reports whether every fingerprint of some is in all.
+func Subset(some, all []string) bool {
+	return !slices.ContainsFunc(some, func(key string) bool { return !slices.Contains(all, key) })
+}
+
+// Overlap reports whether two lists have a fingerprint in common.
+func Overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(key string) bool { return slices.Contains(b, key) })
+}

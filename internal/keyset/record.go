@@ -1,0 +1,216 @@
+package keyset
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Record is what control-plane nodes know about the cluster's keys and their history.
+// The zero Record is that of a cluster which has none.
+type Record struct {
+	// Cluster identifies the cluster. It is derived from its first keys and never changes.
+	Cluster string `json:"cluster"`
+	// Generation counts the changes. Where nodes disagree, the highest one is current.
+	Generation int `json:"generation"`
+	Keys       Set `json:"keys"`
+	// Earlier lists the digests that each entry had before, oldest first.
+	Earlier map[string][]string `json:"earlier,omitempty"`
+	// Retired lists the public keys that were trusted and no longer are.
+	Retired []string `json:"retired,omitempty"`
+	// Encryption lists the encryption keys that inventories have selected, latest last.
+	Encryption []string `json:"encryption,omitempty"`
+	// Lock is the digest of the lock file.
+	Lock string `json:"lock"`
+}
+
+// maxEarlier limits Record.Earlier for each entry. Retired keys are never dropped.
+const maxEarlier = 30
+
+// Update returns the record after an apply with these keys. encryption is the name of
+// the selected encryption key, or "". If nothing differs, the generation stays.
+func (r Record) Update(keys Set, encryption string, lock []byte) Record {
+	next := r
+	next.Keys, next.Lock, next.Earlier = keys, Digest(lock), map[string][]string{}
+	next.Retired = slices.Clone(r.Retired)
+	for name, key := range keys {
+		before := r.Keys[name]
+		earlier := moveLast(r.Earlier[name], before.Digest)
+		earlier = slices.DeleteFunc(earlier, func(digest string) bool { return digest == key.Digest })
+		if len(earlier) > 0 {
+			next.Earlier[name] = earlier[max(0, len(earlier)-maxEarlier):]
+		}
+		for _, trusted := range before.Trusted {
+			if !slices.Contains(key.Trusted, trusted) {
+				next.Retired = append(next.Retired, trusted)
+			}
+		}
+	}
+	slices.Sort(next.Retired)
+	next.Retired = slices.Compact(next.Retired)
+	next.Encryption = moveLast(r.Encryption, encryption)
+	if next.Cluster == "" {
+		next.Cluster = Digest(encode(keys))
+	}
+	if !next.Equal(r) {
+		next.Generation++
+	}
+	return next
+}
+
+// moveLast returns a copy of list with item at its end, and only there. "" is not added.
+func moveLast(list []string, item string) []string {
+	others := slices.DeleteFunc(slices.Clone(list), func(other string) bool { return other == item })
+	if item == "" {
+		return others
+	}
+	return append(others, item)
+}
+
+// Equal compares two records as they are stored.
+func (r Record) Equal(other Record) bool { return string(encode(r)) == string(encode(other)) }
+
+// Latest returns the index of the record that is current among those of several nodes,
+// or -1 for an empty list. A node of another cluster is outvoted, whatever its generation.
+func Latest(records []Record) int {
+	rank := func(r Record) []int {
+		sameCluster, identical := 0, 0
+		for _, other := range records {
+			if other.Cluster == r.Cluster {
+				sameCluster++
+			}
+			if other.Equal(r) {
+				identical++
+			}
+		}
+		return []int{sameCluster, r.Generation, identical}
+	}
+	latest := -1
+	for i, r := range records {
+		if latest < 0 || slices.Compare(rank(r), rank(records[latest])) > 0 {
+			latest = i
+		}
+	}
+	return latest
+}
+
+// Relation is how an entry of a pki directory relates to the cluster's.
+type Relation int
+
+// The relations. Only entries that are Current or Newer may be applied.
+const (
+	Current   Relation = iota
+	Newer              // a new entry, a renewed certificate, or the next stage of a rotation
+	Missing            // the directory lacks the entry, or the next key of its rotation
+	Older              // the cluster has moved on from it
+	Unrelated          // the cluster never had it, and no rotation leads to it
+)
+
+// Usable reports whether hosts may receive an entry with this relation.
+func (r Relation) Usable() bool { return r == Current || r == Newer }
+
+// Compare relates an entry of a pki directory to the record.
+func (r Record) Compare(name string, local Key) Relation {
+	current, recorded := r.Keys[name]
+	switch {
+	case recorded && local.Digest == "":
+		return Missing
+	case local.Digest == current.Digest && current.Next != "" && local.Next != current.Next:
+		return Missing
+	case local.Digest == current.Digest:
+		return Current
+	case slices.Contains(r.Earlier[name], local.Digest), Overlap(local.Trusted, r.Retired):
+		return Older
+	case !recorded, strings.HasPrefix(name, StepPrefix): // users may edit the secret of a step
+		return Newer
+	case !slices.Contains(local.Trusted, current.Signer), !slices.Contains(current.Trusted, local.Signer):
+		// A rotation never stops trusting the key that signs, and never signs with a key
+		// that is not trusted yet.
+		return Unrelated
+	case current.Next != "" && !slices.Contains(local.Trusted, current.Next):
+		return Older
+	case Subset(local.Trusted, current.Trusted), Subset(current.Trusted, local.Trusted):
+		return Newer
+	}
+	return Unrelated
+}
+
+// Foreign reports whether a directory has CAs and the cluster never had any of them.
+func (r Record) Foreign(local Set) bool {
+	foreign := false
+	for name, key := range local {
+		current := r.Keys[name]
+		if key.Signer == "" || current.Signer == "" {
+			continue
+		}
+		if Overlap(key.Trusted, current.Trusted) || Overlap(key.Trusted, r.Retired) {
+			return false
+		}
+		foreign = true
+	}
+	return foreign
+}
+
+// Retire returns the record without an entry that the hosts no longer use, and with the
+// entry's keys retired. That happens when a kinstall that keeps no record rotates it.
+func (r Record) Retire(name string, inUse []string) Record {
+	r.Retired = slices.Clone(r.Retired)
+	for _, key := range r.Keys[name].Trusted {
+		if !slices.Contains(inUse, key) {
+			r.Retired = append(r.Retired, key)
+		}
+	}
+	r.Keys = maps.Clone(r.Keys)
+	delete(r.Keys, name)
+	return r
+}
+
+// Header is the unencrypted first line of a node's copy of the pki directory.
+type Header struct {
+	Version int `json:"version"`
+	Record
+	// Recipient is the age recipient that the copy is encrypted for. KeySHA256 is the
+	// digest of the file on the same node that holds the matching identity.
+	Recipient string `json:"recipient"`
+	KeySHA256 string `json:"key_sha256"`
+}
+
+const (
+	// headerPrefix is how the probe recognizes the one line that it may read from a file
+	// with keys.
+	headerPrefix  = "# keys: "
+	headerVersion = 1
+)
+
+// ErrNewerFormat means that a newer kinstall wrote the header.
+var ErrNewerFormat = errors.New("was written by a newer kinstall")
+
+// Line encodes the header, with a trailing newline.
+func (h Header) Line() string {
+	h.Version = headerVersion
+	return headerPrefix + string(encode(h)) + "\n"
+}
+
+// ParseHeader decodes what Line returns.
+func ParseHeader(line string) (Header, error) {
+	var h Header
+	text, ok := strings.CutPrefix(line, headerPrefix)
+	switch err := json.Unmarshal([]byte(text), &h); {
+	case h.Version > headerVersion:
+		return Header{}, fmt.Errorf("%w (format %d)", ErrNewerFormat, h.Version)
+	case !ok || err != nil || h.Generation < 1:
+		return Header{}, errors.New("has no valid header")
+	}
+	return h, nil
+}
+
+func encode(value any) []byte {
+	data, err := json.Marshal(value)
+	if err != nil {
+		panic(err) // strings, numbers and maps of strings always encode
+	}
+	return data
+}
