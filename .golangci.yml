@@ -25,7 +25,7 @@ linters:
       rules:
         pure:
           # plan/... decides, it does nothing: no clock, network, processes, randomness.
-          files: ["**/plan/**", "!$test"]
+          files: ["**/plan/**", "**/internal/keyset/**", "!$test"]
           deny:
             - {pkg: os/exec, desc: plan is pure}
             - {pkg: net/http, desc: plan is pure}

@@ -116,8 +116,8 @@ type authorityRow struct {
 
 // authorityTable is what hosts hold of the authorities. The controller manager
 // signs certificate requests, so masters hold the key of the Kubernetes
-// authority, unless that is with a signer; the other authorities' keys never
-// leave the operator's machine.
+// authority, unless that is with a signer. The other CAs' keys reach hosts only in the
+// encrypted copy, see pkiCopies.
 func (c *compiler) authorityTable() []authorityRow {
 	rows := []authorityRow{{caFile, anyOf(onNodes, onBalanced(caFile)), AuthorityKubernetes, resource.PartCertificate}}
 	if c.clientCA() != caFile {

@@ -88,7 +88,7 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, autho
 	if c.diags.HasErrors() {
 		return nil, c.diags
 	}
-	return &Plan{Inventory: inv, Steps: inOrder(c.steps), Addresses: c.addresses(), keyring: c.keyring(), keys: authorities.EncryptionKeys()}, c.diags
+	return &Plan{Inventory: inv, Steps: inOrder(c.steps), Addresses: c.addresses(), keyring: c.keyring(), keys: authorities.EncryptionKeys(), pki: c.pki}, c.diags
 }
 
 // compiler is a builder with what all components share.
@@ -107,6 +107,7 @@ type compiler struct {
 	requests  []resource.Object       // see certificateRequests
 	drained   map[string][]Drain      // by the host of the API server that is sent nothing new
 	sorted    []*inventory.Host       // with containers, by name
+	pki       *resource.PKICopy       // see Plan.pki
 	trusted   []string                // by firewalld, the same on every host
 	// With static routes between hosts only, the same on every host.
 	routes     *resource.RouteTable

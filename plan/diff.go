@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/keyring"
@@ -78,12 +79,16 @@ type Delta struct {
 	restoration []resource.EtcdRestore // of etcd's members; nil where they go on with what they have
 	members     []membership.Change    // of etcd's list
 	keys        []keyring.Change       // of what API servers encrypt with
+	keyRecord   keyset.Record          // the control-plane nodes' current record of the cluster's keys
 }
 
 // Diff compares the plan with what was observed.
 func (p *Plan) Diff(observed Observed) *Delta {
 	if p.Dismantles() {
 		return p.dismantle(observed)
+	}
+	if problem := p.CheckPKI(observed); problem != nil {
+		return &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), Problems: []Problem{*problem}}
 	}
 	shared := p.shared(observed)
 	var again []resource.EtcdRestore
@@ -107,6 +112,10 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		delta.Problems = append(delta.Problems, delta.checkRestoration()...)
 	}
 	delta.Risks = slices.Concat(hostRisks(p, observed, delta.Unreachable), drainRisks(p, observed), idlePolicies(p, observed))
+	if p.pki != nil {
+		delta.keyRecord, _ = p.KeyRecord(observed)
+		delta.Problems = append(delta.Problems, delta.checkKeysInUse()...)
+	}
 	delta.judge()
 	delta.registerAgain()
 	if p.restores == nil { // which restarts them
@@ -203,6 +212,10 @@ func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
 	if o, ok := step.Resource.(resource.Object); ok && o.Addon && d.Upgrade != nil {
 		o.Conditional = true // it is applied to API servers of the next version
 		step.Resource = o
+	}
+	if c, ok := step.Resource.(resource.PKICopy); ok {
+		c.Latest = d.keyRecord
+		step.Resource = c
 	}
 	change, err := step.Resource.Diff(facts)
 	if err != nil {

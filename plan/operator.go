@@ -74,11 +74,9 @@ func (c *compiler) operator(before []byte) {
 			delete(lock.Artifacts, r.Location)
 		}
 	}
-	c.add(Operator, resource.LockFile{
-		Path:   inventory.LockPath(c.inventory.Path),
-		Before: before,
-		After:  inventory.FormatLock(lock),
-	})
+	after := inventory.FormatLock(lock)
+	c.add(Operator, resource.LockFile{Path: inventory.LockPath(c.inventory.Path), Before: before, After: after})
+	c.pkiCopies(after)
 }
 
 // keepsKey warns of an authority whose key is not what the inventory asks for:

@@ -33,6 +33,7 @@ func (d *Delta) arrange(leaving, gone []Item) {
 	d.addressMovesOnce(o)           // A shared address moves to another host once at most.
 	d.signersFirst(o)               // A kubelet asks for its certificate when all who sign have the new key.
 	d.dropInsFirst(o)               // Drop-ins that leave do so before their unit is restarted.
+	d.copyKeysFirst(o)              // No host uses a key before the control-plane nodes have a copy of it.
 	d.impose(o)
 	d.forgetLast()        // An old authority is forgotten when no host has it.
 	d.stepsBeforePhases() // A phase waits for the user's steps that go before it.
@@ -46,19 +47,21 @@ func (d *Delta) impose(o order) {
 	}
 }
 
-// forgetLast has the operator's machine forget the old one of two authorities when all
-// hosts have: until then an interrupted replacement is gone on with, and not begun again.
+// forgetLast removes the old CA from the pki directory after it is gone from all hosts, and
+// from the copies after that. An interrupted rotation then resumes instead of starting
+// again, and the directory is never older than the copies.
 func (d *Delta) forgetLast() {
 	at := slices.IndexFunc(d.Items, func(item Item) bool { return forgets(item.Step.Resource) })
 	if at < 0 {
 		return
 	}
 	authority := d.Items[at].Step
+	last := append(stepsOf(d.Items, isPKICopy), authority.ID())
 	for i, item := range d.Items {
-		if i == at {
+		if i == at || isPKICopy(item) {
 			continue
 		}
-		item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return id == authority.ID() })
+		item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return slices.Contains(last, id) })
 		authority.After = append(authority.After, item.Step.ID())
 	}
 }

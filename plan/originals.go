@@ -52,6 +52,8 @@ func originals(item *Item, facts fact.Set) []fact.Original {
 		add(fact.OriginalFile, r.Path)
 	case resource.EncryptionConfig:
 		add(fact.OriginalFile, r.Path)
+	case resource.PKICopy:
+		add(fact.OriginalFile, resource.PKICopyKeyPath)
 	case resource.Artifact:
 		for _, m := range r.Members {
 			add(fact.OriginalFile, m.To)

@@ -45,8 +45,8 @@ var upgradePhases = []*phase{
 
 var (
 	phaseAuthorities = &phase{
-		title: "authorities", what: "authorities, keys and the lock file are written on the operator's machine",
-		kinds: []resource.Kind{resource.KindAuthority, resource.KindEncryptionKey, resource.KindLockFile},
+		title: "authorities", what: "CAs, keys and the lock file are written on your workstation, and copied to the control-plane nodes",
+		kinds: []resource.Kind{resource.KindAuthority, resource.KindEncryptionKey, resource.KindLockFile, resource.KindPKICopy},
 	}
 	phaseDrain = &phase{
 		title: "drain", what: "nodes of hosts that leave the inventory are drained", seen: "their pods have gone",
@@ -152,6 +152,10 @@ func (d *Delta) phaseOf(s *Step) *phase {
 		return phaseCleanup
 	case resource.Authority:
 		if forgets(r) { // when no host trusts the old one any more
+			return phaseCleanup
+		}
+	case resource.PKICopy:
+		if r.Forgets { // see forgetLast
 			return phaseCleanup
 		}
 	case resource.EtcdRemoval:

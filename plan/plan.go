@@ -99,6 +99,8 @@ type Plan struct {
 	// the authorities, by name.
 	keyring resource.Keyring
 	keys    map[string]resource.EncryptionKeyFile
+	// pki describes the pki directory, for Plan.CheckPKI. It is nil if there is nothing to check.
+	pki *resource.PKICopy
 
 	indexed sync.Once
 	index   *index
@@ -154,7 +156,7 @@ func (p *Plan) Limit(hosts []string) *Plan {
 
 // another returns a plan like this one, to be changed before it is used.
 func (p *Plan) another() *Plan {
-	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys}
+	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys, pki: p.pki}
 }
 
 func keptOnly(ids []StepID, kept map[StepID]bool) []StepID {

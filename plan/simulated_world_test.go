@@ -44,6 +44,8 @@ type world struct {
 	// started, if not nil, is told of each process that is started anew.
 	started func(host, name string, p *simProcess)
 	etcd    simEtcd
+	// intercept, if not nil, may carry out a step in place of the world.
+	intercept func(host string, item Item) (_ fact.Record, done bool)
 }
 
 type simHost struct {
@@ -526,6 +528,11 @@ func read(inputs []resource.Input, more ...string) []string {
 // digests are those of its inputs.
 func (w *world) carryOut(host string, item Item, digests map[string]string) fact.Record {
 	change := item.Change
+	if w.intercept != nil {
+		if record, done := w.intercept(host, item); done {
+			return record
+		}
+	}
 	if host == Operator {
 		return change.Record
 	}

@@ -50,6 +50,7 @@ var appliers = byKind(
 	apply(applyReset),
 	apply(applyEncryptionConfig),
 	apply(applyEncryptionStage),
+	apply(applyPKICopy),
 	// on the operator's machine
 	apply(applyAuthority),
 	apply(applyLockFile),
@@ -79,6 +80,7 @@ var removers = map[resource.Kind]applier{
 	resource.KindRotatedCertificate: remove(removeRotatedCertificate),
 	resource.KindArtifact:           remove(removeFiles),
 	resource.KindEncryptionConfig:   remove(removeFiles),
+	resource.KindPKICopy:            remove(removeFiles),
 	resource.KindBlock:              remove(removeBlock),
 	resource.KindUnit:               remove(removeUnit),
 	resource.KindImage:              remove(removeImage),

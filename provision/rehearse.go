@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/render"
@@ -157,6 +158,14 @@ func (s *rehearsedAuthorities) EncryptionKey(string) ([]byte, error)            
 func (s *rehearsedAuthorities) Bytes(string, resource.Part) ([]byte, error)         { return s.made(), nil }
 func (s *rehearsedAuthorities) Issue(context.Context, resource.Certificate) (certificate, key []byte, err error) {
 	return s.made(), s.made(), nil
+}
+
+// Copy implements pkiCopier.
+func (s *rehearsedAuthorities) Copy(_ resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error) {
+	if recipient == nil {
+		newKey = s.made()
+	}
+	return s.made(), newKey, nil
 }
 
 // create implements tokens.

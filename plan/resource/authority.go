@@ -169,7 +169,8 @@ func (f AuthorityFile) Own() Ownership {
 }
 
 func (f AuthorityFile) Queries() []fact.Query {
-	return []fact.Query{{Kind: fact.KindFile, Name: f.Path, WantSHA256: f.SHA256}}
+	// A certificate or public key that differs tells which keys the host trusts.
+	return []fact.Query{{Kind: fact.KindFile, Name: f.Path, WantSHA256: f.SHA256, Content: !f.Secret()}}
 }
 
 func (f AuthorityFile) InputDigest(fact.Set) (string, bool) { return f.SHA256, f.SHA256 != "" }
@@ -187,9 +188,9 @@ func (f AuthorityFile) Diff(facts fact.Set) (Change, error) {
 	_, ours := recorded(facts, f.ID())
 	switch {
 	case found.Exists && f.SHA256 == "" && f.Part == PartShared && ours:
-		return Change{}, fmt.Errorf("%s: the host holds a secret that is not in the pki directory; restore the directory's file %s.key, or delete this one on all hosts of the step, which then get a new secret", f.Path, f.Authority)
+		return Change{}, fmt.Errorf("%s: the host has a secret that is not in the pki directory; restore the file %s.key there, or write a new secret to it, which replaces the old one on all hosts of the step", f.Path, f.Authority)
 	case found.Exists && f.SHA256 == "" && f.Part != PartShared:
-		return Change{}, fmt.Errorf("%s: the host holds the %s of an authority that is not in the pki directory; restore the directory's file for %q, or remove the host's cluster first: a new authority would cut off everything the old one signed", f.Path, f.Part, f.Authority)
+		return Change{}, fmt.Errorf("%s: the host has a %s that is not in the pki directory; if kinstall installed the host, restore %q with `kinstall recover` or from a backup: a new key would invalidate everything that the old one signed", f.Path, f.Part, f.Authority)
 	case !found.Exists:
 		change.Action = Create
 		change.Fields = []Field{{Name: "holds", After: fmt.Sprintf("%s of authority %s", f.Part, f.Authority)}}

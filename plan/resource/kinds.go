@@ -47,6 +47,7 @@ const (
 	// EncryptionStage.
 	KindEncryptionConfig Kind = "encryption"
 	KindEncryptionStage  Kind = "encryption-stage"
+	KindPKICopy          Kind = "pki-copy" // PKICopy
 	// On the operator's machine.
 	KindAuthority Kind = "authority" // Authority
 	KindLockFile  Kind = "lock"      // LockFile
@@ -156,6 +157,7 @@ var descriptors = map[Kind]Descriptor{
 	KindServingCertificate: {},
 	KindEncryptionConfig:   {Removable: true, RecordAtOnce: true},
 	KindEncryptionStage:    {RecordAtOnce: true},
+	KindPKICopy:            {Removable: true},
 
 	KindAuthority:     {Scope: ScopeOperator},
 	KindLockFile:      {Scope: ScopeOperator},

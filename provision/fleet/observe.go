@@ -32,6 +32,9 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	if p.Dismantles() {
 		return observed, nil // nobody needs the cluster's own word
 	}
+	if p.CheckPKI(observed) != nil {
+		return observed, nil // etcd and the API would reject kinstall's certificates
+	}
 	leaving := p.Departures(observed)
 	if err := f.observeLeaving(ctx, p, &observed, leaving); err != nil {
 		return observed, err

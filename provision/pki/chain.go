@@ -17,7 +17,7 @@ func (p *pair) read(path string, text []byte) error {
 	fail := func(err error, hint string) error { return &FileError{Path: path, Err: err, hint: hint} }
 	certs, err := parseCertificates(text)
 	if err != nil {
-		return fail(err, "restore the file from a backup")
+		return fail(err, recoverHint)
 	}
 	if p.signer != nil { // else somebody else has the key, and says by the order which is its own
 		i := max(0, slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sameKey(c.PublicKey, p.signer.Public()) }))
@@ -193,5 +193,5 @@ func isAuthority(cert *x509.Certificate) error {
 // somebody else signs.
 func noCertificate(path string, remote Signer) error {
 	return &FileError{Path: path, Err: fmt.Errorf("is missing: %s signs for this authority, whose certificate must be here", remote),
-		hint: fmt.Sprintf("put the authority's certificate there, of an intermediate with those above it up to the root; no %s", filepath.Base(path[:len(path)-len(".crt")]+".key"))}
+		hint: fmt.Sprintf("put the authority's certificate there, of an intermediate with those above it up to the root; no %s. For an installed cluster, `kinstall recover INVENTORY` restores it", filepath.Base(path[:len(path)-len(".crt")]+".key"))}
 }

@@ -95,7 +95,7 @@ func (s *Store) cipherOfPassphrase(e *Encryption) (*cipher, error) {
 	case isNew:
 		return newIdentity(passphrase, cmp.Or(e.workFactor, workFactor))
 	}
-	wrong := &FileError{Path: path, Err: errors.New("can't be read with this passphrase"), hint: "mind the keyboard's layout; nothing was changed"}
+	wrong := &FileError{Path: path, Err: errors.New("can't be read with this passphrase"), hint: "check the keyboard layout; nothing was changed. If the passphrase is lost, move the pki directory away and run `kinstall recover`"}
 	lock, err := age.NewScryptIdentity(passphrase)
 	if err != nil {
 		return nil, wrong
@@ -106,7 +106,7 @@ func (s *Store) cipherOfPassphrase(e *Encryption) (*cipher, error) {
 	}
 	identities, err := age.ParseIdentities(bytes.NewReader(plain))
 	if err != nil {
-		return nil, &FileError{Path: path, Err: errors.New("holds no age identity"), hint: "restore the file from a backup"}
+		return nil, &FileError{Path: path, Err: errors.New("holds no age identity"), hint: "restore the file from a backup, or move the pki directory away and run `kinstall recover`"}
 	}
 	c := &cipher{identities: identities}
 	for _, i := range identities {
@@ -168,13 +168,15 @@ func (c *cipher) decrypt(content []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(plain, maxFile))
 }
 
+var errNoIdentity = errors.New("is encrypted with age, and nothing says by which identity or passphrase it is read")
+
 // decrypted returns a key in the clear, and whether it is encrypted in its file.
 func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted bool, err error) {
 	if !isEncrypted(content) {
 		return content, false, nil
 	}
 	if s.cipher == nil || len(s.cipher.identities) == 0 {
-		return nil, true, &FileError{Path: path, Err: errors.New("is encrypted with age, and nothing says by which identity or passphrase it is read"),
+		return nil, true, &FileError{Path: path, Err: errNoIdentity,
 			hint: "add a block encryption to pki in the inventory; to have it in the clear again: age --decrypt"}
 	}
 	plain, err = s.cipher.decrypt(content)
@@ -183,7 +185,7 @@ func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted 
 	case errors.As(err, &other):
 		return nil, true, &FileError{Path: path, Err: errors.New("is encrypted for others than the identity of pki.encryption"), hint: "use the identity that it was encrypted for"}
 	case err != nil:
-		return nil, true, &FileError{Path: path, Err: errors.New("can't be decrypted: the file is corrupt"), hint: "restore the file from a backup"}
+		return nil, true, &FileError{Path: path, Err: errors.New("can't be decrypted: the file is corrupt"), hint: recoverHint}
 	}
 	return plain, true, nil
 }

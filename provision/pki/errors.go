@@ -9,6 +9,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
+// recoverHint is the advice for a file that is lost or damaged.
+const recoverHint = "restore it from the cluster with `kinstall recover INVENTORY`, or from a backup"
+
 // A FileError says what is wrong with a file or directory of the store.
 type FileError struct {
 	Path string
@@ -43,7 +46,7 @@ func halfPair(missing, there string) *FileError {
 	return &FileError{
 		Path: missing,
 		Err:  fmt.Errorf("is missing, but %s is there: %w", filepath.Base(there), errHalf),
-		hint: fmt.Sprintf("restore it from a backup; only if no cluster was ever built from %s, remove that file and a new pair will be made; if somebody else keeps the key, name a signer in the inventory", there),
+		hint: fmt.Sprintf("%s. If an external signer has the key, add a signer block to the inventory. Only if no cluster was ever installed with %s, remove that file to get a new pair", recoverHint, there),
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 // advance is a stage that is not written yet.
 type advance struct {
 	stage  resource.Stage
+	saved  *pair  // what the directory holds until then
 	before []byte // what the public file has held
 	next   []byte // the new private key
 }
@@ -57,7 +58,7 @@ func (s *Store) Advance(a resource.Authority) error {
 	if err != nil {
 		return err
 	}
-	change, changed := advance{before: before}, *p
+	change, changed := advance{saved: p, before: before}, *p
 	own, others := p.split()
 	switch {
 	case next != nil:
@@ -120,7 +121,10 @@ func (s *Store) Save(name string) error {
 		}
 		if p.part == resource.PartPublicKey && p.vrrp == nil {
 			p.vrrp = vrrpPassword(p.keyPEM)
-			if err := localfile.Replace(filepath.Join(s.dir, vrrpFile), p.vrrp, 0o600); err != nil {
+			if text, err = s.sealed(p.vrrp); err != nil {
+				return err
+			}
+			if err := localfile.Replace(filepath.Join(s.dir, vrrpFile), text, 0o600); err != nil {
 				return fileError(vrrpFile, "write", err)
 			}
 		}
@@ -159,7 +163,7 @@ func (s *Store) nextKey(p *pair) (*pair, error) {
 		return nil, err
 	}
 	if next.signer, err = parseKey(next.keyPEM); err != nil {
-		return nil, &FileError{Path: path, Err: err, hint: "restore the file from a backup"}
+		return nil, &FileError{Path: path, Err: err, hint: recoverHint}
 	}
 	if !slices.ContainsFunc(blocks(p.publicPEM), func(b *pem.Block) bool { return isOf(b, next.signer.Public()) }) {
 		return nil, nil

@@ -41,7 +41,7 @@ func (s *Store) readShared() error {
 			p.keyPEM, p.encrypted, err = s.decrypted(path, content)
 		}
 		if err == nil && len(p.keyPEM) == 0 {
-			err = &FileError{Path: path, Err: errors.New("is empty"), hint: "restore the file from a backup"}
+			err = &FileError{Path: path, Err: errors.New("is empty"), hint: recoverHint}
 		}
 		if err != nil {
 			found = append(found, err)

@@ -67,7 +67,7 @@ func (s *Store) readStorageKey(path string) (*storageKey, error) {
 		return nil, err
 	}
 	if key.secret, err = resource.ParseStorageSecret(key.text); err != nil {
-		return nil, &FileError{Path: path, Err: fmt.Errorf("line 1 %w", err), hint: "restore the file from a backup"}
+		return nil, &FileError{Path: path, Err: fmt.Errorf("line 1 %w", err), hint: recoverHint}
 	}
 	return key, nil
 }
@@ -90,7 +90,7 @@ func (s *Store) EncryptionKey(name string) ([]byte, error) {
 	defer s.mu.RUnlock()
 	key := s.storage[name]
 	if key == nil {
-		return nil, &FileError{Path: s.storageKeyPath(name), Err: fmt.Errorf("open: %w", fs.ErrNotExist), hint: "restore the file from a backup"}
+		return nil, &FileError{Path: s.storageKeyPath(name), Err: fmt.Errorf("open: %w", fs.ErrNotExist), hint: recoverHint}
 	}
 	return bytes.Clone(key.secret), nil
 }

@@ -15,12 +15,12 @@
 //
 // The contract:
 //
-//   - The directory is 0700 and private keys are 0600 from the first byte on;
-//     Open refuses anything that others can read.
+//   - The directory is 0700 and private keys are 0600 from the first byte on.
+//     Open refuses a plaintext key that others can read.
 //   - What exists is never overwritten or removed, by this process or by
 //     another one running at the same time: losing an authority cuts off
 //     everything it signed. A write that was killed is finished by the next Open.
-//     Save alone replaces an authority, stage by stage.
+//     Only Save replaces a CA, stage by stage. Recover moves outdated files aside.
 //   - A pair is whole or an error: a half, unreadable, corrupt or mismatched
 //     pair is reported with its files' names and never taken for "absent".
 //   - Leaf keys and client certificates live in memory only; the caller puts
@@ -154,7 +154,7 @@ type Store struct {
 // sign. All that is wrong with the directory is reported at once; each finding is
 // a *FileError.
 func Open(dir string, options Options) (*Store, error) {
-	s := &Store{dir: dir, options: options, now: time.Now, pairs: map[string]*pair{}, storage: map[string]*storageKey{}, clients: map[string]*clientCertificate{}, advances: map[string]advance{}}
+	s := newStore(dir, options)
 	info, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && len(options.Signers) == 0:
@@ -171,7 +171,7 @@ func Open(dir string, options Options) (*Store, error) {
 		return nil, fileError(dir, "open pki directory", err)
 	case !info.IsDir():
 		return nil, &FileError{Path: dir, Err: errors.New("open pki directory: is not a directory")}
-	case info.Mode().Perm()&0o077 != 0:
+	case info.Mode().Perm()&0o077 != 0 && options.Encryption == nil:
 		return nil, tooOpen(dir, info.Mode(), 0o700)
 	}
 	// Before the lock: somebody may be asked for a passphrase, and take his time.
@@ -184,6 +184,19 @@ func Open(dir string, options Options) (*Store, error) {
 		return nil, err
 	}
 	defer unlock()
+	if err := s.load(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func newStore(dir string, options Options) *Store {
+	return &Store{dir: dir, options: options, now: time.Now, pairs: map[string]*pair{}, storage: map[string]*storageKey{}, clients: map[string]*clientCertificate{}, advances: map[string]advance{}}
+}
+
+// load reads every entry that is valid, and reports the others. The caller holds the
+// directory's lock.
+func (s *Store) load() error {
 	var found []error
 	if err := s.finishWrite(); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) { // who may only read does that
 		found = append(found, err)
@@ -197,13 +210,7 @@ func Open(dir string, options Options) (*Store, error) {
 			s.pairs[l.name] = p
 		}
 	}
-	if err := errors.Join(s.readStorageKeys(), s.readShared()); err != nil {
-		found = append(found, err)
-	}
-	if len(found) > 0 {
-		return nil, errors.Join(found...)
-	}
-	return s, nil
+	return errors.Join(append(found, s.readStorageKeys(), s.readShared())...)
 }
 
 // unlock makes ready to read and write encrypted keys.
@@ -247,7 +254,7 @@ func (s *Store) read(l layout) (*pair, error) {
 		return nil, err
 	}
 	if p.signer, err = parseKey(p.keyPEM); err != nil {
-		return nil, &FileError{Path: keyPath, Err: err, hint: "restore the file from a backup"}
+		return nil, &FileError{Path: keyPath, Err: err, hint: recoverHint}
 	}
 	p.publicPEM = publicPEM
 	var public crypto.PublicKey
@@ -257,14 +264,14 @@ func (s *Store) read(l layout) (*pair, error) {
 		}
 		public = p.cert.PublicKey
 	} else if public, err = parsePublic(ownFirst(publicPEM, p.signer.Public())); err != nil {
-		return nil, &FileError{Path: publicPath, Err: err, hint: "restore the file from a backup"}
+		return nil, &FileError{Path: publicPath, Err: err, hint: recoverHint}
 	}
 	if !sameKey(public, p.signer.Public()) {
 		return nil, &FileError{Path: publicPath, Err: fmt.Errorf("does not belong to the private key %s", l.key),
-			hint: "restore both files from the same backup"}
+			hint: recoverHint}
 	}
 	if l.part == resource.PartPublicKey {
-		if p.vrrp, err = readFile(filepath.Join(s.dir, vrrpFile), true); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if p.vrrp, err = s.readVRRP(); err != nil {
 			return nil, err
 		}
 	}
@@ -355,8 +362,9 @@ func (s *Store) pair(name string) (*pair, error) {
 // maxFile bounds what is read as PEM, in bytes.
 const maxFile = 1 << 20
 
-// readFile reads a file that is not readable by others if it is private. What
-// is judged is the file opened, not whatever bears its name a moment later.
+// readFile reads a file. A private one must be encrypted or closed to other users; git
+// does not keep modes, so encrypted keys may have any. The mode is that of the open file,
+// not of whatever has its name a moment later.
 func readFile(path string, private bool) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -369,14 +377,15 @@ func readFile(path string, private bool) ([]byte, error) {
 		return nil, fileError(path, "stat", err)
 	case !info.Mode().IsRegular():
 		return nil, &FileError{Path: path, Err: errors.New("is not a regular file")}
-	case private && info.Mode().Perm()&0o077 != 0:
-		return nil, tooOpen(path, info.Mode(), 0o600)
 	case info.Size() > maxFile:
 		return nil, &FileError{Path: path, Err: fmt.Errorf("is too large for a PEM file: %d bytes", info.Size())}
 	}
 	data, err := io.ReadAll(io.LimitReader(f, maxFile))
 	if err != nil {
 		return nil, fileError(path, "read", err)
+	}
+	if private && info.Mode().Perm()&0o077 != 0 && !isEncrypted(data) {
+		return nil, tooOpen(path, info.Mode(), 0o600)
 	}
 	return data, nil
 }

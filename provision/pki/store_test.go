@@ -402,7 +402,7 @@ func TestOpenRefuses(t *testing.T) {
 			[]string{"etcd-ca.crt: holds a certificate that can't be parsed"}, ""},
 		"mismatched pair": {
 			func(t *testing.T, dir string) { copyFile(t, dir, "kubernetes-ca.crt", "etcd-ca.crt", 0o644) },
-			[]string{"etcd-ca.crt: does not belong to the private key etcd-ca.key"}, "same backup"},
+			[]string{"etcd-ca.crt: does not belong to the private key etcd-ca.key"}, "kinstall recover"},
 		"mismatched key pair": {
 			func(t *testing.T, dir string) { copyFile(t, dir, "etcd-ca.key", "service-account.key", 0o600) },
 			[]string{"service-account.pub: does not belong to the private key service-account.key"}, ""},

@@ -1,0 +1,116 @@
+package resource
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// Where a control-plane node stores its copy of the pki directory, and the key that
+// decrypts it. They are in different trees so that an archive of either one discloses
+// nothing new.
+const (
+	PKICopyPath    = "/var/lib/kinstall/pki-copy"
+	PKICopyKeyPath = "/etc/kubernetes/pki/recovery.key"
+)
+
+// PKICopy is the encrypted copy of the pki directory and the lock file on a
+// control-plane node. Its first line is the record of the cluster's keys.
+type PKICopy struct {
+	// Keys describes the pki directory before the apply. Pending reports that the apply
+	// creates or rotates a key, so the copy's content is known only then.
+	Keys    keyset.Set
+	Pending bool
+	// Forgets reports that the apply is the last stage of a rotation.
+	Forgets bool
+	// Secrets names the step secrets that the inventory uses. Others are not copied.
+	Secrets []string
+	// EncryptionKey is the name of the key that the inventory selects, or "".
+	EncryptionKey string
+	Lock          []byte
+	// Latest is the current record among all control-plane nodes.
+	Latest keyset.Record
+}
+
+func (c PKICopy) ID() ID { return NewID(KindPKICopy, PKICopyPath) }
+
+func (c PKICopy) Queries() []fact.Query {
+	return []fact.Query{{Kind: fact.KindFile, Name: PKICopyPath}, {Kind: fact.KindKeyring, Name: PKICopyPath}, {Kind: fact.KindFile, Name: PKICopyKeyPath}}
+}
+
+// Own returns the ownership of the copy and its key.
+func (c PKICopy) Own() Ownership { return Ownership{}.withDefaults(0o600) }
+
+// Includes reports whether an entry of the pki directory belongs in the copy.
+func (c PKICopy) Includes(name string) bool {
+	return !strings.HasPrefix(name, keyset.StepPrefix) || slices.Contains(c.Secrets, name)
+}
+
+// Next returns the record to store when the pki directory has these keys.
+func (c PKICopy) Next(keys keyset.Set) keyset.Record {
+	keys = maps.Clone(keys)
+	maps.DeleteFunc(keys, func(name string, _ keyset.Key) bool { return !c.Includes(name) })
+	return c.Latest.Update(keys, c.EncryptionKey, c.Lock)
+}
+
+// ChangesKeys reports whether the apply uses keys that no copy has yet.
+func (c PKICopy) ChangesKeys() bool {
+	return c.Pending || !maps.EqualFunc(c.Next(c.Keys).Keys, c.Latest.Keys, func(a, b keyset.Key) bool { return a.Digest == b.Digest })
+}
+
+// FoundPKICopy returns the header of a host's copy. decryptable reports whether the
+// host also has the key that the header names.
+func FoundPKICopy(facts fact.Set) (header keyset.Header, decryptable bool, err error) {
+	line, err := facts.Keyring(PKICopyPath)
+	if err != nil {
+		return keyset.Header{}, false, err
+	}
+	if header, err = keyset.ParseHeader(line.Value); err != nil {
+		return keyset.Header{}, false, fmt.Errorf("%s %w", PKICopyPath, err)
+	}
+	key, err := facts.File(PKICopyKeyPath)
+	return header, err == nil && key.SHA256 == header.KeySHA256, nil
+}
+
+func (c PKICopy) Diff(facts fact.Set) (Change, error) {
+	file, err := facts.File(PKICopyPath)
+	if err != nil {
+		return Change{}, err
+	}
+	key, err := facts.File(PKICopyKeyPath)
+	if err != nil {
+		return Change{}, err
+	}
+	header, decryptable, err := FoundPKICopy(facts)
+	if errors.Is(err, keyset.ErrNewerFormat) || errors.Is(err, fact.ErrNotObserved) {
+		return Change{}, err
+	}
+	record, known := recorded(facts, c.ID())
+	change := Change{Action: Update, Sensitive: true, Evidence: file.SHA256, Record: record}
+	switch own := c.Own(); {
+	case !file.Exists:
+		change.Action = Create
+		change.Fields = []Field{{Name: "holds", After: "pki/ and the lock file, encrypted, for `kinstall recover`"}}
+		if known {
+			change.because(Drift, "deleted on the host")
+		}
+	case c.ChangesKeys():
+		change.because(Intent, "the keys in pki/ change")
+	case decryptable && header.Lock != keyset.Digest(c.Lock):
+		change.because(Intent, "the lock file changes")
+	case decryptable && !header.Equal(c.Next(c.Keys)):
+		change.because(Intent, "is out of date")
+	case !known:
+		change.because(Unknown, "the host has no record of it")
+	case !decryptable, record.Files[PKICopyPath] != file.SHA256, len(own.fields(file))+len(own.fields(key)) > 0:
+		change.because(Drift, "changed on the host")
+	default:
+		change.Action = NoOp
+	}
+	return change, nil
+}

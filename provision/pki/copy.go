@@ -1,0 +1,176 @@
+package pki
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"filippo.io/age"
+
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// The copy on a control-plane node is a keyset.Header line, followed by a tar.gz archive
+// that is encrypted with age. The archive has the files of the pki directory without the
+// directory's own encryption, and the lock file.
+const (
+	// CopyLockFile is the name of the lock file in a copy.
+	CopyLockFile = "lock.hcl"
+	// maxUnpacked limits the size of a copy's content, in bytes.
+	maxUnpacked = 8 << 20
+)
+
+// entry is one CA, key pair or secret, with the content of its files by name.
+type entry struct {
+	key   keyset.Key
+	files map[string][]byte
+}
+
+// entries returns what the directory holds on disk, by the names of keyset.Set.
+func (s *Store) entries() map[string]entry {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	all := map[string]entry{}
+	for name, p := range s.pairs {
+		if unsaved := s.advances[name]; unsaved.stage != "" {
+			p = unsaved.saved
+		}
+		all[name] = s.entryOf(p)
+	}
+	for name, key := range s.storage {
+		name = storageKeyPrefix + name
+		all[name] = entry{keyset.Key{Digest: resource.Fingerprint(key.secret)}, map[string][]byte{name + storageKeySuffix: key.text}}
+	}
+	return all
+}
+
+func (s *Store) entryOf(p *pair) entry {
+	if p.part == resource.PartShared {
+		return entry{keyset.Key{Digest: keyset.Digest(p.keyPEM)}, map[string][]byte{p.key: p.keyPEM}}
+	}
+	public, key := p.publicPEM, keyset.Key{External: p.remote != nil}
+	if p.cert != nil {
+		public, key.Signer = p.bundlePEM, keyset.Fingerprint(p.cert.PublicKey)
+	} else {
+		key.Signer = keyset.Fingerprint(p.signer.Public())
+	}
+	key.Digest = keyset.Digest(slices.Concat([]byte(key.Signer), public))
+	if key.Trusted = keyset.Trusted(public); !slices.Contains(key.Trusted, key.Signer) {
+		key.Trusted = append(key.Trusted, key.Signer)
+	}
+	files := map[string][]byte{p.public: public, p.key: p.keyPEM, vrrpFile: p.vrrp}
+	// An unreadable next key counts as missing here. Advance reports why.
+	if next, err := s.nextKey(p); err == nil && next != nil {
+		key.Next, files[nextKeyPath(p.key)] = keyset.Fingerprint(next.signer.Public()), next.keyPEM
+	}
+	maps.DeleteFunc(files, func(_ string, content []byte) bool { return content == nil })
+	return entry{key, files}
+}
+
+// Keys describes the directory as it is on disk, without a stage that Advance has
+// prepared and Save has not written.
+func (s *Store) Keys() keyset.Set {
+	keys := keyset.Set{}
+	for name, e := range s.entries() {
+		keys[name] = e.key
+	}
+	return keys
+}
+
+// Copy returns the content of a node's copy. If recipient is the header of the node's
+// present copy, its key is used again. If it is nil, Copy also returns a new key, which
+// the caller must write first.
+func (s *Store) Copy(c resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error) {
+	keys, files := keyset.Set{}, map[string][]byte{CopyLockFile: c.Lock}
+	for name, e := range s.entries() {
+		if c.Includes(name) {
+			keys[name] = e.key
+			maps.Copy(files, e.files)
+		}
+	}
+	header := keyset.Header{Record: c.Next(keys)}
+	if recipient != nil {
+		header.Recipient, header.KeySHA256 = recipient.Recipient, recipient.KeySHA256
+	}
+	to, err := age.ParseX25519Recipient(header.Recipient)
+	if err != nil {
+		identity, err := age.GenerateX25519Identity()
+		if err != nil {
+			return nil, nil, fmt.Errorf("generate age identity: %w", err)
+		}
+		to, newKey = identity.Recipient(), []byte(identity.String()+"\n")
+		header.Recipient, header.KeySHA256 = to.String(), resource.SHA256(newKey)
+	}
+	archive, err := pack(files)
+	if err != nil {
+		return nil, nil, fmt.Errorf("pack the pki directory: %w", err)
+	}
+	encrypted, err := (&cipher{recipients: []age.Recipient{to}}).encrypt(archive)
+	return append([]byte(header.Line()), encrypted...), newKey, err
+}
+
+// OpenCopy decrypts a node's copy with the node's key. It returns the copy's record and
+// its files by name. Errors never quote the content.
+func OpenCopy(content, key []byte) (keyset.Record, map[string][]byte, error) {
+	line, encrypted, _ := bytes.Cut(content, []byte("\n"))
+	header, err := keyset.ParseHeader(string(line))
+	if err != nil {
+		return keyset.Record{}, nil, err
+	}
+	identities, err := age.ParseIdentities(bytes.NewReader(key))
+	if err != nil {
+		return keyset.Record{}, nil, errors.New("has no valid key")
+	}
+	archive, err := (&cipher{identities: identities}).decrypt(encrypted)
+	if err != nil {
+		return keyset.Record{}, nil, errors.New("can't be decrypted")
+	}
+	files, err := unpack(archive)
+	if err != nil {
+		return keyset.Record{}, nil, fmt.Errorf("can't be unpacked: %w", err)
+	}
+	return header.Record, files, nil
+}
+
+func pack(files map[string][]byte) ([]byte, error) {
+	var out bytes.Buffer
+	compressed := gzip.NewWriter(&out)
+	archive := tar.NewWriter(compressed)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if err := archive.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(files[name]))}); err != nil {
+			return nil, err
+		}
+		if _, err := archive.Write(files[name]); err != nil {
+			return nil, err
+		}
+	}
+	err := errors.Join(archive.Close(), compressed.Close())
+	return out.Bytes(), err
+}
+
+func unpack(data []byte) (map[string][]byte, error) {
+	compressed, err := gzip.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return nil, err
+	}
+	files := map[string][]byte{}
+	archive := tar.NewReader(io.LimitReader(compressed, maxUnpacked))
+	for {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return files, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		if files[header.Name], err = io.ReadAll(io.LimitReader(archive, maxFile)); err != nil {
+			return nil, err
+		}
+	}
+}
