@@ -253,14 +253,17 @@ host "taishan" {
 			if err := os.Remove(filepath.Join(w.dir, "pki/etcd-ca.key")); err != nil {
 				t.Fatal(err)
 			}
-			if r := w.run(t, "plan", "-passphrase-file", "passphrase", w.inventory); r.code != 1 || !strings.Contains(said(r), "name a signer in the inventory") {
+			if r := w.run(t, "plan", "-passphrase-file", "passphrase", w.inventory); r.code != 1 || !strings.Contains(said(r), "add a signer block to the inventory") {
 				t.Errorf("%s", r)
 			}
 			w.put(t, "office/etcd.crt", etcd.certPEM(), 0o644)
 			w.put(t, "office/etcd.key", etcd.keyPEM(t), 0o600)
 			w.put(t, "office/sign.sh", []byte("#!/bin/sh\ncd office && exec openssl x509 -req -in /dev/stdin -CA etcd.crt -CAkey etcd.key -copy_extensions copyall -days \"$1\"\n"), 0o700)
 			w.edit(t, "  signer \"cfssl\" {", "  signer \"command\" {\n    authorities = [\"etcd\"]\n    command     = [\"office/sign.sh\", \"365\"]\n  }\n\n  signer \"cfssl\" {")
-			w.unchanged(t, "-passphrase-file", "passphrase") // the certificates are as good as before
+			// The certificates stay valid. Only the copy of pki/ changes: it loses the key.
+			if got := changed(w.apply(t, "-passphrase-file", "passphrase").stdout); len(got) != 1 || !strings.Contains(got[0], "pki-copy") {
+				t.Errorf("changed: %v", got)
+			}
 			w.edit(t, `"rsa-2048"`, `"ecdsa-p384"`)
 			r := w.apply(t, "-passphrase-file", "passphrase")
 			t.Logf("all certificates renewed in %s", r.elapsed.Round(100*time.Millisecond))

@@ -229,7 +229,7 @@ func TestEncryption(t *testing.T) {
 				t.Fatal(err)
 			}
 			r := w.run(t, "apply", "-yes", w.inventory)
-			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "encryption-2026-12.key is not there") || !strings.Contains(said, "nothing was changed") {
+			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, `the encryption key "2026-12" is missing`) || !strings.Contains(said, "kinstall recover") {
 				t.Errorf("%s", r)
 			}
 			if err := os.Rename(hidden, key); err != nil {

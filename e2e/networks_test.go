@@ -158,7 +158,7 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.write(t, three)
 	touched := map[string][]string{}
 	for _, line := range changed(w.run(t, "plan", "-verbose", w.inventory).stdout) {
-		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" {
+		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") { // which has the lock file
 			touched[host] = append(touched[host], change)
 		}
 	}

@@ -119,6 +119,9 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	}
 	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
+	if err := a.checkPKI(ctx, prepared.plan, hosts); err != nil { // outdated keys would make the backup useless
+		return "", "", err
+	}
 	done := a.status("Taking a snapshot of etcd …")
 	defer done()
 	take := func() (*fleet.Snapshot, error) { return hosts.Snapshot(ctx, from) }

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/localfile"
 )
@@ -19,8 +20,9 @@ func (a *app) kubeconfigCommand() *cli.Command {
 		Usage: "print a kubeconfig: an administrator's, or a user's",
 		Description: `
 Print a kubeconfig for an administrator of the cluster, with a new certificate
-and key in it: keep it to yourself. It leads to the cluster's endpoint and is
-made from the authorities beside the inventory; no host is connected to.
+and key in it: keep it to yourself. It points to the cluster's endpoint and is
+signed by the CA in pki/. kinstall first checks over SSH that pki/ is current.
+If no control-plane node answers, it warns and continues.
 
 With -user it is for somebody who may do what roles allow this user and the
 groups, and nothing without any (docs/security.md). It can't be revoked: it
@@ -44,7 +46,7 @@ ends after -valid.`,
 			&cli.StringSliceFlag{Name: "group", Usage: "`GROUP,…` that the user is in"},
 			&cli.DurationFlag{Name: "valid", Usage: "`DURATION` how long it is good for (default 8h0m0s with -user, else cert_validity)"},
 			&cli.StringFlag{Name: "namespace", Usage: "`NAME` the one that kubectl works in unless told otherwise"},
-		}, secretFlags(), inventoryFlags()),
+		}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.kubeconfig,
 	}
 }
@@ -67,7 +69,15 @@ func (a *app) kubeconfig(c *cli.Context) error {
 			return usageError("add -force to replace it", "%s is already there and was left as it is", path)
 		}
 	}
-	config, err := a.backend.kubeconfig(c.Context, inv, a.passphrase(c), who)
+	become, err := a.becomePassword(c)
+	if err != nil {
+		return err
+	}
+	config, err := a.backend.kubeconfig(c.Context, inv, a.passphrase(c), who, func(p *plan.Plan) error {
+		hosts, leave := a.connect(c, &prepared{connect: a.backend.connect(inv)}, become, nil)
+		defer leave()
+		return a.checkPKI(c.Context, p, hosts)
+	})
 	if err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func TestKubeconfigHasTheUsersCertificate(t *testing.T) {
 	if err := store.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes", Validity: 10 * 365 * 24 * time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	content, err := kubeconfig(t.Context(), inv, nil, login{user: "anna", groups: []string{"developers"}, validity: time.Hour, namespace: "shop"})
+	content, err := kubeconfig(t.Context(), inv, nil, login{user: "anna", groups: []string{"developers"}, validity: time.Hour, namespace: "shop"}, func(*plan.Plan) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,10 +107,16 @@ func (th *theater) run(args ...string) int {
 	if th.load == nil {
 		th.load = inventory.Load
 	}
-	b := backend{load: th.load, check: check, kubeconfig: func(_ context.Context, inv *inventory.Inventory, _ passphrase, who login) ([]byte, error) {
+	b := backend{load: th.load, check: check, kubeconfig: func(_ context.Context, inv *inventory.Inventory, _ passphrase, who login, checkPKI func(*plan.Plan) error) ([]byte, error) {
 		th.login = who
+		if err := checkPKI(plan.PKIPlan(inv, nil)); err != nil {
+			return nil, err
+		}
 		return []byte("kubeconfig of " + inv.Cluster.Name + "\n"), nil
 	}}
+	b.connect = func(*inventory.Inventory) connector {
+		return func(fleet.Options, provision.Snapshots) connectedFleet { return th.fleet }
+	}
 	b.bundle = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, into *bundling) error {
 		if inv.Artifacts.Source == into.dir {
 			return errors.New("it would be filled from itself")
@@ -189,6 +195,8 @@ type fakeFleet struct {
 	observe     func(context.Context) error
 	apply       func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error)
 	snapshotErr error
+	pki         plan.Observed        // the answer of ObservePKI
+	copies      map[string][2][]byte // content and key, by host
 
 	calls []string
 }
@@ -211,6 +219,12 @@ func (f *fakeFleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, e
 		}
 	}
 	return f.observed, nil
+}
+
+func (f *fakeFleet) ObservePKI(context.Context) plan.Observed { return f.pki }
+
+func (f *fakeFleet) ReadPKICopy(_ context.Context, host string) (content, key []byte, err error) {
+	return f.copies[host][0], f.copies[host][1], nil
 }
 
 func (f *fakeFleet) Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
@@ -554,7 +568,7 @@ func TestHelp(t *testing.T) {
 	th := newTheater(t)
 	for name, args := range map[string][]string{
 		"overview": {"-h"}, "init": {"init", "-h"}, "validate": {"validate", "lab.hcl", "--help"}, "plan": {"plan", "-h"},
-		"apply": {"help", "apply"}, "backup": {"backup", "-h"}, "restore": {"restore", "-h"}, "approve": {"approve", "-h"}, "kubeconfig": {"kubeconfig", "-help"}, "bundle": {"bundle", "-h"}, "version": {"version", "-h"}, "show": {"show", "-h"}, "graph": {"graph", "-h"},
+		"apply": {"help", "apply"}, "backup": {"backup", "-h"}, "restore": {"restore", "-h"}, "recover": {"recover", "-h"}, "approve": {"approve", "-h"}, "kubeconfig": {"kubeconfig", "-help"}, "bundle": {"bundle", "-h"}, "version": {"version", "-h"}, "show": {"show", "-h"}, "graph": {"graph", "-h"},
 		"explain": {"explain", "-h"}, "reset": {"reset", "-h"}, "status": {"status", "-h"}, "completion": {"completion", "-h"}, "man": {"man", "-h"},
 	} {
 		if code := th.run(args...); code != exitOK {

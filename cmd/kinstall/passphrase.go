@@ -18,13 +18,13 @@ import (
 // command's flags say, on the terminal without them. It never stands in arguments,
 // and in the environment no longer than until now: programs that are started must
 // not have it, whether it is needed or not. A new one is asked for where it will be
-// used, by apply, and typed twice.
+// used, by apply and recover, and typed twice.
 func (a *app) passphrase(c *cli.Context) passphrase {
 	file, variable := c.String("passphrase-file"), c.String("passphrase-env")
 	text, err := a.takeSecret(c, "passphrase-env")
 	return func(isNew bool) (string, error) {
 		switch {
-		case isNew && c.Command.Name != "apply":
+		case isNew && c.Command.Name != "apply" && c.Command.Name != "recover":
 			return "", nil
 		case file != "" && variable != "":
 			return "", usageError("keep one of them", "kinstall %s: -passphrase-file and -passphrase-env are both given", c.Command.Name)

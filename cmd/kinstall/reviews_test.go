@@ -45,7 +45,7 @@ func TestReviews(t *testing.T) {
 				for _, command := range commands {
 					command, _, _ = strings.Cut(command, " >")
 					want := exitOK
-					if name == "drift" { // the imagined fleet lacks a file
+					if strings.Contains(command, "-detailed-exitcode") { // the imagined fleet lacks a file
 						want = exitChanges
 					}
 					if code := th.run(strings.Fields(command)...); code != want {

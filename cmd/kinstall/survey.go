@@ -36,6 +36,7 @@ type request struct {
 	rotate  string           // the authority that is replaced by a new one, "" for none
 	advance bool             // with the next stage of that
 	resetting
+	lock func() ([]byte, error) // replaces the lock file on disk if it is not nil
 }
 
 // requestOf reads a command line.
@@ -79,6 +80,9 @@ type loaded struct {
 func (a *app) read(r request) *loaded {
 	l := &loaded{files: map[string]*hcl.File{}}
 	read := func(path string) ([]byte, error) {
+		if r.lock != nil && path == inventory.LockPath(r.file) {
+			return r.lock()
+		}
 		content, err := inventory.ReadFile(path)
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			l.paths = append(l.paths, path)
@@ -254,6 +258,12 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err != nil {
 		return fail(err)
 	}
+	// With -json or -format, the plan's document carries the problem.
+	if document := c.Command.Name != "status" && (c.Bool("json") || c.IsSet("format")); !document {
+		if err := pkiError(p.CheckPKI(observed)); err != nil {
+			return fail(err)
+		}
+	}
 	if err := checkForgotten(c, p.Departures(observed), r.Forget); err != nil {
 		return fail(err)
 	}
@@ -279,7 +289,7 @@ func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshot
 func (s *survey) again(ctx context.Context) error {
 	observed, err := s.fleet.Observe(ctx, s.delta.Plan)
 	if err == nil {
-		err = panicIn(observed)
+		err = cmp.Or(panicIn(observed), pkiError(s.delta.Plan.CheckPKI(observed)))
 	}
 	if err != nil {
 		return err

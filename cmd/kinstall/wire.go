@@ -34,7 +34,8 @@ type backend struct {
 	check      func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
 	prepare    func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ passphrase, advance string) (*prepared, hcl.Diagnostics, error)
 	dismantle  func(*inventory.Inventory, resource.Reset, passphrase) (*prepared, error)
-	kubeconfig func(context.Context, *inventory.Inventory, passphrase, login) ([]byte, error)
+	kubeconfig func(_ context.Context, _ *inventory.Inventory, _ passphrase, _ login, check func(*plan.Plan) error) ([]byte, error)
+	connect    func(*inventory.Inventory) connector // for commands that only compare or recover the pki directory
 	bundle     func(context.Context, *inventory.Inventory, *inventory.Lock, *bundling) error
 }
 
@@ -54,6 +55,8 @@ type connectedFleet interface {
 	CheckAccess(ctx context.Context, hosts []string) error
 	Lock(ctx context.Context, hosts []string, description string) (release func(), err error)
 	Observe(context.Context, *plan.Plan) (plan.Observed, error)
+	ObservePKI(context.Context) plan.Observed
+	ReadPKICopy(ctx context.Context, host string) (content, key []byte, err error)
 	Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error)
 	Look(context.Context, *plan.Delta, []resource.Check) map[resource.Check]error
 	ApproveRequests(context.Context, *plan.Plan) ([]fleet.Decision, error)
@@ -66,7 +69,8 @@ type connectedFleet interface {
 
 // realBackend is the program as users run it.
 func realBackend() backend {
-	return backend{load: inventory.Load, check: check, prepare: prepare, dismantle: dismantle, kubeconfig: kubeconfig, bundle: bundleReleases}
+	return backend{load: inventory.Load, check: check, prepare: prepare, dismantle: dismantle, kubeconfig: kubeconfig, bundle: bundleReleases,
+		connect: func(inv *inventory.Inventory) connector { return connectTo(inv, nil, nil, false) }}
 }
 
 // check reads the files of this machine that the inventory names, and judges manifests, and
@@ -179,14 +183,21 @@ func sshConfig(say func(string)) *ssh.Config {
 // passphrase returns that of the directory of the authorities; see pki.Encryption.
 type passphrase = func(isNew bool) (string, error)
 
-// openPKI opens the directory of the authorities, and makes ready those who sign
-// for authorities whose keys are not in it.
 func openPKI(inv *inventory.Inventory, secret passphrase) (*pki.Store, error) {
+	options, err := pkiOptions(inv, secret)
+	if err != nil {
+		return nil, err
+	}
+	return pki.Open(inv.PKI.Dir, options)
+}
+
+// pkiOptions returns the inventory's external signers and its encryption of private keys.
+func pkiOptions(inv *inventory.Inventory, secret passphrase) (pki.Options, error) {
 	options := pki.Options{Signers: map[string]pki.Signer{}}
 	for _, described := range inv.PKI.Signers {
 		s, err := signer.New(described)
 		if err != nil {
-			return nil, fmt.Errorf("signer %q at %s: %w", described.Kind, described.Place, err)
+			return options, fmt.Errorf("signer %q at %s: %w", described.Kind, described.Place, err)
 		}
 		for _, name := range described.Authorities {
 			if !inv.Kubernetes() && name != plan.AuthorityEtcd {
@@ -201,7 +212,7 @@ func openPKI(inv *inventory.Inventory, secret passphrase) (*pki.Store, error) {
 			options.Encryption.Passphrase = secret
 		}
 	}
-	return pki.Open(inv.PKI.Dir, options)
+	return options, nil
 }
 
 // releasesOf opens the source of artifacts and learns the digests that neither
@@ -258,14 +269,17 @@ type login struct {
 
 // kubeconfig has a new certificate and key in it. It leads to the load balancer's address
 // where that is known: the operator's machine need not resolve the name that
-// the hosts do.
-func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase, who login) ([]byte, error) {
+// the hosts do. check compares the pki directory with the cluster first.
+func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase, who login, check func(*plan.Plan) error) ([]byte, error) {
 	store, err := openPKI(inv, secret)
 	if err != nil {
 		return nil, err
 	}
+	if err := check(plan.PKIPlan(inv, store)); err != nil {
+		return nil, err
+	}
 	if !store.Exists(plan.AuthorityKubernetes) {
-		return nil, usageError(fmt.Sprintf("`kinstall apply %s` creates it", inv.Path), "the cluster has no authority yet in %s", inv.PKI.Dir)
+		return nil, usageError(fmt.Sprintf("if the cluster is installed, run `kinstall recover %s`; if not, `kinstall apply %[1]s` installs it", inv.Path), "%s has no Kubernetes CA", inv.PKI.Dir)
 	}
 	spec := resource.Certificate{
 		Authority: plan.AuthorityKubernetes, CommonName: "kubernetes-admin", Organization: []string{"system:masters"},

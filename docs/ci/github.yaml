@@ -1,4 +1,6 @@
 # .github/workflows/cluster.yaml, see docs/reviews.md
+#
+# "kinstall recover" fetches pki/ and the lock file from the cluster, so no job commits anything.
 name: cluster
 
 on:
@@ -23,6 +25,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: |
           kinstall validate inventory.hcl
+          kinstall recover inventory.hcl
           kinstall plan inventory.hcl -out review.plan
           kinstall show review.plan -format markdown > review.md
       - run: gh pr comment "$NUMBER" --body-file review.md
@@ -36,6 +39,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: |
+          kinstall recover inventory.hcl
           kinstall plan inventory.hcl -out cluster.plan
           kinstall show cluster.plan -format markdown >> "$GITHUB_STEP_SUMMARY"
           kinstall show cluster.plan -format html > plan.html
@@ -57,6 +61,7 @@ jobs:
         with:
           name: plan
       - run: |
+          kinstall recover inventory.hcl
           kinstall apply cluster.plan
 
   drift:
@@ -65,4 +70,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: |
+          kinstall recover inventory.hcl
           kinstall plan inventory.hcl -detailed-exitcode

@@ -1,4 +1,6 @@
 # .gitlab-ci.yml, see docs/reviews.md
+#
+# "kinstall recover" fetches pki/ and the lock file from the cluster, so no job commits anything.
 stages: [plan, apply]
 
 default:
@@ -10,6 +12,7 @@ review:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event" && $CI_MERGE_REQUEST_SOURCE_PROJECT_ID == $CI_PROJECT_ID
   script:
     - kinstall validate inventory.hcl
+    - kinstall recover inventory.hcl
     - kinstall plan inventory.hcl -out review.plan
     - kinstall show review.plan -format markdown > review.md
     - >-
@@ -22,6 +25,7 @@ plan:
   rules:
     - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   script:
+    - kinstall recover inventory.hcl
     - kinstall plan inventory.hcl -out cluster.plan
     - kinstall show cluster.plan
     - kinstall show cluster.plan -format html > plan.html
@@ -39,6 +43,7 @@ apply:
   environment: production
   resource_group: cluster
   script:
+    - kinstall recover inventory.hcl
     - kinstall apply cluster.plan
 
 drift:
@@ -46,4 +51,5 @@ drift:
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
   script:
+    - kinstall recover inventory.hcl
     - kinstall plan inventory.hcl -detailed-exitcode

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/render"
+)
+
+// pkiCheckTimeout limits how long a command that needs no host waits for the check.
+const pkiCheckTimeout = 10 * time.Second
+
+// pkiError turns the result of plan.Plan.CheckPKI into the error that ends a command.
+func pkiError(problem *plan.Problem) error {
+	if problem == nil {
+		return nil
+	}
+	return &exitError{code: exitFailure, err: errors.New(problem.Summary), hint: problem.Hint}
+}
+
+// observePKI queries the control-plane nodes for the cluster's keys. It fails if none of
+// them answers, and warns about each one that does not: its copy may be the newest.
+func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts connectedFleet) (plan.Observed, error) {
+	var names []string
+	for _, h := range plan.ControlPlane(inv) {
+		names = append(names, h.Name)
+	}
+	if err := hosts.CheckAccess(ctx, names); err != nil {
+		return plan.Observed{}, fmt.Errorf("no host was connected to: %w", err)
+	}
+	observed := hosts.ObservePKI(ctx)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return observed, ctx.Err()
+	}
+	var failures []error
+	for _, name := range names {
+		if err := observed.Hosts[name].Err; err != nil {
+			failures = append(failures, err)
+		}
+	}
+	if len(failures) > 0 && len(failures) == len(names) {
+		return observed, &exitError{code: exitUnreachable, err: fmt.Errorf("no control-plane node can be reached: %w", errors.Join(failures...))}
+	}
+	for _, err := range failures {
+		a.say("Warning: a control-plane node was not checked: " + render.Clean(err.Error()))
+	}
+	return observed, panicIn(observed)
+}
+
+// checkPKI stops a command that would use an outdated or foreign pki directory. The
+// command itself needs no control-plane node, so it only warns if none answers.
+func (a *app) checkPKI(ctx context.Context, p *plan.Plan, hosts connectedFleet) error {
+	limited, cancel := context.WithTimeout(ctx, pkiCheckTimeout)
+	defer cancel()
+	observed, err := a.observePKI(limited, p.Inventory, hosts)
+	if err == nil {
+		return pkiError(p.CheckPKI(observed))
+	}
+	if ctx.Err() == nil {
+		reason, _, _ := strings.Cut(err.Error(), "\n")
+		a.say(fmt.Sprintf("Warning: it is unknown whether %s is current: %s", p.Inventory.PKI.Dir, render.Clean(reason)))
+	}
+	return ctx.Err()
+}
+
+// verifyPKI opens the pki directory and compares it with what was observed.
+func verifyPKI(inv *inventory.Inventory, secret passphrase, observed plan.Observed) error {
+	store, err := openPKI(inv, secret)
+	if err != nil {
+		return err
+	}
+	return pkiError(plan.PKIPlan(inv, store).CheckPKI(observed))
+}
+
+// askOnce remembers the first answer, for commands that open the pki directory twice.
+func askOnce(ask passphrase) passphrase {
+	var once sync.Once
+	var answer string
+	var err error
+	return func(isNew bool) (string, error) {
+		once.Do(func() { answer, err = ask(isNew) })
+		return answer, err
+	}
+}

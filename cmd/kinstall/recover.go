@@ -1,0 +1,201 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/render"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/localfile"
+	"github.com/kinstall/kinstall/provision/pki"
+)
+
+func (a *app) recoverCommand() *cli.Command {
+	return &cli.Command{
+		Name: "recover", ArgsUsage: "FILE",
+		Usage: "update a lost or outdated pki/ and lock file from the cluster",
+		Description: `
+Restore pki/ and the lock file from the copy that the control-plane nodes keep.
+Only missing and outdated files are written. Replaced keys move to a
+subdirectory of pki/, and no host is changed.
+
+It is safe to run at any time, also before the first apply: CI jobs run it
+before each plan and apply. See docs/teams.md. To restore the cluster's data,
+use 'kinstall restore'.`,
+		UsageText: `
+  kinstall recover lab.hcl`,
+		Flags: joined([]cli.Flag{
+			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
+		}, becomeFlags(), secretFlags(), inventoryFlags()),
+		Action: a.recoverDirectory,
+	}
+}
+
+func (a *app) recoverDirectory(c *cli.Context) error {
+	ctx := c.Context
+	r, err := requestOf(c)
+	if err != nil {
+		return err
+	}
+	r.lock = func() ([]byte, error) { return nil, fs.ErrNotExist } // a damaged one must not stop the command
+	l := a.read(r)
+	if err := a.diagnose(c, l.files, l.diags); err != nil {
+		return err
+	}
+	inv := l.inv
+	if len(plan.ControlPlane(inv)) == 0 {
+		return a.print("Nothing to recover: the inventory has no control-plane node and no etcd member.\n")
+	}
+	become, err := a.becomePassword(c)
+	if err != nil {
+		return err
+	}
+	secret := askOnce(a.passphrase(c))
+	hosts, leave := a.connect(c, &prepared{connect: a.backend.connect(inv)}, become, nil)
+	defer leave()
+	observed, err := a.observePKI(ctx, inv, hosts)
+	if err != nil {
+		return err
+	}
+	record, holders := plan.PKIPlan(inv, nil).KeyRecord(observed)
+	if len(holders) == 0 {
+		if plan.PKIPlan(inv, nil).CheckPKI(observed) == nil {
+			return a.print("Nothing to recover: the cluster is not installed yet.\n")
+		}
+		if err := verifyPKI(inv, secret, observed); err != nil {
+			return err
+		}
+		return a.print(fmt.Sprintf("%s matches the cluster. The control-plane nodes have no copy of it; the next apply stores one.\n", inv.PKI.Dir))
+	}
+	host, files, err := readPKICopy(ctx, hosts, holders, record)
+	if err != nil {
+		return err
+	}
+	options, err := pkiOptions(inv, secret)
+	if err != nil {
+		return err
+	}
+	recovery, err := pki.Recover(inv.PKI.Dir, options, record, files)
+	if err != nil {
+		return err
+	}
+	var restored []string
+	for _, name := range recovery.Restored {
+		restored = append(restored, keyset.Describe(name))
+	}
+	if changed, err := a.recoverLock(r, inv, files[pki.CopyLockFile]); err != nil {
+		return err
+	} else if changed {
+		restored = append(restored, inventory.LockPath(inv.Path))
+	}
+	if err := a.print(recoveredText(host, restored, recovery.Replaced)); err != nil {
+		return err
+	}
+	if err := verifyPKI(inv, secret, observed); err != nil {
+		return err
+	}
+	return a.print(fmt.Sprintf("%s and the lock file are up to date.\n", inv.PKI.Dir))
+}
+
+func recoveredText(host string, restored []string, replaced string) string {
+	if len(restored) == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("Recovered from the copy on %s:\n", host)
+	for _, what := range restored {
+		text += "  " + render.Clean(what) + "\n"
+	}
+	if replaced != "" {
+		text += fmt.Sprintf("The previous files are in %s.\n", replaced)
+	}
+	return text
+}
+
+// readPKICopy returns the files of the first copy that can be read and still has the
+// generation that was observed.
+func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, want keyset.Record) (string, map[string][]byte, error) {
+	var failures []error
+	for _, host := range holders {
+		content, key, err := hosts.ReadPKICopy(ctx, host)
+		if err != nil {
+			failures = append(failures, err)
+			continue
+		}
+		record, files, err := pki.OpenCopy(content, key)
+		if err == nil && record.Generation != want.Generation {
+			err = errors.New("has just been changed by an apply")
+		}
+		if err == nil {
+			return host, files, nil
+		}
+		failures = append(failures, fmt.Errorf("%s: %s %w", host, resource.PKICopyPath, err))
+	}
+	return "", nil, &exitError{code: exitFailure, err: errors.Join(failures...),
+		hint: "run the command again. An apply from a current directory repairs a damaged copy; a backup has pki/ too: kinstall restore -unpack DIR BACKUP"}
+}
+
+// recoverLock merges the cluster's lock file into the local one, and reports whether that
+// changed the file.
+func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (bool, error) {
+	r.lock = func() ([]byte, error) { return content, nil }
+	fromCluster := a.read(r)
+	if fromCluster.diags.HasErrors() {
+		return false, fmt.Errorf("the lock file in %s is not valid: %w", resource.PKICopyPath, fromCluster.diags)
+	}
+	r.lock = nil
+	var local inventory.Lock
+	if l := a.read(r); !l.diags.HasErrors() {
+		local = *l.lock
+	}
+	path, merged := inventory.LockPath(inv.Path), inventory.FormatLock(mergeLocks(inv, *fromCluster.lock, local))
+	if present, err := inventory.ReadFile(path); err == nil && bytes.Equal(present, merged) {
+		return false, nil
+	}
+	return true, localfile.Replace(path, merged, 0o644)
+}
+
+// mergeLocks returns the cluster's lock with the local entries that the inventory still
+// needs. The cluster knows best where subnets and steps are. Local digests win, because
+// they may have been reviewed and hosts are not trusted.
+func mergeLocks(inv *inventory.Inventory, cluster, local inventory.Lock) inventory.Lock {
+	merged := inventory.Lock{
+		Subnets: mergeSubnets(inv, cluster.Subnets, local.Subnets), SubnetsV6: mergeSubnets(inv, cluster.SubnetsV6, local.SubnetsV6),
+		Artifacts: map[string]string{}, Steps: map[string][]string{},
+	}
+	maps.Copy(merged.Artifacts, cluster.Artifacts)
+	for _, r := range plan.Releases(inv) {
+		if digest := local.Artifacts[r.Location]; digest != "" && r.Pinned() && inv.Artifacts.SHA256[r.PinName()] == "" {
+			merged.Artifacts[r.Location] = digest
+		}
+	}
+	for _, s := range inv.Steps {
+		if hosts, ok := local.Steps[s.Name]; ok {
+			merged.Steps[s.Name] = hosts
+		}
+	}
+	maps.Copy(merged.Steps, cluster.Steps)
+	return merged
+}
+
+func mergeSubnets(inv *inventory.Inventory, cluster, local map[string]netip.Prefix) map[string]netip.Prefix {
+	merged := map[string]netip.Prefix{}
+	maps.Copy(merged, cluster)
+	taken := slices.Collect(maps.Values(cluster))
+	for _, h := range inv.Hosts {
+		if subnet, ok := local[h.Name]; ok && !cluster[h.Name].IsValid() && !slices.ContainsFunc(taken, subnet.Overlaps) {
+			merged[h.Name] = subnet
+		}
+	}
+	return merged
+}

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/pki"
+)
+
+// withCopies gives each control-plane node a copy of a new pki directory and a lock file.
+func (th *theater) withCopies(lock string) {
+	t := th.t
+	t.Helper()
+	inv, _, _ := inventory.Load("lab.hcl", inventory.Options{})
+	store, err := pki.Open(t.TempDir()+"/pki", pki.Options{})
+	if err == nil {
+		err = store.Create(plan.NewAuthority(inv, plan.AuthorityEtcd))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	th.fleet.pki, th.fleet.copies = plan.Observed{Hosts: map[string]plan.Observation{}}, map[string][2][]byte{}
+	for _, h := range plan.ControlPlane(inv) {
+		content, key, err := store.Copy(resource.PKICopy{Lock: []byte(lock)}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		header, _, _ := bytes.Cut(content, []byte("\n"))
+		facts := fact.NewSet(fact.Host{})
+		facts.Put(fact.Key{Kind: fact.KindKeyring, Name: resource.PKICopyPath}, fact.Value{Exists: true, Value: string(header)})
+		facts.Put(fact.Key{Kind: fact.KindFile, Name: resource.PKICopyKeyPath}, fact.File{Exists: true, SHA256: resource.SHA256(key)})
+		th.fleet.pki.Hosts[h.Name], th.fleet.copies[h.Name] = plan.Observation{Facts: facts}, [2][]byte{content, key}
+	}
+}
+
+func TestRecoverSkipsNodesThatAreDownOrDamaged(t *testing.T) {
+	th := newTheater(t)
+	th.withCopies("subnets = {}\n")
+	if code := th.run("kubeconfig", "lab.hcl"); code != exitFailure || !strings.Contains(th.err.String(), "kinstall recover lab.hcl") {
+		t.Errorf("kubeconfig without pki/: exit code %d\n%s", code, th.err.String())
+	}
+	th.fleet.pki.Hosts["shaolin"] = plan.Observation{Err: errors.New("shaolin: no route to host")}
+	damaged := th.fleet.copies["wudang"]
+	th.fleet.copies["wudang"] = [2][]byte{damaged[0][:len(damaged[0])-100], damaged[1]}
+	if code := th.run("recover", "lab.hcl"); code != exitOK || !strings.Contains(th.out.String(), "the copy on emei:\n  the etcd CA\n") || !strings.Contains(th.err.String(), "shaolin: no route") {
+		t.Errorf("exit code %d\n%s%s", code, th.out.String(), th.err.String())
+	}
+	if code := th.run("recover", "lab.hcl"); code != exitOK || strings.Contains(th.out.String(), "Recovered") {
+		t.Errorf("a second time: exit code %d\n%s", code, th.out.String())
+	}
+}
+
+func TestNoControlPlaneNodeAnswers(t *testing.T) {
+	th := newTheater(t)
+	th.withCopies("")
+	for name := range th.fleet.pki.Hosts {
+		th.fleet.pki.Hosts[name] = plan.Observation{Err: errors.New("no route to host")}
+	}
+	if code := th.run("recover", "lab.hcl"); code != exitUnreachable {
+		t.Errorf("recover: exit code %d\n%s", code, th.err.String())
+	}
+	if code := th.run("kubeconfig", "lab.hcl"); code != exitOK || !strings.Contains(th.err.String(), "it is unknown whether") {
+		t.Errorf("kubeconfig: exit code %d\n%s", code, th.err.String())
+	}
+}
+
+func TestRecoverMergesTheLockFile(t *testing.T) {
+	const inCluster = `subnets = { "emei" = "10.244.1.0/24", "shaolin" = "10.244.2.0/24" }` + "\n"
+	for name, c := range map[string]struct{ local, added string }{
+		"a merge conflict":       {"<<<<<<< HEAD\n", ""},
+		"outdated":               {`subnets = { "emei" = "10.244.9.0/24", "wudang" = "10.244.2.0/24", "removed" = "10.244.7.0/24" }`, ""},
+		"a host added by -limit": {`subnets = { "huashan" = "10.244.3.0/24" }`, `"huashan"="10.244.3.0/24"`},
+	} {
+		th := newTheater(t)
+		th.withCopies(inCluster)
+		write(t, "lab.lock.hcl", c.local)
+		code := th.run("recover", "lab.hcl")
+		content, err := os.ReadFile("lab.lock.hcl")
+		want := `subnets={"emei"="10.244.1.0/24"` + c.added + `"shaolin"="10.244.2.0/24"}`
+		if code != exitOK || err != nil || !strings.Contains(strings.Join(strings.Fields(string(content)), ""), want) {
+			t.Errorf("%s: exit code %d, %v\n%s%s", name, code, err, content, th.err.String())
+		}
+	}
+}
