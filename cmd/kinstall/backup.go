@@ -113,13 +113,13 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	if err := a.diagnoseFor(c, nil, diags); err != nil {
 		return "", "", err
 	}
-	archived, err := archivedFiles(inv, l.paths)
-	if err != nil {
-		return "", "", err
-	}
 	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
 	if err := a.checkPKI(ctx, prepared.plan, hosts); err != nil { // outdated keys would make the backup useless
+		return "", "", err
+	}
+	archived, err := archivedFiles(inv, l.paths)
+	if err != nil {
 		return "", "", err
 	}
 	done := a.status("Taking a snapshot of etcd …")
