@@ -116,6 +116,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		delta.keyRecord, _ = p.KeyRecord(observed)
 		delta.Problems = append(delta.Problems, delta.checkKeysInUse()...)
 	}
+	delta.Risks = append(delta.Risks, p.backupRisks()...)
 	delta.judge()
 	delta.registerAgain()
 	if p.restores == nil { // which restarts them

@@ -21,21 +21,18 @@ func encryptionQueries(h inventory.Host) []fact.Query {
 	return resource.EncryptionConfig{Path: encryptionFile}.Queries()
 }
 
-// StoredQueries ask how objects lie in etcd, of all resources whose keys change; none
-// where none change, for etcd has to look at all of them.
+// StoredQueries ask which keys the objects in etcd are encrypted with. Every plan needs the
+// answer: after etcd's data was replaced, the API servers may be unable to read it.
 func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	holders, _ := p.keyholders(observed)
 	unknown := func(string) (fact.Stored, bool) { return fact.Stored{}, false }
-	if len(keyring.Plan(holders, p.keyring, unknown)) == 0 {
+	members, err := observed.Cluster.EtcdMembers()
+	serving := err == nil && members.Quorum
+	if p.restores != nil || len(holders) == 0 || !serving && len(keyring.Plan(holders, p.keyring, unknown)) == 0 {
 		return nil
 	}
-	names := p.keyring.Resources()
-	for _, h := range holders {
-		names = append(names, h.Ring.Resources()...)
-	}
-	slices.Sort(names)
 	var queries []fact.Query
-	for _, name := range slices.Compact(names) {
+	for _, name := range encryptableResources {
 		queries = append(queries, fact.Query{Kind: fact.KindStored, Name: name})
 	}
 	return queries
@@ -76,12 +73,16 @@ func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 		found, err := observed.Cluster.Stored(name)
 		return found, err == nil
 	}
-	changes := keyring.Plan(holders, p.keyring, stored)
+	inUse, unreadable := p.storedKeys(holders, observed)
+	changes := keyring.PlanReading(holders, p.keyring, inUse, stored)
 	if len(problems) == 0 {
 		problems = p.lostKeys(holders, changes)
 	}
+	if len(problems) == 0 { // otherwise the key files are at fault, not the data
+		problems = unreadable
+	}
 	if len(changes) > 0 {
-		problems = slices.Concat(problems, p.unreadable(holders, observed), twicePlugged(changes), p.withoutKeys())
+		problems = slices.Concat(problems, twicePlugged(changes), p.withoutKeys())
 	}
 	if len(problems) > 0 {
 		return nil, problems
@@ -123,29 +124,6 @@ func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Pr
 		case file.Fingerprint != key.Fingerprint:
 			problems = append(problems, Problem{Operator, fmt.Sprintf("%s is another key than the %s that the API server of %s has", name, key, user[key]),
 				"put the former file back, and give the new key a name of its own (encryption.key)"})
-		}
-	}
-	return problems
-}
-
-// unreadable finds objects that no API server has the key of.
-func (p *Plan) unreadable(holders []keyring.Holder, observed Observed) []Problem {
-	var problems []Problem
-	known := func(name, prefix string) bool {
-		has := func(key resource.StorageKey) bool { return key.Prefix() == prefix }
-		return !keyring.Encrypted(prefix) || slices.ContainsFunc(holders, func(h keyring.Holder) bool { return slices.ContainsFunc(h.Ring[name], has) }) ||
-			slices.ContainsFunc(p.keyring[name], has)
-	}
-	for _, q := range p.StoredQueries(observed) {
-		found, err := observed.Cluster.Stored(q.Name)
-		if err != nil {
-			continue
-		}
-		for _, prefix := range slices.Compact([]string{found.First, found.Last}) {
-			if !known(q.Name, prefix) {
-				problems = append(problems, Problem{Cluster, fmt.Sprintf("%s lie in etcd %s, which no API server has", q.Name, keyring.StoredUnder(prefix)),
-					"name that key in encryption.key, with its file in " + p.Inventory.PKI.Dir + ", and apply; then change over to another one"})
-			}
 		}
 	}
 	return problems

@@ -34,8 +34,10 @@ func (d *Delta) encrypt(o order) []Item {
 	for i := range d.Items {
 		item := &d.Items[i]
 		switch id := item.Step.Resource.ID(); {
-		case id.Kind() == resource.KindEncryptionConfig && item.Change.Changes():
-			finals = append(finals, item)
+		case id.Kind() == resource.KindEncryptionConfig:
+			if item.Change.Changes() {
+				finals = append(finals, item)
+			}
 		case id == server && item.Change.Changes():
 			k.pods = append(k.pods, item.Step.ID())
 		case id != server && id != directory:
@@ -65,6 +67,10 @@ func (k *keyOrder) add(c keyring.Change) {
 		k.crossed = true
 		k.last = slices.Concat(k.last, k.reads, k.pods, k.delta.apiServerGates())
 	}
+	restoring := k.delta.Plan.restores != nil
+	if c.Stage != keyring.StageRead && restoring {
+		k.last = append(k.last, NewStepID(Cluster, etcdGateID)) // the objects to rewrite are the backup's
+	}
 	switch c.Stage {
 	case keyring.StageRewrite:
 		key := k.delta.Plan.keyring.Of(c.Resource)[0]
@@ -79,6 +85,10 @@ func (k *keyOrder) add(c keyring.Change) {
 		config.Before, config.Read = c.Before, true
 		item.Step.Resource = config
 		item.Change.Fields = config.Keyring.Changes(c.Before)
+		if !item.Change.Changes() { // the file is right now, but an earlier stage adds keys
+			item.Change.Action = resource.Update
+			item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "no object needs the other keys any more"}}
+		}
 		k.order.wait(item.Step.ID(), k.last...)
 		k.last = []StepID{item.Step.ID()}
 	default:
@@ -91,12 +101,20 @@ func (k *keyOrder) add(c keyring.Change) {
 			k.reads = append(k.reads, id)
 			k.order.wait(serverStep(c.Host), id)
 		}
+		if c.Stage == keyring.StageRead {
+			for _, m := range k.delta.restoration { // etcd stops only when the backup's keys are in place
+				k.order.wait(NewStepID(m.Name, m.ID()), id)
+			}
+		}
 	}
 }
 
 // readsAnew reports whether an API server reads the file in that stage without being
 // started anew.
 func (k *keyOrder) readsAnew(c keyring.Change) bool {
+	if c.Stage == keyring.StageRead && k.delta.Plan.restores != nil {
+		return false // the API server may be down until etcd is restored
+	}
 	if c.Stage != keyring.StageRead || len(k.delta.Plan.keyring) == 0 {
 		return true
 	}
@@ -113,6 +131,8 @@ func reasonOf(c keyring.Change) resource.Reason {
 	switch {
 	case c.Before != nil && c.Before.Equal(c.After):
 		return resource.Reason{Cause: resource.Unknown, Text: "the API server was not seen to have read it as it is"}
+	case c.ForStored:
+		return resource.Reason{Cause: resource.Follows, Text: "stored objects can't be read without these keys"}
 	case c.Stage == keyring.StageWrite:
 		return resource.Reason{Cause: resource.Follows, Text: "every API server can read it by then"}
 	}

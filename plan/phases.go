@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -109,7 +110,7 @@ var (
 	phaseObjects = &phase{
 		title: "DNS", name: "dns", what: "DNS, and flannel where Kubernetes runs it", seen: "pods start on every node, reach each other and resolve names",
 		gates: []resource.CheckKind{resource.CheckUsable},
-		kinds: []resource.Kind{resource.KindObject},
+		kinds: []resource.Kind{resource.KindObject, resource.KindWorkloadRestart},
 	}
 	phaseAddons = &phase{
 		title: "add-ons", name: "addons", what: "what enforces network policies, and objects of the blocks `addon`", seen: "their pods are ready",
@@ -161,6 +162,10 @@ func (d *Delta) phaseOf(s *Step) *phase {
 	case resource.EtcdRemoval:
 		if d.removesLate(r) { // it serves until whoever asks etcd knows the new list
 			return phaseCleanup
+		}
+	case resource.EncryptionStage:
+		if d.Plan.restores != nil && r.Stage == string(keyring.StageRead) { // before etcd stops
+			return phasePreparation
 		}
 	case resource.PodMTU:
 		if r.Grows(d.Observed.Facts(s.Host)) { // when nothing takes a previous network's way any more

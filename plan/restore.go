@@ -90,7 +90,7 @@ func beforeRestoration(observed Observed, members []resource.EtcdRestore) Observ
 // checkRestoration finds what would leave etcd with the data of two clusters, or change
 // more than data.
 func (d *Delta) checkRestoration() []Problem {
-	var problems []Problem
+	problems := d.Plan.checkBackup()
 	for _, m := range d.restoration {
 		if d.Unreachable[m.Name] != nil {
 			problems = append(problems, Problem{m.Name, "can't be reached, and is to be a member of etcd, which begins anew with all of them at once",
@@ -152,7 +152,7 @@ func (d *Delta) restore(o order) []Item {
 		}
 	}
 	d.restartControlPlane(d.restoration[0].Now != "")
-	return append(items, d.lostNodes()...)
+	return slices.Concat(items, d.lostNodes(), d.restartWorkloads(o))
 }
 
 // crashLoop is how long a program has to run before its kubelet starts the next one at once

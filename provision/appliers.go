@@ -66,6 +66,7 @@ var appliers = byKind(
 	apply(applyGate),
 	apply(applyDrain),
 	apply(applyRewrite),
+	apply(applyWorkloadRestart),
 	// nowhere
 	apply(applyNothing[resource.Host]),
 )

@@ -70,3 +70,29 @@ rm -rf -- %[2]s
 sync -- %[3]s
 `, unit, shell.Quote(r.Ready()), shell.Quote(r.Directory), shell.Quote(r.Aside()), fleet.ExitStale))
 }
+
+// applyWorkloadRestart does not wait for the new pods, because a workload that was already
+// broken in the backup must not fail the restore. The gates wait for cluster DNS and add-ons.
+func applyWorkloadRestart(ctx context.Context, t *task, _ resource.WorkloadRestart) (fact.Record, error) {
+	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
+	defer cancel()
+	defer context.AfterFunc(t.executor.stopping, cancel)()
+	t.report("waiting until all namespaces have the current CA")
+	outdated, err := t.executor.Fleet.Outdated(ctx, plan.AuthorityKubernetes, resource.StageSign)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	client, err := t.executor.kubernetes(ctx)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	var failures []error
+	for _, w := range outdated.Workloads {
+		t.report("restarting " + w.String())
+		failures = append(failures, client.BeginRestart(ctx, w))
+	}
+	if len(outdated.Pods) > 0 {
+		t.report("recreate these pods yourself: " + strings.Join(outdated.Pods, ", "))
+	}
+	return fact.Record{}, errors.Join(failures...)
+}

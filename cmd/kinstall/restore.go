@@ -45,6 +45,7 @@ When most members are lost for good, take the data of one that is left: -from.`,
 		Flags: joined([]cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "`HOST` make a backup of what the member of etcd on this host has, and restore that"},
 			&cli.BoolFlag{Name: "undo", Usage: "make a backup of what etcd had before the last restoration, and restore that"},
+			&cli.BoolFlag{Name: "allow-other-cluster", Usage: "accept a backup that shares no CA with this cluster"},
 			&cli.StringFlag{Name: "unpack", Usage: "`DIR` write the files of a backup there, and do nothing else"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall explain, and change nothing"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
@@ -220,13 +221,15 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 	return a.print(fmt.Sprintf("%s has the inventory and the authorities: look below %s\n", dir, filepath.Join(dir, "inventory")))
 }
 
-// snapshotOf is what a plan has to know of a backup.
-func snapshotOf(b *archive.Archive) resource.Snapshot {
-	s := resource.Snapshot{SHA256: b.SHA256, Size: b.Size, Revision: b.Revision, Seen: b.Seen}
+// snapshotOf reads what the plan must know about a backup.
+func (a *app) snapshotOf(c *cli.Context, b *archive.Archive, keys archive.Keys) (resource.Snapshot, error) {
+	defer a.status("Checking the backup …")()
+	contents, err := b.Contents(keys)
+	s := resource.Snapshot{SHA256: b.SHA256, Size: b.Size, Revision: b.Revision, Seen: b.Seen, Path: b.Path, Contents: contents, AllowOtherCluster: c.Bool("allow-other-cluster")}
 	if !b.Taken.IsZero() {
 		s.Taken = b.Taken.UTC().Format("2006-01-02 15:04 UTC")
 	}
-	return s
+	return s, err
 }
 
 // ago is how long something is past, as people say it.

@@ -233,7 +233,11 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	}
 	var snapshots provision.Snapshots
 	if r.restore != nil {
-		p, snapshots = p.Restore(snapshotOf(r.restore)), r.restore.Snapshot
+		snapshot, err := a.snapshotOf(c, r.restore, prepared.keys)
+		if err != nil {
+			return nil, err
+		}
+		p, snapshots = p.Restore(snapshot), r.restore.Snapshot
 	}
 	hosts, leave := a.connect(c, prepared, become, snapshots)
 	release := func() {}

@@ -20,6 +20,7 @@ import (
 	"github.com/kinstall/kinstall/plan/saved"
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/addon"
+	"github.com/kinstall/kinstall/provision/archive"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/pki"
@@ -44,6 +45,7 @@ type prepared struct {
 	plan    *plan.Plan
 	sources []saved.Source // what it was compiled from besides the files of the inventory
 	connect connector
+	keys    archive.Keys // the pki directory, against which a backup is checked
 }
 
 // connector makes the fleet. Snapshots are those of a plan that restores one, else nil.
@@ -146,7 +148,7 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	if diags.HasErrors() {
 		return nil, diags, nil
 	}
-	return &prepared{plan: p, sources: sourcesOf(inv, authorities, files), connect: connectTo(inv, authorities, releases, false)}, diags, nil
+	return &prepared{plan: p, sources: sourcesOf(inv, authorities, files), connect: connectTo(inv, authorities, releases, false), keys: authorities}, diags, nil
 }
 
 // dismantle prepares the end of a whole cluster, for which nothing is compiled or fetched.

@@ -330,6 +330,8 @@ const EncryptedPrefix = "k8s:enc:"
 type Stored struct {
 	Count       int64
 	First, Last string
+	// WrongKey is the prefix of a value that the key of that name in pki.dir can't decrypt.
+	WrongKey string
 }
 
 // All reports whether all objects lie under a prefix, or in the clear if it is "".

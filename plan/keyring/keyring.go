@@ -40,6 +40,8 @@ type Change struct {
 	Host          string           // "" where objects are rewritten
 	Before, After resource.Keyring // before is nil where there is no file
 	Resource      string           // of objects that are rewritten
+	// ForStored is set if the change adds a key that only stored objects need.
+	ForStored bool
 }
 
 // storedIn tells how the objects of a resource lie in etcd; false if it is not known.
@@ -53,7 +55,20 @@ type storedIn func(resource string) (fact.Stored, bool)
 // in etcd say so, and a change that was killed, or overtaken by another one, is taken
 // further from there. No encryption is a key among others (resource.InTheClear).
 func Plan(holders []Holder, wanted resource.Keyring, stored storedIn) []Change {
-	p := keyPlanner{holders: slices.Clone(holders), wanted: wanted, stored: stored}
+	return PlanReading(holders, wanted, nil, stored)
+}
+
+// PlanReading is Plan for data that needs the keys in inUse, which the API servers may
+// lack, as after a restore. They get these keys until the objects have been rewritten.
+func PlanReading(holders []Holder, wanted, inUse resource.Keyring, stored storedIn) []Change {
+	p := keyPlanner{holders: slices.Clone(holders), wanted: wanted, stored: stored, extra: resource.Keyring{}}
+	for name, keys := range inUse {
+		for _, key := range keys {
+			if !key.Is(p.key(name)) {
+				p.extra[name] = append(p.extra[name], key)
+			}
+		}
+	}
 	if !p.needed() {
 		return nil
 	}
@@ -70,15 +85,16 @@ func Plan(holders []Holder, wanted resource.Keyring, stored storedIn) []Change {
 type keyPlanner struct {
 	holders []Holder
 	wanted  resource.Keyring
+	extra   resource.Keyring // needed by stored objects, and not wanted
 	stored  storedIn
 	names   []string // of all resources
 	changes []Change
 }
 
-// needed reports whether an API server that lives has other keys than those wanted.
+// needed reports whether a running API server or a stored object has keys that are not wanted.
 func (p *keyPlanner) needed() bool {
-	p.names = p.wanted.Resources()
-	needed := false
+	p.names = append(p.wanted.Resources(), p.extra.Resources()...)
+	needed := len(p.extra) > 0
 	for _, h := range p.holders {
 		p.names = append(p.names, h.Ring.Resources()...)
 		needed = needed || h.Living && !h.Ring.Equal(p.wanted)
@@ -98,6 +114,9 @@ func (p *keyPlanner) needed() bool {
 
 // known is what an API server has that has a file.
 func (p *keyPlanner) known() resource.Keyring {
+	if !slices.ContainsFunc(p.holders, func(h Holder) bool { return h.Living }) {
+		return p.wanted // new machines never write unencrypted
+	}
 	for _, h := range p.holders {
 		if h.Living && (h.Exists || !h.Runs) {
 			return h.Ring
@@ -125,6 +144,11 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 			continue
 		}
 		change := Change{Stage: stage, Host: h.Host, After: after}
+		for name, keys := range p.extra {
+			for _, key := range keys {
+				change.ForStored = change.ForStored || stage == StageRead && !slices.ContainsFunc(h.Ring.Of(name), key.Is)
+			}
+		}
 		if h.Exists {
 			change.Before = h.Ring
 		}
@@ -146,6 +170,7 @@ func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource
 		}
 		need = append(need, keys...)
 	}
+	need = append(need, p.extra[name]...)
 	ring := slices.Clone(had)
 	for _, key := range need {
 		if !slices.ContainsFunc(ring, key.Is) {

@@ -20,6 +20,12 @@ type Snapshot struct {
 	Taken    string // when, for people; "" if it is not known
 	// Seen is a revision that clients may have met since, 0 if none is known.
 	Seen int64
+	// Path is the backup file, for hints.
+	Path string
+	// Contents is what the data depends on; nil if the database could not be read.
+	Contents *SnapshotContents
+	// AllowOtherCluster accepts a backup that shares no CA with the cluster.
+	AllowOtherCluster bool
 }
 
 // String is "revision 51234, taken 2027-01-02 03:04 UTC".

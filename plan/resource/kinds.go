@@ -66,6 +66,8 @@ const (
 	KindEtcdMember  Kind = "etcd-member"  // EtcdRemoval
 	KindDrain       Kind = "drain"        // Drain
 	KindRewrite     Kind = "rewrite"      // Rewrite
+	// KindWorkloadRestart is that of WorkloadRestart.
+	KindWorkloadRestart Kind = "workload-restart"
 	// Only remembered.
 	KindHost Kind = "host" // Host
 )
@@ -162,6 +164,8 @@ var descriptors = map[Kind]Descriptor{
 	KindAuthority:     {Scope: ScopeOperator},
 	KindLockFile:      {Scope: ScopeOperator},
 	KindEncryptionKey: {Scope: ScopeOperator},
+
+	KindWorkloadRestart: {Scope: ScopeCluster},
 
 	KindNode:     {Scope: ScopeCluster, Removable: true},
 	KindObject:   {Scope: ScopeCluster, Removable: true, StartedBy: Update},

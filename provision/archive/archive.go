@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -168,12 +169,13 @@ type Archive struct {
 
 	plain    bool // it is a snapshot and nothing else
 	identity age.Identity
+	public   map[string][]byte // CA certificates and the public service account key, by name
 }
 
 // Open reads a file and judges all of it. The passphrase is asked for when the file is
 // encrypted. What is wrong with the file is an *Error.
 func Open(path string, passphrase func() (string, error)) (*Archive, error) {
-	a := &Archive{Path: path}
+	a := &Archive{Path: path, public: map[string][]byte{}}
 	start := make([]byte, 32)
 	file, err := os.Open(path)
 	if err != nil {
@@ -288,6 +290,8 @@ func (a *Archive) verify() error {
 			head, err = io.ReadAll(content)
 		case entry.Name == snapshotName:
 			fits, err = checked(content, entry.Size)
+		case publicFiles[path.Base(entry.Name)] != "" && entry.Size <= maxText:
+			a.public[publicFiles[path.Base(entry.Name)]], err = io.ReadAll(content)
 		default:
 			_, err = io.Copy(io.Discard, content)
 		}

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +20,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 const (
@@ -29,35 +32,72 @@ const (
 	parallelRewrites = 8
 )
 
-// StoredObjects tells how the objects of a resource lie in etcd. Etcd sorts them by
-// their values; of these, two travel, and nothing of them is kept but how they begin.
-func StoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, resource string) (fact.Stored, error) {
-	prefix := registry + resource + "/"
+// StoredObjects tells which keys the objects of a resource are encrypted with.
+func StoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, name string) (fact.Stored, error) {
+	return VerifyStoredObjects(ctx, members, tlsConfig, name, func(string) ([]byte, error) { return nil, resource.ErrNoSecret })
+}
+
+// VerifyStoredObjects is StoredObjects, and also sets WrongKey if the secret that belongs to
+// a key's name can't decrypt an object. etcd sorts the objects by value, a page at a time to
+// bound its memory, and sends only the first and last value of each page.
+func VerifyStoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, name string, secrets func(name string) ([]byte, error)) (fact.Stored, error) {
+	prefix := registry + name + "/"
 	var found fact.Stored
-	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
-		kv := pb.NewKVClient(conn)
-		all, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: endOf(prefix), CountOnly: true})
+	var prefixes []string
+	for page := (storedPage{next: []byte(prefix)}); page.next != nil; {
+		err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
+			return page.advance(ctx, pb.NewKVClient(conn), endOf(prefix))
+		})
+		if err != nil {
+			return fact.Stored{}, fmt.Errorf("check how %s are encrypted in etcd: %w", name, err)
+		}
+		found.Count += page.count
+		for _, value := range page.extremes {
+			prefixes = append(prefixes, beginning(value))
+			key := resource.KeyOf(value)
+			if secret, err := secrets(key.Name); err == nil && key.Secret() {
+				if _, ok := key.Decrypt(secret, value); !ok {
+					found.WrongKey = key.Prefix()
+				}
+			}
+		}
+	}
+	if len(prefixes) > 0 {
+		found.First, found.Last = slices.Min(prefixes), slices.Max(prefixes)
+	}
+	return found, nil
+}
+
+// storedPage is a run of consecutive keys in etcd.
+type storedPage struct {
+	count    int64
+	extremes [][]byte // the smallest and the largest value
+	revision int64    // of all pages
+	next     []byte   // where the next page starts; nil after the last page
+}
+
+// advance reads the next page. After an error, the page is unchanged.
+func (p *storedPage) advance(ctx context.Context, kv pb.KVClient, end []byte) error {
+	keys, err := kv.Range(ctx, &pb.RangeRequest{Key: p.next, RangeEnd: end, KeysOnly: true, Limit: rewritePage, Revision: p.revision})
+	if err != nil {
+		return err
+	}
+	page := storedPage{count: int64(len(keys.Kvs)), revision: cmp.Or(p.revision, keys.GetHeader().GetRevision())}
+	if keys.More && page.count > 0 {
+		end = slices.Concat(keys.Kvs[page.count-1].Key, []byte{0})
+		page.next = end
+	}
+	for _, order := range []pb.RangeRequest_SortOrder{pb.RangeRequest_ASCEND, pb.RangeRequest_DESCEND} {
+		sorted, err := kv.Range(ctx, &pb.RangeRequest{Key: p.next, RangeEnd: end, Limit: 1, SortTarget: pb.RangeRequest_VALUE, SortOrder: order, Revision: page.revision})
 		if err != nil {
 			return err
 		}
-		found = fact.Stored{Count: all.Count}
-		for order, begins := range map[pb.RangeRequest_SortOrder]*string{pb.RangeRequest_ASCEND: &found.First, pb.RangeRequest_DESCEND: &found.Last} {
-			page, err := kv.Range(ctx, &pb.RangeRequest{
-				Key: []byte(prefix), RangeEnd: endOf(prefix), Limit: 1, SortTarget: pb.RangeRequest_VALUE, SortOrder: order, Revision: all.Header.Revision,
-			})
-			if err != nil {
-				return err
-			}
-			for _, entry := range page.Kvs {
-				*begins = beginning(entry.Value)
-			}
+		for _, entry := range sorted.Kvs {
+			page.extremes = append(page.extremes, entry.Value)
 		}
-		return nil
-	})
-	if err != nil {
-		return fact.Stored{}, fmt.Errorf("look at how %s lie in etcd: %w", resource, err)
 	}
-	return found, nil
+	*p = page
+	return nil
 }
 
 // beginning is how a value begins, see fact.Stored.

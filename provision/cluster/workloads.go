@@ -182,18 +182,12 @@ const restarts = 4
 // Restart has workloads bring their pods anew, as `kubectl rollout restart` does, and
 // waits until they have.
 func (c *Client) Restart(ctx context.Context, workloads []Workload, told func(string)) error {
-	patch, err := json.Marshal(map[string]any{"spec": map[string]any{"template": map[string]any{"metadata": map[string]any{
-		"annotations": map[string]string{"kubectl.kubernetes.io/restartedAt": time.Now().Format(time.RFC3339)},
-	}}}})
-	if err != nil {
-		return err
-	}
 	failures := make([]error, len(workloads))
 	var group panics.Group
 	group.SetLimit(restarts)
 	for i, w := range workloads {
 		group.Go(func() error {
-			failures[i] = c.restart(ctx, w, patch)
+			failures[i] = c.restart(ctx, w)
 			if failures[i] == nil {
 				told(w.String() + " has new pods")
 			}
@@ -203,15 +197,25 @@ func (c *Client) Restart(ctx context.Context, workloads []Workload, told func(st
 	return errors.Join(append(failures, group.Wait())...)
 }
 
-func (c *Client) restart(ctx context.Context, w Workload, patch []byte) error {
-	endpoint := c.endpointOf(w)
-	err := retry(ctx, "restart "+w.String(), nil, func(ctx context.Context) error {
-		_, err := endpoint.Patch(ctx, w.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
-		return err
-	})
+// BeginRestart starts a rolling restart of a workload, and does not wait for the new pods.
+func (c *Client) BeginRestart(ctx context.Context, w Workload) error {
+	patch, err := json.Marshal(map[string]any{"spec": map[string]any{"template": map[string]any{"metadata": map[string]any{
+		"annotations": map[string]string{"kubectl.kubernetes.io/restartedAt": time.Now().Format(time.RFC3339)},
+	}}}})
 	if err != nil {
 		return err
 	}
+	return retry(ctx, "restart "+w.String(), nil, func(ctx context.Context) error {
+		_, err := c.endpointOf(w).Patch(ctx, w.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
+		return err
+	})
+}
+
+func (c *Client) restart(ctx context.Context, w Workload) error {
+	if err := c.BeginRestart(ctx, w); err != nil {
+		return err
+	}
+	endpoint := c.endpointOf(w)
 	return retry(ctx, w.String()+" brings its pods anew", nil, func(ctx context.Context) error {
 		found, err := endpoint.Get(ctx, w.Name, metav1.GetOptions{})
 		if err != nil {

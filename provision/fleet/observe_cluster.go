@@ -70,7 +70,7 @@ func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.
 		case fact.KindEtcdAccess:
 			found, err = cluster.EtcdAccess(ctx, members, config)
 		case fact.KindStored:
-			found, err = cluster.StoredObjects(ctx, members, config, q.Name)
+			found, err = cluster.VerifyStoredObjects(ctx, members, config, q.Name, f.Authorities.EncryptionKey)
 		default:
 			found, err = cluster.EtcdKeys(ctx, members, config, q.Name)
 		}

@@ -1,0 +1,38 @@
+package resource
+
+import "github.com/kinstall/kinstall/plan/fact"
+
+// SnapshotContents describes what the data in a backup depends on. It holds no secret.
+// An empty field means that the backup does not tell.
+type SnapshotContents struct {
+	// Keys lists, by resource, every key that is needed to read the objects, InTheClear
+	// included. A Fingerprint identifies the key material. It is "" if the objects can't
+	// be decrypted with the key of that name in pki.dir.
+	Keys Keyring
+	// CAs has the CA certificates that the cluster trusted, in PEM, by the name of the CA.
+	CAs map[string][]byte
+	// ServiceAccountKey is the SHA-256 of the file with the public service account key.
+	ServiceAccountKey string
+	// InvalidTokens lists, as sorted "NAMESPACE/NAME", the service account token Secrets
+	// that were not signed with the current service account key.
+	InvalidTokens []string
+	// KubernetesVersion ("1.36.3") and EtcdVersion ("3.6.0") are those that wrote the data.
+	KubernetesVersion, EtcdVersion string
+}
+
+// WorkloadRestart restarts the workloads whose pods were started with an outdated CA bundle.
+// Many clients read the bundle only once, and could never reach the API server.
+type WorkloadRestart struct{}
+
+// ID implements Resource.
+func (WorkloadRestart) ID() ID { return NewID(KindWorkloadRestart, "all") }
+
+// Queries implements Resource.
+func (WorkloadRestart) Queries() []fact.Query { return nil }
+
+// Diff always reports a change: the plan adds this resource only when it is needed.
+func (WorkloadRestart) Diff(fact.Set) (Change, error) {
+	change := Change{Action: Update}
+	change.because(Follows, "the pods in the backup do not trust the current CA: Deployments, DaemonSets and StatefulSets are restarted")
+	return change, nil
+}

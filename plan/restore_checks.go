@@ -1,0 +1,188 @@
+package plan
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// A restore replaces etcd's data and nothing else: CAs and keys always come from pki.dir.
+// The checks here compare the backup with that directory and with the inventory. Encryption
+// keys are checked in storedkeys.go.
+
+// checkBackup returns the reasons why the backup can't be restored to this cluster.
+func (p *Plan) checkBackup() []Problem {
+	if p.restores.Contents == nil {
+		return nil // reported by backupRisks
+	}
+	problems := p.checkBackupVersions()
+	if p.backupSharesNoCA() && !p.restores.AllowOtherCluster {
+		problems = append(problems, Problem{Cluster, fmt.Sprintf("the backup is from another cluster: none of its CAs is in %s", p.Inventory.PKI.Dir),
+			"check that the backup and the inventory belong together. If you have rotated all CAs since the backup, or want to replace this cluster's data with that of another cluster, run:\n" +
+				p.restoreCommand(p.backupArgument(), "-allow-other-cluster")})
+	}
+	return problems
+}
+
+// restoreCommand formats a restore command for a hint.
+func (p *Plan) restoreCommand(args ...string) string {
+	return strings.Join(append([]string{"kinstall restore", shellWord(p.Inventory.Path)}, args...), " ")
+}
+
+func (p *Plan) backupArgument() string { return shellWord(cmp.Or(p.restores.Path, "BACKUP")) }
+
+// checkBackupVersions applies the rules of an upgrade to the data: no downgrade of a minor
+// version, and no skipped minor version.
+func (p *Plan) checkBackupVersions() []Problem {
+	inv, contents := p.Inventory, p.restores.Contents
+	var problems []Problem
+	for _, s := range []struct{ name, block, backup, wanted string }{
+		{kubernetesName, "cluster", contents.KubernetesVersion, inv.Cluster.Version},
+		{"etcd", "etcd", contents.EtcdVersion, inv.Etcd.Version},
+	} {
+		if asRelease(s.backup) == "" || asRelease(s.wanted) == "" {
+			continue
+		}
+		minor := inventory.MinorOf(s.backup)
+		switch distance := inventory.MinorsBetween(s.backup, s.wanted); {
+		case distance < 0:
+			problems = append(problems, Problem{Cluster, fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s, which may be unable to read it", s.name, minor, s.wanted),
+				fmt.Sprintf("set `version` in the %s block to a release of %s. On new machines, run the restore again. On a running cluster, upgrade first:\nkinstall apply %s", s.block, minor, shellWord(inv.Path))})
+		case distance > 1:
+			problems = append(problems, Problem{Cluster, fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s: a restore can't skip a minor version", s.name, minor, s.wanted),
+				fmt.Sprintf("use a newer backup. Or set `version` in the %s block to a release of %s, put new machines into the inventory, and upgrade after this command:\n%s", s.block, minor, p.restoreCommand(p.backupArgument()))})
+		}
+	}
+	return problems
+}
+
+// backupSharesNoCA reports whether the backup names its CAs and shares neither a CA nor the
+// service account key with pki.dir. A rotation replaces only one of them.
+func (p *Plan) backupSharesNoCA() bool {
+	contents := p.restores.Contents
+	if !p.Inventory.Kubernetes() { // its only CA may have been rotated
+		return false
+	}
+	if contents.ServiceAccountKey != "" && contents.ServiceAccountKey == p.serviceAccountKey() {
+		return false
+	}
+	known := false
+	for _, name := range AuthorityNames() {
+		before := publicKeysIn(contents.CAs[name])
+		known = known || len(before) > 0
+		if slices.ContainsFunc(p.caKeys(name), func(key string) bool { return slices.Contains(before, key) }) {
+			return false
+		}
+	}
+	return known
+}
+
+// backupLacksCA reports whether the pods in the backup distrust a current Kubernetes CA.
+func (p *Plan) backupLacksCA() bool {
+	if p.restores.Contents == nil {
+		return false
+	}
+	before := publicKeysIn(p.restores.Contents.CAs[AuthorityKubernetes])
+	return len(before) > 0 && slices.ContainsFunc(p.caKeys(AuthorityKubernetes), func(key string) bool { return !slices.Contains(before, key) })
+}
+
+// caKeys returns the public keys of a CA in pki.dir: two during a rotation.
+func (p *Plan) caKeys(name string) []string {
+	for _, s := range p.look().steps[Operator] {
+		if a, ok := s.Resource.(resource.Authority); ok && a.Name == name {
+			return publicKeysIn(a.Certificate)
+		}
+	}
+	return nil
+}
+
+// serviceAccountKey returns the SHA-256 of the public service account key in pki.dir.
+func (p *Plan) serviceAccountKey() string {
+	for i := range p.Steps {
+		if f, ok := p.Steps[i].Resource.(resource.AuthorityFile); ok && f.Path == saPublicFile {
+			return f.SHA256
+		}
+	}
+	return ""
+}
+
+// publicKeysIn returns the public keys of the certificates in a PEM bundle. A CA is
+// identified by its key, so a renewed certificate is the same CA.
+func publicKeysIn(bundle []byte) []string {
+	var keys []string
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			keys = append(keys, string(cert.RawSubjectPublicKeyInfo))
+		}
+	}
+	return keys
+}
+
+// backupRisks lists what has changed since the backup, and what could not be checked.
+func (p *Plan) backupRisks() []Problem {
+	if p.restores == nil || !p.Inventory.Kubernetes() {
+		return nil
+	}
+	contents := p.restores.Contents
+	if contents == nil {
+		return []Problem{{Cluster, "the backup's encryption keys, CAs and versions were not checked: its database has an unknown format",
+			"if the cluster does not start, go back with: " + p.restoreCommand("-undo")}}
+	}
+	var risks []Problem
+	switch {
+	case len(publicKeysIn(contents.CAs[AuthorityKubernetes])) == 0:
+		risks = append(risks, Problem{Cluster, "the backup's CA was not checked: the ConfigMap kube-root-ca.crt is missing or can't be decrypted",
+			"make sure that the backup is from this cluster. If you have rotated the kubernetes CA since, restart all workloads after the restore"})
+	case p.backupLacksCA():
+		risks = append(risks, Problem{Cluster, "the backup does not have the current kubernetes CA: the hosts keep the current CA, and all workloads are restarted",
+			"recreate pods that have no Deployment, DaemonSet or StatefulSet yourself; they can't reach the API server until then"})
+	}
+	if n := len(contents.InvalidTokens); n > 0 {
+		const shown = 10
+		names := strings.Join(contents.InvalidTokens[:min(n, shown)], ", ")
+		if n > shown {
+			names += fmt.Sprintf(" and %d more", n-shown)
+		}
+		risks = append(risks, Problem{Cluster, "the tokens in these Secrets of the backup were signed with another service account key, and stay invalid: " + names,
+			"after the restore, reissue each token and give it to its clients:\n" + `kubectl patch secret -n NAMESPACE NAME -p '{"data":{"token":null}}'`})
+	} else if key := contents.ServiceAccountKey; key != "" && key != p.serviceAccountKey() {
+		risks = append(risks, Problem{Cluster, "the backup does not have the current service account key: the hosts keep the current key",
+			"pods get new tokens. Tokens that were signed with a retired key stay invalid"})
+	}
+	wanted := p.Inventory.Cluster.Version
+	switch version := asRelease(contents.KubernetesVersion); {
+	case version == "":
+		risks = append(risks, Problem{Cluster, "the backup's Kubernetes version was not checked: it has no nodes and no API server pods",
+			"make sure that it is not the backup of an empty cluster"})
+	case inventory.MinorsBetween(version, wanted) == 1:
+		risks = append(risks, Problem{Cluster, fmt.Sprintf("the backup is from before the upgrade from Kubernetes %s: the cluster stays at %s", version, wanted),
+			"changes that you made to your own objects for the upgrade are lost; repeat them after the restore"})
+	}
+	if slices.ContainsFunc(contents.Keys.Keys(), resource.StorageKey.KMS) {
+		risks = append(risks, Problem{Cluster, "kinstall can't check whether the KMS plugin can still decrypt the backup",
+			"make sure that the KMS has all key versions that were in use when the backup was taken"})
+	}
+	return risks
+}
+
+// restartWorkloads returns the step that restarts pods which start with the backup's CA
+// bundle, before the controller manager has published the current one.
+func (d *Delta) restartWorkloads(o order) []Item {
+	if !d.Plan.backupLacksCA() {
+		return nil
+	}
+	controllers := stepsOf(d.Items, func(item Item) bool { return item.Step.Resource.ID() == podID(controllerPod) })
+	step := &Step{Host: Cluster, Resource: resource.WorkloadRestart{}, After: sortedIDs(slices.Concat(d.apiServerGates(), controllers))}
+	o.follow(stepsOf(d.Items, func(item Item) bool {
+		gate, ok := item.Step.Resource.(resource.Gate)
+		return ok && (gate.Kind == resource.CheckUsable || gate.Kind == resource.CheckAddon)
+	}), []StepID{step.ID()})
+	change, _ := step.Resource.Diff(d.Observed.Cluster) // never fails
+	return []Item{{step, &change}}
+}
