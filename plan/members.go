@@ -113,6 +113,9 @@ func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) 
 	if len(p.Inventory.With(inventory.RoleEtcd)) == 0 {
 		return nil, nil
 	}
+	if problems := p.movedMembers(observed); len(problems) > 0 {
+		return nil, problems
+	}
 	found, err := observed.Cluster.EtcdMembers()
 	if err != nil {
 		return nil, guessMembers(p, observed)

@@ -180,12 +180,6 @@ func (d *Delta) restartControlPlane(served bool) {
 	}
 }
 
-// restartsTogether tells what takes no turn in a restoration: the API is away anyway.
-func (d *Delta) restartsTogether(item Item) bool {
-	_, pod := item.Step.Resource.(resource.StaticPod)
-	return d.Plan.restores != nil && pod && item.Change.Action == resource.Restart
-}
-
 // lostNodes removes the nodes of hosts that the inventory lacks. Kubernetes would take them
 // for machines that come back, and start their pods elsewhere after minutes only: those of
 // the name service, perhaps.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -39,7 +40,7 @@ docs/backups.md.`,
                                                 the others are lost`,
 		Flags: joined([]cli.Flag{
 			&cli.StringFlag{Name: "out", Usage: "`FILE` write it there; one that is there is left alone (default CLUSTER-TIME.backup)"},
-			&cli.StringFlag{Name: "from", Usage: "`HOST` take the snapshot of the member of etcd on this host"},
+			&cli.StringFlag{Name: "from", Usage: "`HOST` take the snapshot from the etcd member on this host; of several hosts (a,b,c), from the one with the latest data"},
 			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
 		}, archiveFlags(), becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: func(c *cli.Context) error {
@@ -131,17 +132,19 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	return out, secret, writeBackup(ctx, take, out, secret, archive.Header{Cluster: inv.Cluster.Name, Taken: taken}, archived)
 }
 
-// checkMember refuses a host that is no member of etcd; "" is none.
-func checkMember(c *cli.Context, inv *inventory.Inventory, host string) error {
+// checkMember refuses a -from that names a host without an etcd member.
+func checkMember(c *cli.Context, inv *inventory.Inventory, from string) error {
 	var names []string
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		names = append(names, h.Name)
 	}
-	switch {
-	case len(names) == 0:
+	if len(names) == 0 {
 		return usageError("there is nothing to back up but its files", "%s describes no member of etcd", inv.Path)
-	case host != "" && !slices.Contains(names, host):
-		return usageError(fmt.Sprintf("they are %v", names), "kinstall %s: -from: no member of etcd is called %q", c.Command.Name, host)
+	}
+	for host := range strings.SplitSeq(from, ",") {
+		if from != "" && !slices.Contains(names, host) {
+			return usageError(fmt.Sprintf("they are %v", names), "kinstall %s: -from: no member of etcd is called %q", c.Command.Name, host)
+		}
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ When most members are lost for good, take the data of one that is left: -from.`,
   kinstall restore -unpack restored wuxia-20270102T030405Z.backup
                                  the inventory and the authorities of a backup`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "from", Usage: "`HOST` make a backup of what the member of etcd on this host has, and restore that"},
+			&cli.StringFlag{Name: "from", Usage: "`HOST` back up the etcd member on this host, and restore that backup; of several hosts (a,b,c), the one with the latest data is used"},
 			&cli.BoolFlag{Name: "undo", Usage: "make a backup of what etcd had before the last restoration, and restore that"},
 			&cli.BoolFlag{Name: "allow-other-cluster", Usage: "accept a backup that shares no CA with this cluster"},
 			&cli.StringFlag{Name: "unpack", Usage: "`DIR` write the files of a backup there, and do nothing else"},

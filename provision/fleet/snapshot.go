@@ -29,10 +29,13 @@ type Snapshot struct {
 	Seen  int64 // as in archive.Header
 }
 
-// Snapshot takes a snapshot of etcd: of the member that leads or, where from names a host,
-// of its own. One that can't serve without its peers is read from its disk. Nothing on
-// hosts is changed.
+// Snapshot takes a snapshot of etcd's leader, or of the member on the host that from names.
+// If from lists several hosts, separated by commas, the member with the latest data is used.
+// A named member that does not answer is read from its disk. Nothing on hosts is changed.
 func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
+	if strings.Contains(from, ",") {
+		return f.latestSnapshot(ctx, strings.Split(from, ","))
+	}
 	hosts := f.HostsWith(inventory.RoleEtcd)
 	if from != "" {
 		hosts = []string{from}
@@ -40,6 +43,9 @@ func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
 	members, config, err := f.Etcd(ctx, hosts)
 	if err != nil {
 		return nil, err
+	}
+	if from != "" {
+		members = append(members, atLoopback(members[0]))
 	}
 	taken, err := cluster.TakeSnapshot(ctx, members, config)
 	if err == nil {
