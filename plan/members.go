@@ -160,7 +160,7 @@ func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Pro
 	for _, s := range memberHosts {
 		if s.Whose.ClusterID == answering {
 			problems = append(problems, Problem{s.Host, fmt.Sprintf("its etcd goes on with the data of an earlier cluster; %s have begun another one together", enumerate(hosts[most])),
-				fmt.Sprintf("if nobody needs the earlier one any more, move its data aside and apply again:\nsystemctl stop etcd; mv %[1]s %[1]s.old", s.Directory)})
+				fmt.Sprintf("first check which cluster has your objects. If this one does, keep it with `kinstall restore FILE -from %s`. Otherwise move its data aside on the host, which takes the earlier cluster's objects out of service, and apply again:\n%s", s.Host, membership.MoveAside(s.Directory))})
 		}
 	}
 	return problems
@@ -266,22 +266,23 @@ func guessMembers(p *Plan, observed Observed) []Problem {
 		case !h.Has(inventory.RoleEtcd):
 			if WasMember(inv, facts) {
 				problems = append(problems, Problem{h.Name, fmt.Sprintf("has the data of a member of etcd in %s and not the role `etcd`; whether it is one still can't be asked, because etcd does not answer", inv.Etcd.DataDir),
-					"give the role back and let etcd come up; or, if it is no member any more, stop etcd and move its data aside on the host:\nsystemctl stop etcd && mv " + memberDirectory(inv) + " " + memberDirectory(inv) + ".old"})
+					"give the host the role `etcd` again, and start etcd. Only if it was already removed from etcd, move its data aside on the host; if it is still a member, etcd loses a vote and possibly its latest data:\n" + membership.MoveAside(memberDirectory(inv))})
 			}
 		case LacksData(inv, facts):
 			if lived && inPlan {
 				problems = append(problems, Problem{h.Name, fmt.Sprintf("has no data of etcd (%s is not there), though the cluster has lived, and etcd does not answer", memberDirectory(inv)),
-					"if the role `etcd` is new here, take it away until etcd answers; if `data_dir` was changed, change it back, or move the data; start the members that have their data; if all is lost, restore a backup (`kinstall restore`) before you go on"})
+					"start the members that have their data. If the role `etcd` is new on this host, remove it until etcd answers. If `data_dir` was changed, change it back. If no member has data, restore a backup (`kinstall restore`); everything written since that backup is lost"})
 			}
 		case len(facts.Host.State.Resources) == 0 && exists(facts, memberDirectory(inv)) && !exists(facts, bootstrapFile):
 			problems = append(problems, Problem{h.Name, fmt.Sprintf("has the data of an earlier etcd in %s, with which the new cluster would begin", memberDirectory(inv)),
-				"if nobody needs that cluster any more, move its data aside:\nsystemctl stop etcd; mv " + memberDirectory(inv) + " " + memberDirectory(inv) + ".old"})
+				"check that this is the right machine, and that the earlier cluster is no longer in use: it loses this member. Then move the data aside on the host:\n" + membership.MoveAside(memberDirectory(inv))})
 		default:
 			other := beganWith(facts, begun)
 			if other != "" && !said[other] {
 				said[other] = true
 				problems = append(problems, Problem{h.Name, fmt.Sprintf("its etcd was begun with the members %s, the inventory says %s; etcd does not answer", other, membersOf(begun)),
-					"put the roles back and let etcd come up. Only if it never served (an installation that was interrupted), stop it and remove what it has begun, on each of these hosts:\nsystemctl stop etcd && rm -r " + memberDirectory(inv)})
+					fmt.Sprintf("revert the hosts' roles and addresses, and start etcd. If the other members are lost, keep this member's data with `%s`. Only if the first installation was interrupted, move the data aside on each member; the cluster then starts without any objects:\n%s",
+						p.restoreCommand("-from", h.Name), membership.MoveAside(memberDirectory(inv)))})
 			}
 		}
 	}
@@ -322,7 +323,7 @@ func foundsAnother(p *Plan, observed Observed, begun map[string]bool) []Problem 
 		return nil
 	}
 	return []Problem{{Cluster, fmt.Sprintf("etcd does not answer, and %s can't be asked: if its data is there, %s would found another etcd beside it", enumerate(silent), enumerate(founders)),
-		fmt.Sprintf("bring %s back first. If it is lost, and the cluster with it, restore a backup (`kinstall restore`); if there never was a cluster, take the role away from it, or its block out", enumerate(silent))}}
+		fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", enumerate(silent))}}
 }
 
 // beganWith returns the names of the members that an etcd was begun with, where

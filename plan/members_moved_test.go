@@ -75,6 +75,26 @@ func TestMovedAPIServers(t *testing.T) {
 	}
 }
 
+func TestMemberHintsDeleteNothing(t *testing.T) {
+	const three = "shaolin wudang emei"
+	for _, s := range []etcdStory{
+		{roles: "shaolin", data: three, state: three, lived: three, begun: three},
+		{roles: three, data: three, foreign: "emei", list: "shaolin! wudang!"},
+	} {
+		p, observed := s.observe(t)
+		problems := p.Diff(observed).Problems
+		if len(problems) == 0 {
+			t.Fatal("no problems")
+		}
+		for _, problem := range problems {
+			advice, command, _ := strings.Cut(problem.Hint, "\n")
+			if command != "systemctl stop etcd; mv -T --backup=numbered /var/lib/etcd/member /var/lib/etcd/member.old" || !strings.Contains(advice, "loses") && !strings.Contains(advice, "without any objects") {
+				t.Errorf("%s: %s", problem.Summary, problem.Hint)
+			}
+		}
+	}
+}
+
 func expectNoWaitForPeers(t *testing.T, d *Delta) {
 	t.Helper()
 	items := d.byStep()

@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Restore returns the plan by which all members of etcd begin anew with the data of a
-// snapshot. All else is as in any plan: what is there stays, what is missing is
-// installed, and what the cluster has is looked at when etcd serves again.
+// Restore returns a plan that replaces the data of all etcd members with a snapshot.
+// Everything else is planned as usual: missing components are installed, and the cluster's
+// objects are compared once etcd is running again.
 func (p *Plan) Restore(s resource.Snapshot) *Plan {
 	other := p.another()
 	other.restores = &s
@@ -87,19 +87,18 @@ func beforeRestoration(observed Observed, members []resource.EtcdRestore) Observ
 	return observed
 }
 
-// checkRestoration finds what would leave etcd with the data of two clusters, or change
-// more than data.
+// checkRestoration returns the reasons to refuse a restore before etcd stops.
 func (d *Delta) checkRestoration() []Problem {
 	problems := d.Plan.checkBackup()
 	for _, m := range d.restoration {
 		if d.Unreachable[m.Name] != nil {
-			problems = append(problems, Problem{m.Name, "can't be reached, and is to be a member of etcd, which begins anew with all of them at once",
-				"bring it back; or, if it is gone, give its role `etcd` to another host, or to none"})
+			problems = append(problems, Problem{m.Name, "can't be reached, and a restore needs every etcd member",
+				"bring the host back. If it is lost permanently, remove it from the inventory or replace it"})
 		}
 	}
 	if d.Upgrade != nil {
-		problems = append(problems, Problem{Cluster, "the inventory has other versions than the hosts, and a restoration keeps them",
-			"put the versions of before into the inventory, restore, and upgrade then"})
+		problems = append(problems, Problem{Cluster, "the inventory specifies other versions than the hosts run, and a restore does not change versions",
+			"set the versions that the hosts run, restore, and then upgrade. If an upgrade was interrupted, finish it first:\nkinstall apply " + shellWord(d.Plan.Inventory.Path)})
 	}
 	return problems
 }
@@ -142,7 +141,7 @@ func (d *Delta) restore(o order) []Item {
 		if unit := units[m.Name]; unit != nil {
 			o.wait(unit.Step.ID(), stopped...)
 			if unit.Change.Changes() { // whatever it does now, it is stopped then
-				unit.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "begins anew with the backup"}}
+				unit.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "starts with the backup's data"}}
 			}
 		}
 	}

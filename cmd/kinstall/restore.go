@@ -21,30 +21,32 @@ import (
 func (a *app) restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restore", ArgsUsage: "FILE [BACKUP]",
-		Usage: "have the cluster begin anew with a backup",
+		Usage: "restore the cluster from a backup",
 		Description: `
-Replace all that the cluster stores by what a backup holds. BACKUP is a file of
-'kinstall backup', or a snapshot that a member of etcd has kept. The plan is
-shown first, then the cluster's name is asked for.
+Replace everything in etcd with the data of a backup. BACKUP is a file from
+'kinstall backup', or a snapshot from an etcd member. kinstall checks the
+backup's encryption keys, CAs and versions, shows the plan, and asks for the
+cluster's name. The hosts keep their current CAs and keys.
 
-Hosts that lack anything get it, as by apply: they may be new machines, with
-other addresses. Members of etcd stop together, when all have the new data
-ready; what they had is moved aside and never deleted: -undo goes back to it.
-When it is interrupted, run it again.
+Missing components are installed, as by apply, so the hosts may be new machines.
+The etcd members stop together, once all have the restored data. Their previous
+data is moved aside, and -undo returns to it. If a restore is interrupted, run
+it again.
 
-When most members are lost for good, take the data of one that is left: -from.`,
+If most members are lost, or have new addresses, use -from.`,
 		UsageText: `
   kinstall restore lab.hcl wuxia-20270102T030405Z.backup
   kinstall restore lab.hcl etcd-20270102T030405Z-r51234.db
   kinstall restore lab.hcl -undo
-  kinstall restore lab.hcl -from shaolin
+  kinstall restore lab.hcl -from shaolin             after a loss of quorum
+  kinstall restore lab.hcl -from shaolin,wudang,emei after a change of addresses
   kinstall restore lab.hcl wuxia-20270102T030405Z.backup -out restore.plan
-                                 look first: kinstall show, kinstall explain
+                                 preview with kinstall show, kinstall explain
   kinstall restore -unpack restored wuxia-20270102T030405Z.backup
-                                 the inventory and the authorities of a backup`,
+                                 extract the inventory and pki/ from a backup`,
 		Flags: joined([]cli.Flag{
 			&cli.StringFlag{Name: "from", Usage: "`HOST` back up the etcd member on this host, and restore that backup; of several hosts (a,b,c), the one with the latest data is used"},
-			&cli.BoolFlag{Name: "undo", Usage: "make a backup of what etcd had before the last restoration, and restore that"},
+			&cli.BoolFlag{Name: "undo", Usage: "back up the data that etcd had before the last restore, and restore that backup"},
 			&cli.BoolFlag{Name: "allow-other-cluster", Usage: "accept a backup that shares no CA with this cluster"},
 			&cli.StringFlag{Name: "unpack", Usage: "`DIR` write the files of a backup there, and do nothing else"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall explain, and change nothing"},
@@ -151,19 +153,19 @@ func (a *app) restore(c *cli.Context) error {
 	return a.conclude(c, r.file, nil, s.delta, report, err)
 }
 
-// backupOf makes a backup of what one member has, or had before the last restoration: should
-// this one be interrupted, its host may have other data by then.
+// backupOf saves a member's current data, or its data from before the last restore. An
+// interrupted restore resumes from this file, because the host may have other data by then.
 func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 	path, secret, err := a.backup(c, host, "")
 	if err != nil {
 		return nil, err
 	}
-	whose := "The data of " + host
+	whose := "The latest data of " + host
 	if host == "" {
-		whose = "The data of before the last restoration"
+		whose = "The data from before the last restore"
 	}
 	a.goOn = fmt.Sprintf("kinstall restore %s %s", c.Args().First(), path)
-	fmt.Fprintf(a.err, "%s are in %s. Should this be interrupted, go on with: %s\n", whose, path, a.goOn)
+	fmt.Fprintf(a.err, "%s is saved in %s. If the restore is interrupted, go on with: %s\n", whose, path, a.goOn)
 	return archive.Open(path, func() (string, error) { return secret, nil })
 }
 
@@ -218,7 +220,7 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 	if err := backup.Unpack(dir); err != nil {
 		return err
 	}
-	return a.print(fmt.Sprintf("%s has the inventory and the authorities: look below %s\n", dir, filepath.Join(dir, "inventory")))
+	return a.print(fmt.Sprintf("The inventory and pki/ are in %s.\nThese CAs and keys are as old as the backup. If you have a newer pki/, restore with that one.\n", filepath.Join(dir, "inventory")))
 }
 
 // snapshotOf reads what the plan must know about a backup.

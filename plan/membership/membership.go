@@ -63,6 +63,12 @@ type Problem struct {
 	Summary, Hint string
 }
 
+// MoveAside returns the command, for hints, that takes a member's data directory out of use.
+// It deletes nothing, and never moves the data into the directory of an earlier attempt.
+func MoveAside(directory string) string {
+	return fmt.Sprintf("systemctl stop etcd; mv -T --backup=numbered %[1]s %[1]s.old", directory)
+}
+
 // Plan computes how etcd's list of members becomes that of the
 // inventory: one change at a time, in an order in which a quorum is kept at each
 // moment. What can't be done so is a problem, and then nothing is done.
@@ -166,7 +172,7 @@ func (c *memberPlanner) sort() {
 		case !s.Wanted:
 		case s.Whose.Known() && c.found.ClusterID != 0 && s.Whose.ClusterID != c.found.ClusterID:
 			c.problem(s.Host, fmt.Sprintf("has the data of another etcd in %s: that of cluster %x, and this one is %x", s.Directory, s.Whose.ClusterID, c.found.ClusterID),
-				fmt.Sprintf("if nobody needs it any more, move it aside on the host and plan again:\nsystemctl stop etcd; mv %[1]s %[1]s.other", s.Directory))
+				"check that this is the right machine, and that the other cluster is no longer in use: it loses this member. Then move the data aside on the host, and plan again:\n"+MoveAside(s.Directory))
 		case slices.Contains(c.at, j):
 		case s.LeftOut:
 			c.leftOut(s, "is to become a member of etcd")
@@ -186,11 +192,11 @@ func (c *memberPlanner) unknown(m fact.EtcdMember) {
 	name := entryOf(m).String()
 	if m.Learner {
 		c.problem("", fmt.Sprintf("%s is being added to etcd by somebody else: it is listed without a vote, and no host of the inventory is reached there", name),
-			fmt.Sprintf("wait until that is done and add the host to the inventory; or, if nobody is at it any more, take the member off etcd's list:\n%s member remove %x", c.etcdctl, m.ID))
+			fmt.Sprintf("wait until that is done and add the host to the inventory; or, if it was abandoned, remove the learner. No data is lost, but its host must join again from the start:\n%s member remove %x", c.etcdctl, m.ID))
 		return
 	}
 	c.problem("", fmt.Sprintf("%s is a member of etcd and not one in the inventory; its members are %s", name, nameMembers(c.found.Members)),
-		fmt.Sprintf("add its host to the inventory, with the role `etcd` or without; or take it off etcd's list on a member that stays:\n%s member remove %x", c.etcdctl, m.ID))
+		fmt.Sprintf("add its host to the inventory: with the role `etcd` it stays, and without the role kinstall removes it safely. Or check that the other members are healthy, and remove it on one of them; etcd loses its vote, and it can't rejoin with its data:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
 // stays says how a listed member stands whose host has the role.
@@ -200,7 +206,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	switch {
 	case moved && (!s.Planned || s.holds(m)):
 		c.problem(s.Host, fmt.Sprintf("is known to etcd as %s, the inventory says %s", strings.Join(m.PeerURLs, ", "), s.PeerURL),
-			fmt.Sprintf("put the address back; or, once the host has the new one, tell etcd of it on a member that stays:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
+			fmt.Sprintf("revert the address. Or, once the host has the new address, update it in etcd from another member; no data is lost:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
 	case !s.Planned:
 	case s.holds(m):
 		c.live[i] = m.Healthy || !s.Runs // what is down is started first
@@ -263,7 +269,7 @@ func (c *memberPlanner) order() {
 			why += fmt.Sprintf("; %s: %s", entryOf(c.found.Members[i]), c.reasons[i])
 		}
 		c.problem("", serve+why,
-			"start the members that have their data; if `data_dir` was changed, change it back; if the others are lost for good, make a new cluster of the last one (docs/disaster-recovery.md#quorum-is-lost)")
+			"start the members that have their data; if `data_dir` was changed, change it back; if the others are lost permanently, restore from the remaining member, which loses the writes that it has not received (docs/disaster-recovery.md#quorum-is-lost)")
 		return
 	}
 	if len(away) > 0 && len(c.joining)+len(c.dead) > 0 {
