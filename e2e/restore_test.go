@@ -12,10 +12,9 @@ import (
 // undone, a quorum that is lost, and machines that are all gone.
 func TestRestore(t *testing.T) {
 	partOf(t, "operations")
-	w := newWorld(t, "e2e-restore", kubernetes("hosts")...)
+	w := newRecoveryWorld(t, "e2e-restore", "hosts")
 	_, fewer := w.without(t, "hengshan")
 	w.write(t, fewer)
-	backup := filepath.Join(w.dir, "wuxia.backup")
 	has := func(t *testing.T, want string) {
 		t.Helper()
 		if got := w.mustKubectl(t, "get", "configmaps", "-l", "story", "-o", "name"); got != want {
@@ -60,18 +59,19 @@ func TestRestore(t *testing.T) {
 			}
 		}},
 		{"a backup brings back what was", func(t *testing.T) {
-			w.mustRun(t, "backup", w.inventory, "-clear", "-out", backup)
+			w.recoveryStep(t, 0, `kinstall backup lab.hcl -out wuxia.backup`)
 			create(t, "later")
-			r := w.mustRun(t, "restore", w.inventory, backup, "-yes")
-			t.Logf("restored in %s", r.elapsed.Round(100*time.Millisecond))
+			w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup -out restore.plan`)
+			recoverySays(t, w.recoveryStep(t, 0, `kinstall explain restore.plan emei/etcd-restore:/var/lib/etcd`), "member.before-")
+			has(t, "configmap/before\nconfigmap/later")
+			w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup`)
 			has(t, "configmap/before")
 			w.settles(t, time.Minute, "after the restoration")
 			says(t, 0, "well")
 		}},
 		{"the restoration is undone", func(t *testing.T) {
 			create(t, "meanwhile")
-			r := w.mustRun(t, "restore", w.inventory, "-undo", "-clear", "-yes")
-			t.Logf("undone in %s", r.elapsed.Round(100*time.Millisecond))
+			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
 			w.settles(t, time.Minute, "after going back")
 			says(t, 0, "well")
@@ -81,7 +81,7 @@ func TestRestore(t *testing.T) {
 			for _, host := range masters {
 				w.ssh(t, host, "systemctl stop etcd")
 			}
-			w.mustRun(t, "restore", w.inventory, "-undo", "-clear", "-yes")
+			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/meanwhile")
 			w.settles(t, time.Minute, "after going forth")
 			says(t, 0, "well")
@@ -99,19 +99,18 @@ func TestRestore(t *testing.T) {
 			w.write(t, rest)
 			_, rest = w.without(t, "emei")
 			w.write(t, rest)
-			r := w.mustRun(t, "restore", w.inventory, "-from", "shaolin", "-clear", "-yes")
-			t.Logf("restored in %s", r.elapsed.Round(100*time.Millisecond))
+			w.recoveryStep(t, 0, `kinstall restore lab.hcl -from shaolin`)
 			has(t, "configmap/before\nconfigmap/meanwhile\nconfigmap/written-last")
-			w.apply(t, "-forget", "wudang,emei")
+			w.recoveryStep(t, 0, `kinstall apply lab.hcl -forget wudang,emei`)
 			w.settles(t, time.Minute, "without the lost masters")
 			says(t, 0, "well")
 		}},
 		{"all machines are gone", func(t *testing.T) {
-			w.mustRun(t, "restore", "-unpack", "unpacked", backup)
+			w.recoveryStep(t, 0, `kinstall restore -unpack restored wuxia.backup`)
 			if err := w.lab.Down(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			dir := filepath.Join(w.dir, "unpacked", "inventory")
+			dir := filepath.Join(w.dir, "restored", "inventory")
 			w.inventory, w.kubeconfig = filepath.Join(dir, filepath.Base(w.inventory)), ""
 			if err := os.Link(filepath.Join(w.dir, toolboxFile), filepath.Join(dir, toolboxFile)); err != nil && !os.IsExist(err) {
 				t.Fatal(err)
@@ -122,8 +121,7 @@ func TestRestore(t *testing.T) {
 			if err := w.lab.Up(t.Context(), w.machines(t)); err != nil {
 				t.Fatal(err)
 			}
-			r := w.mustRun(t, "restore", w.inventory, backup, "-yes")
-			t.Logf("restored in %s", r.elapsed.Round(100*time.Millisecond))
+			w.recoveryStep(t, 0, `kinstall restore restored/inventory/lab.hcl wuxia.backup`)
 			has(t, "configmap/before")
 			w.settles(t, 2*time.Minute, "on new machines")
 			says(t, 0, "well")
