@@ -142,3 +142,20 @@ func (r EtcdRestore) Diff(facts fact.Set) (Change, error) {
 	change.because(Intent, "etcd stops; what was written since the snapshot is lost")
 	return change, nil
 }
+
+// WorkloadRestart restarts the workloads whose pods were started with an outdated CA bundle.
+// Many clients read the bundle only once, and could never reach the API server.
+type WorkloadRestart struct{}
+
+// ID implements Resource.
+func (WorkloadRestart) ID() ID { return NewID(KindWorkloadRestart, "all") }
+
+// Queries implements Resource.
+func (WorkloadRestart) Queries() []fact.Query { return nil }
+
+// Diff always reports a change: the plan adds this resource only when it is needed.
+func (WorkloadRestart) Diff(fact.Set) (Change, error) {
+	change := Change{Action: Update}
+	change.because(Follows, "the pods in the backup do not trust the current CA: Deployments, DaemonSets and StatefulSets are restarted")
+	return change, nil
+}

@@ -1,7 +1,5 @@
 package resource
 
-import "github.com/kinstall/kinstall/plan/fact"
-
 // SnapshotContents describes what the data in a backup depends on. It holds no secret.
 // An empty field means that the backup does not tell.
 type SnapshotContents struct {
@@ -18,21 +16,4 @@ type SnapshotContents struct {
 	InvalidTokens []string
 	// KubernetesVersion ("1.36.3") and EtcdVersion ("3.6.0") are those that wrote the data.
 	KubernetesVersion, EtcdVersion string
-}
-
-// WorkloadRestart restarts the workloads whose pods were started with an outdated CA bundle.
-// Many clients read the bundle only once, and could never reach the API server.
-type WorkloadRestart struct{}
-
-// ID implements Resource.
-func (WorkloadRestart) ID() ID { return NewID(KindWorkloadRestart, "all") }
-
-// Queries implements Resource.
-func (WorkloadRestart) Queries() []fact.Query { return nil }
-
-// Diff always reports a change: the plan adds this resource only when it is needed.
-func (WorkloadRestart) Diff(fact.Set) (Change, error) {
-	change := Change{Action: Update}
-	change.because(Follows, "the pods in the backup do not trust the current CA: Deployments, DaemonSets and StatefulSets are restarted")
-	return change, nil
 }
