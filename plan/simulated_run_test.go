@@ -391,7 +391,8 @@ func (r *simRun) unchanged(item Item) error {
 	default:
 		return nil
 	}
-	if item.Change.Action != resource.Deferred && r.w.host(item.Step.Host).files[path].SHA256 != item.Change.Evidence {
+	// A restart writes no file; its evidence is a process ID.
+	if a := item.Change.Action; a != resource.Deferred && a != resource.Restart && r.w.host(item.Step.Host).files[path].SHA256 != item.Change.Evidence {
 		return errStale
 	}
 	return nil

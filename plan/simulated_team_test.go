@@ -1,0 +1,378 @@
+package plan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/pki"
+)
+
+// TestSimulatedTeam manages one simulated cluster from two real pki directories, with
+// random edits, applies, rotations, backups, restores and copies. Any command may be
+// killed. A command that succeeds must leave all data readable and no retired key in use,
+// and the keys that hosts use must be recoverable at all times.
+func TestSimulatedTeam(t *testing.T) {
+	seeded(t)
+	unlessSaid(t, "rapid.checks", "15")
+	outcomes := map[string]int{}
+	rapid.Check(t, func(rt *rapid.T) {
+		m := &team{t: rt, tb: t, w: newWorld(t, authority{}), masters: rapid.SampledFrom([]int{1, 3}).Draw(rt, "control-plane nodes"), retired: map[string]bool{}, outcomes: outcomes}
+		m.w.clock, m.w.intercept = time.Now(), m.carryOut
+		m.dirs = [2]*workstation{{pki: filepath.Join(t.TempDir(), "pki")}, {pki: filepath.Join(t.TempDir(), "pki")}}
+		if !m.run("apply", m.dirs[0], m.compile(m.dirs[0], ""), false) {
+			rt.Fatal("the installation failed")
+		}
+		m.copyPKI(m.dirs[0], m.dirs[1])
+		m.backup(m.dirs[0])
+		actions := map[string]func(*workstation){
+			"edit": m.edit, "apply": m.apply, "edit and apply": func(d *workstation) { m.edit(d); m.apply(d) }, "rotate": m.rotate,
+			"backup": m.backup, "restore": m.restore, "copy": m.copy, "recover": m.recover,
+			"lose pki": func(d *workstation) { m.must(os.RemoveAll(d.pki)) },
+		}
+		for range 30 {
+			action, dir := rapid.SampledFrom(slices.Sorted(maps.Keys(actions))).Draw(rt, "action"), rapid.IntRange(0, 1).Draw(rt, "directory")
+			actions[action](m.dirs[dir])
+		}
+		m.recover(&workstation{pki: filepath.Join(t.TempDir(), "pki")})
+	})
+	t.Log(outcomes)
+	for _, outcome := range []string{"apply succeeded", "apply refused", "apply killed", "rotate succeeded", "rotate refused", "rotate killed", "restore succeeded", "restore refused", "key retired"} {
+		if outcomes[outcome] == 0 && !t.Failed() {
+			t.Errorf("no sequence had the outcome %q", outcome)
+		}
+	}
+}
+
+// workstation is one directory: an inventory, of which only encryption.key varies, and pki/.
+type workstation struct {
+	pki string
+	key string // "" for no encryption
+}
+
+// team is the cluster as its users experience it. It does not use kinstall's own records.
+type team struct {
+	t       *rapid.T
+	tb      testing.TB
+	w       *world
+	masters int
+	dirs    [2]*workstation
+
+	store    *pki.Store                 // of the command that runs
+	restores *resource.SnapshotContents // likewise
+	stored   []resource.StorageKey      // that the Secrets in etcd are encrypted with
+	backups  []resource.SnapshotContents
+	// current has the keys in use after the last command that succeeded. retired has those
+	// that such a command replaced.
+	current  map[string][]string
+	retired  map[string]bool
+	rotating bool // a rotation was started since the last command that succeeded
+	outcomes map[string]int
+}
+
+func (m *team) must(err error) {
+	if err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+func (m *team) inventory(d *workstation) *inventory.Inventory {
+	text := draft{masters: m.masters, workers: 1, runtime: "containerd", network: `"routes" {}`}.text()
+	if d.key != "" {
+		text += fmt.Sprintf("encryption {\n  key = %q\n}\n", d.key)
+	}
+	inv, _, diags := inventory.Load("/inventories/model.hcl", inventory.Options{HomeDir: "/home/user", ReadFile: func(path string) ([]byte, error) {
+		if strings.HasSuffix(path, ".lock.hcl") {
+			return nil, fs.ErrNotExist
+		}
+		return []byte(text), nil
+	}})
+	if diags.HasErrors() {
+		m.t.Fatal(diags)
+	}
+	return inv
+}
+
+// compile opens a directory as a command does. advance names the CA to rotate, or is "".
+func (m *team) compile(d *workstation, advance string) *Plan {
+	inv := m.inventory(d)
+	var err error
+	m.store, err = pki.Open(d.pki, pki.Options{})
+	m.must(err)
+	if advance != "" {
+		m.must(m.store.Advance(NewAuthority(inv, advance)))
+	}
+	return compileWith(m.tb, inv, m.store)
+}
+
+func (m *team) diff(p *Plan) *Delta {
+	observed := m.w.observe(p)
+	var prefixes []string
+	for _, key := range m.stored {
+		prefixes = append(prefixes, key.Prefix())
+	}
+	for _, q := range p.StoredQueries(observed) {
+		found := fact.Stored{}
+		if q.Name == inventory.ResourceSecrets && len(prefixes) > 0 {
+			found = fact.Stored{Count: int64(len(prefixes)), First: slices.Min(prefixes), Last: slices.Max(prefixes)}
+		}
+		observed.Cluster.Put(q.Key(), found)
+	}
+	return p.Diff(observed)
+}
+
+// run applies a plan, and reports whether the command would exit with 0.
+func (m *team) run(command string, d *workstation, p *Plan, mayBeKilled bool) bool {
+	delta := m.diff(p)
+	outcome := "refused"
+	if len(delta.Problems) == 0 {
+		r := newSimRun(m.t, m.w, delta)
+		if mayBeKilled && rapid.IntRange(0, 3).Draw(m.t, "killed if 3") == 3 {
+			r.faults = map[int]string{rapid.IntRange(1, 12).Draw(m.t, "moment"): crash}
+		}
+		switch killed := r.execute(); {
+		case killed:
+			outcome = "killed"
+		case len(r.failed) > 0:
+			m.t.Fatalf("%s failed: %v", command, r.failed)
+		default:
+			outcome = "succeeded"
+		}
+		m.w.comeUp()
+		m.writeSecret()
+	}
+	m.t.Logf("%s with key %q %s %v", command, d.key, outcome, delta.Problems)
+	m.outcomes[command+" "+outcome]++
+	if outcome == "succeeded" {
+		m.checkDataIsReadable()
+		m.checkKeysInUse()
+	}
+	return outcome == "succeeded"
+}
+
+// edit picks from few names, so that both directories create a key of the same name, and
+// return to retired ones.
+func (m *team) edit(d *workstation) {
+	d.key = rapid.SampledFrom([]string{"one", "two", "three", ""}).Draw(m.t, "key")
+}
+
+func (m *team) apply(d *workstation) { m.run("apply", d, m.compile(d, ""), true) }
+
+// rotate runs up to three stages, as the command does until the user declines one.
+func (m *team) rotate(d *workstation) {
+	name := rapid.SampledFrom(AuthorityNames()).Draw(m.t, "CA")
+	for range rapid.SampledFrom([]int{3, 1, 2}).Draw(m.t, "stages") {
+		p := m.compile(d, "").Rotate(name)
+		if delta := m.diff(p); len(delta.Problems)+len(changes(delta)) == 0 {
+			p, m.rotating = m.compile(d, name).Rotate(name), true
+		}
+		if !m.run("rotate", d, p, true) {
+			return
+		}
+	}
+}
+
+func (m *team) backup(*workstation) {
+	files := m.w.host("master-0").files
+	m.backups = append(m.backups, resource.SnapshotContents{
+		Keys: resource.Keyring{inventory.ResourceSecrets: slices.Clone(m.stored)},
+		CAs:  map[string][]byte{AuthorityKubernetes: files[caFile].Content, AuthorityFrontProxy: files[frontProxyCAFile].Content},
+	})
+}
+
+func (m *team) restore(d *workstation) {
+	m.restores = &m.backups[rapid.IntRange(0, len(m.backups)-1).Draw(m.t, "backup")]
+	m.run("restore", d, m.compile(d, "").Restore(resource.Snapshot{SHA256: "backup", Revision: 1, Contents: m.restores}), true)
+}
+
+// copy gives a directory the other one's inventory or pki/, whether they are newer or not.
+func (m *team) copy(to *workstation) {
+	from := m.dirs[1-slices.Index(m.dirs[:], to)]
+	if rapid.Bool().Draw(m.t, "inventory") {
+		to.key = from.key
+	} else {
+		m.copyPKI(from, to)
+	}
+}
+
+func (m *team) copyPKI(from, to *workstation) {
+	m.must(errors.Join(os.RemoveAll(to.pki), os.Mkdir(to.pki, 0o700)))
+	files, _ := filepath.Glob(filepath.Join(from.pki, "*.*"))
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		m.must(errors.Join(err, os.WriteFile(filepath.Join(to.pki, filepath.Base(file)), content, 0o600)))
+	}
+}
+
+// recover must make any directory current.
+func (m *team) recover(d *workstation) {
+	p := m.compile(d, "")
+	record, holders := p.KeyRecord(m.w.observe(p))
+	if len(holders) == 0 {
+		m.t.Fatal("no control-plane node has a copy")
+	}
+	files := m.w.host(holders[0]).files
+	_, copied, err := pki.OpenCopy(files[resource.PKICopyPath].Content, files[resource.PKICopyKeyPath].Content)
+	m.must(err)
+	_, err = pki.Recover(d.pki, pki.Options{}, record, copied)
+	m.must(err)
+	p = m.compile(d, "")
+	if problem := p.CheckPKI(m.w.observe(p)); problem != nil {
+		m.t.Fatalf("after recover: %v", problem)
+	}
+	for _, key := range m.stored {
+		if key.Secret() && m.store.EncryptionKeys()[key.Name].Fingerprint != key.Fingerprint {
+			m.t.Fatalf("after recover, the %s is missing", key)
+		}
+	}
+}
+
+// ring returns the keys with which an API server reads Secrets. It writes with the first.
+func (m *team) ring(host string) []resource.StorageKey {
+	files := m.w.host(host).files
+	if !bytes.Contains(files[manifestPath(apiServerPod)].Content, []byte(encryptionFlag)) {
+		return []resource.StorageKey{resource.InTheClear()}
+	}
+	ring, err := resource.ParseKeyring(strings.Split(string(files[encryptionFile].Content), "\n")[1])
+	m.must(err)
+	return ring.Of(inventory.ResourceSecrets)
+}
+
+func (m *team) writeSecret() {
+	if key := m.ring("master-0")[0]; !slices.Contains(m.stored, key) {
+		m.stored = append(m.stored, key)
+	}
+}
+
+func (m *team) checkDataIsReadable() {
+	for i := range m.masters {
+		for _, key := range m.stored {
+			if ring := m.ring(fmt.Sprint("master-", i)); !slices.Contains(ring, key) {
+				m.t.Fatalf("master-%d has the keys %v and can't read Secrets stored as %s", i, ring, key)
+			}
+		}
+	}
+}
+
+func (m *team) checkKeysInUse() {
+	now := map[string][]string{}
+	for _, h := range m.w.hosts {
+		for name, path := range trustFiles {
+			now[name] = append(now[name], keyset.Trusted(h.files[path].Content)...)
+		}
+		for _, path := range []string{caKeyFile, saKeyFile} {
+			if file := h.files[path]; file.Exists {
+				now[path] = append(now[path], file.SHA256)
+			}
+		}
+	}
+	const encryption = "encryption"
+	now[encryption] = m.current[encryption] // turning encryption off retires no key
+	if key := m.ring("master-0")[0]; key.Secret() {
+		now[encryption] = []string{key.Fingerprint}
+	}
+	for name, keys := range now {
+		for _, key := range keys {
+			if m.retired[key] {
+				m.t.Fatalf("%s: a retired key is in use", name)
+			}
+		}
+		for _, key := range m.current[name] {
+			if slices.Contains(keys, key) {
+				continue
+			}
+			if !m.rotating && name != encryption {
+				m.t.Fatalf("%s: a key was replaced without a rotation", name)
+			}
+			m.retired[key] = true
+			m.outcomes["key retired"]++
+		}
+	}
+	m.current, m.rotating = now, false
+}
+
+// carryOut does the steps that concern keys and etcd's data, with the real pki directory.
+func (m *team) carryOut(host string, item Item) (fact.Record, bool) {
+	w, record := m.w, item.Change.Record
+	write := func(path string, content []byte, own resource.Ownership) fact.Record {
+		return own.Record(map[string]string{path: w.write(host, path, content, own)})
+	}
+	firstKeyLine := func(path string) {
+		content := string(w.host(host).files[path].Content)
+		line, _, _ := strings.Cut(content[strings.Index(content, "# keys: "):], "\n")
+		w.host(host).answers[fact.Key{Kind: fact.KindKeyring, Name: path}] = fact.Value{Exists: true, Value: line}
+	}
+	encrypt := func(c resource.EncryptionConfig) {
+		content, err := c.Keyring.Render(m.store.EncryptionKey)
+		m.must(err)
+		record = write(c.Path, content, c.Own())
+		firstKeyLine(c.Path)
+	}
+	issue := func(c resource.Certificate) (certificate, key []byte) {
+		certificate, key, err := m.store.Issue(m.tb.Context(), c)
+		m.must(err)
+		return certificate, key
+	}
+	switch r := item.Step.Resource.(type) {
+	case resource.Authority:
+		if r.Stage != "" {
+			m.must(m.store.Save(r.Name))
+		} else {
+			m.must(m.store.Create(r))
+		}
+	case resource.EncryptionKey:
+		m.must(m.store.CreateEncryptionKey(r.Name, nil))
+	case resource.PKICopy:
+		content, key, err := m.store.Copy(r, nil)
+		m.must(err)
+		record = write(resource.PKICopyPath, content, r.Own())
+		record.Files[resource.PKICopyKeyPath] = w.write(host, resource.PKICopyKeyPath, key, r.Own())
+		firstKeyLine(resource.PKICopyPath)
+	case resource.AuthorityFile:
+		content, err := m.store.Bytes(r.Authority, r.Part)
+		m.must(err)
+		record = write(r.Path, content, r.Own())
+	case resource.Certificate:
+		certificate, key := issue(r)
+		record = write(r.KeyPath, key, r.KeyOwn())
+		record.Files[r.Path] = w.write(host, r.Path, certificate, r.Own())
+	case resource.RotatedCertificate:
+		certificate, _ := issue(r.Wanted)
+		w.host(host).answers[fact.Key{Kind: fact.KindCertificates, Name: r.Wanted.Path}] = fact.Certificates{Exists: true, Link: true, PEM: certificate}
+	case resource.ServingCertificate:
+		certificate, _ := issue(r.Certificate.Wanted)
+		w.host(host).answers[fact.Key{Kind: fact.KindCertificates, Name: r.Certificate.Wanted.Path}] = fact.Certificates{Exists: true, Link: true, PEM: certificate}
+	case resource.EncryptionConfig:
+		encrypt(r)
+	case resource.EncryptionStage:
+		encrypt(r.EncryptionConfig)
+		record = fact.Record{}
+	case resource.Rewrite:
+		m.checkDataIsReadable()
+		m.stored = []resource.StorageKey{m.ring("master-0")[0]}
+	case resource.EtcdRestore:
+		m.stored = slices.Clone(m.restores.Keys[inventory.ResourceSecrets])
+	case resource.Orphan:
+		if r.Was.Kind() != resource.KindEncryptionConfig {
+			return record, false
+		}
+		delete(w.host(host).files, encryptionFile)
+	default:
+		return record, false
+	}
+	return record, true
+}
