@@ -69,7 +69,7 @@ func (d *Delta) turns() []Turn {
 	}
 	items := d.byStep()
 	dropIns := d.dropIns()
-	claimed := map[StepID]bool{}
+	claimed := d.restoreInputs()
 	var turns []Turn
 	for i := range d.Items {
 		if d.Items[i].Step.Rollout == nil || !d.Items[i].Change.Changes() || d.restartsTogether(d.Items[i]) {
@@ -105,6 +105,23 @@ func (d *Delta) turns() []Turn {
 		turns = append(turns, turn)
 	}
 	return turns
+}
+
+// restoreInputs returns the files that etcd starts with in a restore, where it has no
+// rolling update. An API server shares the CA file with etcd and must not claim it: etcd
+// would wait for the API server, which waits for etcd.
+func (d *Delta) restoreInputs() map[StepID]bool {
+	inputs := map[StepID]bool{}
+	for _, member := range d.restoration {
+		for _, s := range d.Plan.look().steps[member.Name] {
+			if s.Resource.ID() == EtcdUnit {
+				for _, id := range inputSteps(s.Host, resource.InputsOf(s.Resource)) {
+					inputs[id] = true
+				}
+			}
+		}
+	}
+	return inputs
 }
 
 // endedCertificates are the steps of certificates that have ended, and of the units
