@@ -12,10 +12,11 @@ import (
 // hosts are changed side by side, and members of what serves take turns. Phases are no
 // barriers: one slow or failed host would hold up all others.
 //
-// There are two exceptions. When a living cluster gets an address that its load
+// There are three exceptions. When a living cluster gets an address that its load
 // balancers share, what leads to it, /etc/hosts included, waits until it is there. While
 // a host leaves, flannel's keys in etcd wait until its flannel has ended, which would
-// write its reservation again.
+// write its reservation again. In a CA rotation, a load balancer that reads ca.crt
+// replaces that file in its rolling update, before the other readers restart.
 type phase struct {
 	title string // as a plan names it
 	name  string // in `before` and `after` of a step, see inventory.Phases; "" for none

@@ -43,6 +43,9 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 			continue
 		}
 		excepted := d.isLeaving(step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && leadsToEndpoint(step(i))
+		if turn := nodes[before].Turn; turn != nil && d.phaseOf(step(before)) == phaseBalancers {
+			excepted = excepted || slices.Contains(turn.Parts, NewStepID(step(before).Host, resource.AuthorityFile{Path: caFile}.ID()))
+		}
 		if phase(before) > phase(i) && !excepted {
 			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), d.phaseOf(step(i)).title, step(before).ID(), d.phaseOf(step(before)).title)
 		}
