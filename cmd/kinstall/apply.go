@@ -107,7 +107,7 @@ func (a *app) apply(c *cli.Context) error {
 		return err
 	}
 	if !c.Bool("yes") && approved == nil {
-		if err := a.ask(c.Context, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
+		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
 			return err
 		}
 	}

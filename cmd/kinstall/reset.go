@@ -107,7 +107,7 @@ func (a *app) reset(c *cli.Context) error {
 		question = "\nAll data of this cluster is deleted. To go on, type its name: "
 	}
 	if !c.Bool("yes") && c.String("confirm") == "" {
-		if err := a.ask(c.Context, question, answer); err != nil {
+		if err := a.confirm(c, s.delta, question, answer); err != nil {
 			return err
 		}
 	}

@@ -145,7 +145,7 @@ func (a *app) restore(c *cli.Context) error {
 		return nil
 	}
 	if !c.Bool("yes") {
-		if err := a.ask(c.Context, fmt.Sprintf("\nType the cluster's name, %s, to go on: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
+		if err := a.confirm(c, s.delta, fmt.Sprintf("\nType the cluster's name, %s, to go on: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
 			return err
 		}
 	}

@@ -137,7 +137,7 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 		return false, usageError("start them anew, then run this again", "%s would lose the API, nothing was changed", plural(n, "workload"))
 	}
 	if !c.Bool("yes") {
-		if err := a.ask(c.Context, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
+		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
 			return false, err
 		}
 	}

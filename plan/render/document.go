@@ -15,7 +15,7 @@ import (
 // something is added, the part before it when something is changed or removed:
 // a reader should accept any document whose first part it knows, and ignore
 // attributes it does not know.
-const FormatVersion = "1.5"
+const FormatVersion = "1.6"
 
 // Document is a delta as readers see it, without secrets and without the world it
 // was computed from: it is written as JSON and read again, and every other form

@@ -97,7 +97,7 @@ func (m *markdown) head() []byte {
 		}
 		b.WriteString("\n")
 	}
-	var problems, away, risks, order []string
+	var problems, away, destructive, risks, order []string
 	for _, p := range m.doc.sharedProblems() {
 		problems = append(problems, sentence(p.Host+": "+p.Summary, p.Hint))
 	}
@@ -111,12 +111,17 @@ func (m *markdown) head() []byte {
 	}
 	brief := &text{doc: m.doc}
 	for _, r := range m.doc.Risks {
-		risks = append(risks, brief.risk(r))
+		if r.Destructive {
+			destructive = append(destructive, sentence(brief.risk(r), r.Hint))
+		} else {
+			risks = append(risks, brief.risk(r))
+		}
 	}
 	for _, r := range m.doc.Rollouts {
 		order = append(order, r.Title+": "+brief.order(r)+"; seen: "+strings.Join(r.Checks, "; "))
 	}
 	list("Problems: nothing can be applied before they are solved", problems)
+	list("Risks: destructive changes", destructive)
 	if m.doc.blocked() || m.doc.Cluster.Error != "" {
 		list("Not reached", away)
 	} else {

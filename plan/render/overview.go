@@ -17,10 +17,15 @@ const shownPlaces = 16
 
 // Risk is something that could be lost by a change.
 type Risk struct {
-	Kind  string   `json:"kind"`            // upgrade, quorum, host, restarts, deletes or connection
-	Text  string   `json:"text"`            // "restarts: nginx.service", a sentence's beginning
-	Hosts []string `json:"hosts,omitempty"` // where, as that of a Change; empty: not told by hosts
-	Rest  string   `json:"rest,omitempty"`  // how the sentence goes on behind the hosts
+	// Kind is data-loss, decryption, host-removal, credential-invalidation, api-outage or disruption
+	// for a destructive change, and otherwise upgrade, quorum, host, restarts, deletes or connection.
+	Kind string `json:"kind"`
+	// Destructive marks the risks that come first and are repeated above the confirmation prompt.
+	Destructive bool     `json:"destructive,omitempty"`
+	Text        string   `json:"text"`            // "restarts: nginx.service", a sentence's beginning
+	Hosts       []string `json:"hosts,omitempty"` // where, as that of a Change; empty: not told by hosts
+	Rest        string   `json:"rest,omitempty"`  // how the sentence goes on behind the hosts
+	Hint        string   `json:"hint,omitempty"`  // how to avoid a destructive change or prepare for it
 }
 
 const cutOffRisk = "may cut kinstall off: what is marked (reverts) is undone by the host itself unless kinstall reaches it again over a new connection"
@@ -28,7 +33,7 @@ const cutOffRisk = "may cut kinstall off: what is marked (reverts) is undone by 
 // risksOf says what a reader should know before anything else: what could be lost
 // by the change.
 func risksOf(d *plan.Delta) []Risk {
-	risks := []Risk{}
+	risks := destructiveRisks(d)
 	if u := d.Upgrade; u != nil {
 		for _, text := range u.Risks {
 			risks = append(risks, Risk{Kind: "upgrade", Text: text})
@@ -83,6 +88,11 @@ func (t *text) risks() {
 	}
 	t.line(span{bold, "# risks"})
 	for _, risk := range t.doc.Risks {
+		if risk.Destructive {
+			t.message(t.risk(risk))
+			t.hint(risk.Hint)
+			continue
+		}
 		t.hanging(yellow, "  ", spaces(bodyIndent), t.risk(risk))
 	}
 	t.line()

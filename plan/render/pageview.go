@@ -47,10 +47,12 @@ type pageRemark struct {
 }
 
 type pageRisk struct {
-	Kind   string `json:"kind"`
-	Text   string `json:"text"`
-	Rest   string `json:"rest,omitempty"`
-	Places []int  `json:"places"`
+	Kind        string `json:"kind"`
+	Text        string `json:"text"`
+	Rest        string `json:"rest,omitempty"`
+	Places      []int  `json:"places"`
+	Destructive bool   `json:"destructive,omitempty"`
+	Hint        string `json:"hint,omitempty"`
 }
 
 type pagePhase struct {
@@ -173,6 +175,8 @@ func verdictOf(doc *Document) pageVerdict {
 		return pageVerdict{false, "Can't be applied: " + count(doc.Summary.Unreachable, "host") + " unreachable"}
 	case doc.Summary.Changes() == 0:
 		return pageVerdict{true, "Nothing to do"}
+	case doc.destructive():
+		return pageVerdict{false, "Can be applied, with destructive changes"}
 	}
 	return pageVerdict{true, "Nothing is in the way"}
 }
@@ -371,7 +375,7 @@ func (m *pageMaker) notices() {
 func (m *pageMaker) risks() {
 	m.Risks, m.Phases = []pageRisk{}, []pagePhase{}
 	for _, r := range m.doc.Risks {
-		m.Risks = append(m.Risks, pageRisk{Clean(r.Kind), Clean(r.Text), Clean(r.Rest), m.placesOf(r.Hosts)})
+		m.Risks = append(m.Risks, pageRisk{Clean(r.Kind), Clean(r.Text), Clean(r.Rest), m.placesOf(r.Hosts), r.Destructive, Clean(r.Hint)})
 	}
 	if m.doc.Upgrade != nil {
 		for _, p := range m.doc.Upgrade.Phases {

@@ -49,10 +49,16 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc, first: map[string]string{}}
 	sections := doc.sections()
 	t.column = t.reasonColumn(sections)
+	risksFirst := doc.destructive() && len(doc.Problems) == 0
+	if risksFirst {
+		t.risks()
+	}
 	t.upgrade()
 	t.problems()
 	t.unreachable()
-	t.risks()
+	if !risksFirst {
+		t.risks()
+	}
 	t.rollouts()
 	t.overview(sections)
 	for _, s := range sections {

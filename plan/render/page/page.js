@@ -123,8 +123,9 @@
 
   function risks() {
     if (!data.risks.length) return;
-    bodyOf("risks").append(el("ul", {}, data.risks.map((r) => el("li", {},
-      el("span", {}, r.text + (r.places.length ? " on " : " ")), r.places.length ? hostLinks(r.places) : null, r.rest ? el("span", {}, " " + r.rest) : null))));
+    bodyOf("risks").append(el("ul", {}, data.risks.map((r) => el("li", r.destructive ? { class: "destructive" } : {},
+      el("span", {}, r.text + (r.places.length ? " on " : " ")), r.places.length ? hostLinks(r.places) : null, r.rest ? el("span", {}, " " + r.rest) : null,
+      r.hint ? el("span", { class: "hint" }, "What to do: " + r.hint) : null))));
   }
 
   // ---- The picture of the cluster.

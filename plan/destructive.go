@@ -1,0 +1,247 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Impact classifies a destructive change. CI jobs match these values in the JSON plan, so
+// they never change.
+type Impact string
+
+// The impacts.
+const (
+	ImpactDataLoss    Impact = "data-loss"
+	ImpactDecryption  Impact = "decryption"
+	ImpactHostRemoval Impact = "host-removal"
+	ImpactCredentials Impact = "credential-invalidation" //nolint:gosec // a name, not a credential
+	ImpactAPIOutage   Impact = "api-outage"
+	// ImpactDisruption interrupts workloads while the API stays available.
+	ImpactDisruption Impact = "disruption"
+)
+
+// impactOrder lists the impacts, the most severe first.
+var impactOrder = []Impact{ImpactDataLoss, ImpactDecryption, ImpactHostRemoval, ImpactCredentials, ImpactAPIOutage, ImpactDisruption}
+
+// DestructiveChange is an effect of a delta that the user must see before confirming it.
+type DestructiveChange struct {
+	Impact  Impact
+	Summary string // a full sentence that names the hosts or objects
+	Hint    string // how to avoid or prepare for it; may be empty
+}
+
+// Destructive returns the delta's destructive changes, the most severe first.
+func (d *Delta) Destructive() []DestructiveChange {
+	all := slices.Concat(
+		d.resetHosts(),
+		d.replacedEtcdData(),
+		d.deletedObjects(),
+		d.evictedEmptyDirs(),
+		d.decryptedResources(),
+		d.removedHosts(),
+		d.retiredKeys(),
+		d.removedLogins(),
+		d.apiOutages(),
+	)
+	slices.SortStableFunc(all, func(a, b DestructiveChange) int {
+		return cmp.Compare(slices.Index(impactOrder, a.Impact), slices.Index(impactOrder, b.Impact))
+	})
+	return all
+}
+
+// changesOfType returns the items that change a resource of type R, with that resource.
+func changesOfType[R resource.Resource](d *Delta) func(func(Item, R) bool) {
+	return func(yield func(Item, R) bool) {
+		for _, item := range d.Items {
+			if r, ok := item.Step.Resource.(R); ok && item.Change.Changes() && !yield(item, r) {
+				return
+			}
+		}
+	}
+}
+
+// firstNames lists a few names and counts the rest. The plan's details have all of them.
+func firstNames(names []string) string {
+	const most = 8
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// destructiveFor returns one change whose summary names all subjects, or none without subjects.
+func destructiveFor(subjects []string, impact Impact, format, hint string) []DestructiveChange {
+	if len(subjects) == 0 {
+		return nil
+	}
+	return []DestructiveChange{{impact, fmt.Sprintf(format, firstNames(subjects)), hint}}
+}
+
+func (d *Delta) resetHosts() []DestructiveChange {
+	var hosts []string
+	for item := range changesOfType[resource.Reset](d) {
+		hosts = append(hosts, item.Step.Host)
+	}
+	if !d.Plan.Dismantles() {
+		return destructiveFor(hosts, ImpactDataLoss, "the reset deletes the containers, pod volumes, etcd data and etcd snapshots on %s", "copy the data that you need from these hosts first")
+	}
+	return slices.Concat(
+		destructiveFor(hosts, ImpactDataLoss, "the reset deletes the whole cluster: all objects, containers, pod volumes and etcd snapshots on %s", "`kinstall backup` saves the cluster's objects first; it does not save volumes"),
+		destructiveFor(hosts, ImpactHostRemoval, "the cluster is uninstalled from %s", ""))
+}
+
+func (d *Delta) replacedEtcdData() []DestructiveChange {
+	var restored, cleared []string
+	var snapshot resource.Snapshot
+	for item, r := range changesOfType[resource.EtcdRestore](d) {
+		restored, snapshot = append(restored, item.Step.Host), r.Snapshot
+	}
+	for item, r := range changesOfType[resource.EtcdData](d) {
+		if exists(d.Observed.Facts(item.Step.Host), r.Directory) {
+			cleared = append(cleared, item.Step.Host)
+		}
+	}
+	all := destructiveFor(cleared, ImpactDataLoss, "the etcd data on %s is moved aside, which deletes any data that was moved aside there before", "")
+	if len(restored) == 0 {
+		return all
+	}
+	return append(all,
+		DestructiveChange{ImpactDataLoss, fmt.Sprintf("the restore discards everything that was written after the snapshot (%s)", snapshot), "`kinstall restore -undo` returns to the data that etcd has now"},
+		DestructiveChange{ImpactAPIOutage, fmt.Sprintf("the API is unavailable while etcd is restored on %s", firstNames(restored)), ""})
+}
+
+func (d *Delta) deletedObjects() []DestructiveChange {
+	var data, accounts []string
+	for _, orphan := range changesOfType[resource.Orphan](d) {
+		words := strings.Split(orphan.Was.Name(), "/") // [GROUP/]VERSION/KIND/NAMESPACE/NAME
+		if orphan.Was.Kind() != resource.KindObject || len(words) < 4 {
+			continue
+		}
+		group, kind, namespace, name := strings.Join(words[:len(words)-4], "/"), words[len(words)-3], words[len(words)-2], words[len(words)-1]
+		title := kind + " " + strings.TrimPrefix(namespace+"/"+name, "/")
+		switch {
+		case holdsData(group, kind, name):
+			data = append(data, title)
+		case kind == "ServiceAccount" && orphan.Record.Equal(resource.Object{Addon: true}.Remembered()):
+			accounts = append(accounts, title)
+		}
+	}
+	return slices.Concat(
+		destructiveFor(data, ImpactDataLoss, "objects that may hold data are deleted: %s", "to keep them, put their manifests back into the add-on"),
+		destructiveFor(accounts, ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""))
+}
+
+// holdsData reports whether deleting an object can lose something that its manifest does not
+// recreate. Any custom resource can: its controller may delete a database along with it.
+func holdsData(group, kind, name string) bool {
+	switch kind {
+	case "Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim", "StatefulSet", "VolumeSnapshot", "VolumeSnapshotContent":
+		return true
+	case "Secret":
+		return !strings.HasPrefix(name, "sh.helm.release.")
+	}
+	return strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io")
+}
+
+func (d *Delta) evictedEmptyDirs() []DestructiveChange {
+	var nodes, pods []string
+	for _, item := range d.Items {
+		name := drainedNode(item)
+		if name == "" || slices.Contains(nodes, name) {
+			continue
+		}
+		node, _ := d.Observed.Cluster.Node(name) // a node that was not observed lists no pods
+		for _, pod := range node.Pods {
+			if pod.EmptyDir {
+				pods = append(pods, pod.String())
+			}
+		}
+		if slices.ContainsFunc(node.Pods, func(pod fact.NodePod) bool { return pod.EmptyDir }) {
+			nodes = append(nodes, name)
+		}
+	}
+	if len(pods) == 0 {
+		return nil
+	}
+	return []DestructiveChange{{ImpactDataLoss, fmt.Sprintf("draining %s deletes the emptyDir volumes of %s", firstNames(nodes), firstNames(pods)), "copy the data that you need first, with `kubectl cp`"}}
+}
+
+// drainedNode returns the node that an item drains, or "".
+func drainedNode(item Item) string {
+	if !item.Change.Changes() {
+		return ""
+	}
+	switch r := item.Step.Resource.(type) {
+	case resource.Drain:
+		return r.Node
+	case resource.Node:
+		if r.Schedule == resource.Drained {
+			return r.Name
+		}
+	}
+	if rollout := item.Step.Rollout; rollout != nil {
+		return rollout.Evacuate
+	}
+	return ""
+}
+
+// decryptedResources compares the API servers' keys with the inventory and not with the planned
+// steps, because a problem such as a missing key file suppresses those steps.
+func (d *Delta) decryptedResources() []DestructiveChange {
+	if d.Plan.Dismantles() {
+		return nil
+	}
+	holders, _ := d.Plan.keyholders(d.Observed)
+	var names []string
+	for _, h := range holders {
+		for name, keys := range h.Ring {
+			if len(d.Plan.keyring[name]) == 0 && slices.ContainsFunc(keys, func(key resource.StorageKey) bool { return !key.Is(resource.InTheClear()) }) {
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return destructiveFor(slices.Compact(names), ImpactDecryption, "all %s are decrypted and stored in etcd as plaintext", "to keep them encrypted, list them in `resources` of the `encryption` block")
+}
+
+// removedHosts also reports hosts that stay in the inventory and lose a role.
+func (d *Delta) removedHosts() []DestructiveChange {
+	if d.Plan.Dismantles() {
+		return nil // see resetHosts
+	}
+	var hosts, nodes, controlPlane, members []string
+	for _, l := range d.Leaving {
+		postponed := slices.ContainsFunc(d.Later, func(p Postponed) bool { return p.Item.Step.Resource.ID() == resource.Host{Name: l.Name}.ID() })
+		if !postponed {
+			hosts = append(hosts, l.Name)
+		}
+	}
+	for item, orphan := range changesOfType[resource.Orphan](d) {
+		switch {
+		case orphan.Was.Kind() == resource.KindNode && !d.isLeaving(orphan.Was.Name()):
+			nodes = append(nodes, orphan.Was.Name())
+		case d.isLeaving(item.Step.Host):
+		case orphan.Was == unitID(KubeletUnit):
+			nodes = append(nodes, item.Step.Host)
+		case orphan.Was == podID(apiServerPod):
+			controlPlane = append(controlPlane, item.Step.Host)
+		}
+	}
+	for _, r := range changesOfType[resource.EtcdRemoval](d) {
+		members = append(members, r.Entry.String())
+	}
+	hint := "to keep a host, put its `host` block back into the inventory"
+	if d.Plan.reset != nil && len(d.Plan.reset.hosts) > 0 {
+		hint = "" // the command line names them
+	}
+	return slices.Concat(
+		destructiveFor(hosts, ImpactHostRemoval, "the cluster loses %s", hint),
+		destructiveFor(nodes, ImpactHostRemoval, "Kubernetes no longer runs pods on %s", ""),
+		destructiveFor(controlPlane, ImpactHostRemoval, "the control plane is removed from %s", ""),
+		destructiveFor(members, ImpactHostRemoval, "etcd members are removed: %s", ""))
+}

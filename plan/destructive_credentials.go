@@ -1,0 +1,114 @@
+package plan
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
+
+	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/templates"
+)
+
+// retiredKeys reports the last stage of a rotation, and shared secrets that are overwritten.
+func (d *Delta) retiredKeys() []DestructiveChange {
+	var all []DestructiveChange
+	for _, authority := range changesOfType[resource.Authority](d) {
+		switch {
+		case authority.Stage != resource.StageForget:
+		case authority.Name == AuthorityServiceAccount:
+			all = append(all, DestructiveChange{ImpactCredentials, "service account tokens that the old key signed stop working",
+				"recreate the tokens that are stored in Secrets or used outside the cluster"})
+		case authority.Name == AuthorityKubernetes:
+			all = append(all, DestructiveChange{ImpactCredentials, fmt.Sprintf("kubeconfigs and certificates that the old CA %q signed stop working", authority.Name),
+				"issue new kubeconfigs with `kinstall kubeconfig`"})
+		default:
+			all = append(all, DestructiveChange{ImpactCredentials, fmt.Sprintf("certificates that the old CA %q signed stop working", authority.Name),
+				"reissue the certificates of your own clients"})
+		}
+	}
+	var secrets []string
+	for item, file := range changesOfType[resource.AuthorityFile](d) {
+		if file.Part == resource.PartShared && overwrites(item, file.SHA256) && !slices.Contains(secrets, file.Authority) {
+			secrets = append(secrets, file.Authority)
+		}
+	}
+	return append(all, destructiveFor(secrets, ImpactCredentials, "shared secrets on the hosts are replaced: %s", "")...)
+}
+
+// overwrites reports whether an item replaces an existing file's content, and not only its mode.
+func overwrites(item Item, wantedSHA256 string) bool {
+	return item.Change.Evidence != "" && item.Change.Evidence != wantedSHA256
+}
+
+// removedLogins reports the static tokens, identity providers and etcd users that stop working.
+func (d *Delta) removedLogins() []DestructiveChange {
+	if d.Plan.Dismantles() {
+		return nil
+	}
+	var replaced, deleted, providers, users []string
+	for item, file := range changesOfType[resource.File](d) {
+		if file.Path == tokenFile && overwrites(item, file.Digest()) {
+			replaced = append(replaced, item.Step.Host)
+		}
+	}
+	for item, orphan := range changesOfType[resource.Orphan](d) {
+		switch {
+		case !d.Plan.has(item.Step.Host, podID(apiServerPod)): // the whole API server is removed
+		case orphan.Was.Name() == tokenFile:
+			deleted = append(deleted, item.Step.Host)
+		case orphan.Was.Name() == authenticationFile && !limitsAnonymousOnly(orphan.Record.Files[authenticationFile]):
+			providers = append(providers, item.Step.Host)
+		}
+	}
+	for _, access := range changesOfType[resource.EtcdAccess](d) {
+		found, _ := d.Observed.Cluster.EtcdAccess() // no users are known if etcd did not answer
+		for _, step := range access.Steps(found) {
+			if access.Enabled && step.Action == resource.EtcdUserDelete {
+				users = append(users, step.User)
+			}
+		}
+	}
+	return slices.Concat(
+		destructiveFor(replaced, ImpactCredentials, "the static token file is replaced on %s: tokens that the new file lacks stop working", ""),
+		destructiveFor(deleted, ImpactCredentials, "the static token file is removed from %s: all its tokens stop working", ""),
+		destructiveFor(providers, ImpactCredentials, "the authentication configuration is removed from %s: tokens of its identity providers stop working", ""),
+		destructiveFor(d.removedIssuers(), ImpactCredentials, "tokens from these identity providers stop working: %s", ""),
+		destructiveFor(users, ImpactCredentials, "etcd users are deleted: %s", ""))
+}
+
+// limitsAnonymousOnly recognizes, by its digest, the authentication configuration that kinstall
+// writes when there is no identity provider.
+func limitsAnonymousOnly(sha256 string) bool {
+	return slices.ContainsFunc([]string{authenticationBeta, apiserverv1.SchemeGroupVersion.String()}, func(version string) bool {
+		return sha256 == resource.SHA256(templates.New().Render(authenticationFile[1:], map[string]any{"Version": version, "Paths": hardening.HealthPaths()}))
+	})
+}
+
+// issuerSetting matches an identity provider's URL in an AuthenticationConfiguration or in the
+// API server's flags.
+var issuerSetting = regexp.MustCompile(`(?:\burl"?: +|--oidc-issuer-url=)["']?(https://[^\s"',}]+)`)
+
+// removedIssuers returns the identity providers that API servers accept now and not afterwards.
+func (d *Delta) removedIssuers() []string {
+	var before, after []string
+	for _, item := range d.Items {
+		text := item.Change.Text
+		if text == nil {
+			continue
+		}
+		if id := item.Step.Resource.ID(); id != podID(apiServerPod) && id != resource.NewID(resource.KindFile, authenticationFile) {
+			continue
+		}
+		for _, match := range issuerSetting.FindAllStringSubmatch(text.Before, -1) {
+			before = append(before, match[1])
+		}
+		for _, match := range issuerSetting.FindAllStringSubmatch(text.After, -1) {
+			after = append(after, match[1])
+		}
+	}
+	slices.Sort(before)
+	return slices.DeleteFunc(slices.Compact(before), func(url string) bool { return slices.Contains(after, url) })
+}
