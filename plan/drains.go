@@ -43,7 +43,7 @@ func drainRisks(p *Plan, observed Observed) []Problem {
 			if pod.Budget != "" {
 				way := "drain = false in the rollout block changes the kubelet without a drain"
 				if node.Schedule == resource.Drained {
-					way = fmt.Sprintf("kubectl delete pod -n %s %s ends it all the same", pod.Namespace, pod.Name)
+					way = fmt.Sprintf("add a replica or relax the budget first. `kubectl delete pod -n %s %s` ignores the budget, interrupts the workload and loses the pod's emptyDir data", pod.Namespace, pod.Name)
 				}
 				risks = append(risks, Problem{Host: node.Name, Summary: fmt.Sprintf("the disruption budget %s forbids to evict %s now: a drain would wait for %s, and be given up; %s", pod.Budget, pod, p.Inventory.Rollout.DrainTimeout, way)})
 			}
@@ -72,6 +72,6 @@ func barePods(node string, pods []fact.NodePod) []Problem {
 	return []Problem{{
 		Host:    node,
 		Summary: fmt.Sprintf("can't be drained: no controller would make these pods again elsewhere: %s%s", strings.Join(bare, ", "), more),
-		Hint:    "have a Deployment, StatefulSet or Job make them; or, if they may go, delete them:\n" + strings.Join(commands, "\n"),
+		Hint:    "run them from a Deployment, StatefulSet or Job. Or delete them; nothing recreates them, and their emptyDir data is lost:\n" + strings.Join(commands, "\n"),
 	}}
 }

@@ -141,7 +141,7 @@ func twicePlugged(changes []keyring.Change) []Problem {
 			}
 			if len(lists) > 1 {
 				return []Problem{{Cluster, fmt.Sprintf("the resources that the %s encrypts can't be changed one by one: it may stand in one list of keys only", key),
-					"remove the block encryption and apply; then write it anew, with all resources"}}
+					"switch to the secretbox provider and apply; then switch back to the plugin with all resources. Removing the encryption block instead would store them as plaintext in between"}}
 			}
 		}
 	}

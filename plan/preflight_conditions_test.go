@@ -33,7 +33,7 @@ func TestConditionsOfHosts(t *testing.T) {
 		want      []string // SUMMARY: HINT
 	}{
 		{condition: "installers", lines: []string{"/usr/local/bin/k3s-uninstall.sh"}, want: []string{
-			"k3s is installed, whose programs would fight with the cluster's: if nobody needs it any more, remove it and what it has set up:\n/usr/local/bin/k3s-uninstall.sh"}},
+			"k3s is installed, whose programs would fight with the cluster's: use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n/usr/local/bin/k3s-uninstall.sh"}},
 		{condition: "static-pods", lines: []string{"etcd.yaml", "kube-apiserver.yaml", "kube-apiserver.yaml.bak"}, want: []string{
 			"the kubelet would start the pod in /etc/kubernetes/manifests/etcd.yaml, which is another one of the control plane's: move it out of that directory:\nmv /etc/kubernetes/manifests/etcd.yaml /root/",
 			"the kubelet would start the pod in /etc/kubernetes/manifests/kube-apiserver.yaml.bak, which is another one of the control plane's: move it out of that directory:\nmv /etc/kubernetes/manifests/kube-apiserver.yaml.bak /root/"}},
@@ -41,7 +41,7 @@ func TestConditionsOfHosts(t *testing.T) {
 			"pods would get the network of /etc/cni/net.d/10-calico.conflist, whose name comes before that of kinstall's own file: if that network is no more, have the runtime forget it:\nmv /etc/cni/net.d/10-calico.conflist /etc/cni/net.d/10-calico.conflist.old",
 			"pods would get the network of /etc/cni/net.d/0 b.conf, whose name comes before that of kinstall's own file: if that network is no more, have the runtime forget it:\nmv '/etc/cni/net.d/0 b.conf' '/etc/cni/net.d/0 b.conf.old'"}},
 		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`, `/var/lib/kubelet/memory_manager_state:"policyName":"None"`}, want: []string{
-			`an earlier kubelet had the cpuManagerPolicy "static", with whose checkpoint /var/lib/kubelet/cpu_manager_state the new one ("none") would not start: remove it:` + "\nrm /var/lib/kubelet/cpu_manager_state"}},
+			`an earlier kubelet had the cpuManagerPolicy "static", with whose checkpoint /var/lib/kubelet/cpu_manager_state the new one ("none") would not start: set cpuManagerPolicy = "static" in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:` + "\nrm /var/lib/kubelet/cpu_manager_state"}},
 		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`}, edit: func(_ *inventory.Inventory, h *inventory.Host) {
 			h.Kubelet.Settings = map[string]any{"cpuManagerPolicy": "static"}
 		}},
@@ -57,7 +57,7 @@ func TestConditionsOfHosts(t *testing.T) {
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf:ExecStart=",
 		}},
 		{condition: "drop-ins", lines: []string{"/etc/systemd/system/etcd.service.d/user.conf", "/etc/systemd/system/etcd.service.d/user.conf: User = nobody"}, want: []string{
-			"/etc/systemd/system/etcd.service.d/user.conf replaces User of kinstall's own etcd.service: have systemd leave it out:\nrm /etc/systemd/system/etcd.service.d/user.conf && systemctl daemon-reload"}},
+			"/etc/systemd/system/etcd.service.d/user.conf replaces User of kinstall's own etcd.service: have systemd leave it out:\nmv /etc/systemd/system/etcd.service.d/user.conf /etc/systemd/system/etcd.service.d/user.conf.disabled && systemctl daemon-reload"}},
 		{condition: "modules", lines: []string{"/etc/modprobe.d/cis.conf:install overlay /bin/true"}, want: []string{
 			"/etc/modprobe.d/cis.conf keeps the kernel module overlay, which containers need, from being loaded: install overlay /bin/true: take that line out of the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*overlay[[:blank:]]/d' /etc/modprobe.d/cis.conf"}},
 		{condition: "resolver", lines: []string{"/etc/resolv.conf", "nameserver 10.0.0.2"}},

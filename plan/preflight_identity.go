@@ -60,7 +60,7 @@ func checkIdentities(p *Plan, observed Observed) []Problem {
 			continue
 		}
 		problems = append(problems, Problem{group[0].host, fmt.Sprintf("has the same machine-id as %s: %s", others, id),
-			"these are clones of one machine, or of an image that was not made ready for that; addresses and leases are given by machine-id. On each but one of them:\n" +
+			"first check that the addresses lead to different machines. If they are clones, give all but one a new machine-id. This reboots the machine, and its DHCP address may change:\n" +
 				"rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup && reboot"})
 	}
 	for _, group := range sharing(all, func(i identity) string { return i.hostKey }) {
@@ -68,7 +68,7 @@ func checkIdentities(p *Plan, observed Observed) []Problem {
 			continue
 		}
 		problems = append(problems, Problem{group[0].host, fmt.Sprintf("shows the same SSH host key as %s: %s", othersOf(group), group[0].hostKey),
-			"if these are one machine, name it once; if they are clones, give each but one a key of its own, and make the new keys known:\n" +
+			"if these are one machine, list it once. If they are clones, give all but one new host keys. The old keys are lost, so update known_hosts on every client:\n" +
 				"rm -f /etc/ssh/ssh_host_* && ssh-keygen -A && systemctl restart ssh"})
 	}
 	return problems

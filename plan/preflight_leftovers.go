@@ -27,7 +27,7 @@ func leftovers() []hostCondition {
 		{
 			name:   "installers",
 			state:  "another installer's cluster is there: k3s, RKE2, k0s or MicroK8s",
-			remedy: "remove it by its own command, which the plan names",
+			remedy: "use another machine, or back up that cluster and uninstall it with the command that the plan names; its workloads and data are lost",
 			on:     onContainers,
 			ask:    beforeInstall + existing,
 			args: func(*Plan, inventory.Host) []string {
@@ -42,7 +42,7 @@ func leftovers() []hostCondition {
 				for _, i := range installers {
 					for _, line := range lines {
 						if line == i.file {
-							found = append(found, Problem{host.Name, i.name + " is installed, whose programs would fight with the cluster's", "if nobody needs it any more, remove it and what it has set up:\n" + i.remove})
+							found = append(found, Problem{host.Name, i.name + " is installed, whose programs would fight with the cluster's", "use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n" + i.remove})
 						}
 					}
 				}
@@ -94,7 +94,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 		{
 			name:   "policies",
 			state:  "an earlier kubelet's checkpoint names another CPU or memory policy, with which the new one refuses to start",
-			remedy: "remove the checkpoint",
+			remedy: "set the same policy in `kubelet.settings`, or remove the checkpoint; only the CPU and memory assignments of the old pods are lost",
 			on:     onNodes,
 			ask:    beforeInstall + `grep -s -o -H '"policyName":"[^"]*"' /var/lib/kubelet/cpu_manager_state /var/lib/kubelet/memory_manager_state`,
 			judge:  judgePolicies,
@@ -102,12 +102,12 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 		{
 			name:   "cilium",
 			state:  "Cilium's programs are in the kernel, and answer for services in the place of kube-proxy",
-			remedy: "remove them and restart the host",
+			remedy: "check that no cluster uses them, then remove them and reboot; pods that still use Cilium lose their network",
 			on:     onBridged,
 			ask:    beforeInstall + existing,
 			args:   func(*Plan, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
 			judge: func(_ *Plan, host inventory.Host, _ []string, _ fact.Host) []Problem {
-				return []Problem{{host.Name, "Cilium's programs are still in the kernel, and would answer for services", "if that cluster is no more, they end with a restart of the host:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
+				return []Problem{{host.Name, "Cilium's programs are still in the kernel, and would answer for services", "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
 			},
 		},
 		{
@@ -151,7 +151,7 @@ func judgePolicies(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []
 		if was = strings.Trim(was, `"`); was != wanted {
 			found = append(found, Problem{
 				host.Name, fmt.Sprintf("an earlier kubelet had the %s %q, with whose checkpoint %s the new one (%q) would not start", setting, was, file, wanted),
-				"remove it:\nrm " + file,
+				fmt.Sprintf("set %s = %q in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:\nrm %s", setting, was, file),
 			})
 		}
 	}

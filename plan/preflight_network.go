@@ -261,7 +261,7 @@ func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 				if n.prefix.Contains(parsed) && bridge != address {
 					devices[name] = true
 					problems = append(problems, Problem{host.Name, fmt.Sprintf("%s has the address %s, which is of %s %s", name, text, n.what, n.prefix),
-						fmt.Sprintf("if an older cluster left it behind, `ip link delete %s`; else choose another %s", name, n.attribute)})
+						fmt.Sprintf("choose another %s. Or, if an older cluster left it behind, run `ip link delete %s`; whatever uses the interface loses its connection", n.attribute, name)})
 				}
 			}
 		}
@@ -282,7 +282,7 @@ func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 					way = "via " + route.Via + " " + way
 				}
 				problems = append(problems, Problem{host.Name, fmt.Sprintf("has a route to %s (%s), which is of %s %s", route.Destination, way, n.what, n.prefix),
-					fmt.Sprintf("if nothing needs it, `ip route delete %s`; else choose another %s", route.Destination, n.attribute)})
+					fmt.Sprintf("choose another %s. Or run `ip route delete %s`; the host then loses its route to that network", n.attribute, route.Destination)})
 			}
 		}
 	}

@@ -58,20 +58,20 @@ func TestPreflightOfTheWire(t *testing.T) {
 			Interfaces: map[string][]string{"ens4": {"10.88.0.14/24"}, "virbr1": {"10.244.9.1/24"}},
 			Routes:     via("10.244.9.0/24", "", "virbr1"),
 		}, want: []string{"virbr1 has the address 10.244.9.1/24, which is of the pod network 10.244.0.0/16",
-			"if an older cluster left it behind, `ip link delete virbr1`; else choose another cluster.pod_cidr"}},
+			"choose another cluster.pod_cidr. Or, if an older cluster left it behind, run `ip link delete virbr1`; whatever uses the interface loses its connection"}},
 		{name: "Docker's bridge, where Docker is not the runtime", network: routes, host: fact.Host{Interfaces: map[string][]string{"docker0": {"10.97.0.1/16"}}}, want: []string{
 			"docker0 has the address 10.97.0.1/16, which is of the service network 10.96.0.0/12",
-			"if an older cluster left it behind, `ip link delete docker0`; else choose another cluster.service_cidr"}},
+			"choose another cluster.service_cidr. Or, if an older cluster left it behind, run `ip link delete docker0`; whatever uses the interface loses its connection"}},
 		{name: "a bridge with another host's subnet", network: routes, host: fact.Host{Interfaces: map[string][]string{"cni0": {"10.244.0.1/24"}}}, want: []string{
 			"cni0 has the address 10.244.0.1/24, which is of the pod network 10.244.0.0/16",
-			"if an older cluster left it behind, `ip link delete cni0`; else choose another cluster.pod_cidr"}},
+			"choose another cluster.pod_cidr. Or, if an older cluster left it behind, run `ip link delete cni0`; whatever uses the interface loses its connection"}},
 		{name: "the planned bridge", network: routes, host: fact.Host{Interfaces: map[string][]string{"cni0": {"10.244.1.1/24"}}, Routes: via("10.244.1.0/24", "", "cni0")}},
 		{name: "a VPN", network: routes, host: fact.Host{Routes: via("10.244.128.0/17", "", "tun0")}, want: []string{
 			"has a route to 10.244.128.0/17 (dev tun0), which is of the pod network 10.244.0.0/16",
-			"if nothing needs it, `ip route delete 10.244.128.0/17`; else choose another cluster.pod_cidr"}},
+			"choose another cluster.pod_cidr. Or run `ip route delete 10.244.128.0/17`; the host then loses its route to that network"}},
 		{name: "a route to the wrong host", network: routes, host: fact.Host{Routes: via("10.244.0.0/24", "10.88.0.99", "ens4")}, want: []string{
 			"has a route to 10.244.0.0/24 (via 10.88.0.99 dev ens4), which is of the pod network 10.244.0.0/16",
-			"if nothing needs it, `ip route delete 10.244.0.0/24`; else choose another cluster.pod_cidr"}},
+			"choose another cluster.pod_cidr. Or run `ip route delete 10.244.0.0/24`; the host then loses its route to that network"}},
 		{name: "a route that is to be", network: routes, host: fact.Host{Routes: via("10.244.0.0/24", "10.88.0.13", "ens4")}},
 		{name: "a way to services, without a default route", network: routes, host: fact.Host{Routes: via("10.96.0.0/12", "", "ens4")}},
 		{name: "a larger network", network: routes, host: fact.Host{Routes: append(via("10.0.0.0/8", "10.88.0.1", "ens4"), via("0.0.0.0/0", "10.88.0.1", "ens4")...)}},

@@ -49,7 +49,7 @@ func checkNginxSite(inv *inventory.Inventory, host inventory.Host, o Observation
 	if !installed.Installed || unitErr != nil || unit.Running() || !enabled.Exists {
 		return nil
 	}
-	hint := "mend that site, or disable it if nobody needs it:\nrm " + nginxSite
+	hint := "fix that site, or disable it. nginx then stops serving it:\nmv " + nginxSite + " /etc/nginx/default.disabled"
 	for _, listen := range siteListens.FindAllStringSubmatch(string(site.Content), -1) {
 		if listen[1] != "" && ipv6Err == nil && !ipv6.Exists {
 			return []Problem{{host.Name, fmt.Sprintf("nginx can't start: its site %s listens at %s%s, and IPv6 is switched off", nginxSite, listen[1], listen[2]), hint}}

@@ -17,7 +17,7 @@ func overrides() []hostCondition {
 		{
 			name:   "drop-ins",
 			state:  "a drop-in replaces the command line of a unit that kinstall writes, as that of the package kubeadm does with the kubelet's",
-			remedy: "mask it by a link of its name, or remove it; packages stay",
+			remedy: "mask it by a link of its name, or rename it; packages stay",
 			ask: `found=
 set -- "$@" service
 for unit; do
@@ -143,7 +143,7 @@ func judgeDropIns(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []P
 		}
 		said[file] = true
 		setting, _, _ := strings.Cut(strings.TrimSpace(what), "=")
-		commands := "rm " + shellWord(file)
+		commands := "mv " + shellWord(file) + " " + shellWord(file+".disabled")
 		if !strings.HasPrefix(file, "/etc/") { // it would come again with its package's next version
 			commands = "mkdir -p " + path.Dir(mask) + " && ln -s /dev/null " + shellWord(mask)
 		}

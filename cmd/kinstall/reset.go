@@ -66,7 +66,7 @@ func (r resetting) split(inv *inventory.Inventory) (stays *inventory.Inventory, 
 	}
 	stays, err = inv.Without(r.hosts)
 	if err != nil {
-		return nil, nil, usageError("have another host do that in the inventory, and apply it first; without -host, the whole cluster is reset", "kinstall reset: %s", err)
+		return nil, nil, usageError("give that role to another host in the inventory, and apply first. Without -host, reset deletes the whole cluster and all its data", "kinstall reset: %s", err)
 	}
 	return stays, leaving, nil
 }
@@ -132,7 +132,7 @@ func (a *app) mayReset(c *cli.Context, r request) error {
 	case c.Bool("dry-run"):
 		return nil
 	case r.whole && c.Bool("yes") && name == "":
-		return usageError("name the cluster that goes: -confirm NAME", "kinstall reset: -yes is not enough for a whole cluster")
+		return usageError("run `kinstall backup` first: reset deletes all data of the cluster. Then add -confirm NAME, with the cluster's name", "kinstall reset: -yes is not enough for a whole cluster")
 	case c.Bool("yes") || name != "":
 		return nil
 	}

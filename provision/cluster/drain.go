@@ -55,7 +55,7 @@ func (e *DrainError) Unwrap() error { return e.Err }
 func (e *DrainError) Hint() string {
 	for _, text := range e.Waiting {
 		if strings.Contains(text, "budget") {
-			return "give the pods' controller another replica, or wait until its pods are healthy; drain_timeout in the rollout block gives them longer. kubectl delete pod ends a pod whatever its budget says; drain = false in that block upgrades kubelets without a drain"
+			return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block gives them longer, and drain = false upgrades kubelets without a drain. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
 		}
 	}
 	return ""
@@ -165,7 +165,7 @@ func (e *BarePodsError) Error() string {
 
 // Hint is advice for the user.
 func (e *BarePodsError) Hint() string {
-	return "delete them if they may go (kubectl delete pod), or have a Deployment, StatefulSet or Job make them"
+	return "run them from a Deployment, StatefulSet or Job. Or delete them with kubectl delete pod; nothing recreates them, and their emptyDir data is lost"
 }
 
 // Drain evicts the pods of a cordoned node and waits until they have ended. Pods

@@ -117,7 +117,7 @@ var aptCauses = []cause{
 	{pattern: regexp.MustCompile(`The following held packages will be changed:\n((?: +.*\n)+)`),
 		text: "on hold on this host: $1", hint: "sudo apt-mark unhold $1"},
 	{pattern: regexp.MustCompile(`The following packages will be REMOVED:\n((?: +.*\n)+)(?s:.*)E: Packages need to be removed`),
-		text: "it can't be installed beside $1", hint: "kinstall removes no package: if nobody needs it, sudo apt-get remove $1"},
+		text: "it can't be installed beside $1", hint: "kinstall removes no package. Check what depends on it with apt-get -s remove $1; sudo apt-get remove $1 stops and uninstalls all of that"},
 	{pattern: regexp.MustCompile(`The following packages have unmet dependencies:\n +(.*)\n`),
 		text: "it lacks what it depends on: $1", hint: "look for packages on hold (apt-mark showhold) and for sources of another release; apt-get -f install mends what was left half-way", sources: true},
 	{pattern: regexp.MustCompile(`dpkg: error processing package (\S+) .*\n *(.*)`),

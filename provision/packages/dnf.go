@@ -65,7 +65,7 @@ var dnfCauses = []cause{
 	{pattern: regexp.MustCompile(`There are no enabled repositories in`),
 		text: "dnf has no repository that is enabled", hint: "sudo dnf repolist --all shows them; enable what the distribution has, and apply again"},
 	{pattern: regexp.MustCompile(`All matches were filtered out by modular filtering for argument: (\S+)`),
-		text: "$1 is hidden by a module's stream", hint: "sudo dnf module list shows the streams; sudo dnf module reset MODULE, and apply again"},
+		text: "$1 is hidden by a module's stream", hint: "sudo dnf module list shows the streams; enable one that has the package, and apply again. sudo dnf module reset MODULE discards the chosen stream, so later updates may change its packages' versions"},
 	{pattern: regexp.MustCompile(`All matches were filtered out by exclude filtering for argument: (\S+)`),
 		text: "excluded on this host: $1", hint: "look for `exclude` in /etc/dnf/dnf.conf and /etc/yum.repos.d, and at sudo dnf versionlock list"},
 	{pattern: regexp.MustCompile(`No match for argument: (\S+)`),
