@@ -88,7 +88,7 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, autho
 	if c.diags.HasErrors() {
 		return nil, c.diags
 	}
-	return &Plan{Inventory: inv, Steps: inOrder(c.steps), Addresses: c.addresses(), keyring: c.keyring(), keys: authorities.EncryptionKeys(), pki: c.pki}, c.diags
+	return &Plan{Inventory: inv, Steps: inOrder(c.steps), Addresses: c.addresses(), fingerprints: c.fingerprints(), keyring: c.keyring(), keys: authorities.EncryptionKeys(), pki: c.pki}, c.diags
 }
 
 // compiler is a builder with what all components share.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -42,6 +43,7 @@ func (d *Delta) Destructive() []DestructiveChange {
 		d.replacedEtcdData(),
 		d.deletedObjects(),
 		d.evictedEmptyDirs(),
+		d.shortenedRetention(),
 		d.decryptedResources(),
 		d.removedHosts(),
 		d.retiredKeys(),
@@ -88,7 +90,7 @@ func (d *Delta) resetHosts() []DestructiveChange {
 		hosts = append(hosts, item.Step.Host)
 	}
 	if !d.Plan.Dismantles() {
-		return destructiveFor(hosts, ImpactDataLoss, "the reset deletes the containers, pod volumes, etcd data and etcd snapshots on %s", "copy the data that you need from these hosts first")
+		return destructiveFor(hosts, ImpactDataLoss, "the reset deletes the containers, pod volumes and any etcd data and snapshots on %s", "copy the data that you need from these hosts first")
 	}
 	return slices.Concat(
 		destructiveFor(hosts, ImpactDataLoss, "the reset deletes the whole cluster: all objects, containers, pod volumes and etcd snapshots on %s", "`kinstall backup` saves the cluster's objects first; it does not save volumes"),
@@ -190,6 +192,20 @@ func drainedNode(item Item) string {
 	return ""
 }
 
+// shortenedRetention reports lowered limits on how many old files hosts keep. The previous limits
+// are known only from the history.
+func (d *Delta) shortenedRetention() []DestructiveChange {
+	var all []DestructiveChange
+	applied := d.storedHistory().log.Settings
+	for _, limit := range []struct{ setting, files string }{{"backup.keep", "etcd snapshots"}, {"audit.max_age", "audit logs"}, {"audit.max_backups", "audit logs"}} {
+		before, _ := strconv.Atoi(applied[limit.setting]) // 0 if unset
+		if after, err := strconv.Atoi(d.Plan.fingerprints[limit.setting]); err == nil && after < before {
+			all = append(all, DestructiveChange{ImpactDataLoss, fmt.Sprintf("%s is lowered from %d to %d, so hosts delete their oldest %s", limit.setting, before, after, limit.files), "copy the files that you need first"})
+		}
+	}
+	return all
+}
+
 // decryptedResources compares the API servers' keys with the inventory and not with the planned
 // steps, because a problem such as a missing key file suppresses those steps.
 func (d *Delta) decryptedResources() []DestructiveChange {
@@ -240,7 +256,7 @@ func (d *Delta) removedHosts() []DestructiveChange {
 		hint = "" // the command line names them
 	}
 	return slices.Concat(
-		destructiveFor(hosts, ImpactHostRemoval, "the cluster loses %s", hint),
+		destructiveFor(hosts, ImpactHostRemoval, "hosts are removed from the cluster: %s", hint),
 		destructiveFor(nodes, ImpactHostRemoval, "Kubernetes no longer runs pods on %s", ""),
 		destructiveFor(controlPlane, ImpactHostRemoval, "the control plane is removed from %s", ""),
 		destructiveFor(members, ImpactHostRemoval, "etcd members are removed: %s", ""))

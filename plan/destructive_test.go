@@ -108,7 +108,7 @@ func TestDestructiveChanges(t *testing.T) {
 			observed := departed(compile(t, load(t, "lab")), p)
 			scratchPod(observed)
 			return p.Diff(observed)
-		}, []string{"data-loss: shop/cache", "host-removal: the cluster loses huashan"}},
+		}, []string{"data-loss: shop/cache", "host-removal: hosts are removed from the cluster: huashan"}},
 		"a host is reset": {func() *Delta { return resetOf(t, load(t, "lab"), "", nil, "huashan") }, []string{"data-loss: snapshots on huashan", "host-removal: huashan"}},
 		"the cluster is reset": {func() *Delta {
 			observed := installed(t, labWith(t, a), a)

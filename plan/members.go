@@ -50,7 +50,7 @@ func (p *Plan) ElsewhereQueries(host string) []fact.Query {
 	if p.reset != nil {
 		return fact.Merge(memberQueries(p, h), versionQueries(h), p.elsewherePKIQueries(h), p.reset.Queries())
 	}
-	return fact.Merge(memberQueries(p, h), versionQueries(h), p.elsewherePKIQueries(h))
+	return fact.Merge(memberQueries(p, h), versionQueries(h), p.elsewherePKIQueries(h), historyQueries(p, h))
 }
 
 // ElsewhereAsked names the hosts that the plan leaves out and that are asked all

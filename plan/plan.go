@@ -88,7 +88,12 @@ func (id StepID) Kind() resource.Kind {
 type Plan struct {
 	Inventory *inventory.Inventory
 	Steps     []Step
-	Addresses []AddressRow       // the address plan
+	Addresses []AddressRow // the address plan
+
+	// fingerprints are the inventory's settings as the history records them; nil if the plan
+	// was not compiled.
+	fingerprints map[string]string
+
 	limited   bool               // hosts were left out
 	skips     bool               // those that can't be reached are left for later
 	forgotten []string           // hosts that are gone for good
@@ -156,7 +161,7 @@ func (p *Plan) Limit(hosts []string) *Plan {
 
 // another returns a plan like this one, to be changed before it is used.
 func (p *Plan) another() *Plan {
-	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys, pki: p.pki}
+	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys, pki: p.pki}
 }
 
 func keptOnly(ids []StepID, kept map[StepID]bool) []StepID {

@@ -32,6 +32,7 @@ func (p *Plan) Queries(host string) []fact.Query {
 // own decisions are made by.
 func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	return [][]fact.Query{
+		historyQueries(p, h),
 		networkQueries(p, h), runtimeQueries(p.Inventory, h), conditionQueries(p, h), memberQueries(p, h),
 		encryptionQueries(h), nginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h),
 		backupQueries(p.Inventory, h),

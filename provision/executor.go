@@ -123,5 +123,5 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	ctx, stop := e.Fleet.WhileLocked(ctx)
 	defer stop()
 	e.stopping = ctx
-	return newRun(ctx, e).execute()
+	return e.recordingHistory(ctx, newRun(ctx, e).execute)
 }

@@ -10,6 +10,10 @@ import (
 // StatePath is where a host keeps what kinstall manages there.
 const StatePath = "/var/lib/kinstall/state.json"
 
+// HistoryPath is where control-plane hosts record who applied which settings, and when. It is
+// separate from the state, which is rewritten many times during an apply.
+const HistoryPath = "/var/lib/kinstall/history.json.gz"
+
 // StateVersion is the version of the state's format that is written.
 const StateVersion = 1
 
@@ -18,8 +22,11 @@ const StateVersion = 1
 // holds digests only, never content. Losing it loses no truth: what is on the
 // host is compared with the plan all the same.
 type State struct {
-	Version   int                `json:"version"`
-	Cluster   string             `json:"cluster"`
+	Version int    `json:"version"`
+	Cluster string `json:"cluster"`
+	// Host is the inventory host that the machine was installed as. It is empty if an earlier
+	// version wrote the state, and after the host was removed.
+	Host      string             `json:"host,omitempty"`
 	Resources map[string]*Record `json:"resources"`
 }
 

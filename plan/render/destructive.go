@@ -20,8 +20,8 @@ func (doc *Document) destructive() bool {
 	return slices.ContainsFunc(doc.Risks, func(r Risk) bool { return r.Destructive })
 }
 
-// Reminder prints the part of a plan that is repeated above a confirmation prompt. It prints
-// nothing for a harmless plan.
+// Reminder prints the part of a plan that is repeated above a confirmation prompt: destructive
+// changes, and earlier changes that it undoes. It prints nothing if there are none.
 func Reminder(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc}
 	if doc.destructive() {
@@ -32,6 +32,10 @@ func Reminder(w io.Writer, doc Document, o Options) error {
 		if risk.Destructive {
 			t.message(t.risk(risk))
 		}
+	}
+	if doc.undoes() {
+		t.line()
+		t.undoList()
 	}
 	_, err := w.Write(t.out.Bytes())
 	return err

@@ -9,7 +9,7 @@ import (
 )
 
 func TestDestructiveChangesComeFirst(t *testing.T) {
-	const want = "host-removal: the cluster loses"
+	const want = "host-removal: hosts are removed from the cluster"
 	doc := kept(t, departure(t))
 	doc.Upgrade, doc.Problems = kept(t, upgrade(t)).Upgrade, nil
 	if !doc.Risks[0].Destructive {

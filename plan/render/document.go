@@ -25,10 +25,11 @@ type Document struct {
 	Cluster       Cluster           `json:"cluster"`
 	Applicable    bool              `json:"applicable"` // no problems, nobody unreachable but whom apply goes on without
 	Summary       plan.Summary      `json:"summary"`
-	Hosts         []Host            `json:"hosts"`   // in inventory order
-	Risks         []Risk            `json:"risks"`   // what should be known before anything else
-	Changes       []Change          `json:"changes"` // by place as in Text; within a place in an order that can be carried out
-	Later         []Later           `json:"later"`   // changes that wait for unreachable hosts
+	Hosts         []Host            `json:"hosts"`             // in inventory order
+	Risks         []Risk            `json:"risks"`             // what should be known before anything else
+	History       *History          `json:"history,omitempty"` // absent if the hosts have recorded no apply
+	Changes       []Change          `json:"changes"`           // by place as in Text; within a place in an order that can be carried out
+	Later         []Later           `json:"later"`             // changes that wait for unreachable hosts
 	Gates         []Gate            `json:"gates"`
 	Upgrade       *Upgrade          `json:"upgrade,omitempty"` // where versions change on a cluster that lives
 	Phases        []plan.Phase      `json:"phases,omitempty"`  // that an apply goes through, in their order
@@ -155,6 +156,7 @@ func NewDocument(d *plan.Delta) Document {
 	if err := d.Observed.ClusterErr; err != nil {
 		doc.Cluster.Error, doc.Cluster.Hint = err.Error(), advice(err)
 	}
+	doc.addHistory(d.History())
 	changed := doc.addChanges(d)
 	for _, name := range d.Hosts() {
 		host := hostOf(d, name)

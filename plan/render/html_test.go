@@ -93,6 +93,7 @@ func hostileDocument(t *testing.T) render.Document {
 	doc.Cluster = render.Cluster{Name: h, Version: h, Endpoint: h, EndpointAddress: h, Error: h, Hint: h,
 		Balancer: &render.Balancer{Kind: h, Hosts: []string{h}, VirtualAddress: h}, Network: &render.Network{Kind: h, Reached: h, PodCIDR: h}}
 	doc.Hosts = append(doc.Hosts, render.Host{Name: h, Address: h, Status: h, Error: h, Hint: h, Roles: []string{"master", h}, Leaves: true})
+	doc.History = &render.History{LastApply: render.Apply{By: h, Inventory: h}, Undoes: []render.Undo{{Setting: h, Applied: h, Planned: h, Apply: render.Apply{By: h}}}}
 	doc.Risks = append(doc.Risks, render.Risk{Kind: h, Text: h, Hosts: []string{h, "nobody knows"}, Rest: h, Destructive: true, Hint: h})
 	doc.Problems = []plan.Problem{{Host: h, Summary: h, Hint: h}}
 	doc.Later = []render.Later{{Host: h, ID: resource.ID("file:" + h), Action: resource.Action(h), Reason: h}}

@@ -97,7 +97,7 @@ func (m *markdown) head() []byte {
 		}
 		b.WriteString("\n")
 	}
-	var problems, away, destructive, risks, order []string
+	var problems, away, destructive, undone, risks, order []string
 	for _, p := range m.doc.sharedProblems() {
 		problems = append(problems, sentence(p.Host+": "+p.Summary, p.Hint))
 	}
@@ -117,11 +117,15 @@ func (m *markdown) head() []byte {
 			risks = append(risks, brief.risk(r))
 		}
 	}
+	for _, r := range m.doc.historyRemarks(false) {
+		undone = append(undone, sentence(r.Where+": "+r.Text, r.Hint))
+	}
 	for _, r := range m.doc.Rollouts {
 		order = append(order, r.Title+": "+brief.order(r)+"; seen: "+strings.Join(r.Checks, "; "))
 	}
 	list("Problems: nothing can be applied before they are solved", problems)
 	list("Risks: destructive changes", destructive)
+	list(outdatedTitle, undone)
 	if m.doc.blocked() || m.doc.Cluster.Error != "" {
 		list("Not reached", away)
 	} else {

@@ -18,7 +18,7 @@ const shownPlaces = 16
 // Risk is something that could be lost by a change.
 type Risk struct {
 	// Kind is data-loss, decryption, host-removal, credential-invalidation, api-outage or disruption
-	// for a destructive change, and otherwise upgrade, quorum, host, restarts, deletes or connection.
+	// for a destructive change, and otherwise upgrade, quorum, host, restarts, deletes, connection or history.
 	Kind string `json:"kind"`
 	// Destructive marks the risks that come first and are repeated above the confirmation prompt.
 	Destructive bool     `json:"destructive,omitempty"`

@@ -363,7 +363,12 @@ func (m *pageMaker) notices() {
 	for _, l := range m.doc.Later {
 		later = append(later, pageRemark{Clean(l.Host), Clean(string(l.Action) + " " + string(l.ID.Kind()) + " " + l.ID.Name() + ": " + l.Reason), ""})
 	}
+	undone := m.doc.historyRemarks(true)
+	for i := range undone {
+		undone[i].Text = Clean(undone[i].Text)
+	}
 	add("Problems: nothing can be applied before they are solved", true, problems)
+	add(outdatedTitle, false, undone)
 	if m.doc.blocked() || m.doc.Cluster.Error != "" {
 		add("Not reached", true, away)
 	} else {

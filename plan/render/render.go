@@ -53,6 +53,7 @@ func Text(w io.Writer, doc Document, o Options) error {
 	if risksFirst {
 		t.risks()
 	}
+	t.history()
 	t.upgrade()
 	t.problems()
 	t.unreachable()

@@ -1,0 +1,233 @@
+package plan
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/history"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/keyring"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// fingerprints returns the inventory's settings as the history records them. They include the
+// content of local files and add-ons, unless that may hold secrets.
+func (c *compiler) fingerprints() map[string]string {
+	public := map[string][]byte{}
+	for path, secret := range PolicyFiles(c.inventory) {
+		if !secret {
+			public[path] = c.files[path]
+		}
+	}
+	for _, s := range c.inventory.Steps {
+		for _, path := range s.Files {
+			if s.Mode&0o004 != 0 {
+				public[path] = c.files[path]
+			}
+		}
+	}
+	all := inventory.Fingerprints(c.inventory, public)
+	for _, a := range c.inventory.Addons {
+		var digests []byte
+		for _, id := range c.steps[c.places[NewStepID(Cluster, addonGate(a.Name, nil).ID())]].After {
+			if o, ok := c.steps[c.places[id]].Resource.(resource.Object); ok && o.Addon && o.Kind != "Secret" {
+				digests = append(digests, o.Digest()...)
+			}
+		}
+		all[fmt.Sprintf("addon %q.objects", a.Name)] = inventory.DigestFingerprint(digests)
+	}
+	return all
+}
+
+// keepsHistory reports whether a host stores the history: the hosts of ControlPlane, or the
+// first three of an inventory that has none.
+func (p *Plan) keepsHistory(h inventory.Host) bool {
+	switch x := p.look(); {
+	case p.fingerprints == nil:
+		return false
+	case len(x.masters) > 0:
+		return h.Has(inventory.RoleMaster)
+	case x.etcd:
+		return h.Has(inventory.RoleEtcd)
+	default:
+		return x.places[h.Name] < 3
+	}
+}
+
+func historyQueries(p *Plan, h inventory.Host) []fact.Query {
+	if !p.keepsHistory(h) {
+		return nil
+	}
+	return []fact.Query{{Kind: fact.KindFile, Name: fact.HistoryPath, Content: true}}
+}
+
+// storedHistory is what the observed hosts store.
+type storedHistory struct {
+	log       history.Log // the newest copy
+	installed []string    // hosts of this cluster that keep a copy, or should
+	fresh     []string    // hosts that will keep one once they are installed
+	inSync    bool        // all installed hosts have the newest copy
+	err       error       // why a copy can't be read, if no other can
+}
+
+func (d *Delta) storedHistory() storedHistory {
+	inv := d.Plan.Inventory
+	s := storedHistory{log: history.Log{Cluster: inv.Cluster.Name}}
+	copies := map[string]bool{}
+	for _, h := range inv.Hosts {
+		facts, reached := d.Observed.Learnt(h.Name)
+		if !reached || !d.Plan.keepsHistory(h) {
+			continue
+		}
+		if state := facts.Host.State; state.Cluster != inv.Cluster.Name || len(state.Resources) == 0 {
+			if d.Plan.covers(h.Name) {
+				s.fresh = append(s.fresh, h.Name)
+			}
+			continue
+		}
+		s.installed = append(s.installed, h.Name)
+		file, _ := facts.File(fact.HistoryPath) // historyQueries asked for it
+		copies[file.SHA256] = true
+		if !file.Exists {
+			continue
+		}
+		log, err := history.Parse(file.Content)
+		if file.ContentLeftOut {
+			err = errors.New("it is too large")
+		}
+		if err != nil {
+			s.err = fmt.Errorf("%s on %s can't be read: %w", fact.HistoryPath, h.Name, err)
+		} else if log.Cluster == inv.Cluster.Name && log.Serial > s.log.Serial {
+			s.log = log
+		}
+	}
+	if s.log.Serial > 0 {
+		s.err = nil
+	}
+	s.inSync = len(copies) == 1 && s.log.Serial > 0
+	return s
+}
+
+// History is what the hosts record about earlier applies.
+type History struct {
+	Last *history.Apply // nil if none is recorded
+	// Undone are the changes of earlier applies that this delta would undo. If there are any,
+	// the inventory is either outdated or a deliberate revert.
+	Undone []history.Undo
+	Err    error // why the history is unknown
+}
+
+// History compares the inventory with the applies that the hosts have recorded.
+func (d *Delta) History() History {
+	s := d.storedHistory()
+	if len(s.log.Applies) == 0 {
+		return History{Err: s.err}
+	}
+	h := History{Last: &s.log.Applies[len(s.log.Applies)-1]}
+	if d.Summary().Changes()+len(d.Later)+len(d.Problems) == 0 {
+		return h
+	}
+	h.Undone = slices.DeleteFunc(s.log.Undone(d.Plan.fingerprints), func(u history.Undo) bool {
+		host := hostOfSetting(u.Setting)
+		named := d.Plan.reset != nil && slices.ContainsFunc(d.Plan.reset.hosts, func(h inventory.Host) bool { return h.Name == host })
+		return named || d.leavesOut(host)
+	})
+	return h
+}
+
+// hostOfSetting returns the host in whose block a setting is, or "".
+func hostOfSetting(setting string) string {
+	rest, ok := strings.CutPrefix(setting, "host ")
+	if !ok {
+		return ""
+	}
+	quoted, _ := strconv.QuotedPrefix(rest) // "" if a host has sent something else
+	return strings.Trim(quoted, `"`)
+}
+
+// leavesOut reports whether the delta does nothing about a host because of -limit or
+// -skip-unreachable.
+func (d *Delta) leavesOut(host string) bool {
+	return host != "" && (d.Plan.limited && !d.Plan.covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
+}
+
+// Run identifies one execution of a delta.
+type Run struct {
+	By        string // "anna@laptop"
+	Time      time.Time
+	Inventory string // its absolute path
+}
+
+// HistoryFile is the new content of fact.HistoryPath and the hosts to write it to.
+type HistoryFile struct {
+	Hosts   []string // none if there is nothing to record
+	Content []byte
+}
+
+// HistoryAtStart returns the file to write before the first step, so that an apply that is
+// killed is recorded too.
+func (d *Delta) HistoryAtStart(run Run) HistoryFile {
+	s := d.storedHistory()
+	if d.Summary().Changes() == 0 || len(s.installed) == 0 {
+		return HistoryFile{}
+	}
+	return HistoryFile{s.installed, d.appendRun(s, run, false).Format()}
+}
+
+// HistoryOnSuccess returns the file to write after all steps have succeeded. An apply that
+// changes nothing is recorded only if the hosts' history is missing or describes other settings.
+func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
+	s := d.storedHistory()
+	hosts := slices.Concat(s.installed, s.fresh)
+	if len(hosts) == 0 {
+		return HistoryFile{}
+	}
+	next := d.appendRun(s, run, true)
+	if d.Summary().Changes() == 0 && s.inSync && maps.Equal(next.Settings, s.log.Settings) {
+		return HistoryFile{}
+	}
+	next.Serial++ // it supersedes the file of HistoryAtStart
+	return HistoryFile{hosts, next.Format()}
+}
+
+// appendRun records a run. A setting that the run undoes keeps its recorded value until it is
+// undone everywhere, so that the next plan of an outdated inventory warns again.
+func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log {
+	complete := succeeded && !d.Plan.limited && len(d.Unreachable) == 0 && d.Plan.restores == nil
+	if s.log.Settings == nil && len(s.installed) > 0 {
+		s.log.Settings = d.settingsBeforeHistory()
+	}
+	undone := map[string]bool{}
+	for _, u := range s.log.Undone(d.Plan.fingerprints) {
+		undone[u.Setting] = true
+	}
+	pending := func(setting string) bool {
+		host := hostOfSetting(setting)
+		done := complete || succeeded && d.Plan.covers(host)
+		return d.leavesOut(host) || undone[setting] && !done
+	}
+	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, pending)
+}
+
+// settingsBeforeHistory estimates the settings of a cluster that an earlier version installed:
+// the inventory's, without the hosts and the encryption that this delta adds. These are the two
+// changes that are most harmful to undo.
+func (d *Delta) settingsBeforeHistory() map[string]string {
+	added := map[string]bool{}
+	for name, o := range d.Observed.Hosts {
+		added[inventory.HostBlock(name)] = o.Err == nil && len(o.Facts.Host.State.Resources) == 0
+	}
+	holders, _ := d.Plan.keyholders(d.Observed)
+	added["encryption"] = len(holders) > 0 && !slices.ContainsFunc(holders, func(h keyring.Holder) bool { return h.Exists })
+	settings := maps.Clone(d.Plan.fingerprints)
+	maps.DeleteFunc(settings, func(setting, _ string) bool {
+		return added[setting] || history.Inside(setting, func(block string) bool { return added[block] })
+	})
+	return settings
+}

@@ -1,0 +1,201 @@
+// Package history keeps a log of which apply changed which inventory setting, and finds the
+// changes that an outdated inventory would undo.
+//
+// The log is stored on hosts. Nothing is written to the inventory's directory, so an inventory
+// is recognized as outdated by its content alone: it sets something back to a value that an
+// apply had replaced.
+package history
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	version    = 1
+	maxApplies = 100
+	// maxFileSize is half of the largest file whose content the probe returns.
+	maxFileSize = 256 << 10
+	// maxJSONSize bounds decompression, because hosts are not trusted.
+	maxJSONSize = 16 << 20
+)
+
+// Log is the content of the history file. Its zero value is an empty log.
+type Log struct {
+	Version int    `json:"version"`
+	Cluster string `json:"cluster"`
+	// Serial grows with each write. It identifies the newest copy without relying on clocks.
+	Serial  int     `json:"serial"`
+	Applies []Apply `json:"applies"` // the oldest first
+	// Settings are the fingerprints that are in force, see inventory.Fingerprints.
+	Settings map[string]string `json:"settings"`
+}
+
+// Apply is one run that changed the cluster.
+type Apply struct {
+	By        string    `json:"by"`
+	Time      time.Time `json:"time"`
+	Inventory string    `json:"inventory"` // its path on the machine that ran the apply
+	// Partial is set if the apply failed, was interrupted or left hosts out.
+	Partial bool `json:"partial,omitempty"`
+	// Outdated is set if its inventory undid earlier changes.
+	Outdated bool     `json:"outdated,omitempty"`
+	Changes  []Change `json:"changes,omitempty"`
+}
+
+// Change is a setting's fingerprint before and after. An empty one means unset.
+type Change struct {
+	Setting string `json:"setting"`
+	Before  string `json:"before,omitempty"`
+	After   string `json:"after,omitempty"`
+}
+
+// Undo is a change that an inventory would make, and the apply whose work that undoes.
+type Undo struct {
+	Change
+	Apply Apply
+}
+
+// Undone returns the recorded changes that an inventory with these settings would undo, sorted
+// by setting.
+func (l Log) Undone(settings map[string]string) []Undo {
+	changedBy := map[string]Apply{}
+	for _, apply := range l.Applies[l.firstMissed(settings):] {
+		for _, c := range apply.Changes {
+			changedBy[c.Setting] = apply
+		}
+	}
+	var undone []Undo
+	for _, c := range compare(l.Settings, settings) {
+		if apply, ok := changedBy[c.Setting]; ok {
+			undone = append(undone, Undo{c, apply})
+		}
+	}
+	return undone
+}
+
+// firstMissed returns the index of the oldest apply that the inventory's author has evidently not
+// seen, or len(l.Applies).
+//
+// An inventory that has a value which first appeared in some apply descends from that apply's
+// inventory. Its author has then seen all earlier applies too, and reverts those on purpose.
+func (l Log) firstMissed(settings map[string]string) int {
+	missed := len(l.Applies)
+	seen := map[[2]string]bool{}
+	for i, apply := range l.Applies {
+		setsBack, descends := false, false
+		for _, c := range apply.Changes {
+			own := settings[c.Setting]
+			setsBack = setsBack || own == c.Before && own != l.Settings[c.Setting]
+			descends = descends || own == c.After && !seen[[2]string{c.Setting, c.After}]
+			seen[[2]string{c.Setting, c.Before}] = true
+		}
+		switch {
+		case setsBack:
+			missed = min(missed, i)
+		case descends && !apply.Outdated:
+			missed = len(l.Applies)
+		}
+	}
+	return missed
+}
+
+// compare returns the settings that differ, sorted. A block that is added or removed is one
+// change: the settings inside it are left out.
+func compare(before, after map[string]string) []Change {
+	differing := map[string]bool{}
+	for _, settings := range []map[string]string{before, after} {
+		for setting := range settings {
+			if before[setting] != after[setting] {
+				differing[setting] = true
+			}
+		}
+	}
+	var changes []Change
+	for _, setting := range slices.Sorted(maps.Keys(differing)) {
+		if !Inside(setting, func(block string) bool { return (before[block] == "") != (after[block] == "") }) {
+			changes = append(changes, Change{setting, before[setting], after[setting]})
+		}
+	}
+	return changes
+}
+
+// Inside reports whether a setting is nested in a block that matches.
+func Inside(setting string, matches func(block string) bool) bool {
+	for i := range len(setting) {
+		if setting[i] == '.' && matches(setting[:i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// Append returns the log with one more apply. The settings for which pending returns true keep
+// their recorded values, and so does everything inside them.
+func (l Log) Append(apply Apply, settings map[string]string, pending func(setting string) bool) Log {
+	next := Log{Version: version, Cluster: l.Cluster, Serial: l.Serial + 1, Settings: map[string]string{}}
+	if l.Settings == nil {
+		l.Settings = settings
+	}
+	for setting, value := range settings {
+		if !pending(setting) && !Inside(setting, pending) {
+			next.Settings[setting] = value
+		}
+	}
+	for setting, value := range l.Settings {
+		if pending(setting) || Inside(setting, pending) {
+			next.Settings[setting] = value
+		}
+	}
+	apply.Outdated, apply.Changes = len(l.Undone(settings)) > 0, compare(l.Settings, next.Settings)
+	// An apply that changed no setting matters only while it is the last one.
+	next.Applies = slices.DeleteFunc(slices.Clone(l.Applies), func(a Apply) bool { return len(a.Changes) == 0 })
+	next.Applies = append(next.Applies[max(0, len(next.Applies)+1-maxApplies):], apply)
+	return next
+}
+
+// Format encodes the log as gzip-compressed JSON. It drops the oldest applies if the file would
+// be too large.
+func (l Log) Format() []byte {
+	for {
+		text, err := json.MarshalIndent(l, "", " ")
+		if err != nil {
+			panic(err) // strings, numbers and valid times always encode
+		}
+		var file bytes.Buffer
+		w := gzip.NewWriter(&file)
+		_, _ = w.Write(text) // writing to a buffer can't fail
+		_ = w.Close()
+		if file.Len() <= maxFileSize && len(text) <= maxJSONSize || len(l.Applies) <= 1 {
+			return file.Bytes()
+		}
+		l.Applies = l.Applies[len(l.Applies)/2:]
+	}
+}
+
+// Parse decodes what Format wrote.
+func Parse(file []byte) (Log, error) {
+	r, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return Log{}, err
+	}
+	var l Log
+	if err := json.NewDecoder(io.LimitReader(r, maxJSONSize)).Decode(&l); err != nil {
+		return Log{}, err
+	}
+	if l.Version != version {
+		return Log{}, fmt.Errorf("it has version %d, and this kinstall reads version %d", l.Version, version)
+	}
+	for _, apply := range l.Applies {
+		if _, err := apply.Time.MarshalJSON(); err != nil { // Go parses some times that it refuses to write
+			return Log{}, err
+		}
+	}
+	return l, nil
+}

@@ -1,0 +1,200 @@
+package inventory
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+	ctyjson "github.com/zclconf/go-cty/cty/json"
+)
+
+// Present is the fingerprint of a block, and of a value that must leave no trace.
+const Present = "(set)"
+
+// DigestPrefix begins the fingerprint of a value that is recorded only as a digest.
+const DigestPrefix = "sha256:"
+
+// Fingerprints describes the resolved inventory as a flat map, for example
+// `host "db".labels.zone` to `"north"`. Two checkouts that differ only in comments, formatting,
+// local paths or SSH access have equal fingerprints.
+//
+// A fingerprint is the value, a digest of it, or Present. Anything that may be a secret is
+// Present, because a short secret can be guessed from its digest. Local files are Present too,
+// unless public has their content by path.
+func Fingerprints(inv *Inventory, public map[string][]byte) map[string]string {
+	f := fingerprinter{all: map[string]string{}, public: public}
+	for _, b := range schema().blocks {
+		if !b.apart {
+			f.blocks("", b, inv)
+		}
+	}
+	host := hostBlock()
+	host.blocks = nil
+	overrides := map[any]map[string]string{} // most hosts share one kubelet and one runtime
+	override := func(name string, describe func() *block, target any) {
+		if overrides[target] == nil {
+			overrides[target] = f.differences(describe(), target)
+		}
+		for path, value := range overrides[target] {
+			f.all[name+"."+path] = value
+		}
+	}
+	for _, h := range inv.Hosts {
+		name := HostBlock(h.Name)
+		f.all[name] = Present
+		f.body(name, host, declare(h))
+		if h.Kubelet != nil && h.Runtime != nil {
+			override(name, kubeletBlock, h.Kubelet)
+			override(name, runtimeBlock, h.Runtime)
+		}
+	}
+	return f.all
+}
+
+// DigestFingerprint returns the fingerprint of content that holds no secret.
+func DigestFingerprint(content []byte) string {
+	sum := sha256.Sum256(content)
+	return fmt.Sprintf("%s%x", DigestPrefix, sum[:6])
+}
+
+// workstationSettings configure how kinstall runs and not the cluster, so they may differ
+// between colleagues.
+var workstationSettings = []string{
+	"ssh", "rollout", "pki.dir", "pki.encryption", "pki.signer", "encryption.key_file", "preparation.max_clock_skew",
+	"artifacts.source", "artifacts.ca_file", "artifacts.hosts_download", "artifacts.mirror_hosts",
+}
+
+// opaqueAttributes are scripts, chart values and logins, which often hold secrets.
+var opaqueAttributes = []string{"run", "unless", "values", "username"}
+
+// localPathKinds are the kinds whose values are paths on the workstation.
+var localPathKinds = []string{"path", "list of paths", "path or URL", "list of paths and URLs", "map of files", "map of images"}
+
+// secretLike matches the names and values of free-form settings that may hold a credential.
+var secretLike = regexp.MustCompile(`(?i)pass|pwd|secret|token|credential|auth|key|header|env|://[^/]*@`)
+
+// longestFingerprint is the size in bytes above which a value is replaced by its digest.
+const longestFingerprint = 80
+
+type fingerprinter struct {
+	all    map[string]string
+	public map[string][]byte
+}
+
+// blocks adds all blocks of one type. prefix is empty or ends with a dot.
+func (f fingerprinter) blocks(prefix string, b *block, outer any) {
+	if slices.Contains(workstationSettings, prefix+b.name) {
+		return
+	}
+	for _, target := range b.written(outer) {
+		path, value := prefix+b.name, Present
+		switch {
+		case b.label != nil && b.many:
+			path += " " + strconv.Quote(*b.labelOf(target))
+		case b.label != nil:
+			value = strconv.Quote(*b.labelOf(target))
+		}
+		f.all[path] = value
+		f.body(path, b, target)
+	}
+}
+
+func (f fingerprinter) body(path string, b *block, target any) {
+	for _, a := range b.attrs {
+		name := path + "." + a.name
+		if a.alias || a.meta || a.refusal != nil || !b.has(a, target) || slices.Contains(workstationSettings, name) {
+			continue
+		}
+		switch v := valueOf(a.at(target)); {
+		case v == cty.NilVal || isEmpty(v) || v.RawEquals(cty.False) && a.fallback == "" && a.computed == "":
+		case slices.Contains(opaqueAttributes, a.name) || name == "backup.after":
+			f.all[name] = Present
+		case slices.Contains(localPathKinds, a.kind.name):
+			flatten(name, v, f.localFile)
+		case a.name == "args" || a.name == "settings":
+			flatten(name, v, f.freeForm)
+		default:
+			flatten(name, v, f.value)
+		}
+	}
+	for _, nested := range b.blocks {
+		f.blocks(path+".", nested, target)
+	}
+}
+
+// differences returns the fingerprints in which a host's block differs from the cluster's.
+func (f fingerprinter) differences(b *block, target any) map[string]string {
+	own := fingerprinter{all: map[string]string{}, public: f.public}
+	own.body(b.name, b, target)
+	for path, value := range own.all {
+		if f.all[path] == value {
+			delete(own.all, path)
+		}
+	}
+	return own.all
+}
+
+// flatten calls leaf for each value below nested maps. A list is one value.
+func flatten(path string, v cty.Value, leaf func(string, cty.Value)) {
+	if v.IsNull() {
+		return
+	}
+	if !v.Type().IsObjectType() {
+		leaf(path, v)
+		return
+	}
+	for key, inner := range v.AsValueMap() {
+		if !hclsyntax.ValidIdentifier(key) {
+			key = strconv.Quote(key)
+		}
+		flatten(path+"."+key, inner, leaf)
+	}
+}
+
+func (f fingerprinter) value(path string, v cty.Value) {
+	text := jsonText(v)
+	if len(text) > longestFingerprint {
+		text = DigestFingerprint([]byte(text))
+	}
+	f.all[path] = text
+}
+
+func (f fingerprinter) localFile(path string, v cty.Value) {
+	f.all[path] = Present
+	if v.Type() != cty.String {
+		return
+	}
+	if content, ok := f.public[v.AsString()]; ok {
+		f.all[path] = DigestFingerprint(content)
+	}
+}
+
+// freeForm adds a flag or setting whose meaning kinstall does not know. Only numbers and
+// booleans are recorded as they are.
+func (f fingerprinter) freeForm(path string, v cty.Value) {
+	text := jsonText(v)
+	_, err := strconv.ParseUint(strings.Trim(text, `"`), 10, 32)
+	switch {
+	case text == "true" || text == "false":
+		f.all[path] = text
+	case secretLike.MatchString(path) || secretLike.MatchString(text):
+		f.all[path] = Present
+	case err == nil:
+		f.all[path] = text
+	default:
+		f.all[path] = DigestFingerprint([]byte(text))
+	}
+}
+
+func jsonText(v cty.Value) string {
+	text, err := ctyjson.SimpleJSONValue{Value: v}.MarshalJSON()
+	if err != nil {
+		panic(fmt.Sprintf("inventory: %v", err)) // valueOf made the value from JSON
+	}
+	return string(text)
+}
