@@ -168,6 +168,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.kubelets()
 	delta.Turns = delta.turns()
 	delta.postpone()
+	delta.refuseWrongMachines()
 	return delta
 }
 

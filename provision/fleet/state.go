@@ -30,13 +30,16 @@ func (k *StateKeeper) Load(state fact.State) {
 	k.state.Resources = maps.Clone(state.Resources) // what was observed stays as it is
 }
 
-// claim says which cluster the host belongs to. One on which nothing is
-// managed belongs to none.
-func (k *StateKeeper) claim(cluster string) {
+// claim records which cluster and which inventory host the machine is. A machine on which
+// nothing is managed has no name, so it can be reused under another one.
+func (k *StateKeeper) claim(cluster, host string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.state.Cluster != cluster && len(k.state.Resources) > 0 {
-		k.state.Cluster = cluster
+	if len(k.state.Resources) == 0 {
+		cluster, host = k.state.Cluster, ""
+	}
+	if k.state.Cluster != cluster || k.state.Host != host {
+		k.state.Cluster, k.state.Host = cluster, host
 		k.changes++
 	}
 }
@@ -138,7 +141,7 @@ func (k *StateKeeper) touch() {
 func (m *Machine) Flush(ctx context.Context) error {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()
-	m.State.claim(m.fleet.Inventory.Cluster.Name)
+	m.State.claim(m.fleet.Inventory.Cluster.Name, m.Host.Name)
 	data := m.State.take()
 	if data == nil {
 		return nil
@@ -166,7 +169,7 @@ func stateWrite(data []byte) FileWrite {
 func (m *Machine) recordWith(records map[resource.ID]fact.Record, write func(state FileWrite) (ok bool)) {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()
-	m.State.claim(m.fleet.Inventory.Cluster.Name)
+	m.State.claim(m.fleet.Inventory.Cluster.Name, m.Host.Name)
 	next, changes := m.State.with(records)
 	if write(stateWrite(next.Format())) {
 		m.State.recorded(records, changes)

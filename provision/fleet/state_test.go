@@ -27,3 +27,19 @@ func TestStateIsWrittenWhenARecordDiffers(t *testing.T) {
 		}
 	}
 }
+
+func TestStateNamesItsHostWhileSomethingIsManaged(t *testing.T) {
+	var keeper StateKeeper
+	keeper.Load(fact.State{Cluster: "site", Resources: map[string]*fact.Record{"unit:a.service": {}}})
+	for _, write := range []bool{true, false} {
+		keeper.claim("site", "one")
+		if written := keeper.take() != nil; written != write || keeper.Snapshot().Host != "one" {
+			t.Errorf("written: %t, want %t; state: %+v", written, write, keeper.Snapshot())
+		}
+	}
+	keeper.Remove("unit:a.service")
+	keeper.claim("site", "one")
+	if host := keeper.Snapshot().Host; host != "" {
+		t.Errorf("a removed machine is still %q", host)
+	}
+}
