@@ -1,0 +1,164 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// historyCheckout copies the directory, as a colleague or a CI job has it.
+func historyCheckout(t *testing.T, w *world, dir string) *world {
+	t.Helper()
+	if r := w.exec(t, "cp", "-a", w.dir+"/.", dir); r.code != 0 {
+		t.Fatal(r)
+	}
+	checkout := *w
+	checkout.dir, checkout.inventory = dir, filepath.Join(dir, filepath.Base(w.inventory))
+	return &checkout
+}
+
+// historyOfPlan returns the settings that a plan undoes and the kinds of its destructive changes.
+func historyOfPlan(t *testing.T, w *world, flags ...string) (undoes, destructive []string) {
+	t.Helper()
+	var doc struct {
+		History struct{ Undoes []struct{ Setting string } }
+		Risks   []struct {
+			Kind        string
+			Destructive bool
+		}
+	}
+	r := w.run(t, append([]string{"plan", "-json", w.inventory}, flags...)...)
+	if err := json.Unmarshal([]byte(r.stdout), &doc); err != nil {
+		t.Fatalf("%v: %s", err, r)
+	}
+	for _, u := range doc.History.Undoes {
+		undoes = append(undoes, u.Setting)
+	}
+	for _, risk := range doc.Risks {
+		if risk.Destructive {
+			destructive = append(destructive, risk.Kind)
+		}
+	}
+	return undoes, destructive
+}
+
+func historyExpectUndoes(t *testing.T, w *world, want ...string) {
+	t.Helper()
+	if got, _ := historyOfPlan(t, w); !cmp.Equal(want, got) {
+		t.Errorf("the plan undoes %q, want %q", got, want)
+	}
+}
+
+// TestOperationsHistory manages one cluster from an up-to-date directory, an outdated copy and
+// fresh clones.
+func TestOperationsHistory(t *testing.T) {
+	partOf(t, "operations")
+	const songshan = "host \"songshan\" {\n  address = \"10.89.0.13\"\n  roles   = [\"worker\"]\n}\n"
+	w := newWorld(t, "e2e-history", kubernetes("history")...)
+	w.edit(t, songshan, "# more hosts\n")
+	w.apply(t)
+	colleague := historyCheckout(t, w, t.TempDir())
+	w.edit(t, "# more hosts\n", songshan+"\nencryption {\n  key = \"one\"\n}\n")
+	if undoes, destructive := historyOfPlan(t, w); len(undoes) > 0 || !slices.Equal(destructive, []string{"api-outage"}) {
+		t.Errorf("a forward edit undoes %q and has the destructive changes %q", undoes, destructive)
+	}
+	w.apply(t)
+
+	t.Run("an outdated inventory", func(t *testing.T) {
+		historyExpectUndoes(t, colleague, "encryption", `host "songshan"`)
+		key, err := os.ReadFile(filepath.Join(w.dir, "pki", "encryption-one.key"))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(colleague.dir, "pki", "encryption-one.key"), key, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := colleague.mustRun(t, "plan", colleague.inventory)
+		top, _, _ := strings.Cut(r.stdout, "\n# changes")
+		t.Logf("the top of the plan:\n%s", top)
+		top = strings.Join(strings.Fields(top), " ")
+		for _, want := range []string{"# risks ! decryption: all secrets", "! host-removal: hosts are removed from the cluster: songshan", "different inventory last apply: by ", "from " + w.inventory, "undoes: encryption, added by "} {
+			if !strings.Contains(top, want) {
+				t.Errorf("the top of the plan lacks %q", want)
+			}
+		}
+		if stored := w.ssh(t, "taishan", "zcat "+fact.HistoryPath); strings.Contains(stored, strings.TrimSpace(string(key))) {
+			t.Error("the history holds the encryption key")
+		}
+	})
+
+	t.Run("fresh clones raise no alarm", func(t *testing.T) {
+		previous := "north"
+		for _, zone := range []string{"east", "south"} {
+			w.edit(t, `"`+previous+`"`, `"`+zone+`"`)
+			clone := historyCheckout(t, w, t.TempDir())
+			if r := clone.apply(t, "-limit", "huashan"); strings.Contains(r.stdout, "different inventory") || r.stderr != "" {
+				t.Errorf("a forward edit: %s", r)
+			}
+			previous = zone
+		}
+		historyExpectUndoes(t, colleague, "encryption", `host "huashan".labels.zone`, `host "songshan"`)
+	})
+
+	t.Run("a deliberate revert", func(t *testing.T) {
+		w.edit(t, `"south"`, `"east"`)
+		historyExpectUndoes(t, w, `host "huashan".labels.zone`)
+		saved := filepath.Join(t.TempDir(), "revert.plan")
+		w.mustRun(t, "plan", "-out", saved, w.inventory)
+		w.apply(t, "-limit", "songshan") // another entry in the history does not make the plan stale
+		w.mustRun(t, "apply", saved)
+		w.unchanged(t)
+	})
+
+	swapped := func(t *testing.T) {
+		for _, preparation := range []string{"", "preparation {\n  set_hostname = true\n}\n"} {
+			mixed := historyCheckout(t, w, t.TempDir())
+			mixed.edit(t, songshan, strings.Replace(songshan, "0.13", "0.12", 1)+preparation)
+			mixed.edit(t, "10.89.0.12", "10.89.0.13")
+			r := mixed.run(t, "apply", "-yes", mixed.inventory)
+			said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
+			if r.code != 1 || !strings.Contains(said, `10.89.0.13 was installed as host "songshan"`) || !strings.Contains(said, `10.89.0.12 was installed as host "huashan"`) || strings.Contains(said, "set_hostname") {
+				t.Fatalf("swapped addresses: %s", r)
+			}
+		}
+	}
+	t.Run("swapped addresses", swapped)
+
+	t.Run("a cluster of an earlier version", func(t *testing.T) {
+		hosts := []string{"taishan", "huashan", "songshan"}
+		const running = "pgrep -d ' ' -x 'etcd|kubelet|kube-apiserver|containerd'"
+		before := map[string]string{}
+		for _, host := range hosts {
+			before[host] = w.ssh(t, host, "rm -f "+fact.HistoryPath+`; sed -i '/^  "host": /d' `+fact.StatePath+"; "+running)
+		}
+		swapped(t)
+		if r := w.apply(t); !strings.Contains(r.stdout, "No changes") {
+			t.Errorf("the first apply: %s", r)
+		}
+		for _, host := range hosts {
+			w.ssh(t, host, `grep -F '"host": "`+host+`"' `+fact.StatePath)
+			if now := w.ssh(t, host, running); now != before[host] {
+				t.Errorf("%s: the processes were %s and are %s", host, before[host], now)
+			}
+		}
+		written := w.ssh(t, "taishan", "sha256sum "+fact.HistoryPath)
+		w.apply(t)
+		if w.ssh(t, "taishan", "sha256sum "+fact.HistoryPath) != written {
+			t.Error("a second apply without changes rewrote the history")
+		}
+	})
+
+	t.Run("a removed machine is reused under another name", func(t *testing.T) {
+		w.edit(t, songshan, "# more hosts\n")
+		w.apply(t)
+		w.edit(t, "# more hosts\n", strings.Replace(songshan, `"songshan" {`, "\"hengshan\" {\n  hostname = \"songshan\"", 1))
+		w.mustRun(t, "plan", w.inventory)
+	})
+}
