@@ -280,7 +280,7 @@ func staying(orphans []Item) []Problem {
 			if namespace != "" {
 				command += " -n " + namespace
 			}
-			risks = append(risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s of an add-on stays on the cluster. Keep it, or back up its content first: all objects and data in it are lost with %s", kind, name, command)})
+			risks = append(risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s of an add-on stays on the cluster. Deleting it loses all objects and data in it, so back them up first. When nobody needs it: %s", kind, name, command)})
 		}
 	}
 	return risks
