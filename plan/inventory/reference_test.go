@@ -59,6 +59,8 @@ func reference() map[string][]byte {
 	index.Write(pages[mainPage])
 	referExpressions(&index)
 	referVersions(&index)
+	fmt.Fprintf(&index, "## Changes\n\nThe column \"can change\" says whether an attribute can change after installation. See [immutable and disruptive settings](%s).\n\n", changesPage)
+	pages[changesPage] = referChanges()
 	fmt.Fprintf(&index, "## Messages\n\n[What each means, and what to do](%s).\n", messagesPage)
 	pages[mainPage] = index.Bytes()
 	pages[messagesPage] = referMessages()
@@ -113,19 +115,20 @@ func referBlock(out *bytes.Buffer, b *block, level int, outer string) {
 		fmt.Fprintf(out, "Takes %s of the block [`%s`](%s#%[2]s).\n\n", narrowedNames(b), b.name, pageOf(b.name))
 		return
 	}
+	path := strings.Split(outer+b.name, " › ")
 	if b.label != nil {
-		fmt.Fprintf(out, "`%s`: %s\n\n", b.form(), b.label.doc)
+		fmt.Fprintf(out, "`%s`: %s Can change: %s.\n\n", b.form(), b.label.doc, changeText(settingOf(path, b.label.name)))
 	}
 	if b.example != "" {
 		fmt.Fprintf(out, "```hcl\n%s\n```\n\n", b.example)
 	}
 	if len(b.attrs) > 0 {
-		out.WriteString("| attribute | type | default | |\n|---|---|---|---|\n")
+		out.WriteString("| attribute | type | default | can change | |\n|---|---|---|---|---|\n")
 		for _, a := range b.attrs {
 			if a.refusal != nil {
 				continue
 			}
-			fmt.Fprintf(out, "| `%s` | %s | %s | %s Example: `%s` |\n", a.name, cell(a.kind.name), cell(defaultText(a)), cell(onlyFor(b, a)+a.doc), strings.ReplaceAll(a.shown(), "|", `\|`))
+			fmt.Fprintf(out, "| `%s` | %s | %s | %s | %s Example: `%s` |\n", a.name, cell(a.kind.name), cell(defaultText(a)), changeText(settingOf(path, a.name)), cell(onlyFor(b, a)+a.doc), strings.ReplaceAll(a.shown(), "|", `\|`))
 		}
 		out.WriteByte('\n')
 	}
