@@ -25,9 +25,21 @@ func (f *Fleet) observeCluster(ctx context.Context, p *plan.Plan, observed plan.
 			objects = append(objects, q)
 		}
 	}
-	facts, apiErr := f.observeAPI(ctx, objects, f.installed(inventory.RoleMaster, observed))
+	facts, apiErr := f.observeAPI(ctx, objects, f.apiServers(observed))
 	f.observeMembers(ctx, facts, f.members(observed))
 	return facts, errors.Join(apiErr, f.observeEtcd(ctx, facts, keys, f.installed(inventory.RoleEtcd, observed)))
+}
+
+// apiServers are the installed control-plane nodes, including those that -limit leaves out:
+// a plan for workers also depends on the state of their nodes.
+func (f *Fleet) apiServers(observed plan.Observed) []string {
+	var names []string
+	for _, host := range f.Inventory.With(inventory.RoleMaster) {
+		if facts, ok := observed.Learnt(host.Name); ok && len(facts.Host.State.Resources) > 0 {
+			names = append(names, host.Name)
+		}
+	}
+	return names
 }
 
 // observeAPI asks the first API server that answers.
