@@ -224,8 +224,10 @@ func (c *compiler) apiServerArgs(h inventory.Host) map[string]string {
 // serviceAccountIssuer signs the tokens of service accounts, which API servers know
 // without being told.
 func serviceAccountIssuer(inv *inventory.Inventory) string {
-	return "https://kubernetes.default.svc." + inv.Cluster.Domain
+	return serviceAccountIssuerPrefix + inv.Cluster.Domain
 }
+
+const serviceAccountIssuerPrefix = "https://kubernetes.default.svc."
 
 // featureGates is the flag of the inventory's feature gates, if it names any, with
 // those of a program's own flags over them, gate by gate as in configuration files.

@@ -69,6 +69,8 @@ type Delta struct {
 	Problems []Problem
 	// Risks are states of hosts that should be known before an apply.
 	Risks []Problem
+	// Disruptions are the changes of settings that can do harm. Each is also one of Risks.
+	Disruptions []Disruption
 	// Upgrade is the change of versions; nil where they stay.
 	Upgrade *Upgrade
 	// Leaving are the hosts that leave the inventory.
@@ -91,6 +93,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		return &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), Problems: []Problem{*problem}}
 	}
 	shared := p.shared(observed)
+	api := observed.Cluster // before a restore discards it
 	var again []resource.EtcdRestore
 	if p.restores != nil {
 		again = p.restoration(observed)
@@ -167,6 +170,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.arrange(early, late)
 	delta.kubelets()
 	delta.Turns = delta.turns()
+	delta.checkSettings(api)
 	delta.postpone()
 	delta.refuseWrongMachines()
 	return delta

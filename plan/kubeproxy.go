@@ -16,7 +16,10 @@ const (
 	proxyIPVS     = "ipvs"
 )
 
-const kubeProxyUnit = "kube-proxy.service"
+const (
+	kubeProxyUnit   = "kube-proxy.service"
+	kubeProxyConfig = "/var/lib/kube-proxy/config.yaml"
+)
 
 // proxyHealthz is where a kube-proxy says whether it is well; "" where its
 // user has it say so nowhere.
@@ -46,11 +49,8 @@ func (c *compiler) kubeProxy(h inventory.Host) {
 		return
 	}
 	inv := c.inventory
-	const (
-		kubeconfig = "/var/lib/kube-proxy/kubeconfig.conf"
-		settings   = "/var/lib/kube-proxy/config.yaml"
-	)
-	config := c.templates.Render(settings[1:], map[string]any{
+	const kubeconfig = "/var/lib/kube-proxy/kubeconfig.conf"
+	config := c.templates.Render(kubeProxyConfig[1:], map[string]any{
 		"Kubeconfig": kubeconfig,
 		"Mode":       inv.KubeProxy.Mode,
 		"Node":       h.Name,
@@ -58,7 +58,7 @@ func (c *compiler) kubeProxy(h inventory.Host) {
 	})
 	inputs := append([]resource.Input{
 		c.artifact(h, releaseKubeProxy),
-		c.content(h.Name, settings, c.merged(config, inv.KubeProxy.Settings, c.withFeatureGates)),
+		c.content(h.Name, kubeProxyConfig, c.merged(config, inv.KubeProxy.Settings, c.withFeatureGates)),
 		c.kubeconfig(h, kubeconfig, c.server(h), userKubeProxy, kubeProxyCert),
 		c.unitFile(h.Name, kubeProxyUnit, nil),
 	}, c.credentials(h, caFile, kubeProxyCert)...)

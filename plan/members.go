@@ -48,9 +48,9 @@ func memberQueries(p *Plan, host inventory.Host) []fact.Query {
 func (p *Plan) ElsewhereQueries(host string) []fact.Query {
 	h, _ := p.Inventory.Host(host)
 	if p.reset != nil {
-		return fact.Merge(memberQueries(p, h), versionQueries(h), p.elsewherePKIQueries(h), p.reset.Queries())
+		return fact.Merge(memberQueries(p, h), versionQueries(h), etcdDataDirQueries(p.Inventory, h), p.elsewherePKIQueries(h), p.reset.Queries())
 	}
-	return fact.Merge(memberQueries(p, h), versionQueries(h), p.elsewherePKIQueries(h), historyQueries(p, h))
+	return fact.Merge(memberQueries(p, h), versionQueries(h), etcdDataDirQueries(p.Inventory, h), p.elsewherePKIQueries(h), historyQueries(p, h))
 }
 
 // ElsewhereAsked names the hosts that the plan leaves out and that are asked all

@@ -14,6 +14,8 @@ const (
 	DockerUnit = "docker.service"
 )
 
+const containerdConfig = "/etc/containerd/config.toml"
+
 // runtimeKind is what one kind of container runtime is told from the others by,
 // besides its attributes in the inventory.
 type runtimeKind struct {
@@ -95,7 +97,7 @@ func (c *compiler) containerdInputs(h inventory.Host) []resource.Input {
 	inputs := []resource.Input{
 		c.artifact(h, releaseContainerd),
 		c.artifact(h, releaseRunc),
-		c.content(h.Name, "/etc/containerd/config.toml", c.merged(config, rt.Settings, mergedTOML)),
+		c.content(h.Name, containerdConfig, c.merged(config, rt.Settings, mergedTOML)),
 		c.unitFile(h.Name, containerdUnit, nil),
 	}
 	inputs = append(inputs, c.proxy(h, containerdUnit)...)

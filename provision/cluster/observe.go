@@ -33,6 +33,12 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 				return fact.Set{}, err
 			}
 			set.Put(q.Key(), pods)
+		case fact.KindServiceCIDRs:
+			ranges, err := c.serviceCIDRs(ctx)
+			if err != nil {
+				return fact.Set{}, err
+			}
+			set.Put(q.Key(), ranges)
 		case fact.KindWorkload:
 			found, err := c.Workload(ctx, q.Name)
 			if err != nil {

@@ -1,0 +1,10 @@
+package fact
+
+// KindServiceCIDRs has no name: it asks the API for the default ServiceCIDR object.
+const KindServiceCIDRs Kind = "servicecidrs"
+
+// ServiceCIDRs returns the ranges of the default ServiceCIDR object, the primary IP family
+// first. It returns none if the object does not exist.
+func (s Set) ServiceCIDRs() ([]string, error) {
+	return get[[]string](s.answers, KindServiceCIDRs, "")
+}

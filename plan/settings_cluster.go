@@ -1,0 +1,265 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// clusterName detects a renamed cluster: every host that answered has the same other name.
+// checkOwner reports single hosts of another cluster.
+func (c settingsCheck) clusterName() []settingChange {
+	name := ""
+	for i := range c.inventory.Hosts {
+		facts, ok := c.Observed.Learnt(c.inventory.Hosts[i].Name)
+		if !ok {
+			continue
+		}
+		owner := facts.Host.State.Cluster
+		if owner == "" || owner == c.inventory.Cluster.Name || name != "" && owner != name {
+			return nil
+		}
+		name = owner
+	}
+	if name == "" {
+		return nil
+	}
+	return []settingChange{{setting: "cluster.name", host: Cluster, current: name, wanted: c.inventory.Cluster.Name, text: fmt.Sprintf("every host belongs to the cluster %q", name)}}
+}
+
+// apiServerFlag returns the values of a flag in the manifests of the API servers, including
+// those that -limit leaves out.
+func (c settingsCheck) apiServerFlag(name string) []string {
+	var values []string
+	for _, h := range c.inventory.With(inventory.RoleMaster) {
+		manifest, _ := c.found(h.Name, manifestPath(apiServerPod))
+		if value := commandFlag(manifest, name); value != "" {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// serviceCIDRQueries ask the API for the Service ranges that the cluster uses.
+func serviceCIDRQueries(p *Plan) []fact.Query {
+	if !p.Inventory.Kubernetes() {
+		return nil
+	}
+	return []fact.Query{{Kind: fact.KindServiceCIDRs}}
+}
+
+// serviceCIDRs compares the Service ranges with the default ServiceCIDR object. The flags of
+// the API servers count only if the object is unknown: a flag may hold a range that the
+// cluster never adopted, and the plan must be able to undo that.
+func (c settingsCheck) serviceCIDRs() []settingChange {
+	wanted := []string{c.inventory.Cluster.ServiceCIDR.String(), ""}
+	if c.inventory.DualStack() {
+		wanted[1] = c.inventory.Cluster.ServiceCIDRv6.String()
+	}
+	flags := c.apiServerFlag("service-cluster-ip-range")
+	configured := slices.Contains(flags, strings.TrimSuffix(strings.Join(wanted, ","), ","))
+	current, _ := c.api.ServiceCIDRs()
+	if len(current) == 0 && len(flags) > 0 && c.inUse && !configured {
+		current = strings.Split(flags[0], ",")
+	}
+	var changes []settingChange
+	for i, setting := range []string{"cluster.service_cidr", "cluster.service_cidr_v6"} {
+		if i >= len(current) || current[i] == wanted[i] {
+			continue
+		}
+		// Earlier versions applied another prefix length, which moves no Service.
+		if address, _, _ := strings.Cut(current[i], "/"); configured && strings.HasPrefix(wanted[i], address+"/") {
+			continue
+		}
+		changes = append(changes, settingChange{setting: setting, host: Cluster, current: current[i], wanted: wanted[i]})
+	}
+	return changes
+}
+
+// domain reads the cluster domain from the issuer of service account tokens. An issuer of
+// another form was set by hand; apiServerDisruptions reports it.
+func (c settingsCheck) domain() []settingChange {
+	issuers := c.apiServerFlag("service-account-issuer")
+	if !c.inUse || len(issuers) == 0 || slices.Contains(issuers, serviceAccountIssuer(c.inventory)) {
+		return nil
+	}
+	current, ok := strings.CutPrefix(issuers[0], serviceAccountIssuerPrefix)
+	if !ok {
+		return nil
+	}
+	return []settingChange{{setting: "cluster.domain", host: Cluster, current: current, wanted: c.inventory.Cluster.Domain}}
+}
+
+// podFamily holds the pod settings of one IP family.
+type podFamily struct {
+	rangeSetting, subnetSetting string
+	wanted                      netip.Prefix // invalid if the cluster lacks the family
+	subnet                      func(AddressRow) string
+}
+
+// podCIDRs compares the subnets of nodes with the address plan. A pod range can change as
+// long as it contains all subnets.
+func (c settingsCheck) podCIDRs() []settingChange {
+	var changes []settingChange
+	for i, f := range []podFamily{
+		{"cluster.pod_cidr", "host.pod_subnet", c.inventory.Cluster.PodCIDR, func(r AddressRow) string { return r.PodSubnet }},
+		{"cluster.pod_cidr_v6", "host.pod_subnet_v6", c.inventory.Cluster.PodCIDRv6, func(r AddressRow) string { return r.PodSubnetV6 }},
+	} {
+		changes = append(changes, c.podFamilyChanges(i, f)...)
+	}
+	return changes
+}
+
+// podFamilyChanges returns one change of the range, or else those of single subnets. index
+// is the position of the family in a node's podCIDRs.
+func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange {
+	ofRange := func(current string) []settingChange {
+		change := settingChange{setting: f.rangeSetting, host: Cluster, current: current}
+		if f.wanted.IsValid() {
+			change.wanted = f.wanted.String()
+		}
+		return []settingChange{change}
+	}
+	var changes []settingChange
+	known := false
+	for _, h := range c.inventory.Nodes() {
+		subnets, assigned := c.nodeSubnets(h.Name)
+		row, ok := c.Plan.addressRow(h.Name)
+		if !ok || len(subnets) == 0 {
+			continue
+		}
+		known = true
+		current := ""
+		if index < len(subnets) {
+			current = subnets[index]
+		}
+		subnet, _ := netip.ParsePrefix(current) // invalid for a family that the node lacks
+		switch {
+		case current == f.subnet(row):
+		case assigned && current == "":
+			return ofRange("")
+		case assigned && !within(subnet, f.wanted):
+			return ofRange(cmp.Or(c.podRange(subnet), current+" on node "+h.Name))
+		case c.Plan.covers(h.Name) && c.Plan.restores == nil: // a restore replaces the Node objects
+			changes = append(changes, settingChange{setting: f.subnetSetting, host: h.Name, current: current, wanted: f.subnet(row), prepared: !assigned})
+		}
+	}
+	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil { // an external network, and no API
+		if ranges := c.podRanges(); index < len(ranges) && !ranges[index].Overlaps(f.wanted) {
+			return ofRange(ranges[index].String())
+		}
+	}
+	return changes
+}
+
+var cniSubnet = regexp.MustCompile(`"subnet": "([^"]+)"`)
+
+// nodeSubnets returns the subnets of a node's pods, from its Node object or else from a CNI
+// configuration that is about to change. assigned is false if the API is known to hold no
+// subnets for the node, as after `kubectl delete node`.
+func (c settingsCheck) nodeSubnets(host string) (subnets []string, assigned bool) {
+	node, err := c.api.Node(host)
+	if len(node.PodCIDRs) > 0 || !c.inUse {
+		return node.PodCIDRs, true
+	}
+	config, _ := c.found(host, cniConfig)
+	for _, match := range cniSubnet.FindAllStringSubmatch(config, -1) {
+		subnets = append(subnets, match[1])
+	}
+	return subnets, err != nil
+}
+
+// podRange returns the current pod range that contains a subnet, "" if it is unknown.
+func (c settingsCheck) podRange(subnet netip.Prefix) string {
+	for _, r := range c.podRanges() {
+		if within(subnet, r) {
+			return r.String()
+		}
+	}
+	return ""
+}
+
+var masqueradedRange = regexp.MustCompile(`POSTROUTING -s (\S+) ! -d \S+ -j MASQUERADE$`)
+
+// podRanges returns the current pod ranges, IPv4 first, from the first host that reveals
+// them in its kube-proxy configuration or its firewall rules.
+func (c settingsCheck) podRanges() []netip.Prefix {
+	for _, h := range c.reachedHosts() {
+		config, _ := c.found(h.Name, kubeProxyConfig)
+		texts := strings.Split(nestedValue(decodeYAML(config), "clusterCIDR"), ",")
+		for id := range c.Observed.Facts(h.Name).Host.State.Resources {
+			if match := masqueradedRange.FindStringSubmatch(id); match != nil {
+				texts = append(texts, match[1])
+			}
+		}
+		var ranges []netip.Prefix
+		for _, text := range texts {
+			if r, err := netip.ParsePrefix(text); err == nil {
+				ranges = append(ranges, r)
+			}
+		}
+		if len(ranges) > 0 {
+			slices.SortFunc(ranges, netip.Prefix.Compare)
+			return slices.Compact(ranges)
+		}
+	}
+	return nil
+}
+
+// sameDataDirQuery names the query that runs sameDataDir.
+const sameDataDirQuery = "same-etcd-data-dir"
+
+// sameDataDir prints a line if the data directory in etcd's unit file ($1) and the one in
+// the inventory ($2) are two paths of one directory.
+const sameDataDir = `current=$(sed -n 's/^ExecStart=.*"--data-dir=\([^"]*\)".*/\1/p' "$1")
+[ -n "$current" ] && [ "$current" != "$2" ] && inode=$(stat -L -c %d:%i -- "$current/member") &&
+[ "$inode" = "$(stat -L -c %d:%i -- "$2/member")" ] && echo same`
+
+// etcdDataDirQueries ask a member, also one that -limit leaves out, where its data is.
+func etcdDataDirQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
+	if !h.Has(inventory.RoleEtcd) {
+		return nil
+	}
+	return []fact.Query{
+		{Kind: fact.KindFile, Name: etcdUnitFile, Content: true},
+		{Kind: fact.KindCondition, Name: sameDataDirQuery, Script: sameDataDir, Args: []string{etcdUnitFile, inv.Etcd.DataDir}},
+	}
+}
+
+// etcdDataDirs accepts a new data directory only if it holds the member's data. A copy that
+// was made while the member kept running is outdated. A restore writes the data itself.
+func (c settingsCheck) etcdDataDirs() []settingChange {
+	if c.Plan.restores != nil {
+		return nil
+	}
+	_, silent := c.api.EtcdMembers()
+	var changes []settingChange
+	moving := false // a member has its data in the new directory
+	for _, h := range c.inventory.With(inventory.RoleEtcd) {
+		facts, ok := c.Observed.Learnt(h.Name)
+		if !ok {
+			continue
+		}
+		hasData := exists(facts, memberDirectory(c.inventory))
+		moving = moving || hasData
+		current := cmp.Or(dataDirectoryIn(facts), flagIn(facts, etcdConfig, "ETCD_DATA_DIR"))
+		if current == "" || current == c.inventory.Etcd.DataDir || silent != nil && !c.inService(facts, etcdUnit) {
+			continue
+		}
+		unit, _ := facts.Unit(etcdUnit)
+		same, _ := facts.Condition(sameDataDirQuery)
+		change := settingChange{setting: "etcd.data_dir", host: h.Name, current: current, wanted: c.inventory.Etcd.DataDir, prepared: hasData && (!unit.Running() || len(same) > 0)}
+		if hasData && !change.prepared {
+			change.text = "etcd still runs with the old directory, so the data in the new one is outdated"
+		}
+		changes = append(changes, change)
+	}
+	// Members move one at a time, with -limit.
+	return slices.DeleteFunc(changes, func(s settingChange) bool { return moving && !c.Plan.covers(s.host) })
+}

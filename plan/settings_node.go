@@ -1,0 +1,218 @@
+package plan
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// nodeSettings compares the files on each host with the planned ones. Those have the
+// settings of pools and host blocks merged in, so it does not matter where a value is set.
+func (c settingsCheck) nodeSettings() []settingChange {
+	var changes []settingChange
+	for _, h := range c.reachedHosts() {
+		facts := c.Observed.Facts(h.Name)
+		if h.IsNode() && h.Kubelet != nil {
+			changes = append(changes, c.kubeletChanges(h, facts)...)
+			changes = append(changes, c.nodeDisruptions(h, facts)...)
+		}
+		if h.RunsContainers() {
+			changes = append(changes, c.runtimeChanges(h.Name, facts)...)
+		}
+	}
+	return changes
+}
+
+// kubeletSetting is a value that the kubelet takes from a flag, else from its configuration
+// file, else from a default.
+type kubeletSetting struct {
+	setting, flag, field, fallback string
+	checkpoint                     string // the file in which the kubelet stores the value; "" for none
+}
+
+func immutableKubeletSettings() []kubeletSetting {
+	return []kubeletSetting{
+		{"runtime.cgroup_driver", "cgroup-driver", "cgroupDriver", inventory.CgroupFS, ""},
+		{"kubelet.settings.cgroupRoot", "cgroup-root", "cgroupRoot", "/", ""},
+		{"kubelet.settings.cgroupsPerQOS", "cgroups-per-qos", "cgroupsPerQOS", "true", ""},
+		{"kubelet.settings.cpuManagerPolicy", "cpu-manager-policy", "cpuManagerPolicy", "none", "cpu_manager_state"},
+		{"kubelet.settings.memoryManagerPolicy", "memory-manager-policy", "memoryManagerPolicy", "None", "memory_manager_state"},
+		{"kubelet.args.root-dir", "root-dir", "", "/var/lib/kubelet", ""},
+	}
+}
+
+// resolve returns the value that the kubelet uses, given those of the flag and the file.
+func (s kubeletSetting) resolve(flag string, config map[string]any) string {
+	value := cmp.Or(flag, nestedValue(config, s.field), s.fallback)
+	if on, err := strconv.ParseBool(value); err == nil {
+		return strconv.FormatBool(on)
+	}
+	return value
+}
+
+// checkpointsQuery names the query that runs checkpointPolicies.
+const checkpointsQuery = "kubelet-checkpoints"
+
+// checkpointPolicies prints FILE:"policyName":"NAME" for each checkpoint of an installed
+// kubelet. judgePolicies handles the leftovers on other hosts.
+const checkpointPolicies = `installed && cd /var/lib/kubelet && grep -s -o -H '"policyName":"[^"]*"' cpu_manager_state memory_manager_state`
+
+var checkpointLine = regexp.MustCompile(`^(\w+):"policyName":"(.*)"$`)
+
+// checkpointedPolicy returns the policy in a checkpoint file, "" if there is no such file.
+func checkpointedPolicy(facts fact.Set, file string) string {
+	lines, _ := facts.Condition(checkpointsQuery)
+	for _, line := range lines {
+		if match := checkpointLine.FindStringSubmatch(line); match != nil && match[1] == file {
+			return match[2]
+		}
+	}
+	return ""
+}
+
+// kubeletChanges accepts a change once the kubelet is stopped and its checkpoint is removed.
+func (c settingsCheck) kubeletChanges(h *inventory.Host, facts fact.Set) []settingChange {
+	const unitFile = unitDirectory + "/" + KubeletUnit
+	unit, unitDiffers := c.found(h.Name, unitFile)
+	text, configDiffers := c.found(h.Name, kubeletConfig)
+	// Without a difference the user's settings are enough to check the checkpoints, and a
+	// plan without changes decodes no file.
+	wantedConfig, currentConfig := h.Kubelet.Settings, h.Kubelet.Settings
+	if configDiffers {
+		wantedConfig, currentConfig = decodeYAML(c.planned(h.Name, kubeletConfig)), decodeYAML(text)
+	}
+	var changes []settingChange
+	for _, s := range immutableKubeletSettings() {
+		flag := h.Kubelet.Args[s.flag]
+		change := settingChange{setting: s.setting, host: h.Name, wanted: s.resolve(flag, wantedConfig)}
+		if unitDiffers {
+			flag = commandFlag(unit, s.flag)
+		}
+		change.current = s.resolve(flag, currentConfig)
+		switch stored := checkpointedPolicy(facts, s.checkpoint); {
+		case stored != "" && stored != change.wanted:
+			change.current = stored
+		case stored != "", change.current == change.wanted, currentConfig == nil && configDiffers, !c.inService(facts, KubeletUnit):
+			continue
+		default:
+			change.prepared = !runsSteadily(facts, KubeletUnit) || s.field != "" && c.unchangedInInventory(h.Name, facts, kubeletConfig, unitFile)
+		}
+		changes = append(changes, change)
+	}
+	return changes
+}
+
+// runtimeSetting is a key in the configuration file of a container runtime.
+type runtimeSetting struct {
+	path     []string
+	fallback string
+}
+
+// runtimeChanges accepts a change of the runtime's storage once the runtime is stopped.
+func (c settingsCheck) runtimeChanges(host string, facts fact.Set) []settingChange {
+	runtime := runtimeOf(c.inventory)
+	file, decode, keys := containerdConfig, decodeTOML, []runtimeSetting{
+		{[]string{"root"}, runtime.data},
+		{[]string{"state"}, "/run/containerd"},
+		{[]string{"plugins", "io.containerd.cri.v1.images", "snapshotter"}, "overlayfs"},
+	}
+	if runtime.kind == inventory.RuntimeDocker {
+		file, decode, keys = dockerConfig, decodeYAML, []runtimeSetting{{[]string{"data-root"}, runtime.data}, {[]string{"storage-driver"}, "overlay2"}}
+	}
+	text, differs := c.found(host, file)
+	if !differs || !c.inService(facts, runtime.unit) {
+		return nil
+	}
+	current, wanted := decode(text), decode(c.planned(host, file))
+	var changes []settingChange
+	for _, key := range keys {
+		value := func(config map[string]any) string { return cmp.Or(nestedValue(config, key.path...), key.fallback) }
+		if current != nil && value(current) != value(wanted) {
+			changes = append(changes, settingChange{
+				setting: "runtime.settings." + key.path[len(key.path)-1], host: host, current: value(current), wanted: value(wanted),
+				prepared: !runsSteadily(facts, runtime.unit) || c.unchangedInInventory(host, facts, file),
+			})
+		}
+	}
+	return changes
+}
+
+// decodeTOML returns nil for an invalid document.
+func decodeTOML(content string) map[string]any {
+	var config map[string]any
+	if toml.Unmarshal([]byte(content), &config) != nil {
+		return nil
+	}
+	return config
+}
+
+// runsSteadily is false for a unit that is stopped or crashing.
+func runsSteadily(facts fact.Set, name string) bool {
+	unit, _ := facts.Unit(name)
+	return unit.Running() && unit.Trouble() == ""
+}
+
+// unchangedInInventory reports whether the plan has the same content for the files that
+// the last apply wrote. Any difference on the host is then an edit by hand.
+func (c settingsCheck) unchangedInInventory(host string, facts fact.Set, paths ...string) bool {
+	return !slices.ContainsFunc(paths, func(path string) bool {
+		record, _ := facts.Host.State.Record(string(resource.File{Path: path}.ID()))
+		return record.Files[path] != resource.SHA256([]byte(c.planned(host, path)))
+	})
+}
+
+// nodeDisruptions finds disruptive changes of a node's endpoint, networking and taints.
+func (c settingsCheck) nodeDisruptions(h *inventory.Host, facts fact.Set) []settingChange {
+	if !c.inUse || !c.inService(facts, KubeletUnit) {
+		return nil
+	}
+	var changes []settingChange
+	add := func(setting, host, current, wanted string) {
+		if current != wanted {
+			changes = append(changes, settingChange{setting: setting, host: host, current: current, wanted: wanted})
+		}
+	}
+	// Control-plane nodes, and nodes with a load balancer of their own, don't use the endpoint.
+	kubeconfig, _ := c.found(h.Name, kubeletKubeconfig)
+	if match := kubeconfigServer.FindStringSubmatch(kubeconfig); match != nil && !h.Has(inventory.RoleMaster) && !strings.HasPrefix(match[1], inventory.LocalAddress+":") {
+		if _, wasMaster := facts.Host.State.Record(string(podID(apiServerPod))); !wasMaster {
+			add("cluster.endpoint", Cluster, match[1], c.inventory.Cluster.Endpoint.String())
+		}
+	}
+	if kind := c.inventory.Network.Kind; hasOwnCNI(facts) != c.inventory.Network.Bridged() {
+		text := "network.kind changes from \"external\" to " + strconv.Quote(kind)
+		if kind == inventory.NetworkExternal {
+			text = "network.kind changes to \"external\""
+		}
+		changes = append(changes, settingChange{setting: "network.kind", host: h.Name, text: text})
+	}
+	_, proxied := facts.Host.State.Record(string(unitID(kubeProxyUnit)))
+	if config, differs := c.found(h.Name, kubeProxyConfig); differs {
+		add("kube_proxy.mode", h.Name, cmp.Or(nestedValue(decodeYAML(config), "mode"), c.inventory.KubeProxy.Mode), c.inventory.KubeProxy.Mode)
+	} else if proxied && c.inventory.KubeProxy.Mode == proxyNone {
+		changes = append(changes, settingChange{setting: "kube_proxy.mode", host: h.Name, text: "kube_proxy.mode changes to \"none\""})
+	}
+	node, _ := c.api.Node(h.Name)
+	for _, t := range h.Taints {
+		if node.Exists && t.Effect == "NoExecute" && !slices.Contains(node.Taints, fact.Taint{Key: t.Key, Value: t.Value, Effect: t.Effect}) {
+			changes = append(changes, settingChange{setting: "host.taints", host: h.Name, text: "host.taints adds " + strconv.Quote(t.Key)})
+		}
+	}
+	return changes
+}
+
+var kubeconfigServer = regexp.MustCompile(`server: "?https://([^"\s]+)`)
+
+// hasOwnCNI reports whether kinstall has installed its CNI configuration on a host.
+func hasOwnCNI(facts fact.Set) bool {
+	_, ok := facts.Host.State.Record(string(resource.File{Path: cniConfig}.ID()))
+	return ok
+}
