@@ -170,6 +170,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.arrange(early, late)
 	delta.kubelets()
 	delta.Turns = delta.turns()
+	delta.checkExternalNetwork()
 	delta.checkSettings(api)
 	delta.postpone()
 	delta.refuseWrongMachines()

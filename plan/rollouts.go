@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -29,6 +30,8 @@ type Rollout struct {
 	// "" for none. The plan asks for the pods on it (fact.Query.Pods) where it is to
 	// say how many there are.
 	Evacuate string
+	// Timeout limits the wait for After; 0 for the default.
+	Timeout time.Duration
 }
 
 // Drain is a balancer's configuration, and what it is while a member has its turn.
@@ -134,6 +137,10 @@ func nodeReady(host string) resource.Check {
 	return resource.Check{Kind: resource.CheckNode, Host: host, Text: "node " + host + " is Ready"}
 }
 
+func nodeReadyGate(host string) resource.Gate {
+	return resource.Gate{Check: nodeReady(host), Watches: []resource.Process{{Host: host, Unit: KubeletUnit}}}
+}
+
 // elsewhere asks for a gate of each other host of a role, in the order of their
 // names: that of host blocks decides no content.
 func (c *compiler) elsewhere(h inventory.Host, role string, gate func(inventory.Host) resource.Gate) []resource.Gate {
@@ -182,19 +189,18 @@ func (c *compiler) controllerRollout(h inventory.Host, pod string, healthz func(
 	}
 }
 
-// nodeRollout is that of a program without which a host is no node: its
-// runtime or its kubelet.
+// nodeRollout is that of a node's container runtime or kubelet. With an external network
+// a node is not Ready until the user installs a CNI plugin, so the Ready checks depend on
+// the observed state: Delta.checkExternalNetwork adds them.
 func (c *compiler) nodeRollout(h inventory.Host, masters, workers string, after ...resource.Check) Rollout {
 	r := Rollout{Group: workers, After: after}
-	if h.IsNode() && c.inventory.Network.Bridged() { // else nodes are Ready when the user brings a network
+	if h.IsNode() && c.inventory.Network.Bridged() {
 		r.After = append(r.After, nodeReady(h.Name))
 	}
 	if h.Has(inventory.RoleMaster) {
 		r.Group = masters
 		if c.inventory.Network.Bridged() {
-			r.Before = c.elsewhere(h, inventory.RoleMaster, func(other inventory.Host) resource.Gate {
-				return resource.Gate{Check: nodeReady(other.Name), Watches: []resource.Process{{Host: other.Name, Unit: KubeletUnit}}}
-			})
+			r.Before = c.elsewhere(h, inventory.RoleMaster, func(other inventory.Host) resource.Gate { return nodeReadyGate(other.Name) })
 		}
 	}
 	return r

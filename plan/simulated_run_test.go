@@ -90,7 +90,7 @@ func newSimRun(t *rapid.T, w *world, delta *Delta) *simRun {
 		}
 		if n.Turn != nil {
 			r.byName[n.name()] = n
-			members = append(members, rollout.Member{Name: n.name(), Group: n.Turn.Group, Down: n.Turn.Down, Unchanged: n.Turn.Unchanged})
+			members = append(members, rollout.Member{Name: n.name(), Group: n.Turn.Group, Down: n.Turn.Down, Unchanged: n.Turn.Unchanged, Inconclusive: n.Turn.Inconclusive})
 		}
 	}
 	r.turns = rollout.New(Groups(r.inv), members)

@@ -26,6 +26,8 @@ type Turn struct {
 	Owned []resource.Directory
 	// Down: it does not serve now. Unchanged: nothing is written or restarted.
 	Down, Unchanged bool
+	// Inconclusive: its checks can pass although the change breaks nodes (see rollout.Member).
+	Inconclusive bool
 }
 
 // KeptFile is a file that a turn replaces.
@@ -191,8 +193,7 @@ func (d *Delta) reloadBalancers() {
 // installation could never be finished. Kubelets always wait for their node, and a gate
 // sees to all nodes in the end.
 func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
-	node, err := d.Observed.Cluster.Node(step.Host)
-	if err == nil && node.Ready || step.Resource.ID() == unitID(KubeletUnit) {
+	if d.staysReady(step.Host) || step.Resource.ID() == unitID(KubeletUnit) {
 		return step.Rollout
 	}
 	rest := *step.Rollout

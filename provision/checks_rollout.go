@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +60,7 @@ func (e clusterChecks) before(ctx context.Context, r plan.Rollout, report func(s
 
 // after implements checker.
 func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error) {
-	limit := gateTimeout
+	limit := cmp.Or(r.Timeout, gateTimeout)
 	if before.reloaded {
 		limit = reloadTimeout
 	}

@@ -78,7 +78,7 @@ func newRun(ctx context.Context, e *Executor) *run {
 		if t := n.turnPlan; t != nil {
 			n.turn, n.stages = &turn{node: n}, stages(n)
 			r.members[n.name()] = n
-			members = append(members, rollout.Member{Name: n.name(), Group: t.Group, Down: t.Down, Unchanged: t.Unchanged})
+			members = append(members, rollout.Member{Name: n.name(), Group: t.Group, Down: t.Down, Unchanged: t.Unchanged, Inconclusive: t.Inconclusive})
 		}
 	}
 	groups := plan.Groups(delta.Plan.Inventory)

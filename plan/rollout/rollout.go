@@ -49,6 +49,9 @@ type Member struct {
 	// Unchanged says that nothing is to be written or restarted: it is only to
 	// be seen to work, and rolled back when it does not.
 	Unchanged bool
+	// Inconclusive means that its checks can pass although the change is bad. It is no
+	// canary, and it waits for the canary if its group has a candidate.
+	Inconclusive bool
 }
 
 // EventKind is what happened to a member.
@@ -241,7 +244,9 @@ func (m *Machine) Step(e Event) []Command {
 	case e.Kind == Recorded && e.Err != nil:
 		fail(e.Err, Unrecorded)
 	case e.Kind == Recorded:
-		m.groups[one.Group].program.proven = true
+		if !one.Inconclusive {
+			m.groups[one.Group].program.proven = true
+		}
 		end(Command{Kind: Finished})
 	}
 	return append(commands, m.next()...)
@@ -302,8 +307,11 @@ func (m *Machine) begin(g *group) []Command {
 			same++
 		}
 	}
+	awaitsCanary := !g.program.proven && slices.ContainsFunc(m.order, func(one *member) bool {
+		return one.Group == g.Name && one.phase != ended && !one.Inconclusive
+	})
 	for _, one := range m.order {
-		if one.Group != g.Name || one.phase != waiting || down > 0 {
+		if one.Group != g.Name || one.phase != waiting || down > 0 || one.Inconclusive && awaitsCanary {
 			continue
 		}
 		if serving < max(g.AtOnce, 1) && (g.program.proven || same == 0) {

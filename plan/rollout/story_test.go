@@ -12,7 +12,7 @@ import (
 // TestStories drives a Machine as told in testdata/stories. A story begins with
 //
 //	members
-//	GROUP [at-once=N] [program=NAME]: MEMBER[=down|=unchanged] …
+//	GROUP [at-once=N] [program=NAME]: MEMBER[=down|=unchanged|=inconclusive] …
 //
 // and goes on with one event a block: KIND MEMBER… or KIND MEMBER: ERROR
 // ("untouched" behind a member says Event.Untouched). What the machine wants
@@ -52,7 +52,7 @@ func parseMembers(t *testing.T, input string) *Machine {
 		groups = append(groups, g)
 		for _, word := range strings.Fields(names) {
 			name, how, _ := strings.Cut(word, "=")
-			members = append(members, Member{Name: name, Group: g.Name, Down: how == "down", Unchanged: how == "unchanged"})
+			members = append(members, Member{Name: name, Group: g.Name, Down: how == "down", Unchanged: how == "unchanged", Inconclusive: how == "inconclusive"})
 		}
 	}
 	return New(groups, members)

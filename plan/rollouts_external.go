@@ -1,0 +1,97 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// workerReadyTimeout is how long a worker may take to be Ready after its kubelet restarts.
+// Pods tolerate a node that is not Ready for five minutes by default, and the rollback must
+// finish before they are evicted.
+const workerReadyTimeout = 2 * time.Minute
+
+// checkExternalNetwork adds Ready checks to the rolling updates of runtimes and kubelets
+// when the user provides the pod network. A node that was Ready must be Ready again. Any
+// other node is updated without that check, because it may lack a CNI plugin, and does not
+// count as proof that the change works.
+func (d *Delta) checkExternalNetwork() {
+	if d.Plan.Inventory.Network.Bridged() || len(d.Turns) == 0 {
+		return
+	}
+	items := d.byStep()
+	var unchecked []*Turn
+	anyChecked := false
+	for i := range d.Turns {
+		turn := &d.Turns[i]
+		step := items[turn.Step].Step
+		h, _ := d.Plan.host(step.Host)
+		if !h.IsNode() || !slices.Contains([]string{groupMasterRuntimes, groupMasterKubelets, groupWorkerRuntimes, groupWorkerKubelets}, turn.Group) {
+			continue
+		}
+		r := *step.Rollout // the plan keeps its own
+		if h.Has(inventory.RoleMaster) {
+			r.Before = slices.Concat(d.readyPeers(h.Name), r.Before)
+		}
+		if d.expectsReady(*turn, items) {
+			anyChecked = true
+			r.After = append(slices.Clone(r.After), nodeReady(h.Name))
+			if turn.Group == groupWorkerKubelets && d.Upgrade == nil {
+				r.Timeout = workerReadyTimeout
+			}
+		} else if !h.Has(inventory.RoleMaster) || d.livingMaster(h.Name) { // the canary may wait for a new API server
+			unchecked = append(unchecked, turn)
+		}
+		step.Rollout = &r
+	}
+	var hosts []string
+	for _, turn := range unchecked {
+		turn.Inconclusive = anyChecked // without a possible canary, batches keep their size
+		hosts = append(hosts, items[turn.Step].Step.Host)
+	}
+	if len(hosts) > 0 {
+		slices.Sort(hosts)
+		d.Risks = append(d.Risks, Problem{Cluster, fmt.Sprintf("the rolling update does not wait for %s to be Ready: each is not Ready now, or its pod network is being replaced", someHosts(slices.Compact(hosts))),
+			"check these nodes after the apply: kubectl get nodes"})
+	}
+}
+
+// expectsReady reports whether the node of a rolling update must be Ready afterwards.
+func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
+	step := items[turn.Step].Step
+	node, _ := d.Observed.Cluster.Node(step.Host)
+	switch {
+	case hasOwnCNI(d.Observed.Facts(step.Host)): // this apply removes it
+		return false
+	case step.Resource.ID() != unitID(KubeletUnit):
+		return d.staysReady(step.Host)
+	case node.Ready:
+		return true
+	}
+	// An interrupted apply may have broken the node with a file that is not recorded yet.
+	resumed := slices.ContainsFunc(turn.Parts, func(part StepID) bool { return items[part].Change.Action == resource.NoOp })
+	return resumed && node.Exists && !strings.Contains(node.Message, "NetworkPluginNotReady")
+}
+
+// readyPeers are gates for the other control-plane nodes that are Ready and stay so.
+func (d *Delta) readyPeers(host string) []resource.Gate {
+	var gates []resource.Gate
+	for _, other := range byName(d.Plan.Inventory.With(inventory.RoleMaster)) {
+		if facts, _ := d.Observed.Learnt(other.Name); other.Name != host && d.staysReady(other.Name) && !hasOwnCNI(facts) {
+			gates = append(gates, nodeReadyGate(other.Name))
+		}
+	}
+	return gates
+}
+
+// staysReady reports whether a node is Ready and its kubelet is not known to be stopped.
+// The API shows a node as Ready for almost a minute after its kubelet has stopped.
+func (d *Delta) staysReady(host string) bool {
+	node, _ := d.Observed.Cluster.Node(host)
+	unit, err := d.Observed.Facts(host).Unit(KubeletUnit)
+	return node.Ready && (err != nil || unit.Running())
+}

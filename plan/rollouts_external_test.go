@@ -1,0 +1,102 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+func TestExternalNetworkReadyChecks(t *testing.T) {
+	external := edits{`"routes"`, `"external"`}
+	kubelets := slices.Concat(external, edits{"#top", "kubelet { settings = { maxPods = 50 } }"})
+	runtimes := slices.Concat(external, edits{"#runtime", `settings = { debug = { level = "info" } }`})
+	secondControlPlane := edits{`["worker"]`, `["master"]`, "#cluster", `endpoint = "10.88.0.10:6443"`}
+	notReady := func(message string, hosts ...string) func(Observed) {
+		return func(o Observed) {
+			for _, host := range hosts {
+				node, _ := o.Cluster.Node(host)
+				node.Ready, node.Message = false, message
+				o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: host}, node)
+			}
+		}
+	}
+	const noCNI, silent = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady", "Kubelet stopped posting node status."
+	interrupted := func(w *world) {
+		content := settingsCheck{Delta: &Delta{Plan: settingsPlan(t, kubelets)}}.planned("node", kubeletConfig)
+		w.write("node", kubeletConfig, []byte(content), resource.Ownership{Mode: w.hosts["node"].files[kubeletConfig].Mode})
+	}
+	for _, tt := range []struct {
+		settingCase
+		want []string // for each host: "ready" if it must be Ready again, "after HOST" if that one must be Ready first
+	}{
+		{settingCase{name: "kubelets", before: external, after: kubelets}, []string{"cp ready", "node ready"}},
+		{settingCase{name: "runtimes", before: external, after: runtimes}, []string{"cp ready", "node ready"}},
+		{settingCase{name: "limited", before: external, after: kubelets, limit: []string{"node"}}, []string{"node ready"}},
+		{settingCase{name: "no CNI yet", before: external, after: kubelets, observe: notReady(noCNI, "cp", "node")}, []string{"cp", "node"}},
+		{settingCase{name: "one node was not Ready", before: external, after: kubelets, observe: notReady(silent, "node")}, []string{"cp ready", "node inconclusive"}},
+		{settingCase{name: "an interrupted apply broke it", before: external, after: kubelets, hosts: interrupted, observe: notReady(silent, "node")}, []string{"cp ready", "node ready"}},
+		{settingCase{name: "interrupted without CNI", before: external, after: kubelets, hosts: interrupted, observe: notReady(noCNI, "cp", "node")}, []string{"cp", "node"}},
+		{settingCase{name: "the built-in network is removed", after: kubelets}, []string{"cp", "node"}},
+		{settingCase{name: "control-plane nodes", before: slices.Concat(external, secondControlPlane), after: slices.Concat(kubelets, secondControlPlane), observe: notReady(noCNI, "node")},
+			[]string{"cp ready", "node after cp inconclusive"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			d := tt.delta(t)
+			var got []string
+			for _, turn := range d.Turns {
+				step := d.byStep()[turn.Step].Step
+				text := step.Host
+				if slices.Contains(step.Rollout.After, nodeReady(step.Host)) {
+					text += " ready"
+				} else if !slices.ContainsFunc(d.Risks, func(r Problem) bool {
+					return strings.Contains(r.Summary, "does not wait for") && strings.Contains(r.Summary, " "+step.Host+" ")
+				}) {
+					t.Errorf("no risk says that %s is not checked: %v", step.Host, d.Risks)
+				}
+				for _, gate := range step.Rollout.Before {
+					text += " after " + gate.Host
+				}
+				if turn.Inconclusive {
+					text += " inconclusive"
+				}
+				got = append(got, text)
+			}
+			slices.Sort(got)
+			if diff := cmp.Diff(tt.want, got); diff != "" || len(d.Problems) > 0 {
+				t.Errorf("problems %v; rolling updates (-want +got):\n%s", d.Problems, diff)
+			}
+		})
+	}
+}
+
+// Nodes are not Ready until the user installs a CNI plugin.
+func TestExternalNetworkInstallationWaitsForNoNode(t *testing.T) {
+	p := settingsPlan(t, edits{`"routes"`, `"external"`})
+	for _, item := range p.Diff(newWorld(t, modelAuthority()).observe(p)).Items {
+		if r := item.Step.Rollout; r != nil && slices.Contains(r.After, nodeReady(item.Step.Host)) {
+			t.Errorf("%s waits for its node", item.Step.ID())
+		}
+	}
+}
+
+// A stopped kubelet leaves its node Ready for a while. It starts only after the runtime.
+func TestRuntimeUpdateDoesNotWaitForAStoppedKubelet(t *testing.T) {
+	for _, network := range []string{`"routes"`, `"external"`} {
+		d := settingCase{
+			before: edits{`"routes"`, network}, after: edits{`"routes"`, network, "#runtime", `cgroup_driver = "cgroupfs"`}, limit: []string{"node"}, hosts: stopped("node", KubeletUnit),
+			observe: func(o Observed) {
+				o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "node"}, fact.Node{Exists: true, Ready: true})
+			},
+		}.delta(t)
+		for unit, want := range map[string]bool{containerdUnit: false, KubeletUnit: true} {
+			if got := slices.Contains(d.byStep()[NewStepID("node", unitID(unit))].Step.Rollout.After, nodeReady("node")); got != want {
+				t.Errorf("network %s: %s waits for the node: %t, want %t", network, unit, got, want)
+			}
+		}
+	}
+}
