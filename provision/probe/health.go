@@ -41,7 +41,7 @@ func (p *parser) units(set fact.Set, queries []fact.Query) {
 			continue
 		}
 		if log := p.answers[logLabel(i)]; !log.failed {
-			unit.Log = logEnd(withoutSystemd(q.Name, string(log.text)))
+			unit.Log = logEnd(fact.CrashLast(withoutSystemd(q.Name, string(log.text))))
 		}
 		set.Put(q.Key(), unit)
 	}

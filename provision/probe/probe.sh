@@ -469,6 +469,10 @@ ask_units() {
 	unit_logs "$capture_out"
 }
 
+# crash_line matches the reason for a crash, which may be followed by a long stack
+# trace. See fact.CrashLine.
+crash_line='^\(panic: \|fatal error: \|{"level":"\(fatal\|panic\)"\)'
+
 # unit_logs SHOWN answers with the end of the log of each unit that failed, is
 # being started or stopped, or was started again of late. Others cost nothing.
 unit_logs() {
@@ -500,11 +504,17 @@ unit_logs() {
 			pid=$value
 			property InvocationID
 			journal "$unit" 40 '' "$value" "$pid"
+			log_end=$out
+			journal "$unit" 2000 "$crash_line" "$value" "$pid"
 			;;
 		# It has begun another run: the last words of the one before.
-		*) journal "$unit" 8 ;;
+		*)
+			journal "$unit" 8
+			log_end=$out
+			journal "$unit" 100 "$crash_line"
+			;;
 		esac
-		answer "log.$number" ok "$out"
+		answer "log.$number" ok "$log_end$out"
 	done
 }
 

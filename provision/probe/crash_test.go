@@ -1,0 +1,29 @@
+package probe
+
+import (
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// The reason for a crash is found above a stack trace that is longer than the log's end.
+func TestCrashLineAboveAStackTrace(t *testing.T) {
+	for name, shell := range shells(t) {
+		t.Run(name, func(t *testing.T) {
+			m := newMachine(t, shell)
+			m.program(t, "journalctl", `while [ "$1" != -n ]; do shift; done
+{ echo 'panic: page 2 is damaged'; seq 60 | sed 's|.*|go.etcd.io/bbolt/db.go:& +0x8d|'; } | tail -n "$2"`)
+			m.systemctl(t, "LoadState=loaded\nActiveState=activating\nSubState=auto-restart", "LoadState=loaded\nActiveState=activating\nSubState=start")
+			queries := []fact.Query{{Kind: fact.KindUnit, Name: "waiting.service"}, {Kind: fact.KindUnit, Name: "restarted.service"}}
+			set, err := m.probe(t, queries)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, q := range queries {
+				if unit, _ := set.Unit(q.Name); unit.Log != "panic: page 2 is damaged" {
+					t.Errorf("%s has the log %q", q.Name, unit.Log)
+				}
+			}
+		})
+	}
+}
