@@ -32,15 +32,20 @@ func (c *compiler) backup(h inventory.Host) {
 	}
 	b := c.inventory.Backup
 	c.directory(h.Name, b.Directory, 0o700)
-	script := c.script(h.Name, backupScript, map[string]any{
-		"Directory": b.Directory, "First": b.Keep + 1, "After": b.After,
-		"Port": EtcdClientPort, "Authority": etcdCAFile, "Certificate": etcdBackupCert, "Key": keyFile(etcdBackupCert),
-	})
+	script := c.script(h.Name, backupScript, backupSettings(c.inventory))
 	every := map[string]any{"Every": int64(b.Every.Seconds())}
 	inputs := []resource.Input{c.unitFile(h.Name, backupService, every), c.unitFile(h.Name, backupTimer, every)}
 	c.add(h.Name, resource.Unit{Name: backupTimer, Inputs: inputs},
 		inputSteps(h.Name, inputs), step(h.Name, script), step(h.Name, resource.Directory{Path: b.Directory}),
 		c.credentialSteps(h, etcdCAFile, etcdBackupCert), step(Cluster, c.etcdGate()))
+}
+
+// backupSettings are the values for the template of backupScript.
+func backupSettings(inv *inventory.Inventory) map[string]any {
+	return map[string]any{
+		"Directory": inv.Backup.Directory, "First": inv.Backup.Keep + 1, "After": inv.Backup.After,
+		"Port": EtcdClientPort, "Authority": etcdCAFile, "Certificate": etcdBackupCert, "Key": keyFile(etcdBackupCert),
+	}
 }
 
 // backupQuery names the question for a member's newest snapshot.
@@ -54,7 +59,7 @@ for name in etcd-[0-9]*Z-r[0-9]*.db; do newest=$name; done
 stat -c '%n %s' -- "$newest"
 `
 
-// backupQueries ask members of etcd how their snapshots are, for status alone.
+// backupQueries ask an etcd member for its newest snapshot and the result of its last backup.
 func backupQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !onBackedUp(inv, h) {
 		return nil

@@ -121,6 +121,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	}
 	delta.Risks = append(delta.Risks, p.backupRisks()...)
 	delta.judge()
+	delta.protectEtcdData()
 	delta.registerAgain()
 	if p.restores == nil { // which restarts them
 		delta.verifyControllers()
@@ -173,6 +174,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.checkExternalNetwork()
 	delta.checkSettings(api)
 	delta.postpone()
+	delta.backupFirst()
 	delta.refuseWrongMachines()
 	return delta
 }

@@ -60,7 +60,7 @@ func (c *compiler) etcd(h inventory.Host) {
 	// Last: the time between a member's stop and its start is the time that it takes.
 	inputs = append(inputs, etcdDirectory(inv))
 	c.serving(h.Name, resource.Unit{Name: etcdUnit, Inputs: inputs, NoBlock: true}, c.etcdRollout(h),
-		inputSteps(h.Name, inputs), step(h.Name, first), step(h.Name, c.names),
+		inputSteps(h.Name, inputs), step(h.Name, first), step(h.Name, c.names), c.etcdGuard(h),
 		c.credentialSteps(h, etcdHealthCert))
 }
 

@@ -39,6 +39,7 @@ func memberQueries(p *Plan, host inventory.Host) []fact.Query {
 	queries := []fact.Query{{Kind: fact.KindFile, Name: memberDirectory(inv)}, {Kind: fact.KindUnit, Name: etcdUnit}}
 	if host.Has(inventory.RoleEtcd) {
 		queries = append(queries, fact.Query{Kind: fact.KindFile, Name: bootstrapFile, Content: true}, fact.Query{Kind: fact.KindEtcdData, Name: logDirectory(inv)})
+		queries = append(queries, etcdDataQueries(inv, host)...)
 	}
 	return queries
 }
@@ -269,7 +270,7 @@ func guessMembers(p *Plan, observed Observed) []Problem {
 					"give the host the role `etcd` again, and start etcd. Only if it was already removed from etcd, move its data aside on the host; if it is still a member, etcd loses a vote and possibly its latest data:\n" + membership.MoveAside(memberDirectory(inv))})
 			}
 		case LacksData(inv, facts):
-			if lived && inPlan {
+			if lived && inPlan && !hasHeldData(facts) { // missingEtcdData reports the others
 				problems = append(problems, Problem{h.Name, fmt.Sprintf("has no data of etcd (%s is not there), though the cluster has lived, and etcd does not answer", memberDirectory(inv)),
 					"start the members that have their data. If the role `etcd` is new on this host, remove it until etcd answers. If `data_dir` was changed, change it back. If no member has data, restore a backup (`kinstall restore`); everything written since that backup is lost"})
 			}

@@ -156,7 +156,7 @@ func TestMembersAreLeftAlone(t *testing.T) {
 		old, next := withMembers(t, a, tt.old...), withMembers(t, a, tt.new...)
 		observed := becomes(t, a, old, next)
 		for _, item := range next.Diff(observed).Items {
-			if id := item.Step.ID(); item.Change.Changes() && strings.HasPrefix(string(id), "shaolin/") && strings.Contains(string(id), "etcd") {
+			if id := item.Step.ID(); item.Change.Changes() && id.Kind() != resource.KindEtcdBackup && strings.HasPrefix(string(id), "shaolin/") && strings.Contains(string(id), "etcd") {
 				t.Errorf("%v to %v: %s %s", tt.old, tt.new, item.Change.Action, id)
 			}
 		}

@@ -320,6 +320,8 @@ func parse(path string, content []byte) error {
 		return lines(content, `^ETCD_[A-Z0-9_]+="([^"\\]|\\.)*"$`)
 	case strings.HasSuffix(path, "kinstall-proxy.conf"), strings.HasSuffix(path, "/"+DirectDropIn):
 		return lines(content, `^(\[Service\]|Environment="[A-Z_]+=[^"\\%]+"|UnsetEnvironment=[A-Za-z_ ]+)$`)
+	case strings.HasSuffix(path, "/"+EtcdGuardDropIn):
+		return lines(content, `^(\[Service\]|ExecStart(Pre|Post)=-?\+/[a-z/ -]+ "[a-z/.-]+")$`)
 	case strings.HasSuffix(path, "/ca.crt"):
 		return nil // the user's
 	case path == dockerConfig, strings.HasSuffix(path, "/config.json"):

@@ -594,6 +594,9 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 		if r.Docker != nil {
 			h.docker0 = r.Docker.Bridge
 		}
+		if r.Name == etcdUnit && h.member == 0 && !strings.Contains(r.BeforeStart, etcdPermit) {
+			panic("the guard on " + host + " refuses to start etcd")
+		}
 		if change.Action != resource.Update {
 			w.start(host, r.Name, false, read(r.Inputs))
 		}

@@ -44,6 +44,7 @@ var appliers = byKind(
 	apply(applyPodMTU),
 	apply(applyNothing[resource.PolicyRules]),
 	apply(applyEtcdData),
+	apply(applyEtcdBackup),
 	apply(applyEtcdSnapshot),
 	apply(applyEtcdRestore),
 	apply(applyContainers),

@@ -40,7 +40,11 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	case resource.CheckUsable:
 		return e.waitUsable(ctx, report)
 	}
-	return e.await(ctx, newWatch(e, g.Watches), report, func(ctx context.Context) error { return e.tryGate(ctx, g) })
+	err := e.await(ctx, newWatch(e, g.Watches), report, func(ctx context.Context) error { return e.tryGate(ctx, g) })
+	if err == nil && g.Kind == resource.CheckEtcd {
+		return e.checkHistory(ctx, report)
+	}
+	return err
 }
 
 // tryGate looks once whether a gate's condition holds.

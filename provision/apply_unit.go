@@ -34,7 +34,7 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
 		read = readNewUnit(u.Name)
 	}
-	script := restartScript(u.Name, verb, u.NoBlock, read)
+	script := u.BeforeStart + restartScript(u.Name, verb, u.NoBlock, read)
 	if t.item.Change.RestartsContainers() {
 		script = stopContainers + script
 	}
@@ -184,7 +184,7 @@ func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 // it would be said to be out of date until somebody did. For other files it is "".
 // systemd has a link for each unit that runs, which takes no process to find out.
 func readDropIn(file string) string {
-	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn}, path.Base(file)) {
+	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn}, path.Base(file)) {
 		return ""
 	}
 	unit := shell.Quote(strings.TrimSuffix(path.Base(path.Dir(file)), ".d"))

@@ -47,14 +47,26 @@ func (h backedUp) program(name, text string) {
 	}
 }
 
+func (h backedUp) file(name, text string) {
+	h.t.Helper()
+	if err := os.WriteFile(filepath.Join(h.dir, name), []byte(text), 0o600); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
 // leads says who leads, and how many KiB the database has.
 func (h backedUp) leads(leader string, size int) {
 	h.program("etcdctl", fmt.Sprintf(`#!/bin/sh
 if [ "$1" = endpoint ]; then
 	printf '"MemberID" : 7\n"DBSize" : %d\n"DBSizeInUse" : 1\n"Leader" : %s\n'
-else
-	cp %s/served "$3"
+	cat %[3]s/header
+	exit
 fi
+case $1 in
+get) cat %[3]s/counter 2>/dev/null || true ;;
+put) test ! -e %[3]s/full && echo "$3" >%[3]s/counter ;;
+*) cp %[3]s/served "$3" ;;
+esac
 `, size*1024, leader, h.dir))
 }
 
@@ -65,11 +77,12 @@ func (h backedUp) snapshot(content string, revision int) {
 	if err := os.WriteFile(filepath.Join(h.dir, "served"), append([]byte(content), sum[:]...), 0o600); err != nil {
 		h.t.Fatal(err)
 	}
+	h.file("header", fmt.Sprintf("\"ClusterID\" : 5\n\"Revision\" : %d\n", revision))
 	h.program("etcdutl", fmt.Sprintf("#!/bin/sh\nprintf '\"Revision\" : %d\\n\"Keys\" : 3\\n'\n", revision))
 }
 
-func (h backedUp) run() (out string, err error) {
-	cmd := exec.Command(filepath.Join(h.dir, "bin/backup.sh"))
+func (h backedUp) run(args ...string) (out string, err error) {
+	cmd := exec.Command(filepath.Join(h.dir, "bin/backup.sh"), args...)
 	cmd.Env = append(os.Environ(), "PATH="+h.dir+"/bin:"+os.Getenv("PATH"))
 	text, err := cmd.CombinedOutput()
 	return strings.ReplaceAll(string(text), h.dir, ""), err
@@ -83,7 +96,9 @@ func (h backedUp) kept() []string {
 	}
 	var names []string
 	for _, e := range entries {
-		names = append(names, e.Name())
+		if !strings.HasPrefix(e.Name(), ".") {
+			names = append(names, e.Name())
+		}
 	}
 	return names
 }
@@ -131,7 +146,7 @@ func TestBackupThatFailsRemovesNothing(t *testing.T) {
 		{"another leads", func(h backedUp) { h.leads("8", 100) }, ""},
 		{"etcd is down", func(h backedUp) { h.program("systemctl", "#!/bin/sh\nexit 3\n") }, ""},
 		{"no answer", func(h backedUp) { h.program("etcdctl", "#!/bin/sh\necho refused >&2\nexit 1\n") }, "refused\n"},
-		{"no room", func(h backedUp) { h.leads("7", 501) }, "no room for a snapshot in /backups: etcd's database has 501 KiB, twice as much must be free, and 1000 KiB are\n"},
+		{"no disk space", func(h backedUp) { h.leads("7", 501) }, "not enough disk space for a snapshot in /backups: 1002 KiB are needed (twice the size of the database), 1000 KiB are free\n"},
 		{"truncated", func(h backedUp) { h.snapshot("data", 41) }, "the snapshot does not have the checksum that etcd sent with it\n"},
 		{"unreadable", func(h backedUp) { h.program("etcdutl", "#!/bin/sh\necho invalid database >&2\nexit 1\n") }, "invalid database\n"},
 	} {
@@ -151,4 +166,85 @@ func TestBackupThatFailsRemovesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// take expects a successful run at a revision.
+func (h backedUp) take(revision int, args ...string) {
+	h.t.Helper()
+	h.snapshot("database", revision)
+	if out, err := h.run(args...); err != nil {
+		h.t.Fatalf("revision %d: %v: %s", revision, err, out)
+	}
+}
+
+func snapshotNames(suffixes ...string) (names []string) {
+	for _, suffix := range suffixes {
+		names = append(names, "etcd-20270102T030405Z-r"+suffix+".db")
+	}
+	return names
+}
+
+func TestBackupKeepsAnEarlierHistory(t *testing.T) {
+	for name, diverge := range map[string]func(backedUp){
+		"emptied, with a higher revision":     func(h backedUp) { h.file("counter", "") },
+		"rolled back, with a higher revision": func(h backedUp) { h.file("counter", "1") },
+		"another cluster ID":                  func(h backedUp) { h.file("header", "\"ClusterID\" : 6\n\"Revision\" : 50\n") },
+		"snapshots of an earlier kinstall, and a revision that catches up": func(h backedUp) {
+			h.file("counter", "")
+			if err := os.Remove(filepath.Join(h.dir, "backups/.history")); err != nil {
+				h.t.Fatal(err)
+			}
+			h.snapshot("database", 10)
+			if out, err := h.run(); err == nil {
+				h.t.Errorf("a lower revision is accepted: %s", out)
+			}
+			h.snapshot("database", 50)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newBackedUp(t, "")
+			h.take(41)
+			h.take(42)
+			h.snapshot("database", 50)
+			diverge(h)
+			for range 2 {
+				if out, err := h.run(); err == nil || !strings.Contains(out, "does not continue the history") {
+					t.Errorf("%v: %s", err, out)
+				}
+			}
+			h.keeps("before the new history is accepted", snapshotNames("41", "42")...)
+
+			h.file("backups/.earlier-history", strings.Join(h.kept(), "\n")+"\n")
+			for revision := 51; revision <= 53; revision++ {
+				h.take(revision)
+			}
+			h.keeps("afterwards", snapshotNames("41", "42", "52", "53")...)
+		})
+	}
+}
+
+func TestBackupOfAFullDatabase(t *testing.T) {
+	h := newBackedUp(t, "")
+	h.take(41)
+	h.file("full", "")
+	h.take(42)
+	h.take(43)
+	h.keeps("while etcd rejects writes", snapshotNames("42", "43")...)
+}
+
+func TestBackupBeforeAChange(t *testing.T) {
+	h := newBackedUp(t, "")
+	h.take(41)
+	h.take(42)
+	h.leads("8", 100) // any member takes these
+	for revision := 43; revision <= 48; revision++ {
+		h.take(revision, "members")
+	}
+	h.keeps("after six applies of one change", snapshotNames("41", "42", "43-before-members", "48-before-members")...)
+	for i, change := range []string{"a", "b", "c"} {
+		h.take(50+i, change)
+	}
+	h.leads("7", 100)
+	h.take(60)
+	h.keeps("after more changes", snapshotNames("42", "48-before-members", "50-before-a", "51-before-b", "52-before-c", "60")...)
 }

@@ -21,7 +21,7 @@ func crashLoop(found map[resource.Process]status, before processes, crashes func
 			continue
 		}
 		if s.failed || s.trouble != "" && s.crashes >= crashes(p) {
-			return &ProcessError{Process: p, Trouble: s.trouble, Log: s.log}
+			return &ProcessError{Process: p, Trouble: s.trouble, Log: s.log, hint: s.hint}
 		}
 	}
 	return nil
@@ -133,7 +133,7 @@ func (w *watch) look(ctx context.Context) error {
 				}
 			}
 			if w.trouble == nil && s.identity == "" && s.trouble != "" {
-				w.trouble = &ProcessError{Process: p, Trouble: s.trouble, Log: s.log}
+				w.trouble = &ProcessError{Process: p, Trouble: s.trouble, Log: s.log, hint: s.hint}
 			}
 		}
 		maps.DeleteFunc(found, func(p resource.Process, _ status) bool { return w.tolerated[p] })

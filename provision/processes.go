@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -71,6 +72,7 @@ type status struct {
 	trouble  string
 	failed   bool // it won't be tried again
 	log      string
+	hint     string // the next step, if it depends on the state of the cluster
 }
 
 // look asks a host how processes on it are.
@@ -98,6 +100,9 @@ func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.
 				return nil, err
 			}
 			s := status{crashes: u.NRestarts, trouble: u.Trouble(), failed: u.ActiveState == "failed", log: u.Log, since: u.StartedTime, age: u.Age}
+			if e.delta != nil && "unit:"+p.Unit == plan.EtcdUnit {
+				s.hint = e.delta.EtcdCrashHint(host, u.Log)
+			}
 			if u.Running() {
 				s.identity = u.Started
 			} else if s.trouble == "" {
@@ -125,6 +130,7 @@ type ProcessError struct {
 	Process resource.Process
 	Trouble string // "crashes: exit code 1, restarted 3 times"
 	Log     string // its last lines
+	hint    string // replaces the hint that follows from the log alone
 }
 
 func (e *ProcessError) Error() string {
@@ -137,7 +143,7 @@ func (e *ProcessError) Error() string {
 }
 
 // Hint is what is known of such failures.
-func (e *ProcessError) Hint() string { return fact.Hint(e.Trouble + "\n" + e.Log) }
+func (e *ProcessError) Hint() string { return cmp.Or(e.hint, fact.Hint(e.Trouble+"\n"+e.Log)) }
 
 func sortedProcesses(found map[resource.Process]status) []resource.Process {
 	return slices.SortedFunc(maps.Keys(found), func(a, b resource.Process) int {

@@ -35,6 +35,7 @@ const (
 	KindPodMTU        Kind = "podmtu"        // PodMTU
 	KindPolicyRules   Kind = "policyrules"   // PolicyRules
 	KindEtcdData      Kind = "etcd-data"     // EtcdData
+	KindEtcdBackup    Kind = "etcd-backup"   // EtcdBackup
 	KindEtcdSnapshot  Kind = "etcd-snapshot" // EtcdSnapshot
 	KindEtcdRestore   Kind = "etcd-restore"  // EtcdRestore
 	KindContainers    Kind = "containers"    // Containers
@@ -151,6 +152,7 @@ var descriptors = map[Kind]Descriptor{
 	KindPodMTU:             {},
 	KindPolicyRules:        {Removable: true, Remade: true},
 	KindEtcdData:           {},
+	KindEtcdBackup:         {},
 	KindEtcdSnapshot:       {},
 	KindEtcdRestore:        {},
 	KindContainers:         {},

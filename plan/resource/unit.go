@@ -27,6 +27,8 @@ type Unit struct {
 	// NoBlock starts the unit without waiting for it to be ready: a member of a
 	// quorum is ready only when its peers are; a gate waits for them all.
 	NoBlock bool
+	// BeforeStart is a shell script that runs on the host when an apply starts the unit.
+	BeforeStart string
 	// Docker is set for dockerd's own unit.
 	Docker *Docker
 	// Replaces are units that listen at the same port until this one does.

@@ -37,6 +37,7 @@ func (j *judge) etcd() {
 	}
 	e := &Etcd{Members: []Member{}, Quota: plan.EtcdQuota(j.inventory), Alarms: []string{}}
 	j.doc.Etcd = e
+	j.etcdData()
 	found, err := j.Observed.Cluster.EtcdMembers()
 	if err != nil {
 		j.find(Critical, "", "etcd does not answer", "")

@@ -1,0 +1,190 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/membership"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
+// unit, so adding it restarts nothing.
+const EtcdGuardDropIn = "kinstall-guard.conf"
+
+const (
+	etcdGuardScript = "/usr/local/lib/kinstall/etcd-guard.sh"
+	// etcdPermit allows a start without data. A successful start or a reboot removes it.
+	etcdPermit = "/run/kinstall-etcd-bootstrap"
+)
+
+// etcdGuard adds the guard to a member and returns the step that installs it.
+func (c *compiler) etcdGuard(h inventory.Host) []StepID {
+	script := c.script(h.Name, etcdGuardScript, map[string]any{"Log": logDirectory(c.inventory), "Permit": etcdPermit})
+	return step(h.Name, c.dropIn(h.Name, etcdUnit, EtcdGuardDropIn, "etcd-guard.conf", map[string]any{"Script": etcdGuardScript, "Permit": etcdPermit}, step(h.Name, script)))
+}
+
+const etcdDataQuery = "etcd-data"
+
+// etcdDataScript prints "no-wal" if the member has no write-ahead log, and "moved PATH" for
+// each renamed copy of member/ or of the data directory, most recently written first. It
+// skips the data of members that were replaced or restored.
+const etcdDataScript = `has_wal() { for file in "$1"/wal/*.wal; do [ -e "$file" ]; return; done; }
+has_wal "$1/member" || echo no-wal
+data=$1
+set --
+for copy in "$data"/* "$data"?*/member "$data"?*; do
+	case ${copy#"$data"/} in member | member.before-* | member.removed | member.damaged-*) continue ;; esac
+	if has_wal "$copy"; then set -- "$@" "$copy"/wal/*.wal; fi
+done
+[ $# = 0 ] || ls -t -- "$@" | sed 's|/wal/[^/]*$||; s|^|moved |' | uniq
+`
+
+// etcdDataQueries ask a member for its data and for the history of its snapshots.
+func etcdDataQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
+	if !h.Has(inventory.RoleEtcd) {
+		return nil
+	}
+	queries := []fact.Query{{Kind: fact.KindCondition, Name: etcdDataQuery, Script: etcdDataScript, Args: []string{inv.Etcd.DataDir}}}
+	if onBackedUp(inv, h) {
+		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: historyQuery, Script: historyScript, Args: []string{inv.Backup.Directory}})
+	}
+	return queries
+}
+
+// lacksLog reports whether etcd on a host would treat its next start as the first one.
+func lacksLog(inv *inventory.Inventory, facts fact.Set) bool {
+	lines, _ := facts.Condition(etcdDataQuery)
+	return LacksData(inv, facts) || slices.Contains(lines, "no-wal")
+}
+
+// hasHeldData reports whether the member on a host has ever passed its health check.
+func hasHeldData(facts fact.Set) bool {
+	record, _ := facts.Host.State.Record(EtcdUnit)
+	return record.Inputs != nil && !record.Unproven
+}
+
+// addsEtcdHost reports whether the plan adds a member on a host that has none.
+func (d *Delta) addsEtcdHost(host string) bool {
+	return d.memberStep(membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
+}
+
+// EtcdDataProblems reports data that etcd has lost, and that an apply can't bring back.
+func (d *Delta) EtcdDataProblems() []Problem {
+	if d.Plan.restores != nil {
+		return nil
+	}
+	diverged, _ := d.CheckEtcdHistory(d.Observed.Cluster)
+	return append(d.missingEtcdData(), diverged...)
+}
+
+// missingEtcdData reports members that have lost their data and have no quorum to get it from.
+func (d *Delta) missingEtcdData() []Problem {
+	inv := d.Plan.Inventory
+	var empty, lost, snapshots []string
+	members := inv.With(inventory.RoleEtcd)
+	for _, h := range members {
+		if facts, ok := d.Observed.Learnt(h.Name); ok && lacksLog(inv, facts) {
+			empty = append(empty, h.Name)
+			if hasHeldData(facts) && !d.quorumWithout(h.Name) {
+				lost = append(lost, h.Name)
+			}
+		}
+	}
+	for _, h := range histories(inv, d.Observed) {
+		snapshots = append(snapshots, h.host)
+	}
+	// A host whose system was reinstalled does not remember its member. Snapshots show that
+	// there was a cluster.
+	if _, err := d.Observed.Cluster.EtcdMembers(); err != nil && len(snapshots) > 0 {
+		if len(lost) == 0 && len(empty) == len(members) {
+			return []Problem{{Cluster, fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", enumerate(snapshots)),
+				d.restoreHint(d.newestSnapshot()) + ". To install an empty cluster instead, " + acceptHint(inv, snapshots)}}
+		}
+		lost = empty
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+	hint := d.moveBackHints(lost)
+	if hint == "" {
+		hint = fmt.Sprintf("if the data was moved or its disk is not mounted, bring it back to %s and run `systemctl start etcd`", memberDirectory(inv))
+	}
+	return []Problem{{Cluster, fmt.Sprintf("etcd's data is missing from %s on %s, and there is no quorum to copy it from", memberDirectory(inv), enumerate(lost)),
+		hint + ". Otherwise " + d.noQuorumHint(lost)}}
+}
+
+// moveBackHints gives the commands that bring back data which was moved aside on these hosts,
+// or "" if none was found.
+func (d *Delta) moveBackHints(hosts []string) string {
+	inv := d.Plan.Inventory
+	member := quoted(memberDirectory(inv))
+	var hints []string
+	for _, host := range hosts {
+		facts, _ := d.Observed.Learnt(host)
+		lines, _ := facts.Condition(etcdDataQuery)
+		i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "moved /") })
+		if i < 0 {
+			continue
+		}
+		prepare := ""
+		switch {
+		case !LacksData(inv, facts):
+			prepare = fmt.Sprintf("mv -T %[1]s %[1]s.replaced && ", member)
+		case !exists(facts, inv.Etcd.DataDir):
+			prepare = fmt.Sprintf("mkdir %s && ", quoted(inv.Etcd.DataDir))
+		}
+		hints = append(hints, fmt.Sprintf("on %s `systemctl stop etcd && %smv -T %s %s && systemctl start --no-block etcd`",
+			host, prepare, quoted(strings.TrimPrefix(lines[i], "moved ")), member))
+	}
+	if len(hints) == 0 {
+		return ""
+	}
+	return "if the data that was moved aside is intact, move it back: " + strings.Join(hints, ", ")
+}
+
+// prepareEtcdStart sets what runs on a host just before the plan starts its member.
+func (d *Delta) prepareEtcdStart(item Item) {
+	unit, ok := item.Step.Resource.(resource.Unit)
+	if !ok || !item.Change.Changes() {
+		return
+	}
+	inv, host := d.Plan.Inventory, item.Step.Host
+	facts := d.Observed.Facts(host)
+	// A restore abandons the history on purpose. A host that becomes a member again may
+	// have missed such a restore.
+	abandons := d.Plan.restores != nil
+	for _, h := range histories(inv, d.Observed) {
+		if why, _ := h.divergence(d.Observed.Cluster); h.host == host && (abandons || why != "" && d.addsEtcdHost(host)) {
+			abandons = true
+			item.Change.Fields = append(item.Change.Fields, resource.Field{Name: "snapshots", After: "kept as an earlier history"})
+		}
+	}
+	if abandons {
+		unit.BeforeStart = acceptScript(inv)
+	}
+	if d.Plan.restores == nil && (d.memberStep(membership.StartMember, host) != nil || lacksLog(inv, facts) && !hasHeldData(facts)) {
+		unit.BeforeStart += "touch " + etcdPermit + "\n"
+	}
+	item.Step.Resource = unit
+}
+
+// protectEtcdData adds the problems, hints and permits that concern etcd's data.
+func (d *Delta) protectEtcdData() {
+	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // first: other problems follow from them
+	if found, err := d.Observed.Cluster.EtcdMembers(); err == nil && found.Quorum && d.EtcdHistoryUnchecked() {
+		d.Risks = append(d.Risks, Problem{Cluster, "etcd's database could not be compared with its snapshots", "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"})
+	}
+	for _, item := range d.Items {
+		if item.Step.Resource.ID() != EtcdUnit {
+			continue
+		}
+		d.prepareEtcdStart(item)
+		if hint := d.EtcdCrashHint(item.Step.Host, strings.Join(item.Change.Log, "\n")); hint != "" {
+			item.Change.Hint = hint
+		}
+	}
+}

@@ -1,0 +1,264 @@
+package plan
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/templates"
+)
+
+const testSnapshot = "etcd-20270102T030405Z-r500.db"
+
+// etcdCase is an observed cluster of three members. master-1 has a snapshot.
+type etcdCase struct {
+	Observed
+	members fact.EtcdMembers
+}
+
+func (c *etcdCase) condition(host, name string, lines ...string) {
+	facts, _ := c.Learnt(host)
+	facts.Put(fact.Key{Kind: fact.KindCondition, Name: name}, lines)
+}
+
+func (c *etcdCase) counter(value string) {
+	c.Cluster.Put(fact.Key{Kind: fact.KindEtcd, Name: counterPrefix}, fact.Etcd{Keys: map[string]string{counterPrefix + "2": value}})
+}
+
+// crash makes members crash with a log. etcd stops answering if they are a majority.
+func (c *etcdCase) crash(log string, hosts ...string) {
+	for i, m := range c.members.Members {
+		if slices.Contains(hosts, m.Name) {
+			c.members.Members[i].Healthy = false
+			c.Facts(m.Name).Put(fact.Key{Kind: fact.KindUnit, Name: etcdUnit},
+				fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "auto-restart", UnitFileState: "enabled", NRestarts: 3, Log: log})
+		}
+	}
+	if len(hosts) > 1 {
+		c.members = fact.EtcdMembers{}
+	}
+}
+
+func (c *etcdCase) wipe(hosts ...string) {
+	c.crash("", hosts...)
+	for _, host := range hosts {
+		c.Facts(host).Put(fact.Key{Kind: fact.KindFile, Name: memberPath}, fact.File{})
+		c.Facts(host).Put(fact.Key{Kind: fact.KindEtcdData, Name: memberPath + "/wal"}, fact.EtcdData{})
+	}
+}
+
+func (c *etcdCase) diff(p *Plan) *Delta {
+	c.Cluster = c.Cluster.With(fact.EtcdMembersKey, nil)
+	if c.members.Members != nil {
+		c.Cluster.Put(fact.EtcdMembersKey, c.members)
+	}
+	return p.Diff(c.Observed)
+}
+
+func newEtcdCase(w *world, p *Plan) *etcdCase {
+	c := &etcdCase{Observed: w.observe(p)}
+	c.members, _ = c.Cluster.EtcdMembers()
+	c.members.Revision = 600
+	c.condition("master-1", historyQuery, "snapshot "+testSnapshot, "counter 1 2 7")
+	c.counter("7")
+	return c
+}
+
+// containsInOrder expects the texts in this order, or an empty string if there are none.
+func containsInOrder(t *testing.T, got string, texts ...string) {
+	t.Helper()
+	if len(texts) == 0 && got != "" {
+		t.Errorf("unexpected: %s", got)
+	}
+	rest := got
+	for _, text := range texts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, text); !found {
+			t.Errorf("%q is missing or too early in: %s", text, got)
+			return
+		}
+	}
+}
+
+func problemsText(problems []Problem) (text string) {
+	for _, p := range problems {
+		text += p.Summary + " → " + p.Hint + "\n"
+	}
+	return text
+}
+
+func TestEtcdDataIsProtected(t *testing.T) {
+	inv := loadDraft(t, upgradable(36, 3))
+	w, p := living(t, inv), compileWith(t, inv, modelAuthority())
+	all := []string{"master-0", "master-1", "master-2"}
+	restore := "`kinstall restore /inventories/model.hcl " + testSnapshot + "`"
+	forget := func(c *etcdCase, hosts ...string) {
+		for _, host := range hosts {
+			clear(c.Facts(host).Host.State.Resources)
+		}
+	}
+	for name, tt := range map[string]struct {
+		change func(*etcdCase)
+		want   []string
+	}{
+		"healthy":                               {func(*etcdCase) {}, nil},
+		"a snapshot after the hosts were asked": {func(c *etcdCase) { c.counter("8") }, nil},
+		"snapshots of an earlier kinstall":      {func(c *etcdCase) { c.condition("master-1", historyQuery, "snapshot "+testSnapshot); c.counter("") }, nil},
+		"an accepted history":                   {func(c *etcdCase) { c.condition("master-1", historyQuery, "counter 9 2 7"); c.counter("") }, nil},
+		"a lagging member without a quorum":     {func(c *etcdCase) { c.members.Quorum, c.members.Revision = false, 1 }, nil},
+		"one member lost its data":              {func(c *etcdCase) { c.wipe("master-2") }, nil},
+
+		"a lower revision":   {func(c *etcdCase) { c.members.Revision = 499 }, []string{testSnapshot + " on master-1", "revision 499", restore, ".earlier-history` on master-1"}},
+		"a lower counter":    {func(c *etcdCase) { c.counter("6") }, []string{"emptied or rolled back", restore}},
+		"no counter":         {func(c *etcdCase) { c.counter("") }, []string{"emptied or rolled back", restore}},
+		"another cluster ID": {func(c *etcdCase) { c.condition("master-1", historyQuery, "snapshot "+testSnapshot, "counter 9 2 7") }, []string{"cluster ID 1, the snapshot has 9", restore}},
+		"an empty cluster beside the old data": {func(c *etcdCase) { c.counter(""); c.condition("master-0", etcdDataQuery, "moved /var/lib/etcd/old") },
+			[]string{"member.replaced && mv -T /var/lib/etcd/old /var/lib/etcd/member", restore}},
+
+		"all data moved aside": {func(c *etcdCase) {
+			c.wipe(all...)
+			c.condition("master-2", etcdDataQuery, "no-wal", "moved /var/lib/etcd/a b")
+		},
+			[]string{"on master-0, master-1 and master-2", "on master-2 `systemctl stop etcd && mv -T '/var/lib/etcd/a b' /var/lib/etcd/member", "on master-1", restore}},
+		"two members lost their data": {func(c *etcdCase) { c.wipe("master-0", "master-1") }, []string{"not mounted", "-from master-2", restore}},
+		"the others are only stopped": {func(c *etcdCase) { c.wipe("master-0"); c.crash("", "master-1", "master-2") }, []string{"start etcd on master-1 and master-2"}},
+		"only the logs are gone": {func(c *etcdCase) {
+			c.crash("", all...)
+			for _, host := range all {
+				c.condition(host, etcdDataQuery, "no-wal")
+			}
+		}, []string{"data is missing", restore}},
+		"two reinstalled hosts":            {func(c *etcdCase) { c.wipe("master-0", "master-2"); forget(c, "master-0", "master-2") }, []string{"on master-0 and master-2", "-from master-1"}},
+		"reinstalled hosts with snapshots": {func(c *etcdCase) { c.wipe(all...); forget(c, all...) }, []string{"snapshots of an earlier cluster on master-1", restore, ".earlier-history"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newEtcdCase(w, p)
+			tt.change(c)
+			d := c.diff(p)
+			problems := d.EtcdDataProblems()
+			containsInOrder(t, problemsText(problems), tt.want...)
+			if len(problems) > 0 && d.Problems[0] != problems[0] {
+				t.Errorf("the plan's first problem is %v", d.Problems[0])
+			}
+			restored := c.diff(p.Restore(resource.Snapshot{SHA256: "x", Revision: 500}))
+			containsInOrder(t, problemsText(restored.EtcdDataProblems()))
+			containsInOrder(t, restored.byStep()[NewStepID("master-1", EtcdUnit)].Step.Resource.(resource.Unit).BeforeStart, ".earlier-history")
+		})
+	}
+
+	t.Run("a stopped etcd is checked after its start", func(t *testing.T) {
+		c := newEtcdCase(w, p)
+		c.counter("6")
+		started := c.Cluster.With(fact.EtcdMembersKey, c.members)
+		c.crash("", all...)
+		d := c.diff(p)
+		if problems, checked := d.CheckEtcdHistory(started); !d.EtcdHistoryUnchecked() || !checked || len(problems) != 1 {
+			t.Errorf("unchecked: %t; after the start: %v, %t", d.EtcdHistoryUnchecked(), problems, checked)
+		}
+	})
+
+	t.Run("a host that becomes a member again keeps its old snapshots", func(t *testing.T) {
+		next := upgradable(36, 3)
+		next.members = append(slices.Clone(all), "worker-0")
+		p := compileWith(t, loadDraft(t, next), modelAuthority())
+		c := newEtcdCase(w, p)
+		c.condition("worker-0", historyQuery, "snapshot "+testSnapshot, "counter 9 9 9")
+		d := c.diff(p)
+		containsInOrder(t, problemsText(d.Problems))
+		containsInOrder(t, d.byStep()[NewStepID("worker-0", EtcdUnit)].Step.Resource.(resource.Unit).BeforeStart, ".earlier-history", etcdPermit)
+	})
+
+	const rolledBack = "panic: tocommit(30) is out of range [lastIndex(9)]"
+	for name, tt := range map[string]struct {
+		log   string
+		hosts []string
+		want  []string
+	}{
+		"with a quorum":     {rolledBack, all[:1], []string{"replace this member", "on master-0", "kinstall apply"}},
+		"one member intact": {rolledBack, all[:2], []string{"-from master-2", restore}},
+		"no member intact":  {rolledBack, all, []string{"no quorum", "which is on master-1", restore}},
+		"an unknown cause":  {"panic: something new", all[:1], []string{"if the member's data is damaged", "replace this member"}},
+		"a port is in use":  {`{"level":"fatal","error":"listen tcp 10.0.0.1:2380: bind: address already in use"}`, all[:1], []string{"port 2380"}},
+	} {
+		t.Run("a crash: "+name, func(t *testing.T) {
+			c := newEtcdCase(w, p)
+			c.crash(tt.log, tt.hosts...)
+			containsInOrder(t, c.diff(p).byStep()[NewStepID("master-0", EtcdUnit)].Change.Hint, tt.want...)
+		})
+	}
+}
+
+func touchFiles(t *testing.T, dir string, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		file := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestEtcdGuardAndDataScripts(t *testing.T) {
+	for name, tt := range map[string]struct {
+		files  []string
+		starts bool
+		want   string
+	}{
+		"data":                        {[]string{"etcd/member/wal/0.wal"}, true, ""},
+		"a permit":                    {[]string{"permit"}, true, "no-wal\n"},
+		"no directory":                {nil, false, "no-wal\n"},
+		"a database without its log":  {[]string{"etcd/member/snap/db", "etcd/member/wal/0.tmp"}, false, "no-wal\n"},
+		"member/ was renamed":         {[]string{"etcd/member.bak/wal/0.wal", "etcd/member.bak/wal/1.wal"}, false, "no-wal\nmoved /etcd/member.bak\n"},
+		"the directory was renamed":   {[]string{"etcd.old/member/wal/0.wal"}, false, "no-wal\nmoved /etcd.old/member\n"},
+		"data that kinstall replaced": {[]string{"etcd/member.before-1/wal/0.wal", "etcd/member.removed/wal/0.wal", "etcd/member.damaged-1/wal/0.wal"}, false, "no-wal\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "it's here")
+			touchFiles(t, dir, tt.files...)
+			guard := templates.New().Render(etcdGuardScript[1:], map[string]any{"Log": dir + "/etcd/member/wal", "Permit": dir + "/permit"})
+			if out, err := exec.Command("sh", "-c", string(guard)).CombinedOutput(); (err == nil) != tt.starts {
+				t.Errorf("the guard: %v: %s", err, out)
+			}
+			out, _ := exec.Command("sh", "-uc", etcdDataScript, "sh", dir+"/etcd").Output()
+			if diff := cmp.Diff(tt.want, strings.ReplaceAll(string(out), dir, "")); diff != "" {
+				t.Errorf("(-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+func TestHistoryScript(t *testing.T) {
+	inv := load(t, "lab")
+	inv.Backup.Directory = filepath.Join(t.TempDir(), "it's here")
+	expect := func(want string) {
+		t.Helper()
+		if out, _ := exec.Command("sh", "-uc", historyScript, "sh", inv.Backup.Directory).Output(); string(out) != want {
+			t.Errorf("got %q, want %q", out, want)
+		}
+	}
+	accept := func() {
+		t.Helper()
+		if out, err := exec.Command("sh", "-euc", "systemctl() { :; }\n"+acceptScript(inv)).CombinedOutput(); err != nil {
+			t.Errorf("%v: %s", err, out)
+		}
+	}
+	accept()
+	touchFiles(t, inv.Backup.Directory, "new.db")
+	expect("")
+	touchFiles(t, inv.Backup.Directory, "etcd-20270101T000000Z-r99.db", "etcd-20270102T000000Z-r100-before-members.db", "etcd-20270103T000000Z-r7.db")
+	expect("snapshot etcd-20270102T000000Z-r100-before-members.db\n")
+	accept()
+	expect("")
+	touchFiles(t, inv.Backup.Directory, "etcd-20270104T000000Z-r8.db")
+	expect("snapshot etcd-20270104T000000Z-r8.db\n")
+}

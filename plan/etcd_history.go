@@ -1,0 +1,222 @@
+package plan
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/templates"
+)
+
+// The cluster ID and the revision can't prove that a database contains a snapshot's data:
+// an empty cluster gets the same ID, and its revision catches up. backup.sh therefore
+// increments a counter in etcd for each snapshot, and records it beside the snapshots in
+// the file .history. A database with a lower counter was emptied or rolled back.
+//
+// Snapshots that are listed in the file .earlier-history belong to a history that was
+// abandoned on purpose. They are neither compared with the database nor deleted.
+const (
+	counterPrefix = "/kinstall/snapshots/" // followed by a member ID in decimal
+	historyQuery  = "etcd-history"
+)
+
+// historyScript prints "snapshot NAME" for the snapshot with the highest revision that is
+// not of an earlier history, and "counter CLUSTER MEMBER COUNT". It reads them in the
+// opposite order to that in which backup.sh writes them.
+const historyScript = `cd -- "$1" || exit
+printf '%s\n' etcd-[0-9]*Z-r[0-9]*.db | grep -v -F '*' |
+	if [ -s .earlier-history ]; then grep -v -x -F -f .earlier-history; else cat; fi |
+	sort -t r -k 2n | sed -n '$s/^/snapshot /p'
+sed 's/^/counter /' .history
+`
+
+// snapshotName matches the names that backup.sh gives, and captures the revision.
+var snapshotName = regexp.MustCompile(`^etcd-\d{8}T\d{6}Z-r(\d{1,18})(?:-before-[\w.+-]+)?\.db$`)
+
+// hostHistory is what the snapshots on one host say about etcd's database.
+type hostHistory struct {
+	host     string
+	snapshot string // file name
+	revision int64
+	// From the file .history. count is 0 if there is none, as with earlier versions of kinstall.
+	cluster, member uint64
+	count           int64
+}
+
+// histories returns the history of each member that has a snapshot to compare with.
+func histories(inv *inventory.Inventory, observed Observed) []hostHistory {
+	var all []hostHistory
+	for _, host := range inv.With(inventory.RoleEtcd) {
+		facts, _ := observed.Learnt(host.Name)
+		lines, _ := facts.Condition(historyQuery)
+		h := hostHistory{host: host.Name}
+		for _, line := range lines {
+			switch kind, value, _ := strings.Cut(line, " "); kind {
+			case "snapshot":
+				if match := snapshotName.FindStringSubmatch(value); match != nil {
+					h.snapshot = value
+					h.revision, _ = strconv.ParseInt(match[1], 10, 64) // the pattern limits its length
+				}
+			case "counter":
+				_, _ = fmt.Sscan(value, &h.cluster, &h.member, &h.count) // count stays 0 if the file is damaged
+			}
+		}
+		if h.snapshot != "" {
+			all = append(all, h)
+		}
+	}
+	return all
+}
+
+// HistoryQueries asks etcd for its snapshot counters if any host has recorded one.
+func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
+	for _, h := range histories(inv, observed) {
+		if h.count > 0 {
+			return []fact.Query{{Kind: fact.KindEtcd, Name: counterPrefix}}
+		}
+	}
+	return nil
+}
+
+// divergence says why the database does not continue the host's history, or returns "" if
+// it does. checked is false if the facts about the cluster are not enough to tell.
+func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
+	found, err := cluster.EtcdMembers()
+	switch {
+	case err != nil || !found.Quorum: // a member without a leader may lag
+		return "", false
+	case h.count > 0 && found.ClusterID != h.cluster:
+		return fmt.Sprintf("it has the cluster ID %x, the snapshot has %x", found.ClusterID, h.cluster), true
+	case found.Revision < h.revision:
+		return fmt.Sprintf("it is at revision %d, the snapshot at %d", found.Revision, h.revision), true
+	case h.count == 0:
+		return "", true
+	}
+	counters, err := cluster.Etcd(counterPrefix)
+	if err != nil {
+		return "", false
+	}
+	if count, _ := strconv.ParseInt(counters.Keys[fmt.Sprint(counterPrefix, h.member)], 10, 64); count < h.count {
+		return "it was emptied or rolled back after the snapshot was taken", true
+	}
+	return "", true
+}
+
+// CheckEtcdHistory reports a database that does not continue the history of the snapshots
+// on the hosts. cluster holds etcd's answers, which must be newer than those of the hosts.
+// checked is false if an answer is missing.
+func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked bool) {
+	if d.Plan.restores != nil {
+		return nil, true
+	}
+	inv := d.Plan.Inventory
+	var newest hostHistory
+	var cause string
+	var hosts []string
+	checked = true
+	for _, h := range histories(inv, d.Observed) {
+		if d.addsEtcdHost(h.host) {
+			continue // see prepareEtcdStart
+		}
+		why, ok := h.divergence(cluster)
+		checked = checked && ok
+		if why == "" {
+			continue
+		}
+		if hosts = append(hosts, h.host); h.revision >= newest.revision {
+			newest, cause = h, why
+		}
+	}
+	if len(hosts) == 0 {
+		return nil, checked
+	}
+	hint := d.restoreHint(newest.host, newest.snapshot) + ". To keep the current database instead, " + acceptHint(inv, hosts)
+	var members []string
+	for _, h := range inv.With(inventory.RoleEtcd) {
+		members = append(members, h.Name)
+	}
+	if back := d.moveBackHints(members); back != "" {
+		hint = back + ". Otherwise " + hint
+	}
+	return []Problem{{Cluster, fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), hint}}, true
+}
+
+// EtcdHistoryUnchecked reports whether the hosts have snapshots that the plan could not
+// compare with etcd's database.
+func (d *Delta) EtcdHistoryUnchecked() bool {
+	_, checked := d.CheckEtcdHistory(d.Observed.Cluster)
+	return !checked
+}
+
+// acceptCommand marks all snapshots on a host as those of an earlier history. Its argument
+// is the quoted backup directory.
+const acceptCommand = "cd %[1]s && ls etcd-*.db >.earlier-history"
+
+func acceptHint(inv *inventory.Inventory, hosts []string) string {
+	return fmt.Sprintf("run `"+acceptCommand+"` on %s", quoted(inv.Backup.Directory), enumerate(hosts))
+}
+
+// acceptScript is acceptCommand for a host that may have no snapshots. It also clears the
+// failure of a backup that refused to continue the earlier history.
+func acceptScript(inv *inventory.Inventory) string {
+	return fmt.Sprintf("if ls %[1]s/etcd-*.db >/dev/null 2>&1; then\n\t("+acceptCommand+" && sync .earlier-history .)\n\tsystemctl reset-failed %[2]s 2>/dev/null || true\nfi\n",
+		quoted(inv.Backup.Directory), backupService)
+}
+
+// newestSnapshot is the best snapshot to restore, or "" if no host that was reached has one.
+func (d *Delta) newestSnapshot() (host, name string) {
+	var revision int64
+	for _, h := range histories(d.Plan.Inventory, d.Observed) {
+		if h.revision >= revision {
+			host, name, revision = h.host, h.snapshot, h.revision
+		}
+	}
+	if name != "" {
+		return host, name
+	}
+	for _, h := range d.Plan.Inventory.With(inventory.RoleEtcd) { // those of earlier histories
+		facts, _ := d.Observed.Learnt(h.Name)
+		lines, _ := facts.Condition(backupQuery)
+		if found, _, _ := strings.Cut(strings.Join(lines, ""), " "); snapshotName.MatchString(found) && found > name {
+			host, name = h.Name, found
+		}
+	}
+	return host, name
+}
+
+// restoreHint gives the commands that restore a snapshot on a host, or any backup if name is "".
+func (d *Delta) restoreHint(host, name string) string {
+	inv := d.Plan.Inventory
+	h, ok := inv.Host(host)
+	if !ok {
+		return fmt.Sprintf("restore a backup with `kinstall restore %s BACKUP` (no snapshot was found on the members)", quoted(inv.Path))
+	}
+	login := h.SSH.Address
+	if login == "" {
+		login = h.Address.String()
+	}
+	if h.SSH.User != "" {
+		login = h.SSH.User + "@" + login
+	}
+	if h.SSH.Port != 0 && h.SSH.Port != 22 {
+		login = fmt.Sprintf("-p %d %s", h.SSH.Port, login)
+	}
+	if h.SSH.Become {
+		login += " sudo"
+	}
+	return fmt.Sprintf("restore the newest snapshot, which is on %s: `ssh %s cat %s >%s`, then `kinstall restore %s %[4]s`",
+		host, login, quoted(quoted(path.Join(inv.Backup.Directory, name))), name, quoted(inv.Path)) // quoted for both shells
+}
+
+// quoted quotes a word for a shell. A word with a line break becomes an empty word.
+func quoted(word string) string {
+	text, err := templates.ShellWord(word)
+	if err != nil {
+		return "''"
+	}
+	return text
+}

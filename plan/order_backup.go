@@ -1,0 +1,135 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/templates"
+)
+
+// backupFirst adds a snapshot of etcd before an upgrade, a rotation or a change of etcd's
+// members. If no snapshot can be taken, the plan lists a risk and continues: the change
+// may be the repair.
+//
+// It runs after postpone, so that a postponed change takes no snapshot.
+func (d *Delta) backupFirst() {
+	inv := d.Plan.Inventory
+	label, change := d.riskyChange()
+	if label == "" || d.Plan.restores != nil || len(inv.With(inventory.RoleEtcd)) == 0 {
+		return
+	}
+	host, why := d.backupHost()
+	if host == "" {
+		d.Risks = append(d.Risks, Problem{Cluster, "no snapshot of etcd is taken before " + change + ": " + why,
+			"make sure that you have a recent backup: `kinstall backup " + quoted(inv.Path) + "`"})
+		return
+	}
+	backup := resource.EtcdBackup{Directory: inv.Backup.Directory, Label: label, Before: change,
+		Script: string(templates.New().Render(backupScript[1:], backupSettings(inv)))}
+	snapshot := &Step{Host: host, Resource: backup, Block: blockBackup}
+	items := d.byStep()
+	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: etcdBackupCert}} {
+		// On a host that loses the role etcd, these are orphans, and are removed last.
+		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.has(host, needed.ID()) {
+			snapshot.After = sortedIDs(append(snapshot.After, id))
+		}
+	}
+	prerequisites := map[StepID]bool{}
+	for queue := slices.Clone(snapshot.After); len(queue) > 0; queue = queue[1:] {
+		if id := queue[0]; !prerequisites[id] && items[id] != nil {
+			prerequisites[id] = true
+			queue = append(queue, items[id].Step.After...)
+		}
+	}
+	for _, item := range d.Items {
+		if item.Change.Changes() && waitsForBackup(item.Step) && !prerequisites[item.Step.ID()] {
+			item.Step.After = sortedIDs(append(slices.Clone(item.Step.After), snapshot.ID()))
+		}
+	}
+	created, _ := backup.Diff(fact.Set{}) // it can't fail
+	d.Items = slices.Insert(d.Items, 0, Item{snapshot, &created})
+}
+
+// waitsForBackup selects the steps that change running services, keys or etcd's members.
+func waitsForBackup(s *Step) bool {
+	switch s.Resource.(type) {
+	case resource.AuthorityFile, resource.Certificate, resource.RotatedCertificate,
+		resource.EncryptionConfig, resource.EncryptionStage, resource.Rewrite,
+		resource.EtcdData, resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
+		return true
+	}
+	return s.Rollout != nil
+}
+
+// riskyChange names the change that needs a snapshot, for a file name and for people. Both
+// are "" if the delta has no such change. All applies of one change get the same label.
+func (d *Delta) riskyChange() (label, text string) {
+	var upgrades, encrypts, members bool
+	var rotated string
+	for _, item := range d.Items {
+		if !item.Change.Changes() {
+			continue
+		}
+		updated := item.Change.Action == resource.Update
+		switch r := item.Step.Resource.(type) {
+		case resource.Artifact, resource.StaticPod:
+			upgrades = upgrades || updated
+		case resource.Authority:
+			if r.Stage != "" {
+				rotated = r.Name
+			}
+		case resource.AuthorityFile: // also of a stage that was interrupted
+			record, _ := d.Observed.Facts(item.Step.Host).Host.State.Record(string(r.ID()))
+			if written := record.Files[r.Path]; updated && written != "" && written != r.SHA256 && r.Part != resource.PartVRRPPassword && slices.Contains(AuthorityNames(), r.Authority) {
+				rotated = r.Authority
+			}
+		case resource.EncryptionStage, resource.Rewrite, resource.EncryptionConfig:
+			encrypts = len(d.keys) > 0
+		case resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
+			members = true
+		}
+	}
+	if upgrades && d.Upgrade != nil {
+		if first := d.Upgrade.Software[0]; first.Name == kubernetesName || first.Name == "etcd" {
+			return strings.ToLower(first.Name) + "-" + first.To, "the upgrade"
+		}
+	}
+	switch {
+	case rotated != "":
+		return "rotation-" + rotated, "the rotation"
+	case encrypts:
+		return "encryption", "the change of encryption keys"
+	case members:
+		return "members", "the change of etcd's members"
+	}
+	return "", ""
+}
+
+// backupHost chooses the member that takes the snapshot, or says why none can. It does not
+// prefer the leader: a saved plan must stay valid after an election.
+func (d *Delta) backupHost() (host, whyNone string) {
+	inv := d.Plan.Inventory
+	if !inv.Backup.Enabled {
+		return "", "backups are turned off"
+	}
+	found, err := d.Observed.Cluster.EtcdMembers()
+	if err != nil || !found.Quorum {
+		return "", "etcd has no quorum"
+	}
+	certificate := resource.Certificate{Path: etcdBackupCert}.ID()
+	leaving := "" // a member that loses its role, for when no other one exists yet
+	for _, m := range found.Members {
+		o, planned := d.Observed.Hosts[m.Name]
+		switch {
+		case !m.Healthy || m.Learner || !planned || o.Err != nil || lacksLog(inv, o.Facts):
+		case d.Plan.has(m.Name, certificate):
+			return m.Name, ""
+		case o.Facts.Host.State.Resources[string(certificate)] != nil:
+			leaving = m.Name
+		}
+	}
+	return leaving, "the plan includes no healthy host with the role " + inventory.RoleEtcd
+}

@@ -1,0 +1,50 @@
+package status_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/status"
+)
+
+func TestEtcdData(t *testing.T) {
+	const snapshot = "etcd-20261221T032653Z-r51234.db"
+	crash := func(w *world, host, log string) {
+		w.unit(host, "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "auto-restart", UnitFileState: "enabled", Log: log})
+	}
+	for name, tt := range map[string]struct {
+		change     func(*world)
+		severity   status.Severity
+		text, hint string // of the first finding
+	}{
+		"an older database": {func(w *world) {
+			w.put("master-1", fact.KindCondition, "etcd-history", []string{"snapshot " + snapshot})
+			w.members.Revision = 300
+		}, status.Critical, "it is at revision 300, the snapshot at 51234", "kinstall restore production.hcl " + snapshot},
+		"unreadable counters": {func(w *world) {
+			w.put("master-1", fact.KindCondition, "etcd-history", []string{"snapshot " + snapshot, "counter 0 1 1"})
+			w.members.Revision = 60000
+		}, status.Warning, "unknown whether", "again"},
+		"one member crashes": {func(w *world) {
+			crash(w, "master-2", `{"level":"fatal","ts":"now","msg":"discovery failed","error":"walpb: crc mismatch","stacktrace":"go.etcd.io…`)
+			w.members.Members[1].Healthy = false
+		}, status.Error, "crashes: fatal: discovery failed: walpb: crc mismatch", "replace this member"},
+		"all members crash": {func(w *world) {
+			for _, m := range w.members.Members {
+				crash(w, m.Name, "starting\npanic: freepages: failed to get all reachable pages")
+			}
+			w.put("master-1", fact.KindCondition, "etcd-history", []string{"snapshot " + snapshot})
+			w.members = fact.EtcdMembers{}
+		}, status.Critical, "crashes: panic: freepages", "kinstall restore production.hcl " + snapshot},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			tt.change(w)
+			findings := status.New(w.delta(), w.failed).Findings
+			if len(findings) == 0 || findings[0].Severity != tt.severity || !strings.Contains(findings[0].Text, tt.text) || !strings.Contains(findings[0].Hint, tt.hint) {
+				t.Errorf("findings: %+v", findings)
+			}
+		})
+	}
+}

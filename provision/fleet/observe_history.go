@@ -1,0 +1,26 @@
+package fleet
+
+import (
+	"context"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// ObserveEtcd queries etcd again for its members and its snapshot counters. Answers that
+// etcd does not give are missing from the result.
+func (f *Fleet) ObserveEtcd(ctx context.Context, observed plan.Observed) fact.Set {
+	facts := fact.NewSet(fact.Host{})
+	f.observeMembers(ctx, facts, f.members(observed))
+	f.observeHistory(ctx, facts, observed)
+	return facts
+}
+
+// observeHistory adds etcd's snapshot counters. Call it after the hosts were observed: a
+// snapshot that is taken in between then only makes etcd look newer.
+func (f *Fleet) observeHistory(ctx context.Context, facts fact.Set, observed plan.Observed) {
+	if found, err := facts.EtcdMembers(); err == nil && found.Quorum {
+		// The plan reports a missing answer, see Delta.EtcdHistoryUnchecked.
+		_ = f.observeEtcd(ctx, facts, plan.HistoryQueries(f.Inventory, observed), f.members(observed))
+	}
+}
