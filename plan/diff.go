@@ -71,6 +71,8 @@ type Delta struct {
 	Risks []Problem
 	// Disruptions are the changes of settings that can do harm. Each is also one of Risks.
 	Disruptions []Disruption
+	// Health lists defects of the running cluster, and checks that could not run.
+	Health []HealthFinding
 	// Upgrade is the change of versions; nil where they stay.
 	Upgrade *Upgrade
 	// Leaving are the hosts that leave the inventory.
@@ -123,6 +125,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.judge()
 	delta.protectEtcdData()
 	delta.registerAgain()
+	delta.judgeHealth()
 	if p.restores == nil { // which restarts them
 		delta.verifyControllers()
 	}
@@ -225,6 +228,9 @@ func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
 	if c, ok := step.Resource.(resource.PKICopy); ok {
 		c.Latest = d.keyRecord
 		step.Resource = c
+	}
+	if change := d.diffDNSService(step); change != nil {
+		return Item{&step, change}, nil
 	}
 	change, err := step.Resource.Diff(facts)
 	if err != nil {

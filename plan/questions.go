@@ -16,7 +16,7 @@ func (p *Plan) Queries(host string) []fact.Query {
 	}
 	asked := fact.Merge(queries...)
 	if host == Cluster && len(asked) > 0 { // else nobody needs the API
-		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p))
+		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p), healthQueries(p.Inventory))
 	}
 	if host != Cluster || !p.limited || len(asked) == 0 {
 		return asked
@@ -35,7 +35,7 @@ func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 		historyQueries(p, h),
 		networkQueries(p, h), runtimeQueries(p.Inventory, h), conditionQueries(p, h), memberQueries(p, h),
 		settingQueries(p.Inventory, h),
-		encryptionQueries(h), nginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h),
+		encryptionQueries(h), nginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h), nodeHealthQueries(p.Inventory, h),
 		backupQueries(p.Inventory, h),
 	}
 }

@@ -26,6 +26,8 @@ const (
 
 var dnsDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}.ID()
 
+var usableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
+
 // usable adds the pods by which it is seen that pods can be used, and a gate that
 // waits for that: behind all that starts pods, carries their packets or resolves
 // their names.
@@ -151,6 +153,9 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		}
 	}
 	dns, dnsKnown := o.Cluster.Pods(DNSPods)
+	// No answer at an address that the Service does not have says nothing about the network.
+	service, _ := o.Cluster.DNSService()
+	served = served && !otherServiceRange(inv, service)
 	available := dnsKnown == nil && slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready })
 	for _, h := range inv.Nodes() {
 		if observation, asked := o.Hosts[h.Name]; !asked || observation.Err != nil {
@@ -186,7 +191,7 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 			say(droppedHint(inv), "pods there don't reach those on %s", strings.Join(unreached, ", "))
 		case served && view.API == fact.Silent:
 			say(droppedHint(inv), "pods there don't reach the API at its service address")
-		case served && available && view.DNS == fact.Silent:
+		case served && available && !service.Wrong && view.DNS == fact.Silent:
 			say(droppedHint(inv), "pods there get no answer from the name service")
 		case served && view.API == fact.Answers && view.Host == fact.Silent:
 			say(fmt.Sprintf("without a default route the service network needs one of its own: `ip route add %s dev %s`, and the same in the host's network configuration",

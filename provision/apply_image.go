@@ -30,6 +30,9 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 		return fact.Record{}, err
 	}
 	t.report("importing")
+	if t.item.Change.RepairsLayers() {
+		return t.imported(ctx, removeBrokenSnapshots+importScript(i, remote, names))
+	}
 	return t.imported(ctx, importScript(i, remote, names))
 }
 

@@ -21,6 +21,16 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	if t.item.Change.Action == resource.Verify { // the name service: a gate sees to it
 		return t.item.Change.Record, client.ReplaceCrashed(ctx, plan.DNSPods)
 	}
+	switch t.item.Change.Action {
+	case resource.Restart:
+		return t.item.Change.Record, client.Restart(ctx, []cluster.Workload{{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}}, t.report)
+	case resource.Replace: // only Service kube-dns
+		seen, err := t.facts().DNSService()
+		if err == nil {
+			err = client.RecreateDNSService(ctx, o, seen)
+		}
+		return t.item.Change.Record, stale(err)
+	}
 	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen(o)))
 }
 

@@ -148,6 +148,7 @@ func (e *Executor) Look(ctx context.Context, d *plan.Delta, checks []resource.Ch
 		ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 		defer cancel()
 		if err := (clusterChecks{Executor: e}).try(ctx, checks[i], anyProcesses, nil); err != nil {
+			err = e.markUnknown(checks[i], err)
 			mu.Lock()
 			defer mu.Unlock()
 			failed[checks[i]] = err

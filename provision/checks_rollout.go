@@ -69,7 +69,7 @@ func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before process
 	byHost := processesOf(r.After)
 	var now processes
 	waiting, crashes := backOff{}, turnCrashes
-	first := before.any
+	first := before.any || before.restarted
 	err := e.await(ctx, newWatch(e, kubeletsOf(byHost)).toleratingChanged(), report, func(ctx context.Context) error {
 		seen := processes{identity: map[resource.Process]string{}}
 		statuses := map[resource.Process]status{}

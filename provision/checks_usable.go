@@ -87,7 +87,10 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 	if err != nil {
 		return err
 	}
-	queries := plan.UsableQueries(p.Inventory)
+	if err := e.tryRepairedNodes(ctx, client); err != nil {
+		return err
+	}
+	queries := append(plan.UsableQueries(p.Inventory), plan.DNSServiceQueries(p.Inventory)...)
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}}
 	var hosts []inventory.Host
 	for _, name := range p.Hosts() {

@@ -25,6 +25,8 @@ type processes struct {
 	held     map[resource.Check]bool
 	any      bool // whichever run will do
 	reloaded bool // they go on running
+	// restarted is true if only the container of a static pod is replaced, and not the pod.
+	restarted bool
 }
 
 // started is what the state of a host remembers of a unit's process.
@@ -56,7 +58,7 @@ func (p processes) rollback(r plan.Rollout) plan.Rollout {
 // previous reports whether what a host says of a static pod is about the one
 // that was there before. The kubelet takes up another manifest in its own time.
 func (p processes) previous(process resource.Process, s status) bool {
-	return !p.any && s.pod != "" && s.pod == p.pod[process]
+	return !p.any && !p.restarted && s.pod != "" && s.pod == p.pod[process]
 }
 
 // anyProcesses stands for not having looked.

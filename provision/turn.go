@@ -47,6 +47,12 @@ func goesOn(member plan.Item) bool {
 	return unit && (member.Change.Action == resource.Reload || member.Change.Action == resource.Update)
 }
 
+// keepsPod reports whether a change restarts a static pod without changing its manifest.
+func keepsPod(member plan.Item) bool {
+	_, pod := member.Step.Resource.(resource.StaticPod)
+	return pod && member.Change.Action == resource.Restart
+}
+
 // ask waits until the others can do without the member, and its pods have gone
 // to other nodes where its rollout wants that.
 func (r *run) ask(t *turn) error {
@@ -74,7 +80,7 @@ func (r *run) changeMember(t *turn) error {
 		return untouchedError{err}
 	}
 	t.before = before
-	t.before.reloaded = goesOn(member)
+	t.before.reloaded, t.before.restarted = goesOn(member), keepsPod(member)
 	m, err := e.Fleet.Connect(r.work, host)
 	if err == nil {
 		err = keepFiles(r.work, m, t.node.turnPlan.Kept)
@@ -150,7 +156,7 @@ func (r *run) rollBack(t *turn) error {
 	}
 	before.reloaded = goesOn(member)
 	first, then := "", ""
-	if len(files) == 0 || !t.started {
+	if len(files) == 0 || !t.started || keepsPod(member) {
 		// Nothing that it was started with is changed: what is to be seen is that
 		// it works.
 		before = anyProcesses

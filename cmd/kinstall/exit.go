@@ -22,7 +22,7 @@ const (
 
 // exitCodes is the table as shown in the help.
 const exitCodes = `  0    no change, or success
-  1    error; a cluster that is not well (status)
+  1    error; a check could not run; the cluster is not healthy (status)
   2    changes are pending (plan -detailed-exitcode)
   3    the plan is stale: something moved since it was made
   4    some hosts are unreachable (not those left out by -skip-unreachable)

@@ -26,7 +26,7 @@ host or here. docs/reading-a-plan.md explains what is printed.`,
   # in CI: tell "nothing to do" (0), "would change something" (2) and trouble
   kinstall plan lab.hcl -detailed-exitcode`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with 2 when something would change"},
+			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with 2 when something would change, or the cluster is not healthy"},
 			formatFlag(),
 			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/plan-json.md)"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall apply (docs/reviews.md)"},
@@ -69,7 +69,9 @@ func (a *app) plan(c *cli.Context) error {
 		return silently(problemCode(s.delta))
 	case s.delta.Blocked():
 		return silently(exitUnreachable)
-	case c.Bool("detailed-exitcode") && s.delta.Summary().Changes()+len(s.delta.Later) > 0:
+	case s.delta.HealthUnknown() && s.delta.Summary().Changes()+len(s.delta.Later) == 0:
+		return silently(exitFailure)
+	case c.Bool("detailed-exitcode") && s.delta.Summary().Changes()+len(s.delta.Later)+len(s.delta.Health) > 0:
 		return silently(exitChanges)
 	}
 	return nil

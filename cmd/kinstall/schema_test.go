@@ -162,7 +162,7 @@ func words(of reflect.Type) *jsonschema.Schema {
 	case reflect.TypeFor[resource.Cause]():
 		all = []any{resource.Missing, resource.Intent, resource.Drift, resource.Follows, resource.Expiry, resource.Unknown}
 	case reflect.TypeFor[status.Severity]():
-		all = []any{status.Critical, status.Error, status.Warning}
+		all = []any{status.Critical, status.Error, status.Unknown, status.Warning}
 	default:
 		return nil
 	}

@@ -17,13 +17,14 @@ const watchInterval = 5 * time.Second
 func (a *app) statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", ArgsUsage: "FILE",
-		Usage: "tell how the cluster is, on one page",
+		Usage: "show the health of the cluster on one page",
 		Description: `
-Tell how the cluster is. The first line says that it is well, or what is worst;
-then come hosts, etcd, API servers, nodes, and which certificate ends next.
-Nothing is changed or locked. docs/status.md says what to do about what.
+Show the health of the cluster. The first line says "healthy" if a new pod would
+start, and shows the worst finding otherwise. A check that could not run is
+"unknown". Nothing is changed or locked. docs/status.md explains each finding.
 
-The exit code is 0 if all is well, 1 if not, and 4 if a host can't be reached.`,
+The exit code is 0 if the cluster is healthy, 1 if it is not or a check could
+not run, and 4 if a host can't be reached.`,
 		UsageText: `
   kinstall status lab.hcl
   kinstall status lab.hcl -watch

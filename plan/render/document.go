@@ -36,6 +36,9 @@ type Document struct {
 	Rollouts      []Rollout         `json:"rollouts"`          // of members that serve; empty on a first installation
 	Problems      []plan.Problem    `json:"problems"`
 	Addresses     []plan.AddressRow `json:"addresses"`
+	// Health lists defects of the running cluster, and checks that could not run.
+	// They don't block an apply.
+	Health []plan.HealthFinding `json:"health,omitempty"`
 	// Elsewhere are hosts that the plan names and is not for.
 	Elsewhere []Host `json:"elsewhere,omitempty"`
 	// Blocks are where the inventory's blocks that changes name stand, as FILE:LINE;
@@ -151,6 +154,7 @@ func NewDocument(d *plan.Delta) Document {
 		Phases:        d.Phases(),
 		Rollouts:      append([]Rollout{}, rolloutsOf(d)...),
 		Problems:      append([]plan.Problem{}, d.Problems...),
+		Health:        d.Health,
 		Addresses:     append([]plan.AddressRow{}, d.Plan.Addresses...),
 	}
 	if err := d.Observed.ClusterErr; err != nil {

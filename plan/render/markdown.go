@@ -107,7 +107,7 @@ func (m *markdown) head() []byte {
 		}
 	}
 	if e := m.doc.Cluster.Error; e != "" {
-		away = append(away, sentence("the cluster's API: "+e, m.doc.Cluster.Hint))
+		away = append(away, sentence(apiUnknown+e, m.doc.Cluster.Hint))
 	}
 	brief := &text{doc: m.doc}
 	for _, r := range m.doc.Risks {
@@ -132,6 +132,11 @@ func (m *markdown) head() []byte {
 		list("Left for later, as these can't be reached", away)
 	}
 	list("Risks", risks)
+	var health []string
+	for _, f := range m.doc.Health {
+		health = append(health, sentence(healthLine(f), f.Hint))
+	}
+	list("Health", health)
 	list("Rollout: each is seen to work before the next is touched, or put back", order)
 	return b.Bytes()
 }

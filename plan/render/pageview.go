@@ -358,7 +358,7 @@ func (m *pageMaker) notices() {
 		}
 	}
 	if e := m.doc.Cluster.Error; e != "" {
-		away = append(away, pageRemark{m.doc.title(plan.Cluster), "the API was not observed: " + cleanLines(e), cleanLines(m.doc.Cluster.Hint)})
+		away = append(away, pageRemark{m.doc.title(plan.Cluster), apiUnknown + cleanLines(e), cleanLines(m.doc.Cluster.Hint)})
 	}
 	for _, l := range m.doc.Later {
 		later = append(later, pageRemark{Clean(l.Host), Clean(string(l.Action) + " " + string(l.ID.Kind()) + " " + l.ID.Name() + ": " + l.Reason), ""})
@@ -375,6 +375,11 @@ func (m *pageMaker) notices() {
 		add("Left for later, as these can't be reached", false, away)
 	}
 	add("Changes left for later, too", false, later)
+	var health []pageRemark
+	for _, f := range m.doc.Health {
+		health = append(health, pageRemark{"cluster", cleanLines(healthLine(f)), cleanLines(f.Hint)})
+	}
+	add("Health", true, health)
 }
 
 func (m *pageMaker) risks() {

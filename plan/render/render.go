@@ -60,6 +60,8 @@ func Text(w io.Writer, doc Document, o Options) error {
 	if !risksFirst {
 		t.risks()
 	}
+	t.health()
+	t.health()
 	t.rollouts()
 	t.overview(sections)
 	for _, s := range sections {
@@ -95,7 +97,7 @@ func SummaryLine(doc Document) string {
 		if s.HostsUnchanged == 1 {
 			verb = "is"
 		}
-		line := fmt.Sprintf("No changes. %d of %s %s as planned", s.HostsUnchanged, count(s.Hosts, "host"), verb)
+		line := fmt.Sprintf("%s %d of %s %s as planned", noChanges(doc), s.HostsUnchanged, count(s.Hosts, "host"), verb)
 		if s.Unreachable > 0 {
 			line += fmt.Sprintf("; %s %s", count(s.Unreachable, "host"), away(doc))
 		}
@@ -245,7 +247,7 @@ func (doc *Document) host(name string) Host {
 func (t *text) section(s section) {
 	t.line(span{bold, "# " + t.doc.title(s.host)})
 	if s.host == plan.Cluster && t.doc.Cluster.Error != "" {
-		t.message("the API was not observed: " + t.doc.Cluster.Error)
+		t.message(apiUnknown + t.doc.Cluster.Error)
 		t.hint(t.doc.Cluster.Hint)
 	}
 	entries, more, host := t.repeated(s)

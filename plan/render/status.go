@@ -17,12 +17,12 @@ const (
 	mostHosts    = 16
 )
 
-// Status prints how a cluster is, as one page. Its first line says that it is well, or
-// what is worst; what else is wrong follows, and then how each part stands.
+// Status prints the health of a cluster as one page. The first line says "healthy", or
+// shows the worst finding. The other findings follow, and then the state of each part.
 func Status(w io.Writer, doc status.Document, o Options) error {
 	t := &text{options: o}
 	if doc.Well {
-		t.line(span{green, "well"}, span{plain, ": " + Clean(clusterLine(doc))})
+		t.line(span{green, "healthy"}, span{plain, ": " + Clean(clusterLine(doc))})
 	}
 	for _, f := range doc.Findings[:min(len(doc.Findings), mostFindings)] {
 		t.finding(f)
@@ -178,7 +178,7 @@ func (t *text) parts(doc status.Document) {
 			part("virtual address", fmt.Sprintf("%s, on %s", api.VirtualAddress, holders))
 		}
 	}
-	name := "ends next"
+	name := "expires next"
 	for _, e := range doc.Ends {
 		said := e.Name
 		if e.Host != "" {
@@ -192,7 +192,7 @@ func (t *text) parts(doc status.Document) {
 		changes = count(doc.Changes, "change")
 	}
 	if doc.Problems > 0 {
-		changes += ", " + count(doc.Problems, "problem") + " in the way"
+		changes += ", blocked by " + count(doc.Problems, "problem")
 	}
 	part("plan", changes)
 }
@@ -208,11 +208,16 @@ func backupLine(b status.Backups) string {
 }
 
 func readyOf(servers []status.Server) string {
-	ready := 0
+	ready, unknown := 0, 0
 	for _, s := range servers {
 		if s.Ready {
 			ready++
+		} else if s.Unknown {
+			unknown++
 		}
+	}
+	if unknown > 0 {
+		return fmt.Sprintf("%d unknown, %d of %d", unknown, ready, len(servers))
 	}
 	return fmt.Sprintf("%d of %d", ready, len(servers))
 }

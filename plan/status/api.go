@@ -29,6 +29,8 @@ type Server struct {
 	Host  string `json:"host"`
 	Ready bool   `json:"ready"`
 	Error string `json:"error,omitempty"`
+	// Unknown is true if the server could not be checked. Error says why.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 const apiServer = "kube-apiserver"
@@ -79,7 +81,7 @@ func (j *judge) api() {
 	}
 	ready := 0
 	for _, h := range j.inventory.Hosts {
-		away := Server{Host: h.Name, Error: "its host can't be reached"}
+		away := Server{Host: h.Name, Error: "its host can't be reached", Unknown: true}
 		if j.Unreachable[h.Name] != nil && h.Has(inventory.RoleMaster) {
 			api.Servers = append(api.Servers, away)
 		}
@@ -89,7 +91,7 @@ func (j *judge) api() {
 	}
 	for _, check := range checks {
 		err := j.failed[check]
-		server := Server{Host: check.Host, Ready: err == nil}
+		server := Server{Host: check.Host, Ready: err == nil, Unknown: isUnknown(err)}
 		if err != nil {
 			server.Error = strings.TrimPrefix(err.Error(), fmt.Sprintf("API server %s is not ready: ", check.Host))
 		}
@@ -98,27 +100,34 @@ func (j *judge) api() {
 			api.Error = server.Error
 		case check.Kind == resource.CheckEndpoint:
 			api.Balancers = append(api.Balancers, server)
-			if err != nil && ready > 0 {
+			if server.Unknown && ready > 0 {
+				j.find(Unknown, check.Host, because("could not check its load balancer", server.Error), hintOf(err))
+			} else if err != nil && ready > 0 {
 				j.find(Error, check.Host, because("its load balancer does not lead to the API", server.Error), hintOf(err))
 			}
 		default:
-			api.Servers = append(api.Servers, server)
 			if err == nil {
 				ready++
-				continue
+			} else if t, crashes := j.blame(check.Host, apiServer); crashes {
+				server.Unknown = false
+				j.find(Error, check.Host, because("its API server is not ready", t.text), t.hint)
+			} else if server.Unknown {
+				j.find(Unknown, check.Host, because("could not check its API server", server.Error), hintOf(err))
+			} else {
+				j.find(Error, check.Host, because("its API server is not ready", server.Error), hintOf(err))
 			}
-			cause, hint := server.Error, hintOf(err)
-			if t, ok := j.blame(check.Host, apiServer); ok {
-				cause, hint = t.text, t.hint
-			}
-			j.find(Error, check.Host, because("its API server is not ready", cause), hint)
+			api.Servers = append(api.Servers, server)
 		}
 	}
 	switch {
-	case len(checks) == 0:
-		j.find(Critical, "", "nothing is known of the API: no master can be asked", "")
+	case ready == 0 && slices.ContainsFunc(api.Servers, func(s Server) bool { return s.Unknown }):
+		if !slices.ContainsFunc(checks, func(c resource.Check) bool { return isUnknown(j.failed[c]) }) { // otherwise already reported
+			j.find(Unknown, "", "could not check the API: no running API server is on a host that can be reached", "")
+		}
 	case ready == 0:
 		j.find(Critical, "", "no API server is ready", "")
+	case isUnknown(j.failed[endpointCheck]):
+		j.find(Unknown, "", because("could not check the endpoint "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	case api.Error != "":
 		j.find(Critical, "", because("the API does not answer at "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	}

@@ -57,7 +57,7 @@ func (j *judge) etcd() {
 			healthy++
 			continue
 		}
-		if j.Unreachable[m.Name] != nil {
+		if j.Unreachable[m.Name] != nil || j.memberUnknown(m.Name) {
 			continue // that is told of the host
 		}
 		t, _ := j.blame(m.Name, etcdUnit)

@@ -21,12 +21,16 @@ func (j *judge) hosts() {
 			changes[item.Step.Host]++
 		}
 	}
+	unreachable := Error
+	if len(j.Unreachable) == len(j.Plan.Hosts()) {
+		unreachable = Unknown // the likely cause is the workstation's network
+	}
 	for _, name := range j.Plan.Hosts() {
 		h, _ := j.inventory.Host(name)
 		host := Host{Name: name, Address: h.Address.String(), Changes: changes[name]}
 		if err := j.Unreachable[name]; err != nil {
 			host.Error = because("can't be reached", err.Error(), name+": ")
-			j.find(Error, name, host.Error, hintOf(err))
+			j.find(unreachable, name, host.Error, hintOf(err))
 			j.doc.Hosts = append(j.doc.Hosts, host)
 			continue
 		}

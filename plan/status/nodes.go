@@ -42,6 +42,9 @@ func (j *judge) nodes() {
 			if slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return h.Name == host && h.Node != nil && h.Node.Trouble != "" }) {
 				continue // told above
 			}
+			if slices.Contains(j.LayerRepairs(), host) {
+				continue // the plan's findings have the cause
+			}
 			j.find(Error, host, u.Text, u.Hint)
 			continue
 		}

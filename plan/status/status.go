@@ -16,7 +16,7 @@ import (
 )
 
 // FormatVersion of the JSON document, to be read as that of a plan.
-const FormatVersion = "1.1"
+const FormatVersion = "1.2"
 
 // Document is how a cluster is, as readers see it. Text from hosts is in it as it came.
 type Document struct {
@@ -45,10 +45,11 @@ type Severity string
 const (
 	Critical Severity = "critical" // the cluster can't be used
 	Error    Severity = "error"    // something does not work, others do without it
+	Unknown  Severity = "unknown"  // a check could not run
 	Warning  Severity = "warning"  // it works, and may soon not
 )
 
-var severities = []Severity{Critical, Error, Warning}
+var severities = []Severity{Critical, Error, Unknown, Warning}
 
 // Finding is something that is wrong.
 type Finding struct {
@@ -129,9 +130,12 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	if len(d.Unreachable) == 0 && !slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return !h.New }) {
 		j.find(Critical, "", "nothing is installed yet", "`kinstall apply "+inv.Path+"` does that")
 	} else {
-		j.etcd()
+		if !j.etcdUnknown() {
+			j.etcd()
+		}
 		j.backups()
 		j.api()
+		j.health()
 		j.nodes()
 		j.addons()
 		j.otherPrograms()

@@ -38,10 +38,10 @@ var stories = []struct {
 	first  string
 	golden bool
 }{
-	{"well", func(*world) {}, "well: cluster production, Kubernetes 1.36.3, 6 hosts, 2026-12-21 09:26:53 UTC", true},
+	{"healthy", func(*world) {}, "healthy: cluster production, Kubernetes 1.36.3, 6 hosts, 2026-12-21 09:26:53 UTC", true},
 	{"idle policies", func(w *world) {
 		w.put(plan.Cluster, fact.KindNetworkPolicies, "", fact.NetworkPolicies{Count: 3, Namespaces: []string{"pay", "shop"}})
-	}, "well: cluster production, Kubernetes 1.36.3, 6 hosts, 2026-12-21 09:26:53 UTC", true},
+	}, "healthy: cluster production, Kubernetes 1.36.3, 6 hosts, 2026-12-21 09:26:53 UTC", true},
 	{"a member is down", func(w *world) {
 		w.members.Members[1].Healthy = false
 		w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "failed", UnitFileState: "enabled", Result: "exit-code", ExecMainCode: 1, ExecMainStatus: 2})
@@ -147,8 +147,8 @@ func TestStatus(t *testing.T) {
 			if lines[0] != s.first {
 				t.Errorf("the first line is\n%s\nwant\n%s\nof\n%s", lines[0], s.first, page.String())
 			}
-			if doc.Well != strings.HasPrefix(s.first, "well: ") || doc.Well != (len(doc.Findings) == 0) {
-				t.Errorf("well: %t, findings %v", doc.Well, doc.Findings)
+			if doc.Well != strings.HasPrefix(s.first, "healthy: ") || doc.Well != (len(doc.Findings) == 0) {
+				t.Errorf("healthy: %t, findings %v", doc.Well, doc.Findings)
 			}
 			for _, line := range lines {
 				if utf8.RuneCountInString(line) > 80 || strings.ContainsAny(line, "\x1b\r") {

@@ -79,6 +79,9 @@ func (i Instance) ready(ctx context.Context, check func(context.Context, []*x509
 	if response.StatusCode == http.StatusOK {
 		return nil
 	}
+	if response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden {
+		return fmt.Errorf("/readyz says %s: %w", response.Status, errNotAuthorized)
+	}
 	if missing := failedChecks(response.Body); missing != "" {
 		return fmt.Errorf("waiting for %s", missing)
 	}

@@ -45,6 +45,12 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 				return fact.Set{}, err
 			}
 			set.Put(q.Key(), found)
+		case fact.KindDNSService:
+			found, err := c.dnsService(ctx, q.Args)
+			if err != nil {
+				return fact.Set{}, fmt.Errorf("observe Service %s: %w", dnsServiceName, err)
+			}
+			set.Put(q.Key(), found)
 		case fact.KindNetworkPolicies:
 			found, err := c.networkPolicies(ctx)
 			if err != nil {

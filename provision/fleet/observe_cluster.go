@@ -56,14 +56,11 @@ func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []
 		return none, err
 	}
 	defer client.Close()
-	facts, err := client.Observe(ctx, queries)
+	facts, err := observeWithHealth(ctx, client, queries)
 	if errors.Is(err, cluster.ErrNoAPI) {
 		return none, nil
 	}
-	if err != nil {
-		return none, err
-	}
-	return facts, nil
+	return facts, err
 }
 
 // observeEtcd adds the answers to what is asked of etcd's content: keys, who may use
@@ -105,10 +102,13 @@ func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []stri
 	}
 	members, config, err := f.Etcd(ctx, hosts)
 	if err != nil {
+		facts.Put(fact.EtcdErrorKey, err.Error())
 		return
 	}
 	if found, err := cluster.EtcdMembers(ctx, members, config); err == nil {
 		facts.Put(fact.EtcdMembersKey, found)
+	} else if !errors.Is(err, cluster.ErrNoEtcd) {
+		facts.Put(fact.EtcdErrorKey, err.Error())
 	}
 }
 

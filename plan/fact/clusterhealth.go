@@ -1,0 +1,138 @@
+package fact
+
+import (
+	"regexp"
+	"time"
+)
+
+// Queries about the health of the cluster. The API servers answer them.
+const (
+	// KindHealth has no name. Its Args are the addresses of Service kube-dns,
+	// and are empty if kinstall does not manage the cluster DNS.
+	KindHealth Kind = "health"
+	// KindDNSService has no name. Its Args are the addresses that Service kube-dns must have.
+	KindDNSService Kind = "dnsservice"
+)
+
+// EtcdErrorKey holds, as a string, why etcd's member list could not be read. It is
+// not set if every member refused the connection: that is an answer.
+var EtcdErrorKey = Key{Kind: "etcderror"}
+
+// Health is the evidence for whether a new pod would start. It is empty for a
+// healthy cluster. All ages are measured with the API server's clock.
+type Health struct {
+	Webhooks    []BrokenWebhook
+	RBAC        []RBACDefect
+	Controllers []StalledController
+	Sandboxes   []SandboxFailure // at most one for each node
+	APIServices []UnavailableAPIService
+	// DNSDenied is the first permission that CoreDNS lacks: "list services".
+	DNSDenied string
+	// DNSRejected lists the CoreDNS pods whose credentials don't work.
+	DNSRejected []RejectedPod
+	// Denials are the messages with which admission denied a test pod on purpose.
+	Denials []string
+	// Unchecked lists the checks that could not run.
+	Unchecked []Unchecked
+}
+
+// BrokenWebhook is an admission webhook that fails closed and can't be called.
+type BrokenWebhook struct {
+	Kind          string // "ValidatingWebhookConfiguration" or "MutatingWebhookConfiguration"
+	Configuration string
+	Name          string
+	Resource      string // that can't be created: "pods"
+	Namespace     string // one of the affected namespaces
+	Service       string // "NAMESPACE/NAME"; empty if the webhook has a URL
+	Cause         string
+}
+
+// RBACDefect is a default role or binding that is missing, or no longer grants a permission.
+type RBACDefect struct {
+	Kind, Name string
+	// Denied is the permission that was lost: "create pods". It is empty if the object is missing.
+	Denied string
+	// Pinned is true if an API server would not restore the permission when it starts.
+	Pinned bool
+}
+
+// StalledController is a control-plane component that does not do its work.
+type StalledController struct {
+	Component string // "kube-scheduler" or "kube-controller-manager"
+	// Lease is true if the evidence is its leader election Lease, and not ignored work.
+	Lease bool
+	// Leader is the host name of the last leader, if known.
+	Leader   string
+	Evidence string
+}
+
+// SandboxFailure is a pod whose sandbox repeatedly could not be created, on a node
+// where no other pod has started since.
+type SandboxFailure struct {
+	Node, Namespace, Pod string
+	Message              string
+	Age                  time.Duration // of the last failure
+}
+
+// MissingLayers matches the errors of containerd and Docker about deleted image layers.
+var MissingLayers = regexp.MustCompile(`(?:io\.containerd\.snapshotter\.v1|/overlay2/)[^\n]*no such file or directory|failed to create snapshot: missing parent`)
+
+// UnavailableAPIService is an aggregated API that does not answer.
+type UnavailableAPIService struct {
+	Name    string
+	Service string // "NAMESPACE/NAME"
+	Message string
+}
+
+// RejectedPod is a pod that can't authenticate to the API.
+type RejectedPod struct {
+	Name, Node string
+	Message    string
+	Age        time.Duration // of the evidence
+}
+
+// Unchecked is a check that could not run.
+type Unchecked struct {
+	What, Why string
+	// Nodes are set if the check depends on the kubelets of these nodes.
+	Nodes []string
+}
+
+// DNSService describes Service kube-dns, and whether it can get the wanted addresses.
+type DNSService struct {
+	Exists    bool
+	Addresses []string
+	Wanted    []string // the Args of the query
+	// Wrong is true if the Service is missing or has another address than the wanted one.
+	// The remaining fields are only set in that case.
+	Wrong bool
+	// APIAddress is the address of Service kubernetes, the first one of the real service range.
+	APIAddress string
+	// Holder is the Service that has a wanted address: "NAMESPACE/NAME".
+	Holder string
+	// Refused is why the API server would not assign a wanted address.
+	Refused string
+}
+
+// UnknownError marks the error of a check that could not run. It says nothing
+// about the health of the component.
+type UnknownError struct{ Err error }
+
+func (e *UnknownError) Error() string { return e.Err.Error() }
+func (e *UnknownError) Unwrap() error { return e.Err }
+
+// Health returns the evidence for whether a new pod would start.
+func (s Set) Health() (Health, error) { return get[Health](s.answers, KindHealth, "") }
+
+// DNSService returns the state of Service kube-dns.
+func (s Set) DNSService() (DNSService, error) { return get[DNSService](s.answers, KindDNSService, "") }
+
+// EtcdError returns why etcd's member list could not be read, or "" if it was read,
+// or if all members refused the connection.
+func (s Set) EtcdError() string {
+	if s.Has(EtcdMembersKey) {
+		return ""
+	}
+	text, _ := s.Answer(EtcdErrorKey).(string)
+	return text
+}

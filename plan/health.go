@@ -1,0 +1,121 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// HealthFinding is a defect of the running cluster, or a check that could not run.
+// Unlike a Problem it does not block an apply, which may be what fixes it.
+type HealthFinding struct {
+	Host    string `json:"host"` // or "(cluster)"
+	Summary string `json:"summary"`
+	Hint    string `json:"hint,omitempty"`
+	// Unknown is true if the check could not run. The summary says why.
+	Unknown bool `json:"unknown,omitempty"`
+	// Repair is the step of this plan that repairs the defect, if there is one.
+	Repair StepID `json:"repair,omitempty"`
+}
+
+// HealthUnknown reports whether a check of the cluster could not run.
+func (d *Delta) HealthUnknown() bool {
+	return d.Observed.ClusterErr != nil || slices.ContainsFunc(d.Health, func(f HealthFinding) bool { return f.Unknown })
+}
+
+// healthQueries ask the API whether a new pod would start.
+func healthQueries(inv *inventory.Inventory) []fact.Query {
+	if !inv.Kubernetes() {
+		return nil
+	}
+	return append(DNSServiceQueries(inv), fact.Query{Kind: fact.KindHealth, Args: dnsAddresses(inv)})
+}
+
+// healthJudge turns evidence into findings, and adds the repairs that are safe to a delta.
+type healthJudge struct {
+	*Delta
+	found fact.Health
+	items map[StepID]*Item // see item
+}
+
+// judgeHealth must run after the steps were compared, because repairs modify unchanged steps.
+func (d *Delta) judgeHealth() {
+	j := &healthJudge{Delta: d}
+	j.found, _ = d.Observed.Cluster.Health() // empty if no API server answers
+	j.webhooks()
+	j.defaultRBAC()
+	j.controllers()
+	j.nodes()
+	j.dnsService()
+	j.coreDNS()
+	for _, api := range j.found.APIServices {
+		j.report(Cluster, fmt.Sprintf("APIService %s is unavailable, which breaks API discovery and the deletion of namespaces: %s", api.Name, api.Message),
+			fmt.Sprintf("fix the pods behind its Service: %s. If the extension was uninstalled, remove the registration, and its API with it: `kubectl delete apiservice %s`", describeService(api.Service), api.Name))
+	}
+	for _, u := range j.found.Unchecked {
+		// The plan already lists unreachable hosts.
+		if len(u.Nodes) == 0 || slices.ContainsFunc(u.Nodes, func(node string) bool { return d.Unreachable[node] == nil }) {
+			j.unknown(Cluster, u.What, u.Why, "fix the cause and run the command again")
+		}
+	}
+	if why := d.Observed.Cluster.EtcdError(); why != "" && !d.EtcdStopped() {
+		j.unknown(Cluster, "etcd", why, "kinstall connects to etcd through SSH, with a certificate from the etcd CA in pki/; `journalctl -u etcd` on a member shows rejected connections")
+	}
+}
+
+func (j *healthJudge) report(host, summary, hint string) {
+	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: hint})
+}
+
+// reportRepair reports a defect that a step repairs. The action completes "kinstall apply …".
+func (j *healthJudge) reportRepair(host, summary string, step *Item, action string) {
+	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID()})
+}
+
+func (j *healthJudge) unknown(host, what, why, hint string) {
+	j.Health = append(j.Health, HealthFinding{Host: host, Summary: "could not check " + what + ": " + why, Hint: hint, Unknown: true})
+}
+
+// item returns a step of the delta, or nil. The index is large, so a healthy cluster never builds it.
+func (j *healthJudge) item(id StepID) *Item {
+	if j.items == nil {
+		j.items = j.byStep()
+	}
+	return j.items[id]
+}
+
+// mayRestart is false during a rotation, which advances only when a plan has no other
+// changes: a restart that does not help would be repeated forever.
+func (j *healthJudge) mayRestart() bool { return j.Plan.rotates == "" }
+
+func (j *healthJudge) webhooks() {
+	for _, w := range j.found.Webhooks {
+		object := strings.ToLower(w.Kind) + " " + w.Configuration
+		hint := fmt.Sprintf("fix the webhook's server: `kubectl describe %s` shows its URL", object)
+		if w.Service != "" {
+			hint = "fix the pods behind the webhook's Service: " + describeService(w.Service)
+		}
+		j.report(Cluster, fmt.Sprintf("%s can't be created, for example in namespace %s: webhook %s of %s %s fails: %s", w.Resource, w.Namespace, w.Name, w.Kind, w.Configuration, w.Cause),
+			fmt.Sprintf("%s. To skip the webhook's checks until then, set failurePolicy to Ignore: `kubectl edit %s`", hint, object))
+	}
+}
+
+// describeService returns the command that shows the endpoints of a Service ("NAMESPACE/NAME").
+func describeService(service string) string {
+	namespace, name, _ := strings.Cut(service, "/")
+	return fmt.Sprintf("`kubectl -n %s describe service %s`", namespace, name)
+}
+
+// EtcdStopped reports whether the hosts show that too few members run for a quorum.
+func (d *Delta) EtcdStopped() bool {
+	members, stopped := d.Plan.Inventory.With(inventory.RoleEtcd), 0
+	for _, h := range members {
+		if unit, err := d.Observed.Facts(h.Name).Unit(etcdUnit); err == nil && (!unit.Running() || unit.Trouble() != "") {
+			stopped++
+		}
+	}
+	return stopped > (len(members)-1)/2
+}

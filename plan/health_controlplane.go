@@ -1,0 +1,146 @@
+package plan
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// leaderElection is how long the control plane may need after a start to elect its
+// leaders. A new process waits 15 seconds before it takes over an old Lease.
+const leaderElection = 45 * time.Second
+
+// defaultRBAC repairs default roles and bindings by restarting one API server. An API
+// server reconciles them when it starts, and only it knows the rules of its version.
+func (j *healthJudge) defaultRBAC() {
+	var defects []string
+	for _, d := range j.found.RBAC {
+		switch {
+		case d.Pinned:
+			j.report(Cluster, fmt.Sprintf("the control plane lacks a permission: %s may not %s, and an API server would not restore that", d.Name, d.Denied),
+				fmt.Sprintf("check your authorizers, or allow the API server to restore the role and then apply: `kubectl annotate --overwrite clusterrole,clusterrolebinding %s rbac.authorization.kubernetes.io/autoupdate=true`", d.Name))
+		case d.Denied != "":
+			defects = append(defects, fmt.Sprintf("ClusterRole or ClusterRoleBinding %s no longer grants %q", d.Name, d.Denied))
+		default:
+			defects = append(defects, fmt.Sprintf("%s %s is missing", d.Kind, d.Name))
+		}
+	}
+	if len(defects) == 0 {
+		return
+	}
+	const shown = 3
+	if more := len(defects) - shown; more > 1 {
+		defects = append(defects[:shown], fmt.Sprintf("%d more", more))
+	}
+	summary := "the default RBAC that Kubernetes components depend on is incomplete: " + enumerate(defects)
+	const action = "restarts an API server, which restores the default roles and bindings"
+	servers := j.staticPods(apiServerPod)
+	if i := slices.IndexFunc(servers, func(item *Item) bool { return item.Change.Changes() && item.Change.Action != resource.Verify }); i >= 0 {
+		j.reportRepair(Cluster, summary, servers[i], action)
+		return
+	}
+	for _, server := range servers {
+		if j.restartPod(server, apiServerPod, "restart: it restores the default RBAC roles and bindings when it starts") {
+			j.reportRepair(Cluster, summary, server, action)
+			return
+		}
+	}
+	j.report(Cluster, summary, "restart an API server, which restores the default roles and bindings: `pkill kube-apiserver` on a control-plane node")
+}
+
+// controllers reports a controller manager or scheduler that runs but does not act.
+func (j *healthJudge) controllers() {
+	if len(j.found.RBAC) > 0 {
+		return // that is the likely cause, and it is reported
+	}
+	inv := j.Plan.Inventory
+	args := map[string]map[string]string{controllerPod: inv.ControllerManager.Args, schedulerPod: inv.Scheduler.Args}
+	reported := map[string]bool{}
+	for _, c := range j.found.Controllers {
+		uptime, runs := j.uptime(c.Component)
+		if !runs || uptime < leaderElection || reported[c.Component] || c.Lease && !usesDefaultLease(args[c.Component]) {
+			continue // the step of a component that does not run reports that
+		}
+		reported[c.Component] = true
+		summary := fmt.Sprintf("%s runs but does not act: %s", c.Component, c.Evidence)
+		logs := fmt.Sprintf("`kubectl -n kube-system logs -l component=%s --tail 50`", c.Component)
+		if item := j.lastLeader(c); c.Lease && item != nil && j.restartPod(item, c.Component, "restart: it does not renew its Lease") {
+			j.reportRepair(Cluster, summary, item, "restarts it on "+item.Step.Host+". To find the cause first: "+logs)
+			continue
+		}
+		j.report(Cluster, summary, "check its args in the inventory, and its log: "+logs)
+	}
+}
+
+// usesDefaultLease reports whether a component with these flags holds the Lease that is named after it.
+func usesDefaultLease(args map[string]string) bool {
+	if elects, err := strconv.ParseBool(args["leader-elect"]); err == nil && !elects {
+		return false
+	}
+	return args["leader-elect-resource-name"]+args["leader-elect-resource-namespace"]+args["config"] == ""
+}
+
+// lastLeader returns the instance that last held the Lease, or else the first instance.
+func (j *healthJudge) lastLeader(c fact.StalledController) *Item {
+	instances := j.staticPods(c.Component)
+	if len(instances) == 0 {
+		return nil
+	}
+	return instances[max(0, slices.IndexFunc(instances, func(item *Item) bool {
+		return strings.EqualFold(j.Observed.Facts(item.Step.Host).Host.Hostname, c.Leader)
+	}))]
+}
+
+// staticPods returns the steps of a control-plane component on the hosts that were reached.
+func (j *healthJudge) staticPods(name string) []*Item {
+	var items []*Item
+	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {
+		if item := j.item(NewStepID(h.Name, podID(name))); item != nil {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// restartPod makes an unchanged static pod restart, and reports whether it could.
+func (j *healthJudge) restartPod(item *Item, name, reason string) bool {
+	pod, err := j.Observed.Facts(item.Step.Host).Pod(name)
+	if err != nil || !pod.Running || item.Change.Action != resource.NoOp || !j.mayRestart() {
+		return false
+	}
+	item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(pod.PID)
+	item.Change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: reason}}
+	return true
+}
+
+// uptime returns the time since the last start of an instance of the component, of an
+// API server, or of an etcd member. It also reports whether the component runs anywhere.
+func (j *healthJudge) uptime(component string) (uptime time.Duration, runs bool) {
+	uptime = math.MaxInt64
+	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {
+		for _, name := range []string{apiServerPod, component} {
+			if pod, err := j.Observed.Facts(h.Name).Pod(name); err == nil && pod.Running {
+				uptime, runs = min(uptime, pod.Age), runs || name == component
+			}
+		}
+	}
+	for _, h := range j.Plan.Inventory.With(inventory.RoleEtcd) {
+		uptime = min(uptime, j.unitUptime(h.Name, etcdUnit))
+	}
+	return uptime, runs
+}
+
+// unitUptime returns the time since a unit started, or the longest duration if it does not run.
+func (j *healthJudge) unitUptime(host, name string) time.Duration {
+	if unit, err := j.Observed.Facts(host).Unit(name); err == nil && unit.Running() {
+		return unit.Age
+	}
+	return math.MaxInt64
+}

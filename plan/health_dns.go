@@ -1,0 +1,164 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+var (
+	dnsServiceID = resource.Object{APIVersion: "v1", Kind: "Service", Namespace: "kube-system", Name: "kube-dns"}.ID()
+	dnsBindingID = resource.Object{APIVersion: "rbac.authorization.k8s.io/v1", Kind: "ClusterRoleBinding", Name: "system:coredns"}.ID()
+	dnsRoleID    = resource.Object{APIVersion: "rbac.authorization.k8s.io/v1", Kind: "ClusterRole", Name: "system:coredns"}.ID()
+)
+
+// dnsAddresses returns the addresses of Service kube-dns, or nil if kinstall does not manage it.
+func dnsAddresses(inv *inventory.Inventory) []string {
+	if inv.DNS.Kind != dnsCoreDNS {
+		return nil
+	}
+	first, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // Compile has checked the size
+	if !inv.DualStack() {
+		return []string{first.String()}
+	}
+	second, _ := nthAddress(inv.Cluster.ServiceCIDRv6, dnsIndex)
+	return []string{first.String(), second.String()}
+}
+
+// DNSServiceQueries returns the query about Service kube-dns, if kinstall manages it.
+func DNSServiceQueries(inv *inventory.Inventory) []fact.Query {
+	if addresses := dnsAddresses(inv); addresses != nil {
+		return []fact.Query{{Kind: fact.KindDNSService, Args: addresses}}
+	}
+	return nil
+}
+
+// otherServiceRange reports whether the cluster's service range is not the inventory's.
+func otherServiceRange(inv *inventory.Inventory, found fact.DNSService) bool {
+	api, _ := nthAddress(inv.Cluster.ServiceCIDR, apiIndex)
+	return found.APIAddress != "" && found.APIAddress != api.String()
+}
+
+// diffDNSService replaces the ordinary comparison if Service kube-dns has the wrong
+// address, which no update can change. It returns nil for every other step.
+func (d *Delta) diffDNSService(step Step) *resource.Change {
+	object, ok := step.Resource.(resource.Object)
+	if !ok || object.Addon || object.ID() != dnsServiceID {
+		return nil
+	}
+	found, err := d.Observed.Cluster.DNSService()
+	if err != nil || !found.Wrong {
+		return nil
+	}
+	inv := d.Plan.Inventory
+	change := &resource.Change{Action: resource.NoOp, Record: object.Remembered()}
+	switch {
+	case otherServiceRange(inv, found):
+		d.Problems = append(d.Problems, Problem{Cluster,
+			fmt.Sprintf("Service kube-dns can't get the address %s: service_cidr is %s, but the cluster's service range begins with %s", dnsAddresses(inv)[0], inv.Cluster.ServiceCIDR, found.APIAddress),
+			"set service_cidr back to the range that `kubectl get servicecidr` shows. Keep the Service: without it, pods have no DNS"})
+	case found.Holder != "" || found.Refused != "": // dnsService reports this
+	case !found.Exists:
+		return nil
+	default:
+		change.Action = resource.Replace
+		change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: "has the wrong address; it is deleted and recreated, because an address can't be changed"}}
+		change.Fields = []resource.Field{{Name: "clusterIP", Before: strings.Join(found.Addresses, ", "), After: strings.Join(dnsAddresses(inv), ", ")}}
+	}
+	return change
+}
+
+// dnsService reports a Service kube-dns that does not lead pods to CoreDNS.
+func (j *healthJudge) dnsService() {
+	found, err := j.Observed.Cluster.DNSService()
+	if err != nil {
+		return
+	}
+	inv, step := j.Plan.Inventory, NewStepID(Cluster, dnsServiceID)
+	if !found.Wrong {
+		object, _ := j.Observed.Cluster.Object(dnsServiceID.Name())
+		rerouted := slices.ContainsFunc(slices.Collect(maps.Keys(object.Differences)), func(path string) bool {
+			return strings.HasPrefix(path, "spec.selector") || strings.HasPrefix(path, "spec.ports")
+		})
+		if rerouted && j.drifted(step) {
+			j.reportRepair(Cluster, "cluster DNS may fail: the selector or the ports of Service kube-system/kube-dns were changed", j.item(step), "restores them")
+		}
+		return
+	}
+	wanted := enumerate(dnsAddresses(inv))
+	summary := fmt.Sprintf("cluster DNS is down: pods send their queries to %s, but Service kube-system/kube-dns ", wanted)
+	switch {
+	case !found.Exists:
+		summary += "does not exist"
+	case len(found.Addresses) == 0:
+		summary += "has no address"
+	default:
+		summary += "has the address " + enumerate(found.Addresses)
+	}
+	switch item := j.item(step); {
+	case otherServiceRange(inv, found):
+		j.unknown(Cluster, "cluster DNS and Service addresses", fmt.Sprintf("service_cidr in the inventory is %s, but Service kubernetes has the address %s", inv.Cluster.ServiceCIDR, found.APIAddress),
+			"set service_cidr back to the range that `kubectl get servicecidr` shows")
+	case found.Holder != "":
+		namespace, name, _ := strings.Cut(found.Holder, "/")
+		j.report(Cluster, summary+", and Service "+found.Holder+" has taken the address",
+			fmt.Sprintf("recreate that Service with another address, then apply. `kubectl -n %s get service %s -o yaml` saves its definition; its clients lose the old address", namespace, name))
+	case found.Refused != "":
+		j.report(Cluster, summary, "kinstall can't recreate the Service until the API server accepts the address: "+found.Refused)
+	case item != nil:
+		j.reportRepair(Cluster, summary, item, "recreates the Service with its address")
+	}
+}
+
+// drifted reports whether a step undoes a change that was made on the cluster.
+func (j *healthJudge) drifted(step StepID) bool {
+	item := j.item(step)
+	return item != nil && slices.ContainsFunc(item.Change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Drift })
+}
+
+// coreDNS reports a CoreDNS that can't read the API.
+func (j *healthJudge) coreDNS() {
+	const summary = "CoreDNS can't read the API, so new Services don't resolve: "
+	if j.found.DNSDenied != "" {
+		denied := summary + "its ServiceAccount may not " + j.found.DNSDenied
+		if item := j.firstChanged(dnsRoleID, dnsBindingID); item != nil {
+			j.reportRepair(Cluster, denied, item, "restores ClusterRole and ClusterRoleBinding system:coredns")
+		} else {
+			j.report(Cluster, denied, "check your authorizers: `kubectl auth can-i -A "+j.found.DNSDenied+" --as system:serviceaccount:kube-system:coredns` shows the reason")
+		}
+	}
+	// A restart of the API server, or of the kubelet, which issues new tokens, may have fixed it.
+	i := slices.IndexFunc(j.found.DNSRejected, func(pod fact.RejectedPod) bool {
+		uptime, _ := j.uptime(apiServerPod)
+		return pod.Age <= min(uptime, j.unitUptime(pod.Node, KubeletUnit))
+	})
+	if i < 0 {
+		return
+	}
+	rejected := fmt.Sprintf("%spod %s: %s", summary, j.found.DNSRejected[i].Name, j.found.DNSRejected[i].Message)
+	// A rolling restart stops one pod first, so it is only safe if a new pod would start.
+	podsStart := len(j.found.Webhooks)+len(j.found.RBAC)+len(j.found.Controllers)+len(j.found.Sandboxes)+len(j.LayerRepairs()) == 0
+	item := j.item(NewStepID(Cluster, dnsDeployment))
+	if item == nil || item.Change.Action != resource.NoOp || !podsStart || !j.mayRestart() {
+		j.report(Cluster, rejected, "when new pods can start, restart CoreDNS to give it new credentials: `kubectl -n kube-system rollout restart deployment coredns`")
+		return
+	}
+	item.Change.Action = resource.Restart
+	item.Change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: "restart: its pods need new credentials for the API"}}
+	j.reportRepair(Cluster, rejected, item, "restarts CoreDNS, which gives it new credentials")
+}
+
+// firstChanged returns the first of these objects that the delta changes, or nil.
+func (j *healthJudge) firstChanged(objects ...resource.ID) *Item {
+	for _, id := range objects {
+		if item := j.item(NewStepID(Cluster, id)); item != nil && item.Change.Changes() {
+			return item
+		}
+	}
+	return nil
+}

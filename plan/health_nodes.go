@@ -1,0 +1,124 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Names of the host queries of this file.
+const (
+	layersQuery       = "image-layers"
+	podViewToolsQuery = "pod-view-tools"
+)
+
+// missingLayersScript prints "COUNT DIRECTORY" if containerd lists more snapshots than
+// it has directories, and "unknown" if containerd does not answer. Each snapshot has one
+// directory. The script counts three times, because a container may start or stop
+// between the two counts.
+const missingLayersScript = `installed && [ -S /run/containerd/containerd.sock ] || exit
+plugin=$(timeout 10 ctr plugins ls -d id==overlayfs) || { echo unknown; exit; }
+case $plugin in *Error:*) exit ;; esac
+root=$(printf '%s\n' "$plugin" | sed -n 's/^[[:space:]]*root[[:space:]]*//p')
+[ -n "$root" ] || exit
+missing=0
+for _ in 1 2 3; do
+	listed=$(timeout 10 ctr -n k8s.io snapshots --snapshotter overlayfs ls) || { echo unknown; exit; }
+	set -- "$root"/snapshots/[0-9]*/fs
+	[ -d "$1" ] || set --
+	missing=$(($(printf '%s\n' "$listed" | wc -l) - 1 - $#))
+	[ "$missing" -gt 0 ] || exit
+done
+echo "$missing $root/snapshots"
+`
+
+// missingToolsScript prints the commands that the probe's pod_view needs and the host lacks.
+const missingToolsScript = `installed || exit
+for tool in bash nsenter; do has "$tool" || echo "$tool"; done
+`
+
+// nodeHealthQueries ask a node what the API can't know.
+func nodeHealthQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
+	if !h.IsNode() {
+		return nil
+	}
+	queries := []fact.Query{{Kind: fact.KindCondition, Name: podViewToolsQuery, Script: missingToolsScript}}
+	if inv.Runtime.Kind == inventory.RuntimeContainerd {
+		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: layersQuery, Script: missingLayersScript})
+	}
+	return queries
+}
+
+// nodes reports the nodes on which a new pod would not start.
+func (j *healthJudge) nodes() {
+	inv := j.Plan.Inventory
+	for _, host := range j.Plan.look().hosts {
+		facts := j.Observed.Facts(host)
+		if tools, _ := facts.Condition(podViewToolsQuery); len(tools) > 0 {
+			j.unknown(host, "the pod network", "the host has no "+enumerate(tools), "install the packages bash and util-linux")
+		}
+		if lines, _ := facts.Condition(layersQuery); len(lines) > 0 {
+			j.missingLayers(host, lines[0])
+		}
+	}
+	if len(j.found.Sandboxes) == 0 {
+		return
+	}
+	unusable, runtime := j.Plan.Unusable(j.Observed), runtimeOf(inv)
+	for _, s := range j.found.Sandboxes {
+		step := NewStepID(Cluster, resource.Node{Name: s.Node}.ID())
+		node, err := j.Observed.Cluster.Node(s.Node)
+		switch {
+		case err != nil || !node.Ready: // not in the inventory, or reported as NotReady
+		case s.Age > min(j.unitUptime(s.Node, KubeletUnit), j.unitUptime(s.Node, runtime.criUnit)): // before a restart or reboot
+		case slices.ContainsFunc(unusable, func(u Unusable) bool { return u.Step == step }):
+		case slices.Contains(j.LayerRepairs(), s.Node):
+		default:
+			hint := fmt.Sprintf("`journalctl -u kubelet -u %s` on the node shows more", runtime.criUnit)
+			// A missing file is usually a consequence: the runtime's log, if runc failed early.
+			if cause := fact.Hint(s.Message); cause != "" && !strings.HasSuffix(cause, " is missing") {
+				hint = cause + ". " + hint
+			}
+			j.report(s.Node, fmt.Sprintf("new pods can't start: the sandbox of pod %s/%s fails: %s", s.Namespace, s.Pod, s.Message),
+				fmt.Sprintf("%s. `kubectl cordon %s` sends new pods to other nodes until it is fixed", hint, s.Node))
+		}
+	}
+}
+
+// missingLayers judges the output of missingLayersScript. The repair is a part of the
+// sandbox image's step, because importing that image proves that unpacking works again.
+func (j *healthJudge) missingLayers(host, line string) {
+	count, directory, known := strings.Cut(line, " ")
+	if !known {
+		if unit, err := j.Observed.Facts(host).Unit(containerdUnit); err == nil && unit.Running() {
+			j.unknown(host, "the image layers", "containerd does not answer", "`journalctl -u containerd` on the node shows why")
+		}
+		return
+	}
+	summary := fmt.Sprintf("new pods can't start: image layers were deleted from %s (%s missing)", directory, count)
+	item := j.item(NewStepID(host, resource.Image{Reference: j.Plan.Inventory.Runtime.SandboxImage}.ID()))
+	if item == nil || item.Change.Action == resource.Deferred || !j.mayRestart() {
+		j.report(host, summary, "see docs/status.md#deleted-image-layers")
+		return
+	}
+	item.Change.RepairLayers()
+	j.reportRepair(host, summary, item, "makes containerd unpack them again. It stops no container; to replace the running ones, which have lost files, `kubectl drain "+host+"` afterwards")
+	if gate := j.item(NewStepID(Cluster, usableGate)); gate != nil {
+		gate.Step.After = sortedIDs(append([]StepID{item.Step.ID()}, gate.Step.After...))
+	}
+}
+
+// LayerRepairs returns the nodes whose image layers the delta repairs.
+func (d *Delta) LayerRepairs() []string {
+	var nodes []string
+	for _, f := range d.Health {
+		if f.Repair.Kind() == resource.KindImage {
+			nodes = append(nodes, f.Host)
+		}
+	}
+	return nodes
+}

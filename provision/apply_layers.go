@@ -1,0 +1,62 @@
+package provision
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/provision/cluster"
+)
+
+// removeBrokenSnapshots removes the snapshots that lack a directory, their own or a
+// parent's. containerd keeps the compressed layers in its content store and unpacks an
+// image again when its snapshots are not listed, so this also repairs images that
+// kinstall did not import. Intact snapshots stay, and no container is stopped.
+const removeBrokenSnapshots = `snapshots() { ctr -n k8s.io snapshots --snapshotter overlayfs "$@"; }
+root=$(ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p')
+if [ -z "$root" ]; then echo "containerd does not report the directory of its snapshots" >&2; exit 1; fi
+[ -d "$root/snapshots" ] || install -d -m 700 "$root/snapshots"
+listed=$(snapshots ls)
+broken=
+for entry in $(printf '%s\n' "$listed" | awk 'NR > 1 { print $NF "/" $1 }'); do
+	key=${entry#*/}
+	if [ "${entry%%/*}" = Committed ]; then
+		# Only a view of a committed snapshot shows its directories.
+		snapshots rm kinstall-view 2>/dev/null || true
+		mounts=$(snapshots view --target / kinstall-view "$key" 2>&1) || true
+	else
+		mounts=$(snapshots mounts / "$key" 2>&1) || true
+	fi
+	for directory in $(printf '%s\n' "$mounts" | tr ' ,:=' '[\n*]' | grep -F "$root/snapshots/" || true); do
+		if [ ! -d "$directory" ]; then
+			broken="$broken $key"
+			break
+		fi
+	done
+done
+snapshots rm kinstall-view 2>/dev/null || true
+# A snapshot can only be removed after its children.
+while [ -n "$broken" ]; do
+	left=
+	for key in $broken; do snapshots rm "$key" 2>/dev/null || left="$left $key"; done
+	if [ "$left" = "$broken" ]; then break; fi
+	broken=$left
+done
+`
+
+// tryRepairedNodes returns an error while a pod still waits for the layers that this
+// apply has repaired. The kubelet needs up to 15 seconds to retry.
+func (e clusterChecks) tryRepairedNodes(ctx context.Context, client *cluster.Client) error {
+	nodes := e.delta.LayerRepairs()
+	if len(nodes) == 0 {
+		return nil
+	}
+	health, err := client.Health(ctx, false)
+	for _, s := range health.Sandboxes {
+		if slices.Contains(nodes, s.Node) && fact.MissingLayers.MatchString(s.Message) {
+			return fmt.Errorf("node %s: pod %s/%s has not started yet: %s", s.Node, s.Namespace, s.Pod, s.Message)
+		}
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	gossh "golang.org/x/crypto/ssh"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/panics"
+)
+
+// healthCheck is one run of all checks. Each check writes its own fields of found.
+type healthCheck struct {
+	*Client
+	now   time.Time // by the API server's clock
+	found fact.Health
+}
+
+// Health collects the evidence for whether a new pod would start. It changes nothing:
+// it reads, and it sends dry runs and access reviews. A check that fails is listed in
+// Unchecked and does not affect the others. The error is only set if the API can't be reached.
+func (c *Client) Health(ctx context.Context, withDNS bool) (fact.Health, error) {
+	now, err := c.serverTime(ctx)
+	if err != nil {
+		return fact.Health{}, err
+	}
+	h := &healthCheck{Client: c, now: now}
+	type check struct {
+		what string
+		run  func(context.Context) error
+	}
+	var stalled [3][]fact.StalledController
+	controllers := func(i int, find func(context.Context) ([]fact.StalledController, error)) func(context.Context) error {
+		return func(ctx context.Context) (err error) {
+			stalled[i], err = find(ctx)
+			return err
+		}
+	}
+	checks := []check{
+		{"whether pods can be created", h.admission},
+		{"the default RBAC roles and bindings", h.defaultRBAC},
+		{"the leaders of the controller manager and the scheduler", controllers(0, h.expiredLeases)},
+		{"whether the controller manager acts", controllers(1, h.ignoredWorkloads)},
+		{"pending pods", controllers(2, h.pendingPods)},
+		{"the APIServices", h.apiServices},
+	}
+	if withDNS {
+		checks = append(checks, check{"whether CoreDNS can read the API", h.coreDNS})
+	}
+	errs := make([]error, len(checks))
+	panics.Each(len(checks), func(i int) { errs[i] = checks[i].run(ctx) })
+	for i, err := range errs {
+		if err == nil {
+			continue
+		}
+		unchecked := fact.Unchecked{What: checks[i].what, Why: err.Error()}
+		if logs, ok := errors.AsType[*logsError](err); ok {
+			unchecked.Nodes = logs.nodes
+		}
+		h.found.Unchecked = append(h.found.Unchecked, unchecked)
+	}
+	for _, some := range stalled {
+		h.found.Controllers = append(h.found.Controllers, some...)
+	}
+	return h.found, nil
+}
+
+// serverTime reads the API server's clock, so that a wrong clock on the workstation
+// does not make recent timestamps look old.
+func (c *Client) serverTime(ctx context.Context) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.core.Get().AbsPath("/version").URL().String(), nil)
+	if err != nil {
+		return time.Time{}, err
+	}
+	response, err := c.transport.RoundTrip(request)
+	if err != nil {
+		return time.Time{}, err
+	}
+	defer response.Body.Close()
+	return http.ParseTime(response.Header.Get("Date"))
+}
+
+// listAs lists objects of any API group. The Client has typed clients for few groups.
+func listAs[T any](ctx context.Context, c *Client, resource schema.GroupVersionResource, namespace string, options metav1.ListOptions) ([]T, error) {
+	list, err := c.dynamic.Resource(resource).Namespace(namespace).List(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+	items := make([]T, len(list.Items))
+	for i := range list.Items {
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(list.Items[i].Object, &items[i]); err != nil {
+			return nil, err
+		}
+	}
+	return items, nil
+}
+
+// errNotAuthorized is the answer of an API server that does not accept kinstall's certificate.
+var errNotAuthorized = errors.New("kinstall is not authorized")
+
+// Inconclusive reports whether an error of Instance.Ready leaves the server's health
+// unknown: kinstall could not reach the host, open a tunnel, or authenticate.
+// An expired server certificate is conclusive, because it fails for every client.
+func Inconclusive(err error) bool {
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return errors.As(untrusted.Err, new(x509.UnknownAuthorityError))
+	}
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
+		return true // the server rejected the TLS handshake
+	}
+	return errors.Is(err, errNotAuthorized) || errors.As(err, new(*PathError)) ||
+		err != nil && strings.Contains(err.Error(), gossh.Prohibited.String())
+}

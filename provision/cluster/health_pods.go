@@ -1,0 +1,125 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// Limits that keep the check quick on a large cluster.
+const (
+	sampledPods   = 250
+	sampledEvents = 1000
+	sampledNodes  = 10
+)
+
+// pendingPods finds nodes on which pods can't start, and returns a scheduler that ignores pods.
+func (h *healthCheck) pendingPods(ctx context.Context) ([]fact.StalledController, error) {
+	// Two lists, so that many unschedulable pods can't hide those that have a node.
+	pending := func(node string) (*corev1.PodList, error) {
+		return h.pods.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName" + node, Limit: sampledPods})
+	}
+	bound, err := pending("!=")
+	if err != nil {
+		return nil, err
+	}
+	if err := h.sandboxFailures(ctx, bound.Items); err != nil {
+		return nil, err
+	}
+	unbound, err := pending("=")
+	if err != nil {
+		return nil, err
+	}
+	for i := range unbound.Items {
+		// The scheduler sets this condition on every pod that it can't place.
+		pod := &unbound.Items[i]
+		if pod.DeletionTimestamp != nil || pod.Spec.SchedulerName != corev1.DefaultSchedulerName || podCondition(pod, corev1.PodScheduled).Status != "" {
+			continue
+		}
+		if age := h.now.Sub(pod.CreationTimestamp.Time); age > reactionTime {
+			return []fact.StalledController{{Component: scheduler, Evidence: fmt.Sprintf("it has ignored pod %s/%s for %s", pod.Namespace, pod.Name, age.Round(time.Second))}}, nil
+		}
+	}
+	return nil, nil
+}
+
+func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
+	for _, condition := range pod.Status.Conditions {
+		if condition.Type == kind {
+			return condition
+		}
+	}
+	return corev1.PodCondition{}
+}
+
+// stuckPod is a pod without a sandbox, and a summary of its FailedCreatePodSandBox events.
+type stuckPod struct {
+	pod         *corev1.Pod
+	failures    int32
+	first, last time.Time
+	message     string
+}
+
+// sandboxFailures finds nodes on which sandboxes can't be created. Events count only
+// while their pod still has no sandbox, so old events raise no alarm.
+func (h *healthCheck) sandboxFailures(ctx context.Context, pending []corev1.Pod) error {
+	stuck := map[types.UID]*stuckPod{}
+	for i := range pending {
+		if pod := &pending[i]; pod.DeletionTimestamp == nil && pod.Status.PodIP == "" && podCondition(pod, corev1.PodReadyToStartContainers).Status != corev1.ConditionTrue {
+			stuck[pod.UID] = &stuckPod{pod: pod}
+		}
+	}
+	if len(stuck) == 0 {
+		return nil
+	}
+	events, err := h.events.Events(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "reason=FailedCreatePodSandBox", Limit: sampledEvents})
+	if err != nil {
+		return err
+	}
+	for i := range events.Items {
+		e := &events.Items[i]
+		s := stuck[e.InvolvedObject.UID]
+		if s == nil {
+			continue
+		}
+		s.failures += max(e.Count, 1)
+		if s.first.IsZero() || e.FirstTimestamp.Time.Before(s.first) {
+			s.first = e.FirstTimestamp.Time
+		}
+		if !e.LastTimestamp.Time.Before(s.last) {
+			s.last, s.message = e.LastTimestamp.Time, sandboxID.ReplaceAllString(e.Message, "")
+		}
+	}
+	newest := map[string]*stuckPod{} // by node
+	for i := range pending {
+		// One failure is common while a node starts. The kubelet retries within 15 seconds.
+		s := stuck[pending[i].UID]
+		if s != nil && s.failures > 1 && (newest[s.pod.Spec.NodeName] == nil || s.first.After(newest[s.pod.Spec.NodeName].first)) {
+			newest[s.pod.Spec.NodeName] = s
+		}
+	}
+	nodes := slices.Sorted(maps.Keys(newest))
+	for _, node := range nodes[:min(len(nodes), sampledNodes)] {
+		s := newest[node]
+		others, err := h.pods.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node, Limit: sampledPods})
+		if err != nil {
+			return err
+		}
+		// If another pod has started since, the cause is in the pod and not in the node.
+		if !slices.ContainsFunc(others.Items, func(other corev1.Pod) bool {
+			started := podCondition(&other, corev1.PodReadyToStartContainers)
+			return !other.Spec.HostNetwork && started.Status == corev1.ConditionTrue && started.LastTransitionTime.After(s.first)
+		}) {
+			h.found.Sandboxes = append(h.found.Sandboxes, fact.SandboxFailure{Node: node, Namespace: s.pod.Namespace, Pod: s.pod.Name, Message: s.message, Age: h.now.Sub(s.last)})
+		}
+	}
+	return nil
+}
