@@ -44,9 +44,9 @@ func TestRestore(t *testing.T) {
 		})
 	}
 	tell(t, []chapter{
-		{"a cluster that is well", func(t *testing.T) {
+		{"a healthy cluster", func(t *testing.T) {
 			w.apply(t)
-			says(t, 0, "well")
+			says(t, 0, "healthy: ")
 			create(t, "before")
 		}},
 		{"its leader keeps snapshots", func(t *testing.T) {
@@ -67,14 +67,14 @@ func TestRestore(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup`)
 			has(t, "configmap/before")
 			w.settles(t, time.Minute, "after the restoration")
-			says(t, 0, "well")
+			says(t, 0, "healthy: ")
 		}},
 		{"the restoration is undone", func(t *testing.T) {
 			create(t, "meanwhile")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
 			w.settles(t, time.Minute, "after going back")
-			says(t, 0, "well")
+			says(t, 0, "healthy: ")
 			follows(t)
 		}},
 		{"that is undone, too, while etcd is down", func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestRestore(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/meanwhile")
 			w.settles(t, time.Minute, "after going forth")
-			says(t, 0, "well")
+			says(t, 0, "healthy: ")
 			follows(t)
 		}},
 		{"one master of three is left", func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestRestore(t *testing.T) {
 			has(t, "configmap/before\nconfigmap/meanwhile\nconfigmap/written-last")
 			w.recoveryStep(t, 0, `kinstall apply lab.hcl -forget wudang,emei`)
 			w.settles(t, time.Minute, "without the lost masters")
-			says(t, 0, "well")
+			says(t, 0, "healthy: ")
 		}},
 		{"all machines are gone", func(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall restore -unpack restored wuxia.backup`)
@@ -124,7 +124,7 @@ func TestRestore(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall restore restored/inventory/lab.hcl wuxia.backup`)
 			has(t, "configmap/before")
 			w.settles(t, 2*time.Minute, "on new machines")
-			says(t, 0, "well")
+			says(t, 0, "healthy: ")
 		}},
 	})
 }

@@ -22,12 +22,12 @@ func TestStatus(t *testing.T) {
 	w.edit(t, routesBlock, "etcd {\n  args = { \"quota-backend-bytes\" = \"16777216\" }\n}\n\n"+routesBlock)
 	w.apply(t)
 
-	// says waits until the lines above the page have a text; "" is for "well".
+	// says waits until the lines above the page have a text; "" is for "healthy".
 	says := func(t *testing.T, text string) {
 		t.Helper()
 		code := 1
 		if text == "" {
-			text, code = "well", 0
+			text, code = "healthy: ", 0
 		}
 		took := eventually(t, 2*time.Minute, "status says "+text, func() string {
 			r := w.run(t, "status", w.inventory)
