@@ -8,22 +8,21 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Impact classifies a destructive change. CI jobs match these values in the JSON plan, so
-// they never change.
-type Impact string
+// Impact classifies a destructive change.
+type Impact = inventory.Impact
 
-// The impacts.
+// The impacts. See package inventory.
 const (
-	ImpactDataLoss    Impact = "data-loss"
-	ImpactDecryption  Impact = "decryption"
-	ImpactHostRemoval Impact = "host-removal"
-	ImpactCredentials Impact = "credential-invalidation" //nolint:gosec // a name, not a credential
-	ImpactAPIOutage   Impact = "api-outage"
-	// ImpactDisruption interrupts workloads while the API stays available.
-	ImpactDisruption Impact = "disruption"
+	ImpactDataLoss    = inventory.ImpactDataLoss
+	ImpactDecryption  = inventory.ImpactDecryption
+	ImpactHostRemoval = inventory.ImpactHostRemoval
+	ImpactCredentials = inventory.ImpactCredentials
+	ImpactAPIOutage   = inventory.ImpactAPIOutage
+	ImpactDisruption  = inventory.ImpactDisruption
 )
 
 // impactOrder lists the impacts, the most severe first.
@@ -49,6 +48,7 @@ func (d *Delta) Destructive() []DestructiveChange {
 		d.retiredKeys(),
 		d.removedLogins(),
 		d.apiOutages(),
+		d.disruptiveSettings(),
 	)
 	slices.SortStableFunc(all, func(a, b DestructiveChange) int {
 		return cmp.Compare(slices.Index(impactOrder, a.Impact), slices.Index(impactOrder, b.Impact))
@@ -82,6 +82,21 @@ func destructiveFor(subjects []string, impact Impact, format, hint string) []Des
 		return nil
 	}
 	return []DestructiveChange{{impact, fmt.Sprintf(format, firstNames(subjects)), hint}}
+}
+
+func (d *Delta) disruptiveSettings() []DestructiveChange {
+	var all []DestructiveChange
+	for _, c := range d.Disruptions {
+		if c.Impact == ImpactHostRemoval && len(d.removedHosts()) > 0 {
+			continue // already listed
+		}
+		summary := c.Summary
+		if c.Host != Cluster {
+			summary = "on " + c.Host + ", " + summary
+		}
+		all = append(all, DestructiveChange{c.Impact, summary, c.Hint})
+	}
+	return all
 }
 
 func (d *Delta) resetHosts() []DestructiveChange {

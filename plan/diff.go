@@ -69,7 +69,7 @@ type Delta struct {
 	Problems []Problem
 	// Risks are states of hosts that should be known before an apply.
 	Risks []Problem
-	// Disruptions are the changes of settings that can do harm. Each is also one of Risks.
+	// Disruptions are the changes of settings that can do harm. Destructive includes them.
 	Disruptions []Disruption
 	// Health lists defects of the running cluster, and checks that could not run.
 	Health []HealthFinding

@@ -19,7 +19,6 @@ import (
 
 // Disruption is a change of a setting that apply makes although it can do harm.
 type Disruption struct {
-	// Problem is the disruption as Delta.Risks lists it.
 	Problem
 	Setting string // as in inventory.ChangeRule
 	Impact  inventory.Impact
@@ -80,9 +79,6 @@ func (d *Delta) checkSettings(api fact.Set) {
 		return
 	}
 	d.Disruptions = settingDisruptions(accepted)
-	for _, disruption := range d.Disruptions {
-		d.Risks = append(d.Risks, disruption.Problem)
-	}
 }
 
 func (s settingChange) refusal(rule inventory.ChangeRule) Problem {

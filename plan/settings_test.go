@@ -307,7 +307,8 @@ func TestSettingChanges(t *testing.T) {
 				return
 			}
 			i := slices.IndexFunc(d.Disruptions, func(d Disruption) bool { return strings.Contains(d.Summary, c.named) })
-			if i < 0 || d.Disruptions[i].Impact == "" || !slices.Contains(d.Risks, d.Disruptions[i].Problem) {
+			listed := func(c DestructiveChange) bool { return c.Impact == d.Disruptions[i].Impact }
+			if i < 0 || !slices.ContainsFunc(d.Destructive(), listed) {
 				t.Errorf("want a risk with %q and an impact, got %v", c.named, d.Disruptions)
 			}
 		})

@@ -15,18 +15,18 @@ const (
 	Immutable  Mutability = "immutable"  // the plan refuses the change
 )
 
-// Impact is the kind of harm that a change can do.
+// Impact classifies the harm that a change can do. CI jobs match these values in the JSON
+// plan, so they never change.
 type Impact string
 
 // The impacts.
 const (
-	ImpactAPI         Impact = "api-interruption"     // clients can lose access to the API
-	ImpactCredentials Impact = "credentials"          // tokens or logins stop working
-	ImpactDataLoss    Impact = "data-loss"            // stored data is deleted or no longer used
-	ImpactDecryption  Impact = "decryption"           // encrypted data is stored in plaintext
-	ImpactHostRemoval Impact = "host-removal"         // a host leaves the cluster, or loses a role
-	ImpactNetwork     Impact = "network-interruption" // traffic of pods or Services can fail
-	ImpactWorkloads   Impact = "workload-restart"     // pods are evicted, or must be recreated
+	ImpactDataLoss    Impact = "data-loss"               // stored data is deleted or no longer used
+	ImpactDecryption  Impact = "decryption"              // encrypted data is stored in plaintext
+	ImpactHostRemoval Impact = "host-removal"            // a host leaves the cluster, or loses a role
+	ImpactCredentials Impact = "credential-invalidation" //nolint:gosec // tokens or logins stop working; this is no credential
+	ImpactAPIOutage   Impact = "api-outage"              // clients can lose access to the API
+	ImpactDisruption  Impact = "disruption"              // pods restart, or their traffic can fail
 )
 
 // ChangeRule says what happens when a setting of an installed cluster changes.
@@ -83,7 +83,7 @@ func immutableSettings() []ChangeRule {
 		return ChangeRule{setting, Immutable, impact, effect, remedy}
 	}
 	resourceManager := func(setting, checkpoint string) ChangeRule {
-		return rule("kubelet.settings."+setting, ImpactWorkloads, "the kubelet does not start with a checkpoint of another policy, and running pods keep their old assignments",
+		return rule("kubelet.settings."+setting, ImpactDisruption, "the kubelet does not start with a checkpoint of another policy, and running pods keep their old assignments",
 			eachNode+"run `systemctl stop kubelet` and `rm /var/lib/kubelet/"+checkpoint+"` on it (this discards only the assignments of its pods), apply with -limit HOST, and uncordon it")
 	}
 	const serviceIPs = "Services keep their cluster IPs, and the API server does not replace the default ServiceCIDR"
@@ -96,22 +96,22 @@ func immutableSettings() []ChangeRule {
 		rule("cluster.domain", "", "the domain is part of the issuer of all service account tokens, and of the DNS configuration of every pod", revert+reinstall),
 		rule("api_server.args.etcd-prefix", "", "the API server would start with an empty cluster",
 			"kinstall does not support this flag. Copy the keys in etcd to the prefix /registry, then remove the flag from the manifests of the API servers"),
-		rule("etcd.data_dir", ImpactAPI, "etcd does not move its data, and is down while you move it",
+		rule("etcd.data_dir", ImpactAPIOutage, "etcd does not move its data, and is down while you move it",
 			revert+"To move the data, take a backup and do this on one member at a time: run `systemctl stop etcd`, move the directory, and apply with -limit HOST"),
 		rule("host.name", "", "the name identifies the node and its etcd member", revert+readdHost),
 		rule("host.architecture", "", "it must match the machine", revert+readdHost),
-		rule("host.pod_subnet", ImpactWorkloads, keepsSubnet+", and pods keep their addresses", "restore the previous value, or the lock file if the host block sets none. "+newSubnet),
-		rule("host.pod_subnet_v6", ImpactWorkloads, keepsSubnet+", and pods keep their addresses", "restore the previous value, or the lock file if the host block sets none. "+newSubnet),
+		rule("host.pod_subnet", ImpactDisruption, keepsSubnet+", and pods keep their addresses", "restore the previous value, or the lock file if the host block sets none. "+newSubnet),
+		rule("host.pod_subnet_v6", ImpactDisruption, keepsSubnet+", and pods keep their addresses", "restore the previous value, or the lock file if the host block sets none. "+newSubnet),
 		rule("runtime.kind", "", "running containers belong to the old runtime", revert+readdHost),
-		rule("runtime.cgroup_driver", ImpactWorkloads, keepsCgroups, stopNode+". kubelet.settings.cgroupDriver sets the same value"),
-		rule("kubelet.settings.cgroupRoot", ImpactWorkloads, keepsCgroups, stopNode),
-		rule("kubelet.settings.cgroupsPerQOS", ImpactWorkloads, keepsCgroups, stopNode),
+		rule("runtime.cgroup_driver", ImpactDisruption, keepsCgroups, stopNode+". kubelet.settings.cgroupDriver sets the same value"),
+		rule("kubelet.settings.cgroupRoot", ImpactDisruption, keepsCgroups, stopNode),
+		rule("kubelet.settings.cgroupsPerQOS", ImpactDisruption, keepsCgroups, stopNode),
 		resourceManager("cpuManagerPolicy", "cpu_manager_state"),
 		resourceManager("memoryManagerPolicy", "memory_manager_state"),
 		rule("kubelet.args.root-dir", ImpactDataLoss, "the kubelet loses track of the volumes of its pods",
 			"kinstall does not support this flag. Drain the node, stop its kubelet, mount the directory at /var/lib/kubelet, and apply"),
 		rule("runtime.settings.root", ImpactDataLoss, keepsStorage, moveData),
-		rule("runtime.settings.state", ImpactWorkloads, "containerd loses track of its running containers", moveData),
+		rule("runtime.settings.state", ImpactDisruption, "containerd loses track of its running containers", moveData),
 		rule("runtime.settings.snapshotter", ImpactDataLoss, keepsStorage, moveData),
 		rule("runtime.settings.data-root", ImpactDataLoss, keepsStorage, moveData),
 		rule("runtime.settings.storage-driver", ImpactDataLoss, keepsStorage, moveData),
@@ -129,10 +129,10 @@ func disruptiveSettings() []ChangeRule {
 		renamedUsers   = "users or groups get other names, so their role bindings no longer apply"
 	)
 	return slices.Concat(
-		rules("cluster", "version", ImpactWorkloads, "a new minor version drains each node", "see docs/upgrading.md, which also lists the versions that the plan refuses"),
-		rules("cluster", "endpoint", ImpactAPI, oldEndpoint, newKubeconfigs),
-		rules("cluster", "cert_sans", ImpactAPI, "clients that connect to a removed name or address fail TLS verification", "keep it in cluster.cert_sans until no client uses it"),
-		rules("load_balancer", "hosts vip port", ImpactAPI, oldEndpoint, newKubeconfigs),
+		rules("cluster", "version", ImpactDisruption, "a new minor version drains each node", "see docs/upgrading.md, which also lists the versions that the plan refuses"),
+		rules("cluster", "endpoint", ImpactAPIOutage, oldEndpoint, newKubeconfigs),
+		rules("cluster", "cert_sans", ImpactAPIOutage, "clients that connect to a removed name or address fail TLS verification", "keep it in cluster.cert_sans until no client uses it"),
+		rules("load_balancer", "hosts vip port", ImpactAPIOutage, oldEndpoint, newKubeconfigs),
 		rules("api_server.args", "service-account-issuer", ImpactCredentials, "the API servers reject all service account tokens of the old issuer",
 			"kinstall does not support this flag, and sets the issuer from cluster.domain. Restart all pods after the apply"),
 		rules("api_server.args", "api-audiences", ImpactCredentials, "the API servers reject service account tokens that were issued only for a removed audience",
@@ -146,17 +146,17 @@ func disruptiveSettings() []ChangeRule {
 		rules("encryption", "resources", ImpactDecryption, "removing a resource, or the whole block, rewrites its objects in plaintext", "see docs/security.md"),
 		rules("backup", "keep", ImpactDataLoss, "the next scheduled backup deletes the snapshots above a lower limit", "copy the snapshots that you need first"),
 		rules("audit", "max_age max_backups", ImpactDataLoss, "the API servers delete the audit logs above a lower limit", "copy the logs that you need first"),
-		rules("network", "kind", ImpactNetwork, "after a change to or from \"external\", running pods stay on the old network until they are recreated",
+		rules("network", "kind", ImpactDisruption, "after a change to or from \"external\", running pods stay on the old network until they are recreated",
 			"change one node at a time: drain it, apply with -limit HOST, reboot it, and uncordon it. Changes between the other kinds keep pods connected"),
-		rules("kube_proxy", "mode", ImpactNetwork, "connections to Services can fail, and rules of the old mode can remain until the node reboots", "reboot the nodes one at a time after the apply"),
-		rules("dns", "kind", ImpactNetwork, "without CoreDNS, pods can't resolve names", "install another cluster DNS first"),
+		rules("kube_proxy", "mode", ImpactDisruption, "connections to Services can fail, and rules of the old mode can remain until the node reboots", "reboot the nodes one at a time after the apply"),
+		rules("dns", "kind", ImpactDisruption, "without CoreDNS, pods can't resolve names", "install another cluster DNS first"),
 		rules("addon", "name manifests chart namespace", ImpactDataLoss, "apply deletes the objects that the add-on no longer has", "check the deletions in the plan"),
-		rules("host", "address", ImpactNetwork, "the host's components restart with new certificates, and its pods are unreachable until the other hosts know the address", "give the machine the new address first"),
+		rules("host", "address", ImpactDisruption, "the host's components restart with new certificates, and its pods are unreachable until the other hosts know the address", "give the machine the new address first"),
 		rules("host", "roles", ImpactHostRemoval, "the components of a removed role are stopped and uninstalled", "see docs/hosts.md"),
 		rules("host", "count for_each", ImpactHostRemoval, "a host that is no longer in the group is drained and removed", "see docs/hosts.md"),
-		rules("host", "state", ImpactWorkloads, "\"drained\" evicts the node's pods", "see docs/hosts.md"),
-		rules("host", "taints", ImpactWorkloads, "a new NoExecute taint evicts the pods that don't tolerate it", "add tolerations first"),
-		rules("pool", "taints", ImpactWorkloads, "a new NoExecute taint evicts the pods that don't tolerate it", "add tolerations first"),
+		rules("host", "state", ImpactDisruption, "\"drained\" evicts the node's pods", "see docs/hosts.md"),
+		rules("host", "taints", ImpactDisruption, "a new NoExecute taint evicts the pods that don't tolerate it", "add tolerations first"),
+		rules("pool", "taints", ImpactDisruption, "a new NoExecute taint evicts the pods that don't tolerate it", "add tolerations first"),
 	)
 }
 
