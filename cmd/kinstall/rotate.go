@@ -154,13 +154,13 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 func outdatedText(o cluster.Outdated) string {
 	var b strings.Builder
 	if len(o.Workloads) > 0 {
-		b.WriteString("\nFirst, these bring their pods anew, which may know the old authority alone:\n")
+		b.WriteString("\nThese workloads are restarted first, because their pods may know only the old key:\n")
 		for _, w := range o.Workloads {
 			b.WriteString("  " + render.Clean(w.String()) + "\n")
 		}
 	}
 	if len(o.Pods) > 0 {
-		b.WriteString("\nThese pods may, too, and nothing brings them anew. They lose the API until you delete them:\n")
+		b.WriteString("\nkinstall can't restart these pods, and they may lose access to the API. Save the data in their emptyDir volumes, then recreate them:\n")
 		for _, pod := range o.Pods {
 			b.WriteString("  " + render.Clean(pod) + "\n")
 		}
