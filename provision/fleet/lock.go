@@ -8,7 +8,9 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"os/user"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -308,9 +310,12 @@ func releaseAll(locks map[string]*ssh.Lock) {
 
 func currentUser() string {
 	for _, name := range []string{"SUDO_USER", "USER", "LOGNAME"} {
-		if user := os.Getenv(name); user != "" {
-			return user
+		if login := os.Getenv(name); login != "" {
+			return login
 		}
+	}
+	if account, err := user.LookupId(strconv.Itoa(os.Getuid())); err == nil {
+		return account.Username
 	}
 	return fmt.Sprintf("uid %d", os.Getuid())
 }
