@@ -184,17 +184,13 @@ func TestOperationsRestoreEncryptionKey(t *testing.T) {
 			w.apply(t)
 		}},
 		{"a restore without the first key is refused", func(t *testing.T) {
-			original, err := os.ReadFile(keyFile)
-			if err != nil {
-				t.Fatal(err)
-			}
 			w.put(t, "pki/encryption-one.key", []byte(strings.Repeat("A", 43)+"=\n"), 0o600)
-			w.recoveryRefused(t, "a different key that has the same name")
+			w.recoveryRefused(t, `the encryption key "one" is not the one that the cluster uses`)
 			if err := os.Remove(keyFile); err != nil {
 				t.Fatal(err)
 			}
-			w.recoveryRefused(t, "secretbox key one, which is not available")
-			w.put(t, "pki/encryption-one.key", original, 0o600)
+			w.recoveryRefused(t, `the encryption key "one" is missing`)
+			w.mustRun(t, "recover", w.inventory)
 			w.edit(t, block("two"), "# no encryption\n")
 			w.recoveryRefused(t, "the inventory has no encryption block")
 			w.edit(t, "# no encryption\n", block("two"))

@@ -49,7 +49,7 @@ func risksOf(d *plan.Delta) []Risk {
 		if r.Host == plan.Cluster {
 			place = "cluster"
 		}
-		risks = append(risks, Risk{Kind: "host", Text: place + ": " + r.Summary})
+		risks = append(risks, Risk{Kind: "host", Text: place + ": " + r.Summary, Hint: r.Hint})
 	}
 	restarts, deleted, reverting := map[string]map[string]bool{}, map[string]bool{}, map[string]bool{}
 	deletions := 0
