@@ -43,6 +43,7 @@ func (d *Delta) Destructive() []DestructiveChange {
 		d.deletedObjects(),
 		d.evictedEmptyDirs(),
 		d.shortenedRetention(),
+		destructiveFor(d.LayerRepairs(), ImpactDataLoss, "the repair of image layers on %s discards the writable layers of the containers that use them", "copy the files that you need from these containers first, with `kubectl cp`; volumes are kept"),
 		d.decryptedResources(),
 		d.removedHosts(),
 		d.retiredKeys(),
