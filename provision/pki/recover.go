@@ -47,7 +47,7 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		return Recovery{}, err
 	}
 	if options.Encryption == nil {
-		if err := os.Chmod(dir, 0o700); err != nil { //nolint:gosec // a directory needs its x bit
+		if err := os.Chmod(dir, 0o700); err != nil {
 			return Recovery{}, fileError(dir, "restrict access", err)
 		}
 	}
