@@ -94,6 +94,7 @@ etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 1
 func TestOperationsEtcdMember(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-etcd-member", "testdata/etcd.hcl", operatorPart, containersPart)
+	withFlannel(t)
 	hosts := []string{"shaolin", "wudang", "emei"}
 	onAll := func(t *testing.T, command string) (out string) {
 		t.Helper()
