@@ -186,7 +186,7 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []members
 		s.LeftOut = slices.Contains(leftOut, h.Name)
 		if facts, ok := observed.Learnt(h.Name); ok {
 			s.Data = !LacksData(inv, facts)
-			if whose, err := facts.EtcdData(logDirectory(inv)); err == nil {
+			if whose, err := facts.EtcdData(logDirectory(inv)); err == nil && !whose.Damaged {
 				s.Whose, s.Told = whose, true
 			}
 			unit, err := facts.Unit(etcdUnit)

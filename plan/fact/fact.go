@@ -453,6 +453,8 @@ type Certificates struct {
 // first records of its write-ahead log. Both are 0 where there is no log.
 type EtcdData struct {
 	MemberID, ClusterID uint64
+	// Damaged reports a log whose first records can't be parsed. Both IDs are 0 then.
+	Damaged bool
 }
 
 // Known reports whether there is data that says whose it is.

@@ -849,8 +849,10 @@ ask_etcd_data() {
 			found=$part
 			if head=$(head -c 512 "$path/$part" 2>/dev/null | base64) && [ -n "$head" ]; then break; fi
 		done
-		if [ -n "$found" ] && [ -z "$head" ]; then
-			answer "$index" failed "$path/$found can't be read, or is empty"
+		if [ -n "$found" ] && [ -z "$head" ] && [ ! -s "$path/$found" ]; then
+			answer "$index" ok AA== # one zero byte: an empty segment is a damaged one
+		elif [ -n "$found" ] && [ -z "$head" ]; then
+			answer "$index" failed "$path/$found can't be read"
 		else
 			answer "$index" ok "$head"
 		fi

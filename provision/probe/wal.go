@@ -2,7 +2,6 @@ package probe
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,8 +23,9 @@ const (
 	walLengthMask = 1<<56 - 1
 )
 
-// parseEtcdData reads the beginning of a part of a write-ahead log; there is
-// none where a member never got that far.
+// parseEtcdData reads the beginning of a write-ahead log segment, which is empty if the
+// member has no log. A damaged log is an answer and not an error: the host must stay
+// reachable for the restore or the replacement that repairs it.
 func parseEtcdData(text []byte) (any, error) {
 	content, err := decode(text)
 	if err != nil {
@@ -46,18 +46,18 @@ func parseEtcdData(text []byte) (any, error) {
 		}
 		record, err := walRecord(content[:length])
 		if err != nil {
-			return nil, err
+			break
 		}
 		if record != nil {
 			metadata := pb.Metadata{}
 			if err := metadata.Unmarshal(record); err != nil || metadata.NodeID == 0 {
-				return nil, errors.New("the write-ahead log names no member")
+				break
 			}
 			return fact.EtcdData{MemberID: metadata.NodeID, ClusterID: metadata.ClusterID}, nil
 		}
 		content = content[length+padding:]
 	}
-	return nil, errors.New("the write-ahead log does not begin with whose it is")
+	return fact.EtcdData{Damaged: true}, nil
 }
 
 // walRecord returns the data of a record that holds metadata, nil for others.
