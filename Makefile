@@ -71,7 +71,7 @@ lab-down: build ## remove the lab's machines (the caches stay)
 	bin/lab down
 
 .PHONY: test
-test: build ## unit and integration tests, and one cluster from bare machines through its life (20 minutes)
+test: build ## unit and integration tests, and one cluster from bare machines through its life (30 minutes)
 	$(GO) test -timeout 30m $$(go list ./... | grep -v '/e2e$$')
 	@# On their own: they say how long things take.
 	$(GO) test -timeout 60m -count 1 -v ./e2e
@@ -97,8 +97,8 @@ test-access: build ## authorities, registries, secrets, who is let in, keys and 
 
 .PHONY: test-operations
 test-operations: export KINSTALL_TESTS = operations
-test-operations: build ## backups, restorations, authorities replaced, hosts and clusters given back (60 minutes)
-	$(E2E) -run '^Test(Status|Restore|Rotate|Reset)$$' ./e2e
+test-operations: build ## teams, lost keys, dangerous edits, etcd failures, status, restores, CA rotation and reset (2 hours)
+	$(E2E) -run '^Test(Operations.*|Status|Restore|Rotate|Reset)$$' ./e2e
 
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
@@ -136,7 +136,7 @@ test-examples: build ## every example inventory on machines of its own, applied 
 	$(E2E) -run '^TestExamples$$' ./e2e
 
 .PHONY: test-all
-test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-faults ## all of these (6 hours)
+test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-faults ## all of these (7 hours)
 
 .PHONY: test-faults
 test-faults: ## applies are killed, cut off, without power, disk or lock between any two commands of their scripts, and begun again; the figures go to docs/reliability.md (30 minutes)
