@@ -173,6 +173,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.replaceBalancers(late)
 	delta.arrange(early, late)
 	delta.kubelets()
+	delta.replaceAPIServersWithKubelets()
 	delta.Turns = delta.turns()
 	delta.checkExternalNetwork()
 	delta.checkSettings(api)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // movedMembers recognizes etcd members that kept their data and got new addresses. etcd
@@ -66,4 +67,19 @@ var controlPlaneGroups = []string{groupAPIServers, groupControllers, groupBalanc
 // before they have been changed too. Workers keep their rolling updates.
 func (d *Delta) restartsTogether(item Item) bool {
 	return slices.Contains(controlPlaneGroups, item.Step.Rollout.Group) && (d.Plan.restores != nil || d.apiServersMoved())
+}
+
+// replaceAPIServersWithKubelets marks the API server manifests that change while the API is
+// down. See resource.StaticPod.WithKubelet.
+func (d *Delta) replaceAPIServersWithKubelets() {
+	for item, pod := range changesOfType[resource.StaticPod](d) {
+		if pod.Name == apiServerPod && item.Change.Action == resource.Update && d.restartsTogether(item) {
+			pod.WithKubelet = true
+			item.Step.Resource = pod
+			if d.Upgrade == nil { // systemd would cancel one of two concurrent jobs; an upgrade has its own order
+				item.Step.After = sortedIDs(append([]StepID{NewStepID(item.Step.Host, unitID(KubeletUnit))}, item.Step.After...))
+			}
+			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "restart: with the kubelet, which can't replace a pod while the API is down"})
+		}
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // renumbered loads a draft in which some hosts have new addresses.
@@ -101,6 +102,11 @@ func expectNoWaitForPeers(t *testing.T, d *Delta) {
 	for _, turn := range d.Turns {
 		if before := items[turn.Step].Step.Rollout.Before; len(before) > 0 {
 			t.Errorf("%s waits until %s", turn.Step, before[0].Text)
+		}
+	}
+	for item, pod := range changesOfType[resource.StaticPod](d) {
+		if pod.WithKubelet != (pod.Name == apiServerPod) {
+			t.Errorf("%s is replaced with its kubelet: %t", item.Step.ID(), pod.WithKubelet)
 		}
 	}
 	ordered(t, d)

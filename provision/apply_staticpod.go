@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -70,6 +71,11 @@ fi
 `, oldPodTimeout*10, shell.Quote(p.Path), aside)
 }
 
+// killOldPod ends the processes of the pod that oldPod has found. An API server without etcd
+// does not exit on SIGTERM, and would keep its port.
+const killOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
+`
+
 // restartPod ends a process of a static pod whose manifest stays as it is: the kubelet starts
 // another. If it has ended by itself since it was looked at, there is another already.
 func restartPod(p resource.StaticPod, pid string) string {
@@ -93,8 +99,9 @@ func applyStaticPod(ctx context.Context, t *task, p resource.StaticPod) (fact.Re
 		return fact.Record{}, err
 	}
 	content := []byte(p.RenderWith(digests))
-	return p.Own().Record(map[string]string{p.Path: resource.SHA256(content)}), t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence,
-		First: oldPod(p, ""), Renew: renewPod(p),
-	})
+	write := fleet.FileWrite{Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence, First: oldPod(p, ""), Renew: renewPod(p)}
+	if p.WithKubelet {
+		write.First, write.Renew, write.Then = "systemctl stop "+plan.KubeletUnit+"\n"+write.First, "", killOldPod+"systemctl start "+plan.KubeletUnit+"\n"
+	}
+	return p.Own().Record(map[string]string{p.Path: resource.SHA256(content)}), t.machine.WriteFile(ctx, write)
 }

@@ -20,6 +20,9 @@ type StaticPod struct {
 	// annotation belongs.
 	Manifest string
 	Inputs   []Input
+	// WithKubelet replaces the pod by restarting the kubelet. A kubelet that has not reached
+	// an API server since it started never removes a static pod, and so can't replace it.
+	WithKubelet bool
 }
 
 // Placeholder stands in a static pod's manifest for the digest of its inputs.
