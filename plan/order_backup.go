@@ -75,7 +75,9 @@ func (d *Delta) riskyChange() (label, text string) {
 		}
 		updated := item.Change.Action == resource.Update
 		switch r := item.Step.Resource.(type) {
-		case resource.Artifact, resource.StaticPod:
+		case resource.Artifact: // a kubelet that catches up changes no stored data
+			upgrades = upgrades || updated && r.Name == releaseEtcd
+		case resource.StaticPod:
 			upgrades = upgrades || updated
 		case resource.Authority:
 			if r.Stage != "" {

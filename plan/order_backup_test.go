@@ -22,18 +22,18 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 		want      string // "HOST LABEL" of the snapshot
 		risk      string
 	}{
-		"no change":             {},
-		"a flag":                {draft: func(d *draft) { d.args = map[string]string{"etcd": "2"} }},
-		"a new worker":          {draft: func(d *draft) { d.workers++ }},
-		"a new containerd":      {draft: func(d *draft) { d.containerd = "2.4.1" }},
-		"Kubernetes":            {draft: upgrade, want: "master-0 kubernetes-1.36.2"},
-		"etcd":                  {draft: func(d *draft) { d.etcd++ }, want: "master-0 etcd-3.6.9"},
-		"members leave":         {draft: func(d *draft) { d.members = []string{"master-2"} }, want: "master-2 members"},
-		"all members move":      {draft: func(d *draft) { d.members = []string{"worker-0"} }, want: "master-2 members"},
-		"a member is replaced":  {observed: func(c *etcdCase) { c.wipe("master-0") }, want: "master-1 members"},
-		"backups are off":       {draft: upgrade, inventory: func(inv *inventory.Inventory) { inv.Backup.Enabled = false }, risk: "before the upgrade: backups are turned off"},
-		"no quorum":             {draft: func(d *draft) { d.etcd++ }, observed: func(c *etcdCase) { c.crash("", "master-0", "master-1") }, risk: "etcd has no quorum"},
-		"no member is included": {draft: func(d *draft) { d.kubernetes++ }, limit: []string{"worker-0"}, risk: "includes no healthy host"},
+		"no change":            {},
+		"a flag":               {draft: func(d *draft) { d.args = map[string]string{"etcd": "2"} }},
+		"a new worker":         {draft: func(d *draft) { d.workers++ }},
+		"a new containerd":     {draft: func(d *draft) { d.containerd = "2.4.1" }},
+		"Kubernetes":           {draft: upgrade, want: "master-0 kubernetes-1.36.2"},
+		"etcd":                 {draft: func(d *draft) { d.etcd++ }, want: "master-0 etcd-3.6.9"},
+		"members leave":        {draft: func(d *draft) { d.members = []string{"master-2"} }, want: "master-2 members"},
+		"all members move":     {draft: func(d *draft) { d.members = []string{"worker-0"} }, want: "master-2 members"},
+		"a member is replaced": {observed: func(c *etcdCase) { c.wipe("master-0") }, want: "master-1 members"},
+		"backups are off":      {draft: upgrade, inventory: func(inv *inventory.Inventory) { inv.Backup.Enabled = false }, risk: "before the upgrade: backups are turned off"},
+		"no quorum":            {draft: func(d *draft) { d.etcd++ }, observed: func(c *etcdCase) { c.crash("", "master-0", "master-1") }, risk: "etcd has no quorum"},
+		"only a worker":        {draft: func(d *draft) { d.kubernetes++ }, limit: []string{"worker-0"}},
 		"an interrupted rotation": {want: "master-0 rotation-etcd", observed: func(c *etcdCase) {
 			facts := c.Facts("master-2")
 			file, _ := facts.File(etcdCAFile)

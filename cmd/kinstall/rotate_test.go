@@ -44,7 +44,7 @@ func TestRotate(t *testing.T) {
 	at := 0
 	for _, text := range []string{
 		"Before the next stage, hosts get what they lack.", "/etc/kinstall.conf", "Stage 1 of 3", "trusted the old one → the old and the new one",
-		"Stage 2 of 3", "Deployment kube-system/coredns", "until you delete them", "shop/import", "Stage 3 of 3", `The authority "kubernetes" is replaced. Hand out new kubeconfigs`,
+		"Stage 2 of 3", "Deployment kube-system/coredns", "then recreate them", "shop/import", "Stage 3 of 3", `The authority "kubernetes" is replaced. Hand out new kubeconfigs`,
 	} {
 		i := strings.Index(th.out.String()[at:], text)
 		if i < 0 {

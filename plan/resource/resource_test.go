@@ -439,7 +439,7 @@ func TestAuthorityDiff(t *testing.T) {
 		{name: "key of somebody else", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true, Remote: true}, want: resource.NoOp},
 		{name: "secret missing", r: resource.Authority{Name: "step-registry", Shared: true}, want: resource.Create,
 			fields: []resource.Field{{Name: "secret", After: "new, random"}}},
-		{name: "secret lost", r: secret, records: wrote, answers: at(found("ca", 0o600)), err: "restore the directory's file step-registry.key"},
+		{name: "secret lost", r: secret, records: wrote, answers: at(found("ca", 0o600)), err: "restore the file step-registry.key"},
 		{name: "a package's own in place of the secret", r: secret, answers: at(found("theirs", 0o600)), want: resource.Update, reasons: because(resource.Missing, "exists, but was not written by kinstall")},
 		{name: "key pair missing", r: resource.Authority{Name: "service-account"}, want: resource.Create,
 			fields: []resource.Field{{Name: "key", After: "new, for signing tokens"}}},
