@@ -2,7 +2,6 @@ package probe
 
 import (
 	"encoding/binary"
-	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -44,15 +43,8 @@ func parseEtcdData(text []byte) (any, error) {
 		if length == 0 || length+padding > uint64(len(content)) {
 			break
 		}
-		record, err := walRecord(content[:length])
-		if err != nil {
-			break
-		}
-		if record != nil {
-			metadata := pb.Metadata{}
-			if err := metadata.Unmarshal(record); err != nil || metadata.NodeID == 0 {
-				break
-			}
+		var metadata pb.Metadata
+		if record := walRecord(content[:length]); record != nil && metadata.Unmarshal(record) == nil && metadata.NodeID != 0 {
 			return fact.EtcdData{MemberID: metadata.NodeID, ClusterID: metadata.ClusterID}, nil
 		}
 		content = content[length+padding:]
@@ -60,13 +52,13 @@ func parseEtcdData(text []byte) (any, error) {
 	return fact.EtcdData{Damaged: true}, nil
 }
 
-// walRecord returns the data of a record that holds metadata, nil for others.
-func walRecord(record []byte) ([]byte, error) {
+// walRecord returns the data of a metadata record, and nil for any other or damaged record.
+func walRecord(record []byte) []byte {
 	kind, data := uint64(0), []byte(nil)
 	for len(record) > 0 {
 		number, wire, n := protowire.ConsumeTag(record)
 		if n < 0 {
-			return nil, fmt.Errorf("unreadable record of the write-ahead log: %w", protowire.ParseError(n))
+			return nil
 		}
 		record = record[n:]
 		switch {
@@ -78,15 +70,12 @@ func walRecord(record []byte) ([]byte, error) {
 			n = protowire.ConsumeFieldValue(number, wire, record)
 		}
 		if n < 0 {
-			return nil, fmt.Errorf("unreadable record of the write-ahead log: %w", protowire.ParseError(n))
+			return nil
 		}
 		record = record[n:]
 	}
 	if kind != walTypeMetadata {
-		return nil, nil
+		return nil
 	}
-	if data == nil {
-		data = []byte{}
-	}
-	return data, nil
+	return data
 }
