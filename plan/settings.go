@@ -98,7 +98,7 @@ func (s settingChange) causes(p Problem) bool {
 	case "cluster.name":
 		return strings.HasPrefix(p.Summary, "belongs to the cluster")
 	case "cluster.service_cidr", "cluster.service_cidr_v6":
-		return strings.HasPrefix(p.Summary, string(resource.Object{APIVersion: "v1", Kind: "Service", Namespace: "kube-system", Name: "kube-dns"}.ID())+":")
+		return strings.HasPrefix(p.Summary, string(dnsServiceID)+":") || strings.HasPrefix(p.Summary, "Service kube-dns can't get the address")
 	case "cluster.pod_cidr", "cluster.pod_cidr_v6":
 		return strings.HasPrefix(p.Summary, string(resource.Node{}.ID()))
 	case "host.pod_subnet", "host.pod_subnet_v6":
