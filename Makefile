@@ -139,7 +139,7 @@ test-examples: build ## every example inventory on machines of its own, applied 
 test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-faults ## all of these (7 hours)
 
 .PHONY: test-faults
-test-faults: ## applies are killed, cut off, without power, disk or lock between any two commands of their scripts, and begun again; the figures go to docs/reliability.md (30 minutes)
+test-faults: ## applies are killed, cut off, without power, disk or lock between any two commands of their scripts, and begun again; the figures go to docs/concepts/reliability.md (30 minutes)
 	. .ci/go-toolchain && KINSTALL_FAULTS=all go test -timeout 300m -parallel 8 -count 1 -v -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
 
 # Tests that take seconds each: simulations, faults, hostile input, timeouts, the browser.

@@ -13,7 +13,7 @@ import (
 
 var (
 	linked  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	named   = regexp.MustCompile(`[^\w/](docs/[\w-]+\.md(?:#[\w-]+)?)`) // in messages and comments of the source
+	named   = regexp.MustCompile(`[^\w/](docs/[\w/-]+\.md(?:#[\w-]+)?)`) // in messages and comments of the source
 	heading = regexp.MustCompile(`(?m)^#+ (.+)$|<a id="([^"]+)">`)
 	fenced  = regexp.MustCompile("(?ms)^```.*?^```$")
 	dropped = regexp.MustCompile(`[^\pL\pN _-]`) // of a heading, for its anchor on GitHub

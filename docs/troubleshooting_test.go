@@ -20,7 +20,7 @@ import (
 // in the source are the Problems of package plan, and the errors of package provision
 // that have a type of their own or bring a hint.
 func TestTroubleshootingIsComplete(t *testing.T) {
-	page, err := os.ReadFile("troubleshooting.md")
+	page, err := os.ReadFile("guides/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestReadyAddons has the examples of docs/addons.md run as they stand there.
+// TestReadyAddons has the examples of docs/guides/addons.md run as they stand there.
 func TestReadyAddons(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-ready", kubernetes("addons")...)
@@ -18,7 +18,7 @@ func TestReadyAddons(t *testing.T) {
 	if err := os.CopyFS(filepath.Join(w.dir, "addons"), os.DirFS("../inventories/addons")); err != nil {
 		t.Fatal(err)
 	}
-	example := func(words string) string { return w.example(t, "addons.md", words) }
+	example := func(words string) string { return w.example(t, "guides/addons.md", words) }
 	w.edit(t, routesBlock, routesBlock+example("addons/ingress.yaml")+example("addons/team.yaml")+example("addons/node-local-dns.yaml"))
 	w.edit(t, "\nkubelet {\n  settings = {\n", strings.TrimSuffix(example("clusterDNS"), "  }\n}\n")) // beside the lab's settings
 	w.apply(t)

@@ -295,7 +295,7 @@ func inTheWay(t *testing.T, w *world) {
 }
 
 // newHostChanges is all that a plan changes on a host when lushan joins, as
-// docs/networks.md promises; nil for a network that makes no such promise. Every
+// docs/guides/networks.md promises; nil for a network that makes no such promise. Every
 // host knows every other one's name.
 func newHostChanges(network string) []string {
 	const copied, name = "~ file /etc/kinstall/hosts", "~ block /etc/hosts#hosts"

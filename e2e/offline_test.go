@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// TestOffline runs the commands of docs/offline.md for hosts without any source of packages.
+// TestOffline runs the commands of docs/guides/air-gapped.md for hosts without any source of packages.
 // This machine, which runs Debian 12, stands in for the manual's container.
 func TestOffline(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-offline", kubernetes("steps")...)
-	w.edit(t, routesBlock, routesBlock+w.example(t, "steps.md", "load_balancer"))
+	w.edit(t, routesBlock, routesBlock+w.example(t, "guides/steps.md", "load_balancer"))
 	w.edit(t, "artifacts {", "artifacts {\nmirror_hosts = [\"huashan\"]")
 	for _, host := range []string{"emei", "huashan", "hengshan"} {
 		w.ssh(t, host, "rm -rf /var/cache/kinstall-debs /var/lib/apt/lists/* && dpkg --purge conntrack socat")
@@ -27,7 +27,7 @@ func TestOffline(t *testing.T) {
 		return w.exec(t, append(env, "KINSTALL_VAR_mirror=/nowhere", "sh", "-c", line)...)
 	}
 	manual := func(t *testing.T, words string) {
-		for line := range strings.SplitSeq(strings.TrimSpace(w.example(t, "offline.md", words)), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(w.example(t, "guides/air-gapped.md", words)), "\n") {
 			if strings.HasPrefix(line, "kinstall apply") {
 				for _, line := range []string{line + " -yes", strings.Replace(line, "apply", "plan -detailed-exitcode", 1)} {
 					if r := atSite(t, line); r.code != 0 || strings.Contains(r.stderr, "without the mirror host") {
@@ -63,7 +63,7 @@ func TestOffline(t *testing.T) {
 			}
 		}},
 		{"a package that it lacks comes with the next", func(t *testing.T) {
-			w.edit(t, routesBlock, routesBlock+w.example(t, "steps.md", `step "names"`))
+			w.edit(t, routesBlock, routesBlock+w.example(t, "guides/steps.md", `step "names"`))
 			if r := atSite(t, "kinstall apply -yes inventory.hcl -bundle site.tar"); r.code != 1 || !strings.Contains(r.stdout+r.stderr, "-packages-from") {
 				t.Errorf("%s", r)
 			}

@@ -14,10 +14,10 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// recoveryCommands returns the kinstall and kubectl commands in docs/disaster-recovery.md.
+// recoveryCommands returns the kinstall and kubectl commands in docs/guides/disaster-recovery.md.
 func recoveryCommands(t *testing.T) []string {
 	t.Helper()
-	page, err := os.ReadFile("../docs/disaster-recovery.md")
+	page, err := os.ReadFile("../docs/guides/disaster-recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,12 +62,12 @@ func TestDisasterRecoveryCommandsAreTested(t *testing.T) {
 	}
 	for _, command := range tested {
 		if !slices.Contains(documented, command) {
-			t.Errorf("docs/disaster-recovery.md does not have %q", command)
+			t.Errorf("docs/guides/disaster-recovery.md does not have %q", command)
 		}
 	}
 }
 
-// newRecoveryWorld boots a story's machines, with the file names of docs/disaster-recovery.md.
+// newRecoveryWorld boots a story's machines, with the file names of docs/guides/disaster-recovery.md.
 func newRecoveryWorld(t *testing.T, name, story string) *world {
 	t.Helper()
 	w := newWorld(t, name, kubernetes(story)...)
@@ -80,12 +80,12 @@ func newRecoveryWorld(t *testing.T, name, story string) *world {
 	return w
 }
 
-// recoveryStep runs a command of docs/disaster-recovery.md and expects an exit code. It adds
+// recoveryStep runs a command of docs/guides/disaster-recovery.md and expects an exit code. It adds
 // only the flags that the page gives for scripts, which answer the prompts.
 func (w *world) recoveryStep(t *testing.T, code int, command string) result {
 	t.Helper()
 	if !slices.Contains(recoveryCommands(t), command) {
-		t.Fatalf("docs/disaster-recovery.md does not have %q", command)
+		t.Fatalf("docs/guides/disaster-recovery.md does not have %q", command)
 	}
 	args := strings.Fields(strings.ReplaceAll(command, "'", ""))
 	if args[1] == "backup" || args[1] == "restore" {

@@ -269,7 +269,7 @@ func statusScheduler(t *testing.T, w *world) {
 	wait()
 }
 
-// statusContainerdReset runs the procedure of docs/status.md for damage that apply can't repair.
+// statusContainerdReset runs the procedure of docs/guides/status.md for damage that apply can't repair.
 func statusContainerdReset(t *testing.T, w *world) {
 	w.ssh(t, "worker", "rm -rf /var/lib/containerd/io.containerd.snapshotter.v1.overlayfs")
 	w.ssh(t, "worker", "systemctl stop kubelet containerd && mkdir /var/lib/containerd/old && mv /var/lib/containerd/io.containerd.* /var/lib/containerd/old/")

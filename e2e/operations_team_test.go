@@ -74,11 +74,11 @@ func encryptionBlock(t *testing.T) string {
 }
 
 // TestOperationsTeam manages one cluster from several directories, with the commands of
-// docs/teams.md.
+// docs/guides/teams.md.
 func TestOperationsTeam(t *testing.T) {
 	w := newWorld(t, "e2e-team", kubernetes("single")...)
 	const host, processes = "taishan", "pidof etcd kube-apiserver kubelet containerd"
-	page, err := os.ReadFile("../docs/teams.md")
+	page, err := os.ReadFile("../docs/guides/teams.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestOperationsTeam(t *testing.T) {
 			}
 		}
 		if script == "" {
-			t.Fatalf("docs/teams.md has no command with %q", words)
+			t.Fatalf("docs/guides/teams.md has no command with %q", words)
 		}
 		delete(unused, script)
 		return in.shell(t, script)
@@ -200,6 +200,6 @@ func TestOperationsTeam(t *testing.T) {
 		t.Errorf("processes were restarted: %s, then %s", running, now)
 	}
 	for script := range unused {
-		t.Errorf("no test runs these commands of docs/teams.md:\n%s", script)
+		t.Errorf("no test runs these commands of docs/guides/teams.md:\n%s", script)
 	}
 }

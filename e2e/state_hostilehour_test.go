@@ -121,7 +121,7 @@ func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)
 
 // TestStateHostileHour has one disturbance after the other befall a node of a living
 // cluster, and prints for how long its pods and those of the other node were without
-// answers: the table of docs/reliability.md.
+// answers: the table of docs/concepts/reliability.md.
 func TestStateHostileHour(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-hostile", kubernetes("hosts")...)

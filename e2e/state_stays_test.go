@@ -84,7 +84,7 @@ systemctl daemon-reload
 systemctl enable --quiet --now cloud-hosts.service
 `
 
-// firewall is the host's own: it lets in what docs/networks.md names, and flushes
+// firewall is the host's own: it lets in what docs/guides/networks.md names, and flushes
 // everybody's rules when it is started anew, as Debian's /etc/nftables.conf does.
 const firewall = `cat >/etc/nftables.conf <<'END'
 #!/usr/sbin/nft -f

@@ -92,7 +92,7 @@ table ip cloud {
 	}
 }
 END`)
-	saysSo(t, w, "pods there", "docs/networks.md")
+	saysSo(t, w, "pods there", "docs/guides/networks.md")
 	w.ssh(t, "huashan", "nft delete table ip cloud")
 	w.unchanged(t)
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// TestSteps has the examples of docs/steps.md run as they stand there.
+// TestSteps has the examples of docs/guides/steps.md run as they stand there.
 func TestSteps(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-steps", kubernetes("steps")...)
-	step := func(name string) string { return w.example(t, "steps.md", `step "`+name+`"`) }
-	w.edit(t, routesBlock, routesBlock+w.example(t, "steps.md", "load_balancer")+step("etcd-disk")+`
+	step := func(name string) string { return w.example(t, "guides/steps.md", `step "`+name+`"`) }
+	w.edit(t, routesBlock, routesBlock+w.example(t, "guides/steps.md", "load_balancer")+step("etcd-disk")+`
 step "last" {
   roles     = ["worker"]
   after     = "dns"

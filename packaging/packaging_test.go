@@ -43,22 +43,22 @@ func TestPackage(t *testing.T) {
 		files   map[string]string
 	}{
 		"archive": {first["kinstall_1.2.3_linux_amd64.tar.gz"], map[string]string{
-			top + "kinstall":                  "0755 #!/bin/sh",
-			top + "kinstall.1":                "0644 man",
-			top + "LICENSE":                   "0644 Apache License",
-			top + "docs/inventory.md":         "0644 # The inventory",
-			top + "completions/kinstall.bash": "0644 completion bash",
-			top + "completions/_kinstall":     "0644 completion zsh",
-			top + "completions/kinstall.fish": "0644 completion fish",
+			top + "kinstall":                    "0755 #!/bin/sh",
+			top + "kinstall.1":                  "0644 man",
+			top + "LICENSE":                     "0644 Apache License",
+			top + "docs/reference/inventory.md": "0644 # The inventory",
+			top + "completions/kinstall.bash":   "0644 completion bash",
+			top + "completions/_kinstall":       "0644 completion zsh",
+			top + "completions/kinstall.fish":   "0644 completion fish",
 		}},
 		".deb": {member(t, first["kinstall_1.2.3_amd64.deb"], "data.tar.gz"), map[string]string{
-			"./usr/bin/kinstall":                                  "0755 #!/bin/sh",
-			"./usr/share/man/man1/kinstall.1.gz":                  "0644 man",
-			"./usr/share/doc/kinstall/copyright":                  "0644 Apache License",
-			"./usr/share/doc/kinstall/docs/inventory.md":          "0644 # The inventory",
-			"./usr/share/bash-completion/completions/kinstall":    "0644 completion bash",
-			"./usr/share/zsh/vendor-completions/_kinstall":        "0644 completion zsh",
-			"./usr/share/fish/vendor_completions.d/kinstall.fish": "0644 completion fish",
+			"./usr/bin/kinstall":                                   "0755 #!/bin/sh",
+			"./usr/share/man/man1/kinstall.1.gz":                   "0644 man",
+			"./usr/share/doc/kinstall/copyright":                   "0644 Apache License",
+			"./usr/share/doc/kinstall/docs/reference/inventory.md": "0644 # The inventory",
+			"./usr/share/bash-completion/completions/kinstall":     "0644 completion bash",
+			"./usr/share/zsh/vendor-completions/_kinstall":         "0644 completion zsh",
+			"./usr/share/fish/vendor_completions.d/kinstall.fish":  "0644 completion fish",
 		}},
 	} {
 		files := list(t, c.archive)

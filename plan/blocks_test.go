@@ -12,7 +12,7 @@ import (
 // is there.
 func TestStepsKnowTheirBlock(t *testing.T) {
 	inv := load(t, "lab")
-	content, err := os.ReadFile("../docs/inventory.md") // all blocks are listed there
+	content, err := os.ReadFile("../docs/reference/inventory.md") // all blocks are listed there
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ type etcdClient struct {
 // user's: etcd's HTTP gateway dials its own member with the server's, on behalf of
 // whoever asks it.
 //
-// docs/security.md has this as a table.
+// docs/concepts/security.md has this as a table.
 func etcdClients() []etcdClient {
 	const root = resource.EtcdRootRole
 	return []etcdClient{

@@ -102,7 +102,7 @@ func (j *healthJudge) missingLayers(host, line string) {
 	summary := fmt.Sprintf("new pods can't start: image layers were deleted from %s (%s missing)", directory, count)
 	item := j.item(NewStepID(host, resource.Image{Reference: j.Plan.Inventory.Runtime.SandboxImage}.ID()))
 	if item == nil || item.Change.Action == resource.Deferred || !j.mayRestart() {
-		j.report(host, summary, "see docs/status.md#deleted-image-layers")
+		j.report(host, summary, "see docs/guides/status.md#deleted-image-layers")
 		return
 	}
 	item.Change.RepairLayers()

@@ -227,7 +227,7 @@ func peerURL(h inventory.Host) string { return "https://" + hostPort(h.Address, 
 
 // etcdctl is the command on a member with what it needs to be let in, and to
 // change the members. Where etcd has roles, and no member is a master, that is a
-// certificate which somebody has to make first: docs/security.md says how.
+// certificate which somebody has to make first: docs/concepts/security.md says how.
 func etcdctl(inv *inventory.Inventory) string {
 	certificate := etcdHealthCert
 	if inv.Etcd.Access == inventory.EtcdAccessRoles {

@@ -61,9 +61,9 @@ func idlePolicies(p *Plan, observed Observed) []Problem {
 	if more := len(where) - mostNamespaces; more > 1 {
 		where = append(where[:mostNamespaces:mostNamespaces], fmt.Sprintf("%d more", more))
 	}
-	do := "set policies = true in its block (docs/networks.md#network-policies)"
+	do := "set policies = true in its block (docs/guides/networks.md#network-policies)"
 	if p.Inventory.DualStack() {
-		do = "add a controller that enforces them (docs/addons.md#network-policies)"
+		do = "add a controller that enforces them (docs/guides/addons.md#network-policies)"
 	}
 	return []Problem{{Cluster, fmt.Sprintf("%d network %s (in %s) %s no effect with network %q: %s", found.Count, policies, enumerate(where), have, p.Inventory.Network.Kind, do), ""}}
 }

@@ -103,7 +103,7 @@ func TestPhasesOfChanges(t *testing.T) {
 	}
 }
 
-// TestPhasesAreDocumented holds the table in docs/changing.md to the phases.
+// TestPhasesAreDocumented holds the table in docs/guides/changing.md to the phases.
 func TestPhasesAreDocumented(t *testing.T) {
 	number := func(phases []*phase, p *phase) string {
 		if i := slices.Index(phases, p); i >= 0 {
@@ -125,7 +125,7 @@ func TestPhasesAreDocumented(t *testing.T) {
 		}
 		add(p)
 	}
-	documented(t, "../docs/changing.md", "plan/phases.go", table)
+	documented(t, "../docs/guides/changing.md", "plan/phases.go", table)
 }
 
 // documented holds a table in a page to the one that follows from a source; with

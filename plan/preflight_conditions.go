@@ -12,7 +12,7 @@ import (
 // which a cluster would not work, or do harm.
 type hostCondition struct {
 	name string
-	// state and remedy are for docs/conditions.md: when it is in the way, and what
+	// state and remedy are for docs/reference/preflight.md: when it is in the way, and what
 	// becomes of it.
 	state, remedy string
 	on            condition // nil: all hosts

@@ -21,7 +21,7 @@ func TestConditionsAreDocumented(t *testing.T) {
 	for _, c := range hostConditions() {
 		table += "| " + strings.ToUpper(c.state[:1]) + c.state[1:] + ". | " + strings.ToUpper(c.remedy[:1]) + c.remedy[1:] + ". |\n"
 	}
-	documented(t, "../docs/conditions.md", "plan/preflight_conditions.go", table)
+	documented(t, "../docs/reference/preflight.md", "plan/preflight_conditions.go", table)
 }
 
 // TestConditionsOfHosts: what the scripts print, and what the plan says of it.

@@ -111,7 +111,7 @@ func (c *compiler) containerdInputs(h inventory.Host) []resource.Input {
 
 // containerdRegistry tells containerd where a registry's images are to be had.
 // It reads that anew at every pull.
-// https://github.com/containerd/containerd/blob/main/docs/hosts.md
+// https://github.com/containerd/containerd/blob/main/docs/guides/hosts.md
 func (c *compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	if len(r.Mirrors) == 0 && r.CAFile == "" {
 		return // only credentials, which are the kubelet's business

@@ -216,9 +216,9 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 func droppedHint(inv *inventory.Inventory) string {
 	const firewall = "where the hosts reach each other and pods don't, something drops their packets: a firewall, "
 	if inv.Overhead() == 0 {
-		return firewall + "or a cloud that does not know the pods' addresses (source/destination check, allowed address pairs): docs/networks.md says how to allow them"
+		return firewall + "or a cloud that does not know the pods' addresses (source/destination check, allowed address pairs): docs/guides/networks.md says how to allow them"
 	}
-	return firewall + "on a host or between them, that does not let the network's tunnels pass (docs/networks.md)"
+	return firewall + "on a host or between them, that does not let the network's tunnels pass (docs/guides/networks.md)"
 }
 
 // verifyUnusable has what pods need and does not work looked at again, as a node is that

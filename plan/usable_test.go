@@ -79,7 +79,7 @@ func TestUnusable(t *testing.T) {
 		{name: "not ready", found: node(fact.Node{Exists: true, Message: "x"}), want: "node " + first + ": NotReady: x"},
 		{name: "not ready without a network", inventory: external, found: all(node(fact.Node{Exists: true, Message: "x"}), dns())},
 		{name: "pods of another node", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent, Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent, "10.244.0.77": fact.Silent}}),
-			want: "node " + first + ": pods there don't reach those on " + second, hint: "docs/networks.md"},
+			want: "node " + first + ": pods there don't reach those on " + second, hint: "docs/guides/networks.md"},
 		{name: "pods of a node that is down", found: func(o Observed) {
 			view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent}})(o)
 			o.Hosts[second] = Observation{Err: errors.New("no route to host")}

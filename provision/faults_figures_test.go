@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write what the suite of faults has counted to docs/reliability.md")
+var update = flag.Bool("update", false, "write what the suite of faults has counted to docs/concepts/reliability.md")
 
 // allFaults reports whether everything is to be tried, and not a part that is drawn.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
@@ -116,7 +116,7 @@ func publish(t *testing.T, text string) {
 	}
 	publishing.Lock()
 	defer publishing.Unlock()
-	const page, end = "../docs/reliability.md", "<!-- end of " // what was counted
+	const page, end = "../docs/concepts/reliability.md", "<!-- end of " // what was counted
 	begin := "<!-- counted by " + t.Name() + " -->\n"
 	old, err := os.ReadFile(page)
 	if err != nil {

@@ -19,7 +19,7 @@ func (a *app) approveCommand() *cli.Command {
 Approve of the requests of kubelets for certificates to serve with, as apply
 does: of those whose user, groups, names and addresses fit the inventory. Others
 of its nodes are refused, and named; what else asks is left alone. Nothing else
-is changed, so that a timer can run it (docs/joining.md). The cluster is reached
+is changed, so that a timer can run it (docs/concepts/node-certificates.md). The cluster is reached
 through the masters.`,
 		UsageText: `
   kinstall approve lab.hcl`,

@@ -31,7 +31,7 @@ names, and its lock file. It is encrypted with a passphrase that is asked for:
 whoever reads it could do anything in the cluster. No host is changed.
 
 Members of etcd keep snapshots by themselves, too (block backup): see
-docs/backups.md.`,
+docs/guides/backups.md.`,
 		UsageText: `
   kinstall backup lab.hcl
   kinstall backup lab.hcl -out /mnt/safe/lab.backup

@@ -11,7 +11,7 @@ import (
 // becomeFlags say where the password for sudo on the hosts comes from.
 func becomeFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "ask-become-password", Usage: "ask once for the password that sudo wants on the hosts (docs/ssh.md)"},
+		&cli.BoolFlag{Name: "ask-become-password", Usage: "ask once for the password that sudo wants on the hosts (docs/guides/ssh.md)"},
 		&cli.StringFlag{Name: "become-password-file", Usage: "`FILE` read it from its first line, instead of asking"},
 		&cli.StringFlag{Name: "become-password-env", Usage: "`NAME` read it from this variable of the environment, instead of asking"},
 	}

@@ -29,7 +29,7 @@ each architecture of its hosts, and with -packages-from the packages, too. Take
 the bundle and the inventory's directory to the site, and apply there with
 -bundle: nothing is downloaded any more, and a file that was altered on the way
 is refused. Without -out, the directory that the inventory names as its source
-(artifacts { source }) is filled. See docs/offline.md.`,
+(artifacts { source }) is filled. See docs/guides/air-gapped.md.`,
 		UsageText: `
   kinstall bundle lab.hcl -out site.tar -packages-from 'docker run -i debian:12'
   kinstall bundle lab.hcl -out update.tar -since site.tar

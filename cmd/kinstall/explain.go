@@ -35,7 +35,7 @@ their own. In the place of HOST stand cluster and operator, too.`,
   kinstall explain lab.hcl cluster/node:emei
   kinstall explain lab.plan emei/file:/etc/hosts -json | jq -r '.scripts[].text'`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "json", Usage: "print it as JSON (docs/plan-json.md)"},
+			&cli.BoolFlag{Name: "json", Usage: "print it as JSON (docs/reference/plan-json.md)"},
 			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
 			&cli.BoolFlag{Name: "verbose", Usage: "print scripts with what all of them begin with"},
 			&cli.BoolFlag{Name: "no-pager", Usage: "print to the terminal, not through $PAGER or less"},

@@ -18,7 +18,7 @@ func inventoryFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "var", KeepSpace: true, Usage: "`NAME=VALUE` set a variable; may be repeated"},
 		&cli.StringSliceFlag{Name: "var-file", KeepSpace: true, Usage: "`FILE` read variables from a file; may be repeated, the last one wins"},
-		&cli.StringSliceFlag{Name: "bundle", KeepSpace: true, Usage: "`PATH` download nothing, take it from this bundle; may be repeated, oldest first (docs/offline.md)"},
+		&cli.StringSliceFlag{Name: "bundle", KeepSpace: true, Usage: "`PATH` download nothing, take it from this bundle; may be repeated, oldest first (docs/guides/air-gapped.md)"},
 	}
 }
 
@@ -34,8 +34,8 @@ func secretFlags() []cli.Flag {
 func hostFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` only these hosts"},
-		&cli.StringSliceFlag{Name: "forget", Usage: "`HOST,…` these hosts, which left the inventory, are gone for good: do not ask them (docs/hosts.md)"},
-		&cli.BoolFlag{Name: "reset", Usage: "give hosts that left the inventory back as they were, without their data (docs/operations.md)"},
+		&cli.StringSliceFlag{Name: "forget", Usage: "`HOST,…` these hosts, which left the inventory, are gone for good: do not ask them (docs/guides/hosts.md)"},
+		&cli.BoolFlag{Name: "reset", Usage: "give hosts that left the inventory back as they were, without their data (docs/guides/operations.md)"},
 	}, connectionFlags()...)
 }
 

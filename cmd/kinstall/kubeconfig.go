@@ -25,7 +25,7 @@ signed by the CA in pki/. kinstall first checks over SSH that pki/ is current.
 If no control-plane node answers, it warns and continues.
 
 With -user it is for somebody who may do what roles allow this user and the
-groups, and nothing without any (docs/security.md). It can't be revoked: it
+groups, and nothing without any (docs/concepts/security.md). It can't be revoked: it
 ends after -valid.`,
 		UsageText: `
   kinstall kubeconfig lab.hcl -out kubeconfig

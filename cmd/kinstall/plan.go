@@ -14,7 +14,7 @@ func (a *app) planCommand() *cli.Command {
 		Usage: "show what apply would change, and change nothing",
 		Description: `
 Show what apply would change on which host, and why. Nothing is changed, on any
-host or here. docs/reading-a-plan.md explains what is printed.`,
+host or here. docs/concepts/reading-a-plan.md explains what is printed.`,
 		UsageText: `
   kinstall plan lab.hcl
   kinstall plan lab.hcl -limit emei,shaolin
@@ -28,8 +28,8 @@ host or here. docs/reading-a-plan.md explains what is printed.`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with 2 when something would change, or the cluster is not healthy"},
 			formatFlag(),
-			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/plan-json.md)"},
-			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall apply (docs/reviews.md)"},
+			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/reference/plan-json.md)"},
+			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall apply (docs/guides/reviews.md)"},
 		}, hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.plan,
 	}

@@ -23,7 +23,7 @@ host is connected to, and nothing but the file is needed.`,
   kinstall show lab.plan -format html >lab.html   for a browser`,
 		Flags: joined([]cli.Flag{
 			formatFlag(),
-			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/plan-json.md)"},
+			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/reference/plan-json.md)"},
 		}, outputFlags()),
 		Action: a.show,
 	}

@@ -15,7 +15,7 @@ func (a *app) validateCommand() *cli.Command {
 		Description: `
 Find all problems of an inventory at once, each with its place and a hint; also
 those in files that API servers would be started with (policies, kubeconfigs of
-webhooks). No host is connected to. docs/inventory.md describes every block and
+webhooks). No host is connected to. docs/reference/inventory.md describes every block and
 attribute.`,
 		UsageText: `
   kinstall validate lab.hcl

@@ -1,4 +1,4 @@
-# .github/workflows/cluster.yaml, see docs/reviews.md
+# .github/workflows/cluster.yaml, see docs/guides/reviews.md
 #
 # "kinstall recover" fetches pki/ and the lock file from the cluster, so no job commits anything.
 name: cluster

@@ -1,4 +1,4 @@
-# .gitlab-ci.yml, see docs/reviews.md
+# .gitlab-ci.yml, see docs/guides/reviews.md
 #
 # "kinstall recover" fetches pki/ and the lock file from the cluster, so no job commits anything.
 stages: [plan, apply]

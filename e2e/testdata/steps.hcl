@@ -1,4 +1,4 @@
-# Three nodes in two zones: for the examples of docs/steps.md and docs/offline.md.
+# Three nodes in two zones: for the examples of docs/guides/steps.md and docs/guides/air-gapped.md.
 
 cluster "steps" {
   version = "1.36.3"

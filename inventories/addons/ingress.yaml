@@ -1,5 +1,5 @@
 # Traefik as the controller of Ingress objects, at the ports 30080 and 30443 of every node.
-# The inventory's load balancers lead there, see docs/addons.md.
+# The inventory's load balancers lead there, see docs/guides/addons.md.
 apiVersion: v1
 kind: Namespace
 metadata:

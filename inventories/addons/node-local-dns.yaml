@@ -1,5 +1,5 @@
 # A DNS cache on every node, which asks the cluster's name service by TCP. Pods use it once
-# kubelets name its address, see docs/addons.md.
+# kubelets name its address, see docs/guides/addons.md.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: node-local-dns, namespace: kube-system}

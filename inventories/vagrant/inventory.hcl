@@ -1,4 +1,4 @@
-# The machines of the Vagrantfile beside this file; docs/vagrant.md has the steps.
+# The machines of the Vagrantfile beside this file; docs/getting-started/vagrant.md has the steps.
 
 variable "provider" {
   type        = string

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-var update = flag.Bool("update", false, "rewrite the tables in docs/distributions.md")
+var update = flag.Bool("update", false, "rewrite the tables in docs/reference/distributions.md")
 
 func TestOf(t *testing.T) {
 	for _, tt := range []struct {
@@ -86,7 +86,7 @@ func TestTableIsInOrder(t *testing.T) {
 	}
 }
 
-// TestDocumented: docs/distributions.md has what the table says.
+// TestDocumented: docs/reference/distributions.md has what the table says.
 func TestDocumented(t *testing.T) {
 	var releasesTable, packagesTable strings.Builder
 	releasesTable.WriteString("| distribution | | packages | firewall | confinement | C library | remark |\n|---|---|---|---|---|---|---|\n")
@@ -110,7 +110,7 @@ func TestDocumented(t *testing.T) {
 			fmt.Fprintf(&packagesTable, "| `%s` | %s | %s |\n", name, title(where), there)
 		}
 	}
-	const page = "../../docs/distributions.md"
+	const page = "../../docs/reference/distributions.md"
 	content, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

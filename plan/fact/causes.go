@@ -28,7 +28,7 @@ var causes = []cause{
 	{regexp.MustCompile(`failed to find plugin "([^"]+)" in path`),
 		"a file in the node's /etc/cni/net.d wants the plugin $1: if another network left it there, move it away; of several files the first by name counts"},
 	{MissingLayers,
-		"image layers were deleted on the node: `kinstall apply` makes containerd unpack them again. If the plan has no such step, see docs/status.md#deleted-image-layers"},
+		"image layers were deleted on the node: `kinstall apply` makes containerd unpack them again. If the plan has no such step, see docs/guides/status.md#deleted-image-layers"},
 	{regexp.MustCompile(`plugin/loop: Loop`),
 		"the host's name server is the host itself (/etc/resolv.conf), so that CoreDNS asks itself: name the real ones in the inventory, dns { upstreams = [\"ADDRESS\"] }"},
 	{regexp.MustCompile(`^DiskPressure: `),

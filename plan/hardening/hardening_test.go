@@ -12,11 +12,11 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-var update = flag.Bool("update", false, "rewrite the table in docs/cis.md")
+var update = flag.Bool("update", false, "rewrite the table in docs/reference/cis.md")
 
 // The table in the documentation is this one.
 func TestDocumentation(t *testing.T) {
-	const page, begin, end = "../../docs/cis.md", "<!-- table of package hardening -->\n", "<!-- end of table -->\n"
+	const page, begin, end = "../../docs/reference/cis.md", "<!-- table of package hardening -->\n", "<!-- end of table -->\n"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ type Addon struct {
 func addonBlock() *block {
 	return &block{
 		name:   "addon",
-		doc:    "What you want on the cluster beside Kubernetes itself: objects from your own manifests or a Helm chart, with the same diff as all else. See [Add-ons](addons.md).",
+		doc:    "What you want on the cluster beside Kubernetes itself: objects from your own manifests or a Helm chart, with the same diff as all else. See [Add-ons](../guides/addons.md).",
 		many:   true,
 		unique: true,
 		label: &label{name: "NAME", doc: "What plans call it.",

@@ -54,7 +54,7 @@ func artifactsBlock() *block {
 				doc:     "Each host downloads binaries itself, instead of getting them through SSH from this machine, whose connection may be slow. One that can't gets them from here, as all do images from registries.",
 				example: "true"},
 			{name: "mirror_hosts", kind: list("host names", hostName, false),
-				doc:     "Hosts that get each file once during an apply, and serve it to the others over TLS, at port 10270. See [Large sites](offline.md#large-sites).",
+				doc:     "Hosts that get each file once during an apply, and serve it to the others over TLS, at port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
 				example: `["shaolin"]`},
 			{name: "sha256", kind: textMap("map of digests", artifactName, digest),
 				doc:     "Digests by artifact name (`kubelet`, `etcd`, `image/pause`, `image/REFERENCE` for those of images), which win over the source's own checksum files. Names that are none are refused.",

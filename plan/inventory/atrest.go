@@ -42,7 +42,7 @@ const KMSDirectory = "/var/run/kmsplugin"
 func atRestBlock() *block {
 	return &block{
 		name:  "encryption",
-		doc:   "Has API servers encrypt what they store in etcd. Without this block it lies there in the clear; with it, with another key or without it again, apply rewrites what is there (docs/security.md).",
+		doc:   "Has API servers encrypt what they store in etcd. Without this block it lies there in the clear; with it, with another key or without it again, apply rewrites what is there (docs/concepts/security.md).",
 		field: "AtRest",
 		example: `encryption {
   provider = "secretbox"

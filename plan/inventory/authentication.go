@@ -35,7 +35,7 @@ type OIDC struct {
 func authenticationBlock() *block {
 	return &block{
 		name: "authentication",
-		doc:  "Whom the API servers let in, beside clients with certificates and service accounts. docs/security.md has examples.",
+		doc:  "Whom the API servers let in, beside clients with certificates and service accounts. docs/concepts/security.md has examples.",
 		example: `authentication {
   oidc "corp" {
     issuer_url     = "https://id.example.com"

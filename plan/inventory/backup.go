@@ -18,7 +18,7 @@ type Backup struct {
 func backupBlock() *block {
 	return &block{
 		name: "backup",
-		doc:  "The snapshots that members of etcd keep of all that the cluster stores. Each is taken on the host whose member leads. docs/backups.md says how to look at them, docs/disaster-recovery.md#restore how they are put back.",
+		doc:  "The snapshots that members of etcd keep of all that the cluster stores. Each is taken on the host whose member leads. docs/guides/backups.md says how to look at them, docs/guides/disaster-recovery.md#restore how they are put back.",
 		example: `backup {
   every = "6h"
   keep  = 8

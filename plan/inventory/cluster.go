@@ -90,7 +90,7 @@ func clusterBlock() *block {
 			{name: "ca_validity", kind: duration(24 * time.Hour), fallback: `"87600h"`,
 				doc: "How long authorities are valid."},
 			{name: "hardening", kind: choice(HardeningCIS, HardeningBaseline), fallback: quoted(HardeningCIS),
-				doc:     "`cis`: what the CIS Kubernetes Benchmark asks for and an installer can see to, an audit log among it. `baseline`: what costs workloads and their owners nothing. docs/security.md lists both; your own args and settings win over either.",
+				doc:     "`cis`: what the CIS Kubernetes Benchmark asks for and an installer can see to, an audit log among it. `baseline`: what costs workloads and their owners nothing. docs/concepts/security.md lists both; your own args and settings win over either.",
 				example: quoted(HardeningBaseline)},
 			{name: "feature_gates", kind: textMap("map of bools", featureGate, oneOf("true", "false")),
 				doc:     "Feature gates of API servers, controller managers, schedulers, kubelets and kube-proxies. A gate that a program does not know keeps it from starting; gates in a component's own args or settings win.",

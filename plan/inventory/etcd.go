@@ -51,7 +51,7 @@ func etcdBlock() *block {
 			{name: "data_dir", kind: text("path on the hosts", dataDirectory("etcd")), fallback: `"/var/lib/etcd"`,
 				doc: "Directory of its data."},
 			{name: "access", kind: choice(EtcdAccessRoles, EtcdAccessCertificates), computed: "`roles` where a network keeps its data in etcd; else it is left as it is",
-				doc:     "What clients may do. `roles`: what their programs need, by etcd's own users and roles (docs/security.md). `certificates`: everything, whoever has a certificate. Once there are roles they stay until this says `certificates`.",
+				doc:     "What clients may do. `roles`: what their programs need, by etcd's own users and roles (docs/concepts/security.md). `certificates`: everything, whoever has a certificate. Once there are roles they stay until this says `certificates`.",
 				example: quoted(EtcdAccessRoles)},
 			{name: "args", kind: args(ownedEtcdArgs),
 				doc:     "Further flags, names without dashes.",

@@ -193,7 +193,7 @@ host "db" {
 				doc:     "All taints of the node, KEY[=VALUE]:EFFECT. Replaces those of its pool and the default: `taints = []` lets pods run on a master.",
 				example: `["dedicated=db:NoSchedule"]`},
 			{name: "state", kind: choice(StateActive, StateCordoned, StateDrained), fallback: `"active"`,
-				doc:     "What may run on the node. `active`: pods come and go. `cordoned`: no new pods come. `drained`: those that are there are evicted, too, as disruption budgets allow; static pods and those of DaemonSets stay. A node that somebody else has cordoned stays so (docs/hosts.md).",
+				doc:     "What may run on the node. `active`: pods come and go. `cordoned`: no new pods come. `drained`: those that are there are evicted, too, as disruption budgets allow; static pods and those of DaemonSets stay. A node that somebody else has cordoned stays so (docs/guides/hosts.md).",
 				example: `"drained"`},
 			{name: "pod_subnet", kind: prefix(), computed: "allocated, and kept in the lock file",
 				doc:     "Fixes the node's part of pod_cidr.",

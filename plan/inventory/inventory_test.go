@@ -373,7 +373,7 @@ func TestReferenceIsUpToDate(t *testing.T) {
 		}
 	}
 	for file, page := range reference() {
-		golden(t, "../../docs/"+file, page)
+		golden(t, "../../docs/reference/"+file, page)
 	}
 }
 

@@ -38,10 +38,10 @@ func kubeletBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRotated), computed: "`rotated`; `planned` where a signer has the key of the authority `kubernetes`",
-				doc:     "Who renews the certificates by which kubelets are known to the API. `rotated`: the kubelets, through the API, without anybody's doing. `planned`: kinstall, whenever it is run. See docs/joining.md. May be changed on a living cluster.",
+				doc:     "Who renews the certificates by which kubelets are known to the API. `rotated`: the kubelets, through the API, without anybody's doing. `planned`: kinstall, whenever it is run. See docs/concepts/node-certificates.md. May be changed on a living cluster.",
 				example: quoted(CertificatesPlanned)},
 			{name: "serving_certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRequested), fallback: quoted(CertificatesPlanned),
-				doc:     "Who issues the certificates with which kubelets serve logs, exec and metrics. `planned`: kinstall, whenever it is run. `requested`: the cluster, at the kubelets' request; `apply` and `kinstall approve` (which a timer is to run) approve of requests that fit the inventory, see docs/joining.md. May be changed on a living cluster.",
+				doc:     "Who issues the certificates with which kubelets serve logs, exec and metrics. `planned`: kinstall, whenever it is run. `requested`: the cluster, at the kubelets' request; `apply` and `kinstall approve` (which a timer is to run) approve of requests that fit the inventory, see docs/concepts/node-certificates.md. May be changed on a living cluster.",
 				example: quoted(CertificatesRequested)},
 			{name: "args", kind: args(ownedKubelet),
 				doc:     "Further flags, names without dashes. Prefer settings.",

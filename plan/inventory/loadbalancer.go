@@ -71,7 +71,7 @@ func (inv *Inventory) VirtualAddress() netip.Addr {
 func loadBalancerBlock() *block {
 	return &block{
 		name: "load_balancer",
-		doc:  "A layer-4 load balancer over all API servers, for the programs of workers and for people; programs on masters talk to the API server of their own host. Without this block, clusters of three masters and more have the kind `local`; smaller ones dial the endpoint: the only master, or a load balancer of yours that nobody looks at. Which kind to choose: [High availability](high-availability.md).",
+		doc:  "A layer-4 load balancer over all API servers, for the programs of workers and for people; programs on masters talk to the API server of their own host. Without this block, clusters of three masters and more have the kind `local`; smaller ones dial the endpoint: the only master, or a load balancer of yours that nobody looks at. Which kind to choose: [High availability](../guides/high-availability.md).",
 		label: &label{name: "KIND", doc: "`nginx`: nginx with its stream module, on the named hosts. `haproxy`: HAProxy, on the named hosts; it asks each API server whether it is ready. `local`: a HAProxy on every node, which only the node itself dials: no host matters to any other; people dial cluster.endpoint then. `external`: one of yours, which cluster.endpoint leads to; kinstall sees that each API server can be reached through it.",
 			kind: choice(BalancerKinds()...)},
 		example: `load_balancer "nginx" {
@@ -93,7 +93,7 @@ func loadBalancerBlock() *block {
 				doc: "How long a connection may be silent in both directions before it is closed. Kubernetes' own clients say something every 30 s."},
 			{name: "vip", kind: address(), labels: sharedBalancers(),
 				field:   "VirtualAddress",
-				doc:     "An address that hosts share: keepalived moves it to another of them when the one that has it fails. It is of the hosts' network, and no machine's own. Clients dial it unless cluster.endpoint says otherwise. See [high availability](high-availability.md#a-virtual-address).",
+				doc:     "An address that hosts share: keepalived moves it to another of them when the one that has it fails. It is of the hosts' network, and no machine's own. Clients dial it unless cluster.endpoint says otherwise. See [high availability](../guides/high-availability.md#a-virtual-address).",
 				example: `"10.27.53.40"`},
 			{name: "router_id", kind: number(1, 255), labels: sharedBalancers(), computed: "the last byte of vip",
 				doc:     "VRRP's virtual router ID. Whoever shares an address on the same link needs another one.",

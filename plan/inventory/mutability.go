@@ -92,7 +92,7 @@ func immutableSettings() []ChangeRule {
 		rule("cluster.service_cidr", "", serviceIPs, revert+"For more Service addresses, create an additional ServiceCIDR object. "+reinstall),
 		rule("cluster.service_cidr_v6", "", serviceIPs, revert+"You can add an IPv6 range to a cluster, but not change or remove it. "+reinstall),
 		rule("cluster.pod_cidr", "", keepsSubnet, revert+"You can set a range that contains the subnets of all nodes, such as a larger one. "+reinstall),
-		rule("cluster.pod_cidr_v6", "", keepsSubnet, revert+"You can set a range that contains the subnets of all nodes. To add IPv6 to a cluster, see Dual-stack in docs/networks.md: all pods must be recreated"),
+		rule("cluster.pod_cidr_v6", "", keepsSubnet, revert+"You can set a range that contains the subnets of all nodes. To add IPv6 to a cluster, see Dual-stack in docs/guides/networks.md: all pods must be recreated"),
 		rule("cluster.domain", "", "the domain is part of the issuer of all service account tokens, and of the DNS configuration of every pod", revert+reinstall),
 		rule("api_server.args.etcd-prefix", "", "the API server would start with an empty cluster",
 			"kinstall does not support this flag. Copy the keys in etcd to the prefix /registry, then remove the flag from the manifests of the API servers"),
@@ -129,7 +129,7 @@ func disruptiveSettings() []ChangeRule {
 		renamedUsers   = "users or groups get other names, so their role bindings no longer apply"
 	)
 	return slices.Concat(
-		rules("cluster", "version", ImpactDisruption, "a new minor version drains each node", "see docs/upgrading.md, which also lists the versions that the plan refuses"),
+		rules("cluster", "version", ImpactDisruption, "a new minor version drains each node", "see docs/guides/upgrading.md, which also lists the versions that the plan refuses"),
 		rules("cluster", "endpoint", ImpactAPIOutage, oldEndpoint, newKubeconfigs),
 		rules("cluster", "cert_sans", ImpactAPIOutage, "clients that connect to a removed name or address fail TLS verification", "keep it in cluster.cert_sans until no client uses it"),
 		rules("load_balancer", "hosts vip port", ImpactAPIOutage, oldEndpoint, newKubeconfigs),
@@ -143,7 +143,7 @@ func disruptiveSettings() []ChangeRule {
 		rules("authentication.oidc", "name username_claim username_prefix groups_claim groups_prefix", ImpactCredentials, renamedUsers, "create role bindings for the new names first"),
 		rules("authentication", "config_file", ImpactCredentials, "a removed issuer or audience, or another claim mapping, has the same effect as in an oidc block", "see the settings of authentication.oidc"),
 		rules("authentication", "token_file", ImpactCredentials, "static tokens that are no longer listed stop working", "give their users other credentials first"),
-		rules("encryption", "resources", ImpactDecryption, "removing a resource, or the whole block, rewrites its objects in plaintext", "see docs/security.md"),
+		rules("encryption", "resources", ImpactDecryption, "removing a resource, or the whole block, rewrites its objects in plaintext", "see docs/concepts/security.md"),
 		rules("backup", "keep", ImpactDataLoss, "the next scheduled backup deletes the snapshots above a lower limit", "copy the snapshots that you need first"),
 		rules("audit", "max_age max_backups", ImpactDataLoss, "the API servers delete the audit logs above a lower limit", "copy the logs that you need first"),
 		rules("network", "kind", ImpactDisruption, "after a change to or from \"external\", running pods stay on the old network until they are recreated",
@@ -152,9 +152,9 @@ func disruptiveSettings() []ChangeRule {
 		rules("dns", "kind", ImpactDisruption, "without CoreDNS, pods can't resolve names", "install another cluster DNS first"),
 		rules("addon", "name manifests chart namespace", ImpactDataLoss, "apply deletes the objects that the add-on no longer has", "check the deletions in the plan"),
 		rules("host", "address", ImpactDisruption, "the host's components restart with new certificates, and its pods are unreachable until the other hosts know the address", "give the machine the new address first"),
-		rules("host", "roles", ImpactHostRemoval, "the components of a removed role are stopped and uninstalled", "see docs/hosts.md"),
-		rules("host", "count for_each", ImpactHostRemoval, "a host that is no longer in the group is drained and removed", "see docs/hosts.md"),
-		rules("host", "state", ImpactDisruption, "\"drained\" evicts the node's pods", "see docs/hosts.md"),
+		rules("host", "roles", ImpactHostRemoval, "the components of a removed role are stopped and uninstalled", "see docs/guides/hosts.md"),
+		rules("host", "count for_each", ImpactHostRemoval, "a host that is no longer in the group is drained and removed", "see docs/guides/hosts.md"),
+		rules("host", "state", ImpactDisruption, "\"drained\" evicts the node's pods", "see docs/guides/hosts.md"),
 		rules("host", "taints", ImpactDisruption, "a new NoExecute taint evicts the pods that don't tolerate it", "add tolerations first"),
 		rules("pool", "taints", ImpactDisruption, "a new NoExecute taint evicts the pods that don't tolerate it", "add tolerations first"),
 	)

@@ -79,7 +79,7 @@ func changeText(setting string) string {
 }
 
 const changesHead = "# Inventory: immutable and disruptive settings\n\n" + referenceMark +
-	"Before any change, the plan compares these settings with the values that the hosts and the API have. See [Settings that can't change freely](changing.md#settings-that-cant-change-freely). " +
+	"Before any change, the plan compares these settings with the values that the hosts and the API have. See [Settings that can't change freely](../guides/changing.md#settings-that-cant-change-freely). " +
 	"`name` and `kind` also stand for the label of a block, as in `runtime \"containerd\"`. The rules for `kubelet` and `runtime` also apply in pools and hosts.\n"
 
 const changesTail = "\n## Keys of args and settings\n\n" +

@@ -102,7 +102,7 @@ func networkBlock() *block {
 	return &block{
 		name: "network",
 		doc:  "How pods on different hosts reach each other. Without this block: routes.",
-		label: &label{name: "KIND", doc: "`routes`: a bridge on every node and static routes between them. `flannel`: flannel carries packets between the nodes' bridges. `bird`: nodes tell each other their routes by OSPF or BGP. `openvswitch`: Open vSwitch carries packets in tunnels. `external`: kinstall keeps out, your manifests bring a network. docs/networks.md helps to choose.",
+		label: &label{name: "KIND", doc: "`routes`: a bridge on every node and static routes between them. `flannel`: flannel carries packets between the nodes' bridges. `bird`: nodes tell each other their routes by OSPF or BGP. `openvswitch`: Open vSwitch carries packets in tunnels. `external`: kinstall keeps out, your manifests bring a network. docs/guides/networks.md helps to choose.",
 			kind: choice(NetworkKinds()...)},
 		example: `network "flannel" {
   backend = "vxlan"
@@ -134,7 +134,7 @@ func networkBlock() *block {
 			{name: "interface", kind: text("interface", interfaceName), labels: []string{NetworkOpenVSwitch}, fallback: `"eth1"`,
 				doc: "With datapath = \"userspace\": the hosts' interface that tunnels go through. It becomes a port of a switch that holds tunnel_address, and has no address itself."},
 			{name: "policies", kind: boolean(), labels: bridgedNetworks(),
-				doc:     "`true`: NetworkPolicy objects are enforced, by kube-router on every node; else they have no effect. See [Network policies](networks.md#network-policies).",
+				doc:     "`true`: NetworkPolicy objects are enforced, by kube-router on every node; else they have no effect. See [Network policies](../guides/networks.md#network-policies).",
 				example: `true`},
 			{name: "policies_version", kind: text("version", atLeast("kube-router", "2.1.0", "")), labels: bridgedNetworks(),
 				computed: "`" + quoted(defaultKubeRouter) + "` with policies",

@@ -18,7 +18,7 @@ var otherValues = []struct{ words, means, say string }{
 	{"controller+worker single", RoleMaster, `Write "master", and set taints = [], so that pods run there, too.`},
 	{"node kube-node agent compute", RoleWorker, `Write "worker".`},
 	{"calico cilium canal weave antrea kube-router kube-ovn", NetworkExternal,
-		`Write network "external" {}, and apply the manifests of that network once there is an API server: docs/networks.md has an example.`},
+		`Write network "external" {}, and apply the manifests of that network once there is an API server: docs/guides/networks.md has an example.`},
 	{"crio cri-o podman", RuntimeContainerd, `Leave the block out, for containerd: it runs the same images.`},
 	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip: keepalived moves that address between them.`},
 }

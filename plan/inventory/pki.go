@@ -38,7 +38,7 @@ func pkiBlock() *block {
 	}
 	return &block{
 		name: "pki",
-		doc:  "Authorities and keys on this machine. docs/security.md tells where authorities may come from.",
+		doc:  "Authorities and keys on this machine. docs/concepts/security.md tells where authorities may come from.",
 		example: `pki {
   dir           = "secrets/pki"
   key_algorithm = "rsa-4096"

@@ -22,7 +22,7 @@ type poolDecl struct {
 func poolBlock() *block {
 	return &block{
 		name:   "pool",
-		doc:    "What hosts have in common, whichever blocks they stand in. A host is in the pool that its attribute `pool` names, and in no other. What is said for all hosts at the top of the inventory comes first, what the host's pool says over that, what its own block says over both: labels, args and settings are merged key by key (objects within settings, too); anything else, also a list and taints, replaces what was said before. See docs/hosts.md.",
+		doc:    "What hosts have in common, whichever blocks they stand in. A host is in the pool that its attribute `pool` names, and in no other. What is said for all hosts at the top of the inventory comes first, what the host's pool says over that, what its own block says over both: labels, args and settings are merged key by key (objects within settings, too); anything else, also a list and taints, replaces what was said before. See docs/guides/hosts.md.",
 		many:   true,
 		unique: true,
 		apart:  true,

@@ -246,7 +246,7 @@ func shortValue(v cty.Value) string {
 // JSONDiagnostic is one diagnostic for machines. Its fields are stable.
 type JSONDiagnostic struct {
 	Severity string     `json:"severity"` // "error" or "warning"
-	Summary  string     `json:"summary"`  // the class; see docs/inventory.md
+	Summary  string     `json:"summary"`  // the class; see docs/reference/inventory.md
 	Detail   string     `json:"detail,omitempty"`
 	Hint     string     `json:"hint,omitempty"`
 	Range    *JSONRange `json:"range,omitempty"`

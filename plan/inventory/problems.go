@@ -25,10 +25,10 @@ var (
 		"Mend the first ones; many of the others often follow from them.")
 	unknownBlock = newClass(hcl.DiagError, "Unknown block",
 		"A block of this type does not exist at this place.",
-		"See docs/inventory.md for all blocks.")
+		"See docs/reference/inventory.md for all blocks.")
 	unknownAttribute = newClass(hcl.DiagError, "Unknown attribute",
 		"An attribute of this name does not exist in this block.",
-		"See docs/inventory.md for all attributes.")
+		"See docs/reference/inventory.md for all attributes.")
 	missingBlock = newClass(hcl.DiagError, "Missing block",
 		"A block without which there is no cluster is not there.",
 		"`kinstall init` writes an inventory to start from.")
@@ -37,7 +37,7 @@ var (
 		"Add it to the block.")
 	wrongLabels = newClass(hcl.DiagError, "Wrong block labels",
 		"The block has too few or too many quoted names after its type.",
-		"See docs/inventory.md for the form of each block.")
+		"See docs/reference/inventory.md for the form of each block.")
 	duplicateBlock = newClass(hcl.DiagError, "Duplicate block",
 		"A block that may stand once stands twice, or two blocks of one type have the same name.",
 		"Merge the two blocks, or rename one.")
@@ -49,7 +49,7 @@ var (
 		"Remove it, or change the block's label.")
 	wrongType = newClass(hcl.DiagError, "Wrong type",
 		"The value has another type than the attribute.",
-		"See docs/inventory.md for the type of each attribute.")
+		"See docs/reference/inventory.md for the type of each attribute.")
 	outOfRange = newClass(hcl.DiagError, "Value out of range",
 		"A number lies outside of what makes sense.",
 		"Choose a value inside the range.")
@@ -64,7 +64,7 @@ var (
 		"Use lower-case letters, digits and hyphens.")
 	invalidText = newClass(hcl.DiagError, "Invalid value",
 		"A value has characters or a form that its attribute does not allow.",
-		"See docs/inventory.md for what the attribute takes.")
+		"See docs/reference/inventory.md for what the attribute takes.")
 	invalidAddress = newClass(hcl.DiagError, "Invalid address",
 		"An address is not an IP address (or, where names are allowed, a DNS name) that other machines can reach.",
 		"Write the address by which the other machines reach it, like \"10.27.53.32\".")
@@ -85,7 +85,7 @@ var (
 		"Write it like \"1.36.3\", in quotes and without a leading v.")
 	unsupportedVersion = newClass(hcl.DiagError, "Unsupported version",
 		"This release of kinstall has not been tried with that version, or the versions don't go together.",
-		"See the table of versions in docs/inventory.md.")
+		"See the table of versions in docs/reference/inventory.md.")
 	invalidPath = newClass(hcl.DiagError, "Invalid path",
 		"A path is empty, has control characters, or, when it is a path on the hosts, is not absolute and clean.",
 		"Paths on the hosts are absolute; paths on this machine may be absolute, relative to the inventory, or begin with ~/.")
@@ -148,7 +148,7 @@ var (
 		"Text needs quotes.")
 	unknownFunction = newClass(hcl.DiagError, "Unknown function",
 		"An expression calls a function that does not exist.",
-		"See docs/inventory.md for all functions.")
+		"See docs/reference/inventory.md for all functions.")
 	localCycle = newClass(hcl.DiagError, "Locals in a circle",
 		"Local values refer to each other in a circle.",
 		"Break the circle.")
@@ -157,7 +157,7 @@ var (
 		"Remove or rename one of them.")
 	invalidVariable = newClass(hcl.DiagError, "Invalid variable",
 		"A variable block has a type, default or validation that does not work.",
-		"See docs/inventory.md for an example.")
+		"See docs/reference/inventory.md for an example.")
 	missingVariable = newClass(hcl.DiagError, "Variable not set",
 		"A variable has no default and was given no value.",
 		"Give it a value.")
@@ -283,7 +283,7 @@ var (
 		"Name two hosts or more, and choose a free address of their network.")
 	invalidListener = newClass(hcl.DiagError, "Unsuitable listener",
 		"A service that the load balancer is to pass on leads nowhere, or to itself.",
-		"See the block listen in docs/inventory.md.")
+		"See the block listen in docs/reference/inventory.md.")
 	missingEndpoint = newClass(hcl.DiagError, "Missing endpoint",
 		"There are two masters, no load balancer and no endpoint, so that it is not known what clients shall dial.",
 		"Add a load_balancer block, or set cluster.endpoint to a load balancer of your own.")
@@ -307,13 +307,13 @@ var (
 		"Set runtime.cgroup_driver and leave cgroupDriver out of kubelet.settings.")
 	invalidRegistry = newClass(hcl.DiagError, "Invalid registry",
 		"A registry block says something the runtime can't do, or says only half of it.",
-		"See the block registry in docs/inventory.md.")
+		"See the block registry in docs/reference/inventory.md.")
 	invalidSigner = newClass(hcl.DiagError, "Invalid signer",
 		"A signer block says half of what it takes to sign, or signs for an authority that another one signs for.",
-		"See the block signer in docs/inventory.md.")
+		"See the block signer in docs/reference/inventory.md.")
 	invalidAccess = newClass(hcl.DiagError, "Invalid authentication or authorization",
 		"A provider, a webhook or one of its conditions is not as API servers take it.",
-		"See the blocks authentication and authorization in docs/inventory.md.")
+		"See the blocks authentication and authorization in docs/reference/inventory.md.")
 	unallowedAccess = newClass(hcl.DiagError, "Insecure access",
 		"Static tokens or ABAC policies are named, and nothing says that their risk is known.",
 		"Use an identity provider and RBAC.")
@@ -325,7 +325,7 @@ var (
 		"For names without a prefix, write \"\".")
 	invalidEncryption = newClass(hcl.DiagError, "Invalid encryption",
 		"The block encryption says something that its provider has no use for, or lacks what it needs.",
-		"See the block encryption in docs/inventory.md.")
+		"See the block encryption in docs/reference/inventory.md.")
 	invalidLock = newClass(hcl.DiagError, "Invalid lock file",
 		"The lock file beside the inventory is damaged, perhaps by a merge.",
 		"Restore it from version control; kinstall apply writes it.")

@@ -81,7 +81,7 @@ const referenceMark = "<!-- Written by the tests of plan/inventory (go test ./pl
 
 const referenceHead = "# The inventory\n\n" + referenceMark + `An inventory is one HCL file. ` + "`kinstall init`" + ` writes one to start from, ` + "`kinstall validate`" + ` checks it without
 touching any machine, and ` + "`kinstall validate -resolved`" + ` shows it with every default filled in. Examples are in
-[inventories](../inventories).
+[inventories](../../inventories).
 
 Blocks may stand in any order. Paths on this machine may be absolute, relative to the inventory, or begin with ` + "`~/`" + `.
 Durations are written like ` + "`\"10s\"`, `\"5m\"`, `\"8760h\"`" + `. An attribute set to ` + "`null`" + ` counts as not set.

@@ -54,7 +54,7 @@ func runtimeBlock() *block {
 	return &block{
 		name: "runtime",
 		doc:  "The container runtime of nodes and of hosts with the role container. Without this block: containerd. Pools and hosts may have settings, registries and a proxy of their own.",
-		label: &label{name: "KIND", doc: "`containerd`: containerd from its own releases. `docker`: Docker Engine from the distribution's packages or its own releases; kubelets reach it through cri-dockerd. docs/runtimes.md tells more.",
+		label: &label{name: "KIND", doc: "`containerd`: containerd from its own releases. `docker`: Docker Engine from the distribution's packages or its own releases; kubelets reach it through cri-dockerd. docs/guides/runtimes.md tells more.",
 			kind: choice(RuntimeKinds()...)},
 		example: `runtime "containerd" {
   version = "2.4.2"

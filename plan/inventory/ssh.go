@@ -56,7 +56,7 @@ func sshBlock(inHost bool) *block {
 }`,
 		attrs: []attr{
 			{name: "address", kind: text("name or address", loginAddress), computed: "the host's address",
-				doc:     "Where to log in, if that is not the host's address in the cluster: IP address, DNS name or a name in ~/.ssh/config (docs/ssh.md). Only inside a host block.",
+				doc:     "Where to log in, if that is not the host's address in the cluster: IP address, DNS name or a name in ~/.ssh/config (docs/guides/ssh.md). Only inside a host block.",
 				example: `"huashan.mgmt.example.com"`},
 			{name: "user", kind: text("login name", login), fallback: `"root"`,
 				doc:     "Login name on the hosts.",
@@ -80,7 +80,7 @@ func sshBlock(inHost bool) *block {
 				doc:     "Fingerprint of the host's key, instead of a line in known_hosts. Only inside a host block.",
 				example: `"SHA256:uNiVztksCsDhcc0u9e8BrrQXVUpKZIDTMczCvj3tD2s"`},
 			{name: "become", kind: boolean(), computed: "true when user is not root",
-				doc:     "Whether to run privileged work through sudo (docs/ssh.md#sudo-with-a-password).",
+				doc:     "Whether to run privileged work through sudo (docs/guides/ssh.md#sudo-with-a-password).",
 				example: `true`},
 			{name: "timeout", kind: duration(time.Second), fallback: `"10s"`,
 				doc: "How long one attempt to connect may take."},

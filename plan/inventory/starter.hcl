@@ -7,7 +7,7 @@
 #   kinstall plan     inventory.hcl     see what would change on the machines
 #   kinstall apply    inventory.hcl     change it
 #
-# docs/inventory.md describes every block and attribute.
+# docs/reference/inventory.md describes every block and attribute.
 
 cluster "my-cluster" {
   version = "1.36.3"

@@ -55,7 +55,7 @@ func (s *UserStep) On(h Host) bool {
 func stepBlock() *block {
 	return &block{
 		name:   "step",
-		doc:    "Something of your own on hosts, beside the cluster: packages, files, a service. See [Steps of your own](steps.md).",
+		doc:    "Something of your own on hosts, beside the cluster: packages, files, a service. See [Steps of your own](../guides/steps.md).",
 		many:   true,
 		unique: true,
 		label: &label{name: "NAME", doc: "What plans call it.",

@@ -269,7 +269,7 @@ func (c *memberPlanner) order() {
 			why += fmt.Sprintf("; %s: %s", entryOf(c.found.Members[i]), c.reasons[i])
 		}
 		c.problem("", serve+why,
-			"start the members that have their data; if `data_dir` was changed, change it back; if the others are lost permanently, restore from the remaining member, which loses the writes that it has not received (docs/disaster-recovery.md#quorum-is-lost)")
+			"start the members that have their data; if `data_dir` was changed, change it back; if the others are lost permanently, restore from the remaining member, which loses the writes that it has not received (docs/guides/disaster-recovery.md#quorum-is-lost)")
 		return
 	}
 	if len(away) > 0 && len(c.joining)+len(c.dead) > 0 {

@@ -10,7 +10,7 @@ import (
 
 // TestDocsShowTrueOutput: what pages show of plans is part of a golden file.
 func TestDocsShowTrueOutput(t *testing.T) {
-	for _, page := range []string{"reading-a-plan.md", "upgrading.md"} {
+	for _, page := range []string{"concepts/reading-a-plan.md", "guides/upgrading.md"} {
 		t.Run(page, func(t *testing.T) { showsTrueOutput(t, page) })
 	}
 }

@@ -19,7 +19,7 @@ const FormatVersion = "1.6"
 
 // Document is a delta as readers see it, without secrets and without the world it
 // was computed from: it is written as JSON and read again, and every other form
-// (Text) is made of it alone. docs/plan-json.md describes it to its readers.
+// (Text) is made of it alone. docs/reference/plan-json.md describes it to its readers.
 type Document struct {
 	FormatVersion string            `json:"format_version"`
 	Cluster       Cluster           `json:"cluster"`

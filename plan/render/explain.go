@@ -194,7 +194,7 @@ func (e *Explanation) takenBack() []string {
 		lines = append(lines, fmt.Sprintf("unless %s is seen to work, these files are put back, and it is started with them: %s", calledOne(e.Turn.Member), strings.Join(e.Turn.Kept, ", ")))
 	}
 	if e.Change.RevertsItself {
-		lines = append(lines, "a timer on the host undoes it unless kinstall reaches the host again over a new connection (docs/confirm.md)")
+		lines = append(lines, "a timer on the host undoes it unless kinstall reaches the host again over a new connection (docs/concepts/automatic-rollback.md)")
 	}
 	if len(lines) == 0 {
 		lines = append(lines, "by nothing: what is done stays done, and the next apply goes on from there")

@@ -225,9 +225,9 @@ func TestManyHosts(t *testing.T) {
 	}
 }
 
-// docs/status.md shows a page as it is printed.
+// docs/guides/status.md shows a page as it is printed.
 func TestDocsShowTrueOutput(t *testing.T) {
-	page, err := os.ReadFile("../../docs/status.md")
+	page, err := os.ReadFile("../../docs/guides/status.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestDocsShowTrueOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), "```\n"+string(printed)+"```\n") {
-		t.Errorf("docs/status.md does not show\n%s", printed)
+		t.Errorf("docs/guides/status.md does not show\n%s", printed)
 	}
 }
 

@@ -23,7 +23,7 @@
 //
 // The clock is that of /proc/uptime: setting the time ends no session.
 //
-// docs/confirm.md says what is put back, and what is not.
+// docs/concepts/automatic-rollback.md says what is put back, and what is not.
 //   - Firewall rules are put back one by one, not the whole table, in which
 //     Docker, kube-proxy and CNI plugins go on working meanwhile.
 //   - Routes, routing rules and addresses are compared with those of before:

@@ -98,7 +98,7 @@ func (e *untakenError) Unwrap() error { return e.error }
 
 // Hint implements the interface behind the function Hint.
 func (e *untakenError) Hint() string {
-	text := "kinstall does not follow " + strings.Join(e.lines, ", ") + ": say in the inventory's ssh block what is needed (docs/ssh.md)"
+	text := "kinstall does not follow " + strings.Join(e.lines, ", ") + ": say in the inventory's ssh block what is needed (docs/guides/ssh.md)"
 	if hint := Hint(e.error); hint != "" {
 		text = hint + "\n" + text
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// JSON writes one object a line for each event, as docs/plan-json.md describes.
+// JSON writes one object a line for each event, as docs/reference/plan-json.md describes.
 type JSON struct {
 	encoder *json.Encoder
 	now     func() time.Time
