@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// encryptionDirectory is mounted as a whole: API servers read the file anew, and a
-	// file that is mounted alone stays the one it was.
+	// encryptionDirectory is mounted as a whole because API servers reload the file. A mount of the
+	// file alone would keep showing the old content.
 	encryptionDirectory = "/etc/kubernetes/encryption"
 	encryptionFile      = encryptionDirectory + "/config.yaml"
 	encryptionFlag      = "encryption-provider-config"
 )
 
-// encryptionKeyName is the file of a key in pki.dir, for people.
+// encryptionKeyName returns the path of a key file in pki.dir, for use in messages.
 func encryptionKeyName(inv *inventory.Inventory, name string) string {
 	return filepath.Join(inv.PKI.Dir, "encryption-"+name+".key")
 }
 
-// atRest adds the file that says how an API server encrypts what it stores. It is no
-// input of the API server, which reads it anew by itself and is not restarted for
-// it; what it holds on the way from one key to another is for Delta.encrypt to say.
+// atRest adds an API server's configuration for encryption at rest. The file is not an input of the
+// static pod, because the API server reloads it without a restart. Delta.encrypt decides the file's
+// content during a key rotation.
 func (c *compiler) atRest(h inventory.Host, p *policies) {
 	if c.inventory.AtRest == nil {
 		return
@@ -35,13 +35,13 @@ func (c *compiler) atRest(h inventory.Host, p *policies) {
 	p.flags[encryptionFlag+"-automatic-reload"] = "true"
 	p.mounts = append(p.mounts,
 		mount{Name: "encryption", Path: encryptionDirectory, Type: "Directory"},
-		// Also where no plugin is used: with another mount an API server would have to be
-		// restarted while it still needs the plugin that leaves.
+		// Mounted even without a KMS plugin. Otherwise removing a plugin would change the mounts
+		// and restart the API server while it still needs that plugin.
 		mount{Name: "kms", Path: inventory.KMSDirectory, Type: "DirectoryOrCreate"})
 	p.after = append(p.after, step(h.Name, resource.Directory{Path: encryptionDirectory})...)
 }
 
-// keyring is what API servers have in the end.
+// keyring returns the keys that API servers must have after the apply.
 func (c *compiler) keyring() resource.Keyring {
 	ring := resource.Keyring{}
 	a := c.inventory.AtRest
@@ -62,8 +62,8 @@ func (c *compiler) keyring() resource.Keyring {
 	return ring
 }
 
-// givenKey is the secret of the user's key_file, nil if there is none or it is not to
-// be used.
+// givenKey returns the secret in the user's key_file, or nil if there is no such file or it is
+// invalid.
 func (c *compiler) givenKey() []byte {
 	a := c.inventory.AtRest
 	if a == nil || a.KeyFile == "" {
@@ -76,7 +76,7 @@ func (c *compiler) givenKey() []byte {
 	return secret
 }
 
-// checkAtRest finds keys that API servers would refuse.
+// checkAtRest reports encryption keys that API servers would reject.
 func (c *compiler) checkAtRest() {
 	a := c.inventory.AtRest
 	if a == nil || a.Provider == inventory.ProviderKMS {
@@ -105,8 +105,8 @@ func (c *compiler) checkAtRest() {
 	}
 }
 
-// encryptionKeys adds the keys on the operator's machine: the one that is written
-// with, which is made if it is not there, and those that are there from before.
+// encryptionKeys adds the key files on the local machine: the current write key, which is created
+// if it is missing, and all earlier keys.
 func (c *compiler) encryptionKeys() {
 	keys := c.authorities.EncryptionKeys()
 	names := slices.Collect(maps.Keys(keys))

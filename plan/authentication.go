@@ -23,8 +23,8 @@ import (
 
 const authenticationKind = "AuthenticationConfiguration"
 
-// authentication says whom API servers let in beside clients with certificates and
-// service accounts, and what requests without credentials get to.
+// authentication configures how API servers authenticate clients other than by certificate or
+// service account, and which paths anonymous requests may reach.
 func (c *compiler) authentication(h inventory.Host, p *policies) {
 	switch a := c.inventory.Authentication; {
 	case a != nil && (len(a.OIDC) > 0 || a.ConfigFile != ""):
@@ -41,7 +41,8 @@ func (c *compiler) authentication(h inventory.Host, p *policies) {
 	}
 }
 
-// staticTokens is the file with them, "" where there is none or none is allowed.
+// staticTokens returns the path of the static token file, or "" if there is none or static tokens
+// are not allowed.
 func staticTokens(inv *inventory.Inventory) string {
 	if a := inv.Authentication; a != nil && a.AllowStaticTokens {
 		return a.TokenFile
@@ -49,9 +50,9 @@ func staticTokens(inv *inventory.Inventory) string {
 	return ""
 }
 
-// limitsAnonymous reports whether kinstall closes all paths but those of health to
-// requests without credentials: not where the user has authentication set up by
-// flags, which API servers refuse beside the file that says so.
+// limitsAnonymous reports whether kinstall restricts anonymous requests to the health endpoints. It
+// can't if the user configures authentication with flags, because API servers reject those flags
+// together with the configuration file.
 func limitsAnonymous(inv *inventory.Inventory) bool {
 	if inv.Cluster.Hardening != inventory.HardeningCIS {
 		return false
@@ -64,8 +65,8 @@ func limitsAnonymous(inv *inventory.Inventory) bool {
 	return true
 }
 
-// authenticationVersion is the version of AuthenticationConfiguration by
-// Kubernetes minor: v1 is known since 1.34
+// authenticationVersion returns the apiVersion of AuthenticationConfiguration for a Kubernetes
+// version. v1 exists since 1.34
 // (https://kubernetes.io/docs/reference/access-authn-authz/authentication/).
 func authenticationVersion(kubernetes string) string {
 	if inventory.CompareVersions(inventory.MinorOf(kubernetes), "1.34") < 0 {
@@ -74,12 +75,12 @@ func authenticationVersion(kubernetes string) string {
 	return apiserverv1.SchemeGroupVersion.String()
 }
 
-// authenticationBeta has the fields of v1.
+// authenticationBeta has the same fields as v1.
 const authenticationBeta = apiserverv1.GroupName + "/v1beta1"
 
-// authenticationContent is the user's configuration, or what follows from its
-// providers, with kinstall's limits of requests without credentials unless it has
-// its own. The files were checked.
+// authenticationContent returns the user's AuthenticationConfiguration, or builds one from the OIDC
+// providers. It adds kinstall's limits on anonymous requests unless the configuration has its own.
+// The files must have been validated.
 func authenticationContent(inv *inventory.Inventory, files map[string][]byte) []byte {
 	a := inv.Authentication
 	config := &apiserverv1.AuthenticationConfiguration{}
@@ -99,7 +100,7 @@ func authenticationContent(inv *inventory.Inventory, files map[string][]byte) []
 	return written(config)
 }
 
-// authenticator is a provider as API servers know it.
+// authenticator converts an OIDC provider to the API server's configuration type.
 func authenticator(o *inventory.OIDC, authorities []byte) apiserverv1.JWTAuthenticator {
 	jwt := apiserverv1.JWTAuthenticator{
 		Issuer: apiserverv1.Issuer{URL: o.IssuerURL, Audiences: o.Audiences, CertificateAuthority: string(onlyCertificates(authorities))},
@@ -119,7 +120,8 @@ func authenticator(o *inventory.OIDC, authorities []byte) apiserverv1.JWTAuthent
 	for _, claim := range slices.Sorted(maps.Keys(o.RequiredClaims)) {
 		jwt.ClaimValidationRules = append(jwt.ClaimValidationRules, apiserverv1.ClaimValidationRule{Claim: claim, RequiredValue: o.RequiredClaims[claim]})
 	}
-	// With some prefixes, and with none, a provider could name Kubernetes' own.
+	// With an empty prefix, or one such as "sys", a provider could impersonate Kubernetes' own
+	// users and groups.
 	const reserved = "system:"
 	if strings.HasPrefix(reserved, *o.UsernamePrefix) {
 		jwt.UserValidationRules = append(jwt.UserValidationRules, apiserverv1.UserValidationRule{
@@ -134,8 +136,8 @@ func authenticator(o *inventory.OIDC, authorities []byte) apiserverv1.JWTAuthent
 	return jwt
 }
 
-// authenticationConfig reads a user's AuthenticationConfiguration as an API server
-// of the cluster does, and holds it to what kinstall counts on.
+// authenticationConfig parses and validates a user's AuthenticationConfiguration as the cluster's
+// API servers would. It also checks kinstall's own requirements.
 func authenticationConfig(inv *inventory.Inventory, content []byte) (*apiserverv1.AuthenticationConfiguration, []fileProblem) {
 	config := &apiserverv1.AuthenticationConfiguration{}
 	o, problems := readStrict(content, config)
@@ -162,8 +164,8 @@ func authenticationConfig(inv *inventory.Inventory, content []byte) (*apiserverv
 	return config, append(problems, anonymousProblems(inv, o, config.Anonymous)...)
 }
 
-// anonymousProblems are what keeps load balancers and the kubelets' probes, which have
-// no credentials, from asking API servers how they are.
+// anonymousProblems reports settings that would block the health checks of load balancers and
+// kubelet probes, which have no credentials.
 func anonymousProblems(inv *inventory.Inventory, o outline, anonymous *apiserverv1.AnonymousAuthConfig) []fileProblem {
 	if anonymous == nil {
 		return nil
@@ -186,8 +188,8 @@ func anonymousProblems(inv *inventory.Inventory, o outline, anonymous *apiserver
 	return nil
 }
 
-// authorityProblems are what keeps a file from being authorities in PEM. A key among
-// them would be written to the masters, for all who read configurations.
+// authorityProblems validates a PEM file of CA certificates. It rejects private keys, which would
+// be copied to the control-plane nodes and exposed to anyone who can read the configuration.
 func authorityProblems(content []byte) []fileProblem {
 	rest, found := content, false
 	for {
@@ -210,7 +212,7 @@ func authorityProblems(content []byte) []fileProblem {
 	return nil
 }
 
-// onlyCertificates leaves out what stands between certificates.
+// onlyCertificates removes any text outside the PEM blocks.
 func onlyCertificates(content []byte) []byte {
 	var only []byte
 	for {
@@ -222,9 +224,9 @@ func onlyCertificates(content []byte) []byte {
 	}
 }
 
-// tokenProblems are what keeps a file from being one of static tokens, as API servers
-// read it (https://kubernetes.io/docs/reference/access-authn-authz/authentication/#static-token-file).
-// Nothing of its content is told.
+// tokenProblems validates a static token file as API servers parse it
+// (https://kubernetes.io/docs/reference/access-authn-authz/authentication/#static-token-file). The
+// messages never quote the file's content.
 func tokenProblems(content []byte) []fileProblem {
 	reader := csv.NewReader(bytes.NewReader(content))
 	reader.FieldsPerRecord = -1
@@ -252,7 +254,7 @@ func tokenProblems(content []byte) []fileProblem {
 	return problems
 }
 
-// tokenProblem is what is wrong with a line of a token file.
+// tokenProblem returns the error in one line of a token file, or "".
 func tokenProblem(record []string, seen map[string]int) string {
 	switch {
 	case len(record) < 3:

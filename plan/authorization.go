@@ -16,7 +16,8 @@ import (
 
 const authorizationKind = "AuthorizationConfiguration"
 
-// authorization says who decides what is allowed. Without webhooks flags say so.
+// authorization configures the API server's authorizers: with a configuration file if there are
+// webhooks, and with flags otherwise.
 func (c *compiler) authorization(h inventory.Host, p *policies) {
 	a := c.inventory.Authorization
 	if a == nil {
@@ -37,7 +38,8 @@ func (c *compiler) authorization(h inventory.Host, p *policies) {
 	}
 }
 
-// abacPolicies is the file with them, "" where there is none or none is allowed.
+// abacPolicies returns the path of the ABAC policy file, or "" if there is none or ABAC is not
+// allowed.
 func abacPolicies(a *inventory.Authorization) string {
 	if a != nil && a.AllowABAC {
 		return a.ABACPolicyFile
@@ -45,12 +47,13 @@ func abacPolicies(a *inventory.Authorization) string {
 	return ""
 }
 
-// webhookFile is where the kubeconfig lies by which a webhook is asked.
+// webhookFile returns the path of an authorization webhook's kubeconfig on the host.
 func webhookFile(name string) string {
 	return apiServerDirectory + "/authorization-" + name + ".kubeconfig"
 }
 
-// authorizerTypes are those who are asked, in that order, without webhooks.
+// authorizerTypes returns the authorizers other than webhooks, in the order in which API servers
+// consult them.
 func authorizerTypes(a *inventory.Authorization) []string {
 	types := []string{"Node", "RBAC"}
 	if abacPolicies(a) != "" {
@@ -59,8 +62,8 @@ func authorizerTypes(a *inventory.Authorization) []string {
 	return types
 }
 
-// authorizationConfig has Node first: kubelets are asked about by nobody else. What
-// a webhook before RBAC refuses stays refused.
+// authorizationConfig puts the Node authorizer first, so that it alone decides on the kubelets'
+// requests. RBAC can't allow a request that an earlier webhook has denied.
 func authorizationConfig(a *inventory.Authorization) *apiserverv1.AuthorizationConfiguration {
 	config := &apiserverv1.AuthorizationConfiguration{TypeMeta: metav1.TypeMeta{APIVersion: apiserverv1.SchemeGroupVersion.String(), Kind: authorizationKind}}
 	webhooks := func(before bool) {
@@ -82,7 +85,7 @@ func authorizationConfig(a *inventory.Authorization) *apiserverv1.AuthorizationC
 	return config
 }
 
-// authorizer is a webhook as API servers know it.
+// authorizer converts a webhook to the API server's configuration type.
 func authorizer(w *inventory.AuthorizationWebhook) apiserverv1.AuthorizerConfiguration {
 	file := webhookFile(w.Name)
 	conditions := []apiserverv1.WebhookMatchCondition{}
@@ -108,9 +111,9 @@ func authorizer(w *inventory.AuthorizationWebhook) apiserverv1.AuthorizerConfigu
 	}}
 }
 
-// withoutTheCluster are conditions (CEL) that leave out the cluster's own: a webhook
-// that refuses them, or that is away, would stop API servers, whose probes have no
-// credentials, and the controllers that could bring it back.
+// withoutTheCluster returns CEL match conditions that exempt the cluster's own requests from a
+// webhook. Otherwise a webhook that denies them, or is down, would stop the API servers, whose
+// probes are anonymous, and the controllers that could restart the webhook.
 func withoutTheCluster() []string {
 	list := func(words ...string) string { return "['" + strings.Join(words, "', '") + "']" }
 	return []string{
@@ -122,8 +125,8 @@ func withoutTheCluster() []string {
 }
 
 // abacPolicy is a line of an ABAC policy file
-// (https://kubernetes.io/docs/reference/access-authn-authz/abac/); Kubernetes keeps
-// the type to itself.
+// (https://kubernetes.io/docs/reference/access-authn-authz/abac/). Kubernetes does not publish its
+// own type.
 type abacPolicy struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
@@ -138,8 +141,8 @@ type abacPolicy struct {
 	} `json:"spec"`
 }
 
-// abacProblems are what is wrong with a file of ABAC policies, line by line. An API
-// server takes lines that never match, which nobody means.
+// abacProblems validates an ABAC policy file line by line. It also rejects policies that can never
+// match: an API server accepts them, but they are always mistakes.
 func abacProblems(content []byte) []fileProblem {
 	const version = "abac.authorization.kubernetes.io/v1beta1"
 	var problems []fileProblem

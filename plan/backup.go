@@ -16,16 +16,16 @@ const (
 	backupTimer   = BackupUnit + ".timer"
 )
 
-// BackupUnit is what the timer and the service that take snapshots are called.
+// BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
 const BackupUnit = "kinstall-backup"
 
-// onBackedUp are members of etcd that keep snapshots.
+// onBackedUp reports whether a host is an etcd member that stores snapshots.
 func onBackedUp(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.Has(inventory.RoleEtcd) && inv.Backup.Enabled
 }
 
-// backup has a member of etcd keep snapshots while it leads. The first is taken when the
-// timer is started, and so not before etcd serves.
+// backup adds the timer with which an etcd member takes snapshots while it is the leader. Starting
+// the timer takes the first snapshot, so the timer waits until etcd is healthy.
 func (c *compiler) backup(h inventory.Host) {
 	if !onBackedUp(c.inventory, h) {
 		return
@@ -48,11 +48,11 @@ func backupSettings(inv *inventory.Inventory) map[string]any {
 	}
 }
 
-// backupQuery names the question for a member's newest snapshot.
+// backupQuery names the query for a member's newest snapshot.
 const backupQuery = "backups"
 
-// newestBackup prints the name and the size of the last snapshot in a directory: their
-// names begin with the time.
+// newestBackup prints the name and size of the newest snapshot in a directory. Snapshot names sort
+// by time.
 const newestBackup = `cd -- "$1" || exit
 newest=
 for name in etcd-[0-9]*Z-r[0-9]*.db; do newest=$name; done
@@ -70,13 +70,13 @@ func backupQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	}
 }
 
-// Backup is a snapshot that a member of etcd keeps.
+// Backup is a snapshot that is stored on an etcd member.
 type Backup struct {
 	Taken time.Time
 	Size  int64 // in bytes
 }
 
-// NewestBackup returns the last snapshot that a member has taken, false for none.
+// NewestBackup returns a member's newest snapshot, or false if it has none.
 func NewestBackup(member fact.Set) (Backup, bool) {
 	lines, _ := member.Condition(backupQuery)
 	name, bytes, _ := strings.Cut(strings.Join(lines, ""), " ")
@@ -86,15 +86,15 @@ func NewestBackup(member fact.Set) (Backup, bool) {
 	return Backup{when, size}, err == nil && badSize == nil && size >= 0
 }
 
-// BackupTrouble says why a member's last snapshot failed, or why it was not sent away; ""
-// if it did not.
+// BackupTrouble returns why a member's last snapshot could not be taken or copied off the host, or
+// "" if it succeeded.
 func BackupTrouble(member fact.Set) string {
 	unit, _ := member.Unit(backupService)
 	return unit.Trouble()
 }
 
-// MemberSince is since when a host is a member of etcd, the zero time if that is not known:
-// the file is written before etcd first starts there, and left as it is from then on.
+// MemberSince returns when a host became an etcd member, or the zero time if that is unknown. It
+// uses the bootstrap file, which is written before etcd first starts and never changes.
 func MemberSince(host fact.Set) time.Time {
 	found, _ := host.File(bootstrapFile)
 	return found.MTime

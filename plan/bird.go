@@ -8,14 +8,14 @@ import (
 const (
 	birdConfig = "/etc/kinstall/bird.conf"
 	birdUnit   = "bird.service"
-	birdMetric = 32 // of the routes it sets, if not told otherwise
+	birdMetric = 32 // BIRD's default metric for the routes that it installs
 )
 
-// bird adds the routing daemon, which announces the host's own subnet and
-// learns the others'. It reloads without losing a route.
+// bird adds the BIRD routing daemon, which announces the host's pod subnet and learns those of the
+// other hosts. A reload loses no routes.
 //
-// By OSPF the configuration names nothing but the host itself: hosts come and
-// go without touching it. By BGP it names every other host.
+// With OSPF the configuration names only the host itself, so adding or removing nodes does not
+// change it. With BGP it lists every other host.
 func (c *compiler) bird(h inventory.Host) {
 	n := c.inventory.Network
 	type neighbor struct{ Name, Address string }
@@ -37,7 +37,7 @@ func (c *compiler) bird(h inventory.Host) {
 	})
 	software := resource.Package{Name: "bird2"}
 	unit := c.unitFile(h.Name, birdUnit, nil)
-	c.add(h.Name, software, step(h.Name, config), step(h.Name, unit)) // which starts the unit
+	c.add(h.Name, software, step(h.Name, config), step(h.Name, unit)) // installing the package starts the unit
 	inputs := []resource.Input{software, config, unit}
 	c.addStep(Step{
 		Host:      h.Name,

@@ -10,14 +10,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Where certificates lie, as with kubeadm.
+// Certificate paths on hosts. They follow kubeadm's layout.
 const (
 	pkiDir = "/etc/kubernetes/pki"
 
 	caFile           = pkiDir + "/ca.crt"
 	caKeyFile        = pkiDir + "/ca.key"
-	clientCAFile     = pkiDir + "/client-ca.crt"  // only below an intermediate, see clientCA
-	signingCAFile    = pkiDir + "/signing-ca.crt" // only beside another one, see signingCA
+	clientCAFile     = pkiDir + "/client-ca.crt"  // only with an intermediate CA, see clientCA
+	signingCAFile    = pkiDir + "/signing-ca.crt" // only during a CA rotation, see signingCA
 	frontProxyCAFile = pkiDir + "/front-proxy-ca.crt"
 	saKeyFile        = pkiDir + "/sa.key"
 	saPublicFile     = pkiDir + "/sa.pub"
@@ -35,14 +35,14 @@ const (
 	kubeProxyCert     = pkiDir + "/kube-proxy.crt"
 	kubeletCert       = "/var/lib/kubelet/pki/kubelet.crt"
 	kubeletClientCert = "/var/lib/kubelet/pki/kubelet-client.crt"
-	// kubeletClientPair is where a kubelet that renews its own certificate looks
-	// for it, with the key.
+	// kubeletClientPair holds the client certificate and key of a kubelet that renews its own
+	// certificate.
 	kubeletClientPair = "/var/lib/kubelet/pki/kubelet-client-current.pem"
-	// kubeletServingPair is the same of the one that it serves with.
+	// kubeletServingPair holds the serving certificate and key of such a kubelet.
 	kubeletServingPair = "/var/lib/kubelet/pki/kubelet-server-current.pem"
 )
 
-// The names clients of the API are known by.
+// User and group names of the API's clients.
 const (
 	userKubeletClient = "kube-apiserver-kubelet-client"
 	userController    = "system:kube-controller-manager"
@@ -52,7 +52,8 @@ const (
 	frontProxyName    = "front-proxy-client"
 )
 
-// keyFile is where the key of a certificate lies: beside it, or in the same file.
+// keyFile returns the path of a certificate's private key: NAME.key for NAME.crt, and otherwise the
+// certificate file itself.
 func keyFile(certificate string) string {
 	if name, beside := strings.CutSuffix(certificate, ".crt"); beside {
 		return name + ".key"
@@ -72,16 +73,15 @@ type certificateRow struct {
 	names        func(*inventory.Inventory, inventory.Host) []string // SANs: DNS names and addresses
 }
 
-// certificateTable is the PKI's leaf certificates: what each says, which
-// authority says it, and where it lies.
+// certificateTable lists all leaf certificates with their path, hosts, CA, subject and usages.
 func certificateTable() []certificateRow {
 	const k8s, etcd, proxy = AuthorityKubernetes, AuthorityEtcd, AuthorityFrontProxy
 	return []certificateRow{
-		// etcd's HTTP gateway dials the member's own server with its server certificate, hence client.
+		// Also a client certificate: etcd's HTTP gateway uses it to connect to its own member.
 		{etcdServerCert, onEtcd, etcd, "%s", "", true, true, etcdServerNames},
 		{etcdPeerCert, onEtcd, etcd, "%s", "", true, true, hostNames},
 		{etcdHealthCert, onEtcd, etcd, inventory.EtcdUserHealth, "", false, true, nil},
-		// Snapshots are for those alone who may do everything, where etcd keeps roles.
+		// With etcd's access control enabled, only a user with the root role may take snapshots.
 		{etcdBackupCert, onBackedUp, etcd, EtcdClient, "", false, true, nil},
 		{flannelEtcdCert, onFlannelEtcd, etcd, inventory.EtcdUserFlannel, "", false, true, nil},
 		{apiServerEtcdCert, onMasters, etcd, inventory.EtcdUserAPIServer, "", false, true, nil},
@@ -96,17 +96,17 @@ func certificateTable() []certificateRow {
 	}
 }
 
-// kubeletClientRow is what makes a kubelet a node to the API.
+// kubeletClientRow is the client certificate that identifies a kubelet as a node.
 func kubeletClientRow() certificateRow {
 	return certificateRow{kubeletClientCert, onPlannedNodes, AuthorityKubernetes, "system:node:%s", groupNodes, false, true, nil}
 }
 
-// kubeletServingRow is what a kubelet serves with.
+// kubeletServingRow is a kubelet's serving certificate.
 func kubeletServingRow() certificateRow {
 	return certificateRow{kubeletCert, onPlannedServing, AuthorityKubernetes, "system:node:%s", groupNodes, true, false, kubeletNames}
 }
 
-// authorityRow is a part of an authority's material on hosts.
+// authorityRow is one file on hosts that holds a CA's certificate or key, or a service account key.
 type authorityRow struct {
 	path      string
 	on        condition
@@ -114,10 +114,9 @@ type authorityRow struct {
 	part      resource.Part
 }
 
-// authorityTable is what hosts hold of the authorities. The controller manager
-// signs certificate requests, so masters hold the key of the Kubernetes
-// authority, unless that is with a signer. The other CAs' keys reach hosts only in the
-// encrypted copy, see pkiCopies.
+// authorityTable lists the CA and service account key files on hosts. The controller manager signs
+// CSRs, so control-plane nodes get the Kubernetes CA's key unless an external signer holds it. The
+// other CAs' keys reach hosts only in the encrypted copy, see pkiCopies.
 func (c *compiler) authorityTable() []authorityRow {
 	rows := []authorityRow{{caFile, anyOf(onNodes, onBalanced(caFile)), AuthorityKubernetes, resource.PartCertificate}}
 	if c.clientCA() != caFile {
@@ -138,10 +137,10 @@ func (c *compiler) authorityTable() []authorityRow {
 	}...)
 }
 
-// clientCA is where the certificate lies that vouches for the API's clients: the
-// Kubernetes authority's own. Where that is an intermediate, caFile holds its root
-// as well, which pods may need to verify the API; whatever else the root's
-// owners sign would be good for clients, too, with any name and group.
+// clientCA returns the path of the certificate that verifies API clients, which is the Kubernetes
+// CA's own. If that CA is an intermediate, caFile also holds the root, which pods may need to
+// verify the API server. caFile must not verify clients then: any certificate that the root signs
+// would be accepted, with any user and group.
 func (c *compiler) clientCA() string {
 	if len(c.authorities.Chain(AuthorityKubernetes)) > 0 {
 		return clientCAFile
@@ -149,9 +148,9 @@ func (c *compiler) clientCA() string {
 	return caFile
 }
 
-// signingCA is where the certificate lies with which the controller manager signs. It
-// takes a file with one certificate only, and clientCA has another one in it while the
-// authority is replaced.
+// signingCA returns the path of the CA certificate that the controller manager signs with. The
+// controller manager requires a file with exactly one certificate, and clientCA has two during a CA
+// rotation.
 func (c *compiler) signingCA() string {
 	if c.authorities.SHA256(AuthorityKubernetes, resource.PartOwn) != c.authorities.SHA256(AuthorityKubernetes, resource.PartCertificate) {
 		return signingCAFile
@@ -159,7 +158,7 @@ func (c *compiler) signingCA() string {
 	return c.clientCA()
 }
 
-// apiAuthorityFiles are where the certificates of the Kubernetes authority lie.
+// apiAuthorityFiles returns the paths of the Kubernetes CA's certificates.
 func (c *compiler) apiAuthorityFiles() []string {
 	if file := c.clientCA(); file != caFile {
 		return []string{caFile, file}
@@ -167,15 +166,15 @@ func (c *compiler) apiAuthorityFiles() []string {
 	return []string{caFile}
 }
 
-// signsRequests reports whether the controller manager can sign certificate
-// requests: it needs the key of the Kubernetes authority.
+// signsRequests reports whether the controller manager can sign CSRs, which requires the Kubernetes
+// CA's key.
 func (c *compiler) signsRequests() bool { return c.inventory.PKI.SignerOf(AuthorityKubernetes) == nil }
 
 func hostNames(_ *inventory.Inventory, h inventory.Host) []string {
 	return []string{h.Name, h.Address.String()}
 }
 
-// kubeletNames are all addresses a node has in the API.
+// kubeletNames returns all addresses that the API lists for a node.
 func kubeletNames(inv *inventory.Inventory, h inventory.Host) []string {
 	names := hostNames(inv, h)
 	if inv.DualStack() {
@@ -184,12 +183,12 @@ func kubeletNames(inv *inventory.Inventory, h inventory.Host) []string {
 	return names
 }
 
-// etcdServerNames let etcdctl on the host itself dial 127.0.0.1, too.
+// etcdServerNames includes localhost, so that etcdctl on the host can connect to 127.0.0.1.
 func etcdServerNames(inv *inventory.Inventory, h inventory.Host) []string {
 	return append(hostNames(inv, h), "localhost", "127.0.0.1")
 }
 
-// apiServerNames are the names the inventory's own validation counts on.
+// apiServerNames returns the same SANs that inventory validation assumes.
 func apiServerNames(inv *inventory.Inventory, h inventory.Host) []string {
 	names, addresses := inv.APIServerSANs(h)
 	for _, a := range addresses {
@@ -198,7 +197,7 @@ func apiServerNames(inv *inventory.Inventory, h inventory.Host) []string {
 	return names
 }
 
-// subjectAlternatives sorts names into DNS names and addresses, without doubles.
+// subjectAlternatives splits names into DNS names and IP addresses, each sorted and deduplicated.
 func subjectAlternatives(names []string) (dns, addresses []string) {
 	for _, name := range names {
 		if address, err := netip.ParseAddr(name); err == nil {
@@ -225,7 +224,7 @@ func (c *compiler) certificates(h inventory.Host) {
 		}
 		certificate := Step{Host: h.Name, Resource: c.certificate(row, h)}
 		if row.path == APIServerCertificate {
-			// A running API server takes it up; see controlPlane.
+			// A running API server reloads this certificate; see controlPlane.
 			r := c.apiServerRollout(h)
 			r.After, r.Drains = []resource.Check{c.apiServerGate(h).Check}, nil
 			certificate.Rollout = &r
@@ -258,9 +257,8 @@ func (c *compiler) certificate(row certificateRow, h inventory.Host) resource.Ce
 	return cert
 }
 
-// credentials are the files of the PKI a program reads, as inputs of its unit
-// or pod: it is restarted when one of them changes, and never started before
-// they are there.
+// credentials returns PKI files as inputs of a unit or static pod. The component then starts only
+// after the files exist, and restarts when one of them changes.
 func (c *compiler) credentials(h inventory.Host, paths ...string) []resource.Input {
 	var inputs []resource.Input
 	for _, path := range paths {
@@ -278,8 +276,8 @@ func (c *compiler) credential(h inventory.Host, path string) resource.Input {
 	panic(fmt.Sprintf("plan: host %s has no %s", h.Name, path))
 }
 
-// kubeconfig adds a file that tells a program where the API is and which
-// certificate to show there. It names files, so it holds no secret itself.
+// kubeconfig adds a component's kubeconfig. It refers to the certificate and key by path, so it
+// contains no secret.
 func (c *compiler) kubeconfig(h inventory.Host, path, server, user, certificate string) resource.Input {
 	return c.content(h.Name, path, c.templates.Render("etc/kubernetes/kubeconfig", map[string]any{
 		"Cluster":     c.inventory.Cluster.Name,

@@ -14,30 +14,29 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A host that leaves the inventory is still known: control plane hosts remember every
-// host that kinstall was at work on. Its departure is planned like everything
-// else:
+// Control-plane nodes record every host that kinstall has configured, so a host that was removed
+// from the inventory is still known. Its removal is planned like any other change:
 //
-//  1. Its node is cordoned and drained. What leads to its pods on other hosts
-//     (routes, peers, flows) stays until then.
-//  2. The other hosts learn that it is gone: balancers, API servers, /etc/hosts.
-//  3. Its own services stop, its containers end, its files are deleted. Data stay.
-//  4. The node's object is deleted, and the host is forgotten.
+//   1. Its node is cordoned and drained. Until then, other hosts keep the routes, peers and
+//      flows to its pods.
+//   2. It is removed from the other hosts' load balancers, API servers and /etc/hosts.
+//   3. Its services and containers are stopped and its files are deleted. Data is kept.
+//   4. The Node object and the host's record are deleted.
 //
-// One that is gone for good (Plan.Forget) is not asked: there is only the last.
+// kinstall does not contact a permanently lost host (Plan.Forget), so only step 4 applies.
 
-// Departure is a host that leaves.
+// Departure is a host that is being removed from the cluster.
 type Departure struct {
 	Name string
 	fact.HostRecord
-	Forgotten bool // it is gone for good, and not asked
-	// Block is the host's own, of one that is reset while the user's inventory has it.
+	Forgotten bool // permanently lost, so kinstall does not contact it
+	// Block is set for a host that is reset while the user's inventory still lists it.
 	Block   *inventory.Host
-	Unknown bool // no control plane host remembers it
+	Unknown bool // no control-plane node has a record of it
 }
 
-// Forget returns the plan with hosts that are gone for good: those that left the
-// inventory and are not to be asked any more.
+// Forget returns a plan that treats these hosts as permanently lost. They were removed from the
+// inventory, and kinstall no longer contacts them.
 func (p *Plan) Forget(hosts []string) *Plan {
 	if len(hosts) == 0 {
 		return p
@@ -47,9 +46,9 @@ func (p *Plan) Forget(hosts []string) *Plan {
 	return other
 }
 
-// Departures are the hosts that control plane hosts remember and the inventory lacks, by
-// name. A plan for some hosts only has none, nor has one that restores a backup: nobody
-// could be asked to drain their nodes, and the next apply sees to them.
+// Departures returns the hosts that control-plane nodes have recorded and the inventory no longer
+// lists, sorted by name. A limited plan has none. A restore has none either, because no API server
+// could drain the nodes; the next apply removes them.
 func (p *Plan) Departures(observed Observed) []Departure { return p.departures(p.shared(observed)) }
 
 func (p *Plan) departures(shared fact.State) []Departure {
@@ -69,7 +68,7 @@ func (p *Plan) departures(shared fact.State) []Departure {
 	return leaving
 }
 
-// DepartureQueries are what must be known of the cluster for hosts that leave.
+// DepartureQueries returns the cluster queries that removing these hosts requires.
 func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
 	var queries []fact.Query
 	for _, l := range leaving {
@@ -78,7 +77,7 @@ func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
 	return queries
 }
 
-// shared is what belongs to no single host, as the states of all hosts remember it.
+// shared merges the cluster-wide records from the state files of all hosts.
 func (p *Plan) shared(observed Observed) fact.State {
 	shared := fact.State{Resources: map[string]*fact.Record{}}
 	for _, host := range p.Hosts() {
@@ -91,14 +90,14 @@ func (p *Plan) shared(observed Observed) fact.State {
 	return shared
 }
 
-// kept tells what control plane hosts remember.
+// kept reports whether a resource is recorded on the control-plane nodes.
 func kept(id resource.ID) bool {
 	scope := describe(id).Scope
 	return scope == resource.ScopeCluster || scope == resource.ScopeControlPlane
 }
 
-// remember is what control plane hosts are to remember of a host: nothing new of one
-// that was not asked.
+// remember returns the record that control-plane nodes keep about a host. It is empty if the host
+// was not observed.
 func (p *Plan) remember(name string, observed Observed) fact.Record {
 	o, ok := observed.Hosts[name]
 	h, _ := p.host(name)
@@ -111,7 +110,7 @@ func (p *Plan) remember(name string, observed Observed) fact.Record {
 	}}
 }
 
-// hosts has control plane hosts remember every host.
+// hosts adds the steps that record every host on the control-plane nodes.
 func (c *compiler) hosts() {
 	if len(ControlPlane(c.inventory)) == 0 {
 		return
@@ -125,8 +124,8 @@ func (d *Delta) isLeaving(host string) bool {
 	return slices.ContainsFunc(d.Leaving, func(l Departure) bool { return l.Name == host })
 }
 
-// Hosts are the names of the hosts that the delta is about: those of the plan,
-// in inventory order, then those that leave and were asked.
+// Hosts returns the names of the delta's hosts: those of the plan in inventory order, then the
+// reachable hosts that are being removed.
 func (d *Delta) Hosts() []string {
 	names := d.Plan.Hosts()
 	for _, l := range d.Leaving {
@@ -137,7 +136,7 @@ func (d *Delta) Hosts() []string {
 	return names
 }
 
-// checkDepartures finds what keeps hosts from leaving.
+// checkDepartures reports problems that block the removal of hosts.
 func checkDepartures(p *Plan, observed Observed, leaving []Departure) []Problem {
 	var problems []Problem
 	inv := p.Inventory
@@ -190,7 +189,7 @@ func checkDepartures(p *Plan, observed Observed, leaving []Departure) []Problem 
 	return append(problems, checkMasters(p, observed)...)
 }
 
-// arriving are the nodes that come, by name.
+// arriving returns the sorted names of the nodes that have not joined the cluster yet.
 func arriving(p *Plan, observed Observed) []string {
 	var names []string
 	for _, h := range p.Inventory.Nodes() {
@@ -202,17 +201,17 @@ func arriving(p *Plan, observed Observed) []string {
 	return names
 }
 
-// checkMasters finds an inventory whose masters are all new, while other hosts
-// are nodes of a cluster that lives: nobody is left who knows it.
+// checkMasters reports an inventory in which all control-plane nodes are new while other hosts are
+// nodes of a running cluster. Applying it would create a second cluster.
 func checkMasters(p *Plan, observed Observed) []Problem {
 	if p.limited || !p.Inventory.Kubernetes() {
 		return nil
 	}
-	nodes := map[string]bool{} // where kinstall has started a kubelet
+	nodes := map[string]bool{} // hosts on which kinstall has started a kubelet
 	for name, o := range observed.Hosts {
 		if o.Err != nil {
 			if h, _ := p.host(name); h.Has(inventory.RoleMaster) {
-				return nil // it may be the one
+				return nil // the unreachable host may be an existing control-plane node
 			}
 		}
 		if o.Facts.Host.State.Resources[string(unitID(KubeletUnit))] != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// apiOutages reports the restarts of running components for which nothing else takes over.
+// apiOutages reports restarts that make the API unavailable because no other instance takes over.
 func (d *Delta) apiOutages() []DestructiveChange {
 	if !d.Plan.Inventory.Kubernetes() || d.Plan.Dismantles() || d.Plan.restores != nil {
 		return nil // a reset or restore reports its own outage
@@ -64,7 +64,7 @@ func restarts(item Item) bool {
 }
 
 func (d *Delta) apiServerOutage(h inventory.Host, verb string) string {
-	// A host that -limit leaves out is assumed to serve.
+	// A host that -limit excludes is assumed to have a running API server.
 	otherServes := func(other *inventory.Host) bool {
 		pod, err := d.Observed.Facts(other.Name).Pod(apiServerPod)
 		return other.Name != h.Name && (!d.Plan.covers(other.Name) || err == nil && pod.Running)
@@ -78,7 +78,8 @@ func (d *Delta) apiServerOutage(h inventory.Host, verb string) string {
 	return ""
 }
 
-// etcdVoters counts the voting members that etcd has now, or else those of the inventory.
+// etcdVoters returns the current number of voting etcd members. If etcd did not answer, it counts
+// the members in the inventory.
 func (d *Delta) etcdVoters() int {
 	list, err := d.Observed.Cluster.EtcdMembers()
 	if err != nil {

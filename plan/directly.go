@@ -4,16 +4,16 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Drop-ins that hold from the next start of their unit on: none is restarted for them.
+// These drop-ins take effect at the unit's next start. Adding them restarts nothing.
 const (
-	// DirectDropIn keeps the proxies that a host gives to all its services from programs
-	// of the cluster, which reach each other by address.
+	// DirectDropIn disables host-wide proxy settings for cluster components, which connect to each
+	// other directly by IP address.
 	DirectDropIn = "kinstall-direct.conf"
-	// ProxyDropIn has the inventory's proxy win over those: it is read last.
+	// ProxyDropIn sorts last, so the inventory's proxy overrides host-wide settings.
 	ProxyDropIn = "zz-kinstall-proxy.conf"
 )
 
-// directly adds DirectDropIn for each program of the cluster that a host has.
+// directly adds DirectDropIn to each cluster component on a host.
 func (c *compiler) directly(h inventory.Host) []StepID {
 	var added []StepID
 	for _, program := range []struct {

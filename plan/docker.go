@@ -17,12 +17,10 @@ const (
 	criDockerdSocket     = "/run/cri-dockerd.sock"
 )
 
-// Parts of daemon.json by what a change of them takes. What stands in neither
-// list takes a restart of the daemon, which leaves containers running.
-//
-// The daemon rereads the first on SIGHUP
-// (https://docs.docker.com/reference/cli/dockerd/#configuration-reload-behavior),
-// and makes docker0 by the second.
+// dockerReloadable lists the daemon.json settings that dockerd reloads on SIGHUP
+// (https://docs.docker.com/reference/cli/dockerd/#configuration-reload-behavior).
+// dockerNetworkSettings lists the settings from which dockerd creates docker0. A change to a
+// setting in neither list restarts the daemon, which leaves containers running.
 func dockerReloadable() []string {
 	return []string{
 		"authorization-plugins", "debug", "default-runtime", "features", "insecure-registries", "labels", "live-restore",
@@ -37,17 +35,14 @@ func dockerNetworkSettings() []string {
 	}
 }
 
-// docker adds Docker Engine from the distribution's package, or from its own
-// release.
+// docker adds Docker Engine, from the distribution's package or from Docker's own release.
 //
-// On hosts without Kubernetes docker0 is the host's part of the pod network:
-// its first address is docker0's own. Pods get theirs by CNI, so on nodes there
-// is no docker0. Docker is to masquerade nothing: what leaves the pod network
-// is masqueraded by the rules beside the routes, which leave traffic between
-// hosts alone.
+// On hosts without Kubernetes, docker0 gets the host's pod subnet and its first address. Nodes have
+// no docker0, because pods get their addresses from CNI. Docker must not masquerade: kinstall's own
+// rules masquerade traffic that leaves the pod network, and exempt traffic between hosts.
 //
-// The configuration goes before a package, which starts the daemon as it is
-// installed: docker0 never has another address than the planned one.
+// The configuration is written before the package is installed, because installing it starts the
+// daemon. docker0 therefore only ever has the planned address.
 func (c *compiler) docker(h inventory.Host) StepID {
 	inv := c.inventory
 	rt := h.Runtime
@@ -62,10 +57,10 @@ func (c *compiler) docker(h inventory.Host) StepID {
 		own["log-driver"] = "json-file"
 		fallthrough
 	case driver == "json-file", driver == "local":
-		// Other drivers refuse these.
+		// Other log drivers reject these options.
 		own["log-opts"] = map[string]any{"max-size": rt.LogMaxSize, "max-file": strconv.Itoa(rt.LogMaxFile)}
 	}
-	bridge := "" // docker0's address with its prefix length, where it is kinstall's
+	bridge := "" // docker0's address and prefix length, if kinstall sets them
 	if subnet, ok := c.subnets[h.Name]; ok && !h.IsNode() && subnet.Addr().Is4() {
 		bridge = bridgeAddress(subnet).String()
 	}
@@ -82,7 +77,7 @@ func (c *compiler) docker(h inventory.Host) StepID {
 	config := c.content(h.Name, dockerConfig, formatJSON(settings))
 	for _, registry := range rt.Registries {
 		if registry.CAFile != "" {
-			// The daemon looks there at every pull.
+			// No restart is needed: the daemon reads this file at every pull.
 			c.content(h.Name, "/etc/docker/certs.d/"+registry.Name+"/ca.crt", c.operatorFile(registry.CAFile))
 		}
 	}
@@ -125,7 +120,7 @@ func (c *compiler) docker(h inventory.Host) StepID {
 	return unit
 }
 
-// criDockerd adds the translator between kubelets and Docker.
+// criDockerd adds cri-dockerd, the CRI adapter between the kubelet and Docker.
 func (c *compiler) criDockerd(h inventory.Host, docker StepID) {
 	socketFile := c.unitFile(h.Name, criDockerdSocketUnit, map[string]any{"Socket": criDockerdSocket})
 	socketInputs := []resource.Input{socketFile}
@@ -142,12 +137,12 @@ func (c *compiler) criDockerd(h inventory.Host, docker StepID) {
 	c.serving(h.Name, resource.Unit{Name: criDockerdUnit, Inputs: inputs}, c.runtimeRollout(h, criDockerdUnit), after...)
 }
 
-// formatJSON writes settings sorted and indented, as people expect daemon.json.
+// formatJSON returns settings as sorted, indented JSON, the usual format of daemon.json.
 func formatJSON(settings map[string]any) []byte {
 	return append(must(json.MarshalIndent(settings, "", "  ")), '\n')
 }
 
-// partDigest is one digest over the settings of certain names.
+// partDigest returns a digest of the settings whose keys match has.
 func partDigest(settings map[string]any, has func(key string) bool) string {
 	part := map[string]any{}
 	for key, value := range settings {

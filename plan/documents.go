@@ -17,9 +17,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// fileProblem is something wrong in a file of the operator's machine.
+// fileProblem is an error in a local file.
 type fileProblem struct {
-	line int // from 1; 0 when it is the file as a whole
+	line int // starts at 1; 0 means the whole file
 	text string
 }
 
@@ -27,12 +27,12 @@ func fileProblemf(line int, format string, args ...any) fileProblem {
 	return fileProblem{line, fmt.Sprintf(format, args...)}
 }
 
-// wrongKind is the problem of a file that is no configuration of the kind expected.
+// wrongKind reports a file with an unexpected apiVersion or kind.
 func wrongKind(line int, version, kind, wantedVersion, wantedKind string) fileProblem {
 	return fileProblemf(line, "found apiVersion %q, kind %q; expected %q, %q", version, kind, wantedVersion, wantedKind)
 }
 
-// at is the place of a problem, from the first character of its line to the end.
+// at returns the source range of the problem's line, without its indentation.
 func (f fileProblem) at(file string, content []byte) *hcl.Range {
 	start := hcl.Pos{Line: max(f.line, 1), Column: 1}
 	for range start.Line - 1 {
@@ -50,7 +50,7 @@ func (f fileProblem) at(file string, content []byte) *hcl.Range {
 	return &hcl.Range{Filename: file, Start: start, End: end}
 }
 
-// diagnostic tells of a problem. The source of a secret file is not shown.
+// diagnostic converts the problem to an HCL diagnostic. It hides the source of a secret file.
 func (f fileProblem) diagnostic(file policyFile, content []byte) *hcl.Diagnostic {
 	return &hcl.Diagnostic{
 		Severity: hcl.DiagError,
@@ -67,7 +67,7 @@ var (
 	stepForm  = regexp.MustCompile(`[^.\[\]]+|\[[^\]]*\]`)
 )
 
-// yamlProblems are the errors of the YAML parser, with their lines.
+// yamlProblems splits an error of the YAML parser into problems with line numbers.
 func yamlProblems(err error) []fileProblem {
 	var all []fileProblem
 	for _, m := range lineForm.FindAllStringSubmatch(err.Error(), -1) {
@@ -80,11 +80,11 @@ func yamlProblems(err error) []fileProblem {
 	return all
 }
 
-// outline is a YAML document's structure, by which places in it have lines.
+// outline is a parsed YAML document. It maps field paths to line numbers.
 type outline struct{ root *yamlnode.Node }
 
-// line is that of a field, written "jwt[0].issuer.url"; where it is missing, that of
-// what it is missing in.
+// line returns the line of a field such as "jwt[0].issuer.url". For a missing field it returns the
+// line of the nearest existing parent.
 func (o outline) line(path string) int {
 	at := o.root
 	for _, step := range stepForm.FindAllString(path, -1) {
@@ -97,8 +97,8 @@ func (o outline) line(path string) int {
 	return at.Line
 }
 
-// child is what a step leads to; for a key, the key itself has the line, which is
-// that of the value unless the value begins below.
+// child returns the node for one path element, or nil. A mapping value gets the line of its key,
+// because the value may begin on a later line.
 func child(node *yamlnode.Node, step string) *yamlnode.Node {
 	if node.Kind == yamlnode.AliasNode {
 		node = node.Alias
@@ -124,7 +124,7 @@ func child(node *yamlnode.Node, step string) *yamlnode.Node {
 	return nil
 }
 
-// fieldProblems are what Kubernetes' validation says.
+// fieldProblems converts Kubernetes validation errors to problems with line numbers.
 func (o outline) fieldProblems(errs field.ErrorList) []fileProblem {
 	var all []fileProblem
 	for _, err := range errs {
@@ -133,8 +133,8 @@ func (o outline) fieldProblems(errs field.ErrorList) []fileProblem {
 	return all
 }
 
-// readStrict reads exactly one YAML document as strictly as API servers do, and
-// says all that is wrong with it. Where there are problems, into is not to be used.
+// readStrict decodes exactly one YAML document, as strictly as API servers do, and returns all
+// problems. If there are any, the caller must not use into.
 func readStrict(content []byte, into any) (outline, []fileProblem) {
 	var root yamlnode.Node
 	if line := secondDocument(content); line > 0 {
@@ -151,12 +151,13 @@ func readStrict(content []byte, into any) (outline, []fileProblem) {
 	return o, decodeStrict(text, into, o.line)
 }
 
-// decodeStrict reads JSON; line says where a field stands.
+// decodeStrict decodes JSON and rejects unknown fields. line maps a field path to its line.
 func decodeStrict(text []byte, into any, line func(path string) int) []fileProblem {
 	unknown, err := kjson.UnmarshalStrict(text, into)
 	if err != nil {
 		message, number := strings.TrimPrefix(err.Error(), "json: "), 0
-		// Its path has no indices: in a list it may be that of another element.
+		// The path in this error has no list indices, so inside a list it could point to the wrong
+		// element.
 		if m := fieldForm.FindStringSubmatch(message); m != nil && !bytes.Contains(text, []byte("[{")) {
 			number = line(m[1])
 		}
@@ -174,8 +175,8 @@ func decodeStrict(text []byte, into any, line func(path string) int) []fileProbl
 	return all
 }
 
-// secondDocument is the line at which a second YAML document begins, which readers
-// would pass over; 0 if there is none.
+// secondDocument returns the line on which a second YAML document begins, or 0. Parsers would
+// silently ignore that document.
 func secondDocument(content []byte) int {
 	number, begun, ended := 0, false, false
 	for line := range bytes.Lines(content) {

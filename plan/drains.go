@@ -8,12 +8,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// maxBarePods is how many pods a problem names.
+// maxBarePods is the maximum number of pods that a message lists.
 const maxBarePods = 5
 
-// checkDrains finds nodes that are to be drained, by their state or for another
-// minor version of their kubelet, and have pods that would be gone for good: no
-// controller makes them again elsewhere.
+// checkDrains reports pods that a drain would delete permanently, because no controller recreates
+// them. A node is drained because of its state or for a minor upgrade of its kubelet.
 func checkDrains(p *Plan, observed Observed) []Problem {
 	var problems []Problem
 	for _, node := range p.drained(observed) {
@@ -23,7 +22,7 @@ func checkDrains(p *Plan, observed Observed) []Problem {
 	return problems
 }
 
-// drained are the nodes that are to be drained.
+// drained returns the nodes that the plan drains.
 func (p *Plan) drained(observed Observed) []resource.Node {
 	var nodes []resource.Node
 	for i := range p.Steps {
@@ -34,7 +33,7 @@ func (p *Plan) drained(observed Observed) []resource.Node {
 	return nodes
 }
 
-// drainRisks tell of pods that a drain would wait for in vain, as things are.
+// drainRisks warns about pods whose eviction a disruption budget currently forbids.
 func drainRisks(p *Plan, observed Observed) []Problem {
 	var risks []Problem
 	for _, node := range p.drained(observed) {
@@ -52,7 +51,7 @@ func drainRisks(p *Plan, observed Observed) []Problem {
 	return risks
 }
 
-// barePods is the problem of a node that is to be drained and has such pods.
+// barePods reports the pods without a controller on a node that will be drained.
 func barePods(node string, pods []fact.NodePod) []Problem {
 	var bare, commands []string
 	for _, pod := range pods {

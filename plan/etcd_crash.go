@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// damagedData matches the crash lines of etcd that blame its database or write-ahead log.
+// damagedData matches etcd crash messages that point to its database or write-ahead log.
 var damagedData = regexp.MustCompile(`(?i)tocommit|raft log|bbolt|freepages|freelist|page\b|invalid database|checksum|crc mismatch|wal(?:pb)?:|` +
 	`snapshot file|snap\.db|recover v3 backend|corrupt|data inconsistency|already been bootstrapped`)
 
@@ -56,8 +56,8 @@ func (d *Delta) quorumWithout(host string) bool {
 	return 2*healthy > voters
 }
 
-// noQuorumHint says how to recover when the broken members can't be replaced. The data of
-// the other members is newer than any snapshot, so it comes first.
+// noQuorumHint says how to recover when the broken members can't be replaced. It prefers the data
+// of the remaining members, which is newer than any snapshot.
 func (d *Delta) noQuorumHint(broken []string) string {
 	inv := d.Plan.Inventory
 	members := inv.With(inventory.RoleEtcd)

@@ -72,7 +72,7 @@ func (d *Delta) addsEtcdHost(host string) bool {
 	return d.memberStep(membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
 }
 
-// EtcdDataProblems reports data that etcd has lost, and that an apply can't bring back.
+// EtcdDataProblems reports lost etcd data that an apply can't recover.
 func (d *Delta) EtcdDataProblems() []Problem {
 	if d.Plan.restores != nil {
 		return nil
@@ -97,8 +97,8 @@ func (d *Delta) missingEtcdData() []Problem {
 	for _, h := range histories(inv, d.Observed) {
 		snapshots = append(snapshots, h.host)
 	}
-	// A host whose system was reinstalled does not remember its member. Snapshots show that
-	// there was a cluster.
+	// A host whose operating system was reinstalled has no record of its member. Snapshots show
+	// that there was a cluster.
 	if _, err := d.Observed.Cluster.EtcdMembers(); err != nil && len(snapshots) > 0 {
 		if len(lost) == 0 && len(empty) == len(members) {
 			return []Problem{{Cluster, fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", enumerate(snapshots)),
@@ -117,8 +117,8 @@ func (d *Delta) missingEtcdData() []Problem {
 		hint + ". Otherwise " + d.noQuorumHint(lost)}}
 }
 
-// moveBackHints gives the commands that bring back data which was moved aside on these hosts,
-// or "" if none was found.
+// moveBackHints returns the commands that move a renamed data directory back on these hosts, or ""
+// if none was found.
 func (d *Delta) moveBackHints(hosts []string) string {
 	inv := d.Plan.Inventory
 	member := quoted(memberDirectory(inv))
@@ -146,7 +146,7 @@ func (d *Delta) moveBackHints(hosts []string) string {
 	return "if the data that was moved aside is intact, move it back: " + strings.Join(hints, ", ")
 }
 
-// prepareEtcdStart sets what runs on a host just before the plan starts its member.
+// prepareEtcdStart sets the script that runs on a host just before its etcd member starts.
 func (d *Delta) prepareEtcdStart(item Item) {
 	unit, ok := item.Step.Resource.(resource.Unit)
 	if !ok || !item.Change.Changes() {
@@ -154,8 +154,8 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	}
 	inv, host := d.Plan.Inventory, item.Step.Host
 	facts := d.Observed.Facts(host)
-	// A restore abandons the history on purpose. A host that becomes a member again may
-	// have missed such a restore.
+	// A restore abandons the snapshot history on purpose. A host that rejoins etcd may have missed
+	// such a restore.
 	abandons := d.Plan.restores != nil
 	for _, h := range histories(inv, d.Observed) {
 		if why, _ := h.divergence(d.Observed.Cluster); h.host == host && (abandons || why != "" && d.addsEtcdHost(host)) {
@@ -174,7 +174,7 @@ func (d *Delta) prepareEtcdStart(item Item) {
 
 // protectEtcdData adds the problems, hints and permits that concern etcd's data.
 func (d *Delta) protectEtcdData() {
-	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // first: other problems follow from them
+	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // listed first because they cause other problems
 	if found, err := d.Observed.Cluster.EtcdMembers(); err == nil && found.Quorum && d.EtcdHistoryUnchecked() {
 		d.Risks = append(d.Risks, Problem{Cluster, "etcd's database could not be compared with its snapshots", "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"})
 	}

@@ -24,9 +24,8 @@ const (
 	historyQuery  = "etcd-history"
 )
 
-// historyScript prints "snapshot NAME" for the snapshot with the highest revision that is
-// not of an earlier history, and "counter CLUSTER MEMBER COUNT". It reads them in the
-// opposite order to that in which backup.sh writes them.
+// historyScript prints "snapshot NAME" for the snapshot with the highest revision in the current
+// history, and "counter CLUSTER MEMBER COUNT". backup.sh writes the two in the opposite order.
 const historyScript = `cd -- "$1" || exit
 printf '%s\n' etcd-[0-9]*Z-r[0-9]*.db | grep -v -F '*' |
 	if [ -s .earlier-history ]; then grep -v -x -F -f .earlier-history; else cat; fi |
@@ -34,10 +33,10 @@ printf '%s\n' etcd-[0-9]*Z-r[0-9]*.db | grep -v -F '*' |
 sed 's/^/counter /' .history
 `
 
-// snapshotName matches the names that backup.sh gives, and captures the revision.
+// snapshotName matches the file names that backup.sh creates, and captures the revision.
 var snapshotName = regexp.MustCompile(`^etcd-\d{8}T\d{6}Z-r(\d{1,18})(?:-before-[\w.+-]+)?\.db$`)
 
-// hostHistory is what the snapshots on one host say about etcd's database.
+// hostHistory is the last state of etcd's database that one host's snapshots record.
 type hostHistory struct {
 	host     string
 	snapshot string // file name
@@ -167,7 +166,7 @@ func acceptScript(inv *inventory.Inventory) string {
 		quoted(inv.Backup.Directory), backupService)
 }
 
-// newestSnapshot is the best snapshot to restore, or "" if no host that was reached has one.
+// newestSnapshot returns the best snapshot to restore, or "" if no reachable host has one.
 func (d *Delta) newestSnapshot() (host, name string) {
 	var revision int64
 	for _, h := range histories(d.Plan.Inventory, d.Observed) {
@@ -178,7 +177,7 @@ func (d *Delta) newestSnapshot() (host, name string) {
 	if name != "" {
 		return host, name
 	}
-	for _, h := range d.Plan.Inventory.With(inventory.RoleEtcd) { // those of earlier histories
+	for _, h := range d.Plan.Inventory.With(inventory.RoleEtcd) { // fall back to snapshots of earlier histories
 		facts, _ := d.Observed.Learnt(h.Name)
 		lines, _ := facts.Condition(backupQuery)
 		if found, _, _ := strings.Cut(strings.Join(lines, ""), " "); snapshotName.MatchString(found) && found > name {
@@ -188,7 +187,7 @@ func (d *Delta) newestSnapshot() (host, name string) {
 	return host, name
 }
 
-// restoreHint gives the commands that restore a snapshot on a host, or any backup if name is "".
+// restoreHint returns the commands that restore a host's snapshot, or any backup if name is "".
 func (d *Delta) restoreHint(host, name string) string {
 	inv := d.Plan.Inventory
 	h, ok := inv.Host(host)

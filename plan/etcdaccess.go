@@ -6,34 +6,32 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// EtcdClient is the common name by which etcd knows kinstall itself.
+// EtcdClient is the common name in kinstall's own etcd client certificate.
 const EtcdClient = inventory.EtcdUserKinstall
 
-// etcdClient is a user of etcd's: what shows a certificate with its name.
+// etcdClient is an etcd user. It authenticates with a certificate that has its name.
 type etcdClient struct {
 	user string
-	// role is what it has: the root role, or one of its own name with these grants.
+	// role is either the root role or a role of its own, which has the grants below.
 	role   string
 	grants []fact.EtcdGrant
-	// on says in which inventories there is one; nil: in all.
+	// on reports whether an inventory needs the user. nil means always.
 	on func(*inventory.Inventory) bool
 }
 
-// etcdClients are all programs with a certificate by which etcd lets them in, but
-// for the members themselves: their certificates, which bear the names of hosts,
-// are for what members say to each other and to whoever dials them. They are no
-// user's: etcd's HTTP gateway dials its own member with the server's, on behalf of
-// whoever asks it.
+// etcdClients lists the etcd users. The members' own peer and server certificates carry host names
+// and deliberately map to no user: etcd's HTTP gateway connects to its own member with the server
+// certificate, on behalf of any client.
 //
-// docs/concepts/security.md has this as a table.
+// docs/concepts/security.md has this list as a table.
 func etcdClients() []etcdClient {
 	const root = resource.EtcdRootRole
 	return []etcdClient{
-		{user: resource.EtcdRootUser, role: root}, // etcd insists; nobody has a certificate of that name
+		{user: resource.EtcdRootUser, role: root}, // etcd requires this user; no certificate has its name
 		{user: EtcdClient, role: root},
 		{user: inventory.EtcdUserAPIServer, role: root, on: (*inventory.Inventory).Kubernetes},
-		// `etcdctl endpoint health` reads a key, and is content with being refused it
-		// once a quorum has agreed: it needs no grant.
+		// `etcdctl endpoint health` reads a key, but accepts "permission denied" once a quorum has
+		// agreed. It needs no grant.
 		{user: inventory.EtcdUserHealth, role: "health"},
 		{
 			user: inventory.EtcdUserFlannel, role: "flannel",
@@ -43,8 +41,8 @@ func etcdClients() []etcdClient {
 	}
 }
 
-// wantedEtcdAccess is who may do what in etcd; ok is false where that is left as
-// it is.
+// wantedEtcdAccess returns the desired etcd users and roles. ok is false if kinstall leaves etcd's
+// access control unchanged.
 func wantedEtcdAccess(inv *inventory.Inventory) (access resource.EtcdAccess, ok bool) {
 	access = resource.EtcdAccess{Own: EtcdClient}
 	if inv.Etcd.Access != inventory.EtcdAccessRoles {
@@ -62,8 +60,7 @@ func wantedEtcdAccess(inv *inventory.Inventory) (access resource.EtcdAccess, ok 
 	return access, true
 }
 
-// etcdAccess adds who may do what in etcd, and returns the step after which it is
-// so.
+// etcdAccess adds the step that configures etcd's users and roles, and returns it.
 func (c *compiler) etcdAccess() []StepID {
 	access, ok := wantedEtcdAccess(c.inventory)
 	if !ok || len(c.inventory.With(inventory.RoleEtcd)) == 0 {

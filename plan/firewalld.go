@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// firewalld lets in what the inventory needs where firewalld runs: the other hosts and the
-// pods, whatever they want, and clients of the API and of the load balancer's services.
+// firewalld adds a zone for hosts that run firewalld. The zone accepts all traffic from the other
+// hosts and from pods, and opens the ports of the API and of the load balancer's listeners.
 func (c *compiler) firewalld(h inventory.Host) {
 	if c.trusted == nil {
 		for _, other := range c.inventory.Hosts {
@@ -24,8 +24,8 @@ func (c *compiler) firewalld(h inventory.Host) {
 	c.add(h.Name, resource.FirewalldZone{Sources: c.trusted, Ports: publicPorts(c.inventory, h)})
 }
 
-// publicPorts are those of a host that clients dial who are no host of the inventory,
-// sorted. Behind a load balancer on other hosts nobody else dials API servers.
+// publicPorts returns the sorted ports of a host that clients outside the inventory connect to.
+// Behind a shared load balancer, the API server's port is not public.
 func publicPorts(inv *inventory.Inventory, h inventory.Host) []int {
 	var ports []int
 	b, balanced := balancerOf(inv)
@@ -43,8 +43,8 @@ func publicPorts(inv *inventory.Inventory, h inventory.Host) []int {
 	return slices.Compact(ports)
 }
 
-// opensItself reports whether an apply is about to have a host's firewalld let in what the
-// inventory needs.
+// opensItself reports whether the apply will change a host's firewalld zone to open the required
+// ports.
 func (p *Plan) opensItself(host string, observed Observed) bool {
 	for _, s := range p.look().steps[host] {
 		if zone, ok := s.Resource.(resource.FirewalldZone); ok {

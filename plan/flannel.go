@@ -11,30 +11,29 @@ import (
 )
 
 const (
-	// flannelPrefix is flannel's own default place in etcd.
+	// flannelPrefix is flannel's default key prefix in etcd.
 	flannelPrefix = "/coreos.com/network/"
 
 	flannelConfig     = "/etc/flannel/net-conf.json"
 	flannelSubnetFile = "/run/flannel/subnet.env"
 	flannelEtcdCert   = pkiDir + "/etcd/flannel.crt"
 	flannelUnit       = "flanneld.service"
-	// flannelLink is the interface of the VXLAN, and flannelLinkV6 that of the one
-	// which carries IPv6; they outlive flannel.
+	// flannelLink and flannelLinkV6 are the VXLAN interfaces for IPv4 and IPv6. They remain after
+	// flannel stops.
 	flannelLink   = "flannel.1"
 	flannelLinkV6 = "flannel-v6.1"
-	// flannelOverhead is what flannel takes off the MTU it is given, whatever the
-	// family of the VXLAN.
+	// flannelOverhead is the number of bytes that flannel subtracts from the configured MTU, for
+	// both IPv4 and IPv6.
 	flannelOverhead = 50
-	// flannelAddressV6 is the annotation of a node by which flannel knows the
-	// address other nodes send IPv6 to: a pod's environment has the first of a
-	// node's addresses by itself, but not the second.
+	// flannelAddressV6 is the node annotation that tells flannel the node's public IPv6 address.
+	// The pod's environment provides only the node's first address.
 	flannelAddressV6 = "flannel.alpha.coreos.com/node-public-ipv6"
 
 	flannelDaemonSet resource.ID = "object:apps/v1/DaemonSet/kube-system/flannel"
 	flannelConfigMap resource.ID = "object:v1/ConfigMap/kube-system/flannel"
 )
 
-// onFlannelEtcd are the hosts whose flannel keeps its subnets in etcd.
+// onFlannelEtcd reports whether a host runs flannel with etcd as its subnet store.
 func onFlannelEtcd(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && flannelIn(inv, inventory.StoreEtcd)
 }
@@ -43,14 +42,14 @@ func flannelIn(inv *inventory.Inventory, store string) bool {
 	return inv.Network.Kind == inventory.NetworkFlannel && inv.Network.Store == store
 }
 
-// tunnel is an interface of flannel's by which other hosts' subnets are reached.
+// tunnel is a flannel interface that leads to the pod subnets of other hosts.
 type tunnel struct {
 	Family, Device string
 	Size           int // prefix length of the subnets
 }
 
-// flannelTunnels are those whose routes flannel does not look after: those of the
-// backend host-gw it sets again by itself.
+// flannelTunnels returns the interfaces whose routes flannel does not repair. With the host-gw
+// backend there are none, because flannel restores those routes itself.
 func flannelTunnels(inv *inventory.Inventory) []tunnel {
 	if inv.Network.Kind != inventory.NetworkFlannel || inv.Network.Backend != inventory.FlannelVXLAN {
 		return nil
@@ -62,8 +61,8 @@ func flannelTunnels(inv *inventory.Inventory) []tunnel {
 	return tunnels
 }
 
-// flannelNetwork is flannel's network configuration. flannel leaves out the
-// first subnet unless it is told otherwise; the address plan does not.
+// flannelNetwork returns flannel's network configuration. It sets SubnetMin because flannel skips
+// the first subnet by default, and the address plan uses that subnet.
 func (c *compiler) flannelNetwork() []byte {
 	inv := c.inventory
 	type backend struct {
@@ -93,18 +92,17 @@ func (c *compiler) flannelNetwork() []byte {
 			config.IPv6SubnetMin = inv.Cluster.PodCIDRv6.Masked().Addr().String()
 		}
 		if inv.Network.Backend == inventory.FlannelVXLAN && inv.Network.MTU > 0 {
-			// Its interfaces then have the pods' MTU: left to itself, flannel forgets
-			// that IPv6's own header is larger.
+			// This gives flannel's interfaces the pods' MTU. By default flannel ignores that the
+			// IPv6 header is larger.
 			config.Backend.MTU = inv.Network.MTU + flannelOverhead
 		}
 	}
 	return must(json.Marshal(config))
 }
 
-// flannel adds what a host needs of flannel.
+// flannel adds flannel's resources on one host.
 //
-// flannel is told to leave iptables alone: what it would set there are
-// kinstall's own rules.
+// flannel is configured not to touch iptables, because kinstall manages those rules itself.
 func (c *compiler) flannel(h inventory.Host) {
 	for _, pods := range c.podNetworks() {
 		c.add(h.Name, resource.DynamicRoutes{Network: pods})
@@ -120,8 +118,8 @@ func (c *compiler) flannel(h inventory.Host) {
 	}
 	inputs := append([]resource.Input{
 		c.artifact(h, releaseFlannel),
-		// A copy of what stands in etcd, which flannel reads when it starts: it is
-		// restarted when this changes.
+		// A copy of the configuration in etcd, which flannel reads only at startup. As an input,
+		// the copy restarts flannel when the configuration changes.
 		c.content(h.Name, flannelConfig, append(c.flannelNetwork(), '\n')),
 		c.unitFile(h.Name, flannelUnit, c.flannelStart(h)),
 	}, c.credentials(h, etcdCAFile, flannelEtcdCert)...)
@@ -130,12 +128,11 @@ func (c *compiler) flannel(h inventory.Host) {
 		Resource: resource.Unit{Name: flannelUnit, Inputs: inputs}, Successor: true, Rollout: networkRollout(h.Name, flannelUnit),
 	},
 		inputSteps(h.Name, inputs), step(h.Name, c.names), step(Cluster, resource.EtcdKeys{Prefix: flannelPrefix}),
-		step(h.Name, resource.Module{Name: "br_netfilter"}), // flannel refuses to start without
+		step(h.Name, resource.Module{Name: "br_netfilter"}), // flannel does not start without this module
 	)
 }
 
-// flannelStart is what the unit file of a flannel which keeps its subnets in etcd says
-// of how it is started.
+// flannelStart returns the template data for the unit file of flannel with the etcd store.
 func (c *compiler) flannelStart(h inventory.Host) map[string]any {
 	args := map[string]string{
 		"etcd-cafile":            etcdCAFile,
@@ -162,7 +159,8 @@ func (c *compiler) flannelStart(h inventory.Host) map[string]any {
 	}
 }
 
-// flannelStore adds what flannel finds in its store, once it may look there.
+// flannelStore adds the content of flannel's store: etcd keys or Kubernetes objects. The etcd keys
+// wait for the access steps.
 func (c *compiler) flannelStore(access []StepID) {
 	switch {
 	case flannelIn(c.inventory, inventory.StoreEtcd):
@@ -172,9 +170,9 @@ func (c *compiler) flannelStore(access []StepID) {
 	}
 }
 
-// flannelKeys adds the network's configuration and a reservation for each
-// host, so that flannel gives it exactly the subnet of the address plan. A
-// flannel that runs completes its reservation and renews it.
+// flannelKeys adds the network configuration and a subnet reservation for each host, so that
+// flannel assigns exactly the subnets of the address plan. A running flannel completes and renews
+// its reservation.
 func (c *compiler) flannelKeys(access []StepID) {
 	keys := resource.EtcdKeys{Prefix: flannelPrefix, Keys: []resource.EtcdKey{
 		{Key: flannelPrefix + "config", Value: string(c.flannelNetwork())},
@@ -209,7 +207,7 @@ func (c *compiler) flannelObjects() {
 	var nodes []StepID
 	for _, h := range inv.Nodes() {
 		nodes = append(nodes, step(h.Name, c.image(*h, releaseFlannelImage))...)
-		nodes = append(nodes, step(Cluster, resource.Node{Name: h.Name})...) // flannel waits for no pod CIDR: it fails
+		nodes = append(nodes, step(Cluster, resource.Node{Name: h.Name})...) // flannel fails instead of waiting if its node has no pod CIDR
 	}
 	for _, o := range c.objects("objects/flannel.yaml") {
 		switch o.kind() {
@@ -225,9 +223,9 @@ func (c *compiler) flannelObjects() {
 	}
 }
 
-// onHosts gives the container of a DaemonSet in the hosts' network its image, and has it
-// talk to the load balancer, as all programs outside of pods do: the service's address
-// needs kube-proxy, which may not be there yet, or not at all.
+// onHosts sets the image of a host-network DaemonSet and points it at the load balancer, like the
+// components outside pods. The API's Service address would need kube-proxy, which may not be
+// running yet or may be disabled.
 func (c *compiler) onHosts(o object, image string) {
 	inv := c.inventory
 	container := []any{"spec", "template", "spec", "containers", 0}

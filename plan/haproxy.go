@@ -12,11 +12,11 @@ const (
 	localUnit   = "kinstall-balancer.service"
 )
 
-// haproxyListens finds where HAProxy listens for clients of the API.
+// haproxyListens matches the API frontend's port in a HAProxy configuration.
 var haproxyListens = regexp.MustCompile(`(?m)^frontend kinstall-apiserver .*\n\s*bind \S*:(\d+)`)
 
-// haproxyBalancer is HAProxy in TCP mode, as Debian's own service: that reads
-// kinstall's file after Debian's, which stays its user's.
+// haproxyBalancer describes HAProxy in TCP mode, run by the distribution's own service. That
+// service reads kinstall's file after the default configuration, which the user still owns.
 func haproxyBalancer() balancerKind {
 	return balancerKind{
 		kind:     inventory.BalancerHAProxy,
@@ -35,8 +35,9 @@ func haproxyBalancer() balancerKind {
 	}
 }
 
-// localBalancer is a HAProxy for the programs of its own host, as a service
-// beside whatever its user has HAProxy do. Debian's service would only idle.
+// localBalancer describes a node-local HAProxy for the node's own components. It is a separate
+// service, independent of any other use of HAProxy on the host. The distribution's service would
+// only be idle.
 func localBalancer() balancerKind {
 	return balancerKind{
 		kind:     inventory.BalancerLocal,
@@ -52,8 +53,8 @@ func localBalancer() balancerKind {
 		credentials: []string{caFile},
 		local:       true,
 		idle:        []string{haproxyUnit},
-		// There are too many to tell each: with anonymous-auth=false, who dials a
-		// server that has just ended is led to another one.
+		// There are too many balancers to reconfigure each one. With anonymous-auth=false, a
+		// connection to a server that has just stopped is retried on another server.
 		asks: func(*inventory.Inventory) bool { return true },
 	}
 }

@@ -79,7 +79,8 @@ func (j *healthJudge) unknown(host, what, why, hint string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: "could not check " + what + ": " + why, Hint: hint, Unknown: true})
 }
 
-// item returns a step of the delta, or nil. The index is large, so a healthy cluster never builds it.
+// item returns the delta's item for a step, or nil. The index is large, so it is built on first
+// use, which never happens for a healthy cluster.
 func (j *healthJudge) item(id StepID) *Item {
 	if j.items == nil {
 		j.items = j.byStep()
@@ -109,7 +110,7 @@ func describeService(service string) string {
 	return fmt.Sprintf("`kubectl -n %s describe service %s`", namespace, name)
 }
 
-// EtcdStopped reports whether the hosts show that too few members run for a quorum.
+// EtcdStopped reports whether too few etcd units are running to form a quorum.
 func (d *Delta) EtcdStopped() bool {
 	members, stopped := d.Plan.Inventory.With(inventory.RoleEtcd), 0
 	for _, h := range members {

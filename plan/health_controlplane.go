@@ -66,7 +66,7 @@ func (j *healthJudge) controllers() {
 	for _, c := range j.found.Controllers {
 		uptime, runs := j.uptime(c.Component)
 		if !runs || uptime < leaderElection || reported[c.Component] || c.Lease && !usesDefaultLease(args[c.Component]) {
-			continue // the step of a component that does not run reports that
+			continue // the component's own step reports that it is not running
 		}
 		reported[c.Component] = true
 		summary := fmt.Sprintf("%s runs but does not act: %s", c.Component, c.Evidence)

@@ -73,7 +73,7 @@ func (d *Delta) diffDNSService(step Step) *resource.Change {
 	return change
 }
 
-// dnsService reports a Service kube-dns that does not lead pods to CoreDNS.
+// dnsService reports a Service kube-dns that does not route pods' queries to CoreDNS.
 func (j *healthJudge) dnsService() {
 	found, err := j.Observed.Cluster.DNSService()
 	if err != nil {

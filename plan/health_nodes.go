@@ -41,7 +41,7 @@ const missingToolsScript = `installed || exit
 for tool in bash nsenter; do has "$tool" || echo "$tool"; done
 `
 
-// nodeHealthQueries ask a node what the API can't know.
+// nodeHealthQueries returns the health queries that only the node can answer, not the API.
 func nodeHealthQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.IsNode() {
 		return nil
@@ -74,12 +74,13 @@ func (j *healthJudge) nodes() {
 		node, err := j.Observed.Cluster.Node(s.Node)
 		switch {
 		case err != nil || !node.Ready: // not in the inventory, or reported as NotReady
-		case s.Age > min(j.unitUptime(s.Node, KubeletUnit), j.unitUptime(s.Node, runtime.criUnit)): // before a restart or reboot
+		case s.Age > min(j.unitUptime(s.Node, KubeletUnit), j.unitUptime(s.Node, runtime.criUnit)): // the failure predates a restart or reboot
 		case slices.ContainsFunc(unusable, func(u Unusable) bool { return u.Step == step }):
 		case slices.Contains(j.LayerRepairs(), s.Node):
 		default:
 			hint := fmt.Sprintf("`journalctl -u kubelet -u %s` on the node shows more", runtime.criUnit)
-			// A missing file is usually a consequence: the runtime's log, if runc failed early.
+			// A missing file is usually a symptom and not the cause. For example, the runtime's log
+			// is missing if runc failed early.
 			if cause := fact.Hint(s.Message); cause != "" && !strings.HasSuffix(cause, " is missing") {
 				hint = cause + ". " + hint
 			}
@@ -89,8 +90,8 @@ func (j *healthJudge) nodes() {
 	}
 }
 
-// missingLayers judges the output of missingLayersScript. The repair is a part of the
-// sandbox image's step, because importing that image proves that unpacking works again.
+// missingLayers evaluates the output of missingLayersScript. The repair is part of the sandbox
+// image's step, because importing that image proves that unpacking works again.
 func (j *healthJudge) missingLayers(host, line string) {
 	count, directory, known := strings.Cut(line, " ")
 	if !known {

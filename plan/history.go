@@ -45,8 +45,8 @@ func (c *compiler) fingerprints() map[string]string {
 	return all
 }
 
-// keepsHistory reports whether a host stores the history: the hosts of ControlPlane, or the
-// first three of an inventory that has none.
+// keepsHistory reports whether a host stores the apply history. The hosts of ControlPlane do; if
+// there are none, the first three hosts of the inventory do.
 func (p *Plan) keepsHistory(h inventory.Host) bool {
 	switch x := p.look(); {
 	case p.fingerprints == nil:
@@ -67,13 +67,13 @@ func historyQueries(p *Plan, h inventory.Host) []fact.Query {
 	return []fact.Query{{Kind: fact.KindFile, Name: fact.HistoryPath, Content: true}}
 }
 
-// storedHistory is what the observed hosts store.
+// storedHistory is the apply history as found on the observed hosts.
 type storedHistory struct {
 	log       history.Log // the newest copy
 	installed []string    // hosts of this cluster that keep a copy, or should
 	fresh     []string    // hosts that will keep one once they are installed
 	inSync    bool        // all installed hosts have the newest copy
-	err       error       // why a copy can't be read, if no other can
+	err       error       // why a copy is unreadable; nil if another copy is readable
 }
 
 func (d *Delta) storedHistory() storedHistory {
@@ -114,7 +114,7 @@ func (d *Delta) storedHistory() storedHistory {
 	return s
 }
 
-// History is what the hosts record about earlier applies.
+// History is the hosts' record of earlier applies.
 type History struct {
 	Last *history.Apply // nil if none is recorded
 	// Undone are the changes of earlier applies that this delta would undo. If there are any,
@@ -141,18 +141,17 @@ func (d *Delta) History() History {
 	return h
 }
 
-// hostOfSetting returns the host in whose block a setting is, or "".
+// hostOfSetting returns the name of the host block that contains a setting, or "".
 func hostOfSetting(setting string) string {
 	rest, ok := strings.CutPrefix(setting, "host ")
 	if !ok {
 		return ""
 	}
-	quoted, _ := strconv.QuotedPrefix(rest) // "" if a host has sent something else
+	quoted, _ := strconv.QuotedPrefix(rest) // "" if the stored setting is malformed
 	return strings.Trim(quoted, `"`)
 }
 
-// leavesOut reports whether the delta does nothing about a host because of -limit or
-// -skip-unreachable.
+// leavesOut reports whether -limit or -skip-unreachable excludes a host from the delta.
 func (d *Delta) leavesOut(host string) bool {
 	return host != "" && (d.Plan.limited && !d.Plan.covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
 }

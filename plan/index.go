@@ -10,22 +10,22 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// index is what is looked up in a plan for one host after the other. It is made once:
-// to go through all steps or hosts for each host would take quadratic time.
+// index holds a plan's per-host lookups. It is built once, because scanning all steps or hosts for
+// each host would take quadratic time.
 type index struct {
-	hosts      []string           // that have steps, in inventory order
+	hosts      []string           // hosts that have steps, in inventory order
 	steps      map[string][]*Step // by host
-	places     map[string]int     // of hosts in the inventory, by name
-	etcd       bool               // a host has the role
-	containers []*inventory.Host  // hosts with containers, by name
+	places     map[string]int     // position in the inventory, by host name
+	etcd       bool               // some host has the etcd role
+	containers []*inventory.Host  // hosts that run containers, sorted by name
 	masters    []*inventory.Host
 	subnets    map[string]AddressRow // by pod subnet
 
 	mu      sync.Mutex
-	outside map[netip.Prefix][]*inventory.Host // with containers, outside of a network; see outsideOf
+	outside map[netip.Prefix][]*inventory.Host // cache of outsideOf
 }
 
-// look returns the plan's index. The steps must not change any more.
+// look returns the plan's index. The steps must not change after the first call.
 func (p *Plan) look() *index {
 	p.indexed.Do(func() {
 		x := &index{
@@ -71,7 +71,7 @@ func (p *Plan) has(host string, id resource.ID) bool {
 	return id != "" && slices.ContainsFunc(p.look().steps[host], func(s *Step) bool { return s.Resource.ID() == id })
 }
 
-// addressRow returns a host's line of the address plan, which has one for each host.
+// addressRow returns a host's row of the address plan, which has one row per host.
 func (p *Plan) addressRow(host string) (AddressRow, bool) {
 	i, ok := p.look().places[host]
 	if !ok || i >= len(p.Addresses) {
@@ -80,9 +80,9 @@ func (p *Plan) addressRow(host string) (AddressRow, bool) {
 	return p.Addresses[i], true
 }
 
-// outsideOf returns the hosts with containers whose address of the network's
-// family is not in the network. Hosts of one link have one network, so that few are
-// looked at.
+// outsideOf returns the hosts that run containers and whose address of the same IP family is
+// outside a network. The result is cached: hosts on one link share a network, so there are few
+// distinct arguments.
 func (p *Plan) outsideOf(network netip.Prefix) []*inventory.Host {
 	x := p.look()
 	x.mu.Lock()
@@ -99,7 +99,7 @@ func (p *Plan) outsideOf(network netip.Prefix) []*inventory.Host {
 	return found
 }
 
-// addressLike is the host's address of another one's family.
+// addressLike returns the host's address in the same IP family as other.
 func addressLike(h *inventory.Host, other netip.Addr) netip.Addr {
 	if h.Address.IsValid() && h.Address.Is4() == other.Is4() {
 		return h.Address

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// encryptionQueries ask a master for what its API server encrypts with, also where
-// the inventory does not want that any more.
+// encryptionQueries returns the queries for the encryption keys of a control-plane node's API
+// server. They are needed even if the inventory no longer enables encryption.
 func encryptionQueries(h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleMaster) {
 		return nil
@@ -38,8 +38,8 @@ func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	return queries
 }
 
-// keyholders are the masters of the plan, as far as they were reached, and what is
-// wrong with their files.
+// keyholders returns the encryption keys of each reachable control-plane node, and any problems
+// with their configuration files.
 func (p *Plan) keyholders(observed Observed) (holders []keyring.Holder, problems []Problem) {
 	for _, h := range p.Inventory.With(inventory.RoleMaster) {
 		o, ok := observed.Hosts[h.Name]
@@ -63,7 +63,8 @@ func (p *Plan) keyholders(observed Observed) (holders []keyring.Holder, problems
 	return holders, problems
 }
 
-// keyChanges computes how the API servers' keys change, and what is in the way of it.
+// keyChanges computes the changes to the API servers' encryption keys, or the problems that block
+// those changes.
 func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 	if !p.Inventory.Kubernetes() {
 		return nil, nil
@@ -90,12 +91,12 @@ func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 	return changes, nil
 }
 
-// lostKeys finds keys that API servers use and that are not beside the authorities:
-// another one of the same name would make what they encrypted unreadable.
+// lostKeys reports keys that API servers use but that are missing from the pki directory, or differ
+// there. A different key with the same name would make the encrypted data unreadable.
 func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Problem {
 	var problems []Problem
 	var all []resource.StorageKey
-	user := map[resource.StorageKey]string{} // a host, by the key with its fingerprint
+	user := map[resource.StorageKey]string{} // a host that uses the key; the map key includes the fingerprint
 	missing := len(holders) > 0
 	for _, h := range holders {
 		missing = missing && h.Runs && !h.Exists
@@ -115,7 +116,7 @@ func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Pr
 		}
 		file, exists := p.keys[key.Name]
 		name := encryptionKeyName(p.Inventory, key.Name)
-		given := slices.Contains(p.keyring.Keys(), key) // by the user: it is put there
+		given := slices.Contains(p.keyring.Keys(), key) // the user supplied the key, and the apply will store it
 		switch {
 		case !exists && given:
 		case !exists:
@@ -129,7 +130,8 @@ func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Pr
 	return problems
 }
 
-// twicePlugged finds a KMS plugin in different lists of keys, which API servers refuse.
+// twicePlugged reports a KMS plugin that would appear in different key lists, which API servers
+// reject.
 func twicePlugged(changes []keyring.Change) []Problem {
 	for _, c := range changes {
 		for _, key := range c.After.Keys() {
@@ -148,7 +150,7 @@ func twicePlugged(changes []keyring.Change) []Problem {
 	return nil
 }
 
-// withoutKeys finds API servers that -limit leaves out.
+// withoutKeys reports API servers that -limit excludes from a key change.
 func (p *Plan) withoutKeys() []Problem {
 	var problems []Problem
 	for _, host := range p.Elsewhere(inventory.RoleMaster) {

@@ -8,29 +8,27 @@ import (
 )
 
 const (
-	// KubeletUnit is the unit of a node's agent.
+	// KubeletUnit is the kubelet's systemd unit.
 	KubeletUnit       = "kubelet.service"
 	kubeletConfig     = "/var/lib/kubelet/config.yaml"
 	kubeletKubeconfig = "/etc/kubernetes/kubelet.conf"
 )
 
-// schedules are what the states of hosts say of their nodes.
+// schedules maps a host's state in the inventory to the scheduling state of its node.
 var schedules = map[string]resource.Schedule{
 	inventory.StateActive:   resource.Active,
 	inventory.StateCordoned: resource.Cordoned,
 	inventory.StateDrained:  resource.Drained,
 }
 
-// kubelet adds a node's agent and what the API says of the node.
+// kubelet adds a host's kubelet and its Node object.
 //
-// A master's kubelet talks to the API server of its own host and starts as
-// early as it can, since it is what runs that API server. A worker's goes
-// through the load balancer and starts when that answers, so that it registers at
-// its first attempt.
+// On a control-plane node, the kubelet uses the local API server. It starts as early as possible,
+// because it runs that API server. On a worker, the kubelet uses the load balancer. It starts once
+// the load balancer answers, so that it registers on the first attempt.
 //
-// Taints stand in the kubelet's configuration, too, so that a new node has them
-// before the first pod could be placed on it. A kubelet reads them only when it
-// registers; what changes later goes through the API.
+// Taints are also in the kubelet's configuration, so that a new node has them before any pod can be
+// scheduled on it. A kubelet reads them only when it registers; later changes go through the API.
 func (c *compiler) kubelet(h inventory.Host) {
 	if !h.IsNode() {
 		return
@@ -83,7 +81,7 @@ func (c *compiler) kubeletSettings(h inventory.Host) []byte {
 	if h.Has(inventory.RoleMaster) {
 		staticPods = ManifestDirectory
 	}
-	dns, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // checked
+	dns, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // Compile has checked the size
 	config := c.templates.Render(kubeletConfig[1:], map[string]any{
 		"CgroupDriver":  h.Runtime.CgroupDriver,
 		"ClientCA":      c.clientCA(),
@@ -101,7 +99,7 @@ func (c *compiler) kubeletSettings(h inventory.Host) []byte {
 	return c.merged(config, h.Kubelet.Settings, c.hardenedKubelet)
 }
 
-// kubeletStart is what a kubelet's unit file says of how it is started.
+// kubeletStart returns the template data for the kubelet's unit file.
 func (c *compiler) kubeletStart(h inventory.Host) map[string]any {
 	args := map[string]string{
 		"config":            kubeletConfig,
@@ -122,8 +120,7 @@ func (c *compiler) kubeletStart(h inventory.Host) map[string]any {
 	}
 }
 
-// kubeletNeeds are the steps that a host's kubelet waits for, besides those of
-// what it reads.
+// kubeletNeeds returns the steps that a host's kubelet waits for, other than its inputs.
 func (c *compiler) kubeletNeeds(h inventory.Host) [][]StepID {
 	inv := c.inventory
 	after := [][]StepID{c.engine(h), step(h.Name, c.names), step(h.Name, c.image(h, releasePause)), step(h.Name, resource.Package{Name: "iptables"}), c.sysctlSteps(h)}
@@ -153,29 +150,29 @@ func (c *compiler) kubeletNeeds(h inventory.Host) [][]StepID {
 	return after
 }
 
-// hardenedKubelet merges what the table of hardening sets, and the user's settings
-// over it.
+// hardenedKubelet merges the hardening settings into a kubelet configuration, and then the user's
+// settings, which take precedence.
 func (c *compiler) hardenedKubelet(document []byte, user map[string]any) []byte {
 	cluster := c.inventory.Cluster
 	return c.withFeatureGates(mergedYAML(document, hardening.KubeletSettings(cluster.Hardening, cluster.Version)), user)
 }
 
-// bootstrapConfig is the kubeconfig with which a kubelet asks for its first
-// certificate, in a directory that is no more after a start of the host.
+// bootstrapConfig is the kubeconfig with which a kubelet requests its first certificate. Its
+// directory does not survive a reboot.
 const bootstrapConfig = "/run/kinstall/bootstrap-kubelet.conf"
 
-// copiedKubeconfig is what a kubelet is given that may have to ask for its first
-// certificate: it overwrites a kubeconfig whose certificate is not there, and
-// kinstall's own stays as it is. The unit copies that before each start.
+// copiedKubeconfig is the kubeconfig of a kubelet that may have to request its first certificate. A
+// kubelet overwrites a kubeconfig whose certificate is missing, so the unit copies kinstall's file
+// here before each start and the original stays unchanged.
 const copiedKubeconfig = "/run/kinstall/kubelet.conf"
 
-// joins reports whether a kubelet asks the cluster for its first certificate.
-// There is no cluster before the first master.
+// joins reports whether a kubelet requests its first certificate from the cluster. Control-plane
+// nodes can't, because no cluster exists before the first of them.
 func joins(inv *inventory.Inventory, h inventory.Host) bool {
 	return inv.Kubelet.Certificates == inventory.CertificatesRotated && !h.Has(inventory.RoleMaster)
 }
 
-// rotatedCertificate is the certificate that a kubelet renews itself.
+// rotatedCertificate returns the client certificate that a kubelet renews itself.
 func (c *compiler) rotatedCertificate(h inventory.Host, server string) resource.RotatedCertificate {
 	rotated := c.rotated(kubeletClientRow(), h, kubeletClientPair)
 	if joins(c.inventory, h) {
@@ -184,8 +181,8 @@ func (c *compiler) rotatedCertificate(h inventory.Host, server string) resource.
 	return rotated
 }
 
-// rotated is a certificate of the table that a kubelet renews itself, in a file of its
-// own.
+// rotated converts a row of the certificate table to a certificate that the kubelet renews itself
+// and stores in a separate file.
 func (c *compiler) rotated(row certificateRow, h inventory.Host, file string) resource.RotatedCertificate {
 	wanted := c.certificate(row, h)
 	takes := resource.Pair{Path: wanted.Path, KeyPath: wanted.KeyPath}
@@ -193,14 +190,14 @@ func (c *compiler) rotated(row certificateRow, h inventory.Host, file string) re
 	return resource.RotatedCertificate{Wanted: wanted, Takes: takes, Unit: KubeletUnit}
 }
 
-// firstCertificate adds the certificate that a kubelet renews itself. needs are what
-// the kubelet waits for otherwise.
+// firstCertificate adds the client certificate that a kubelet renews itself. needs are the
+// kubelet's other dependencies.
 func (c *compiler) firstCertificate(h inventory.Host, needs [][]StepID) []StepID {
 	rotated := c.rotatedCertificate(h, c.server(h))
 	after := [][]StepID{step(Operator, resource.Authority{Name: AuthorityKubernetes}), c.parents(h.Name, kubeletClientPair)}
 	if rotated.Join != nil {
 		c.add(h.Name, resource.Joined{Certificate: rotated, File: rotated.Join.File}, step(h.Name, resource.Unit{Name: KubeletUnit}))
-		after = append(after, needs...) // a token is good for minutes: it is made when the unit could be started
+		after = append(after, needs...) // a bootstrap token lasts only minutes, so create it when the kubelet can start
 		for _, o := range c.requests {
 			after = append(after, step(Cluster, o))
 		}
@@ -208,7 +205,7 @@ func (c *compiler) firstCertificate(h inventory.Host, needs [][]StepID) []StepID
 	return []StepID{c.add(h.Name, rotated, after...)}
 }
 
-// servingCertificate adds the certificate that a kubelet asks for to serve with.
+// servingCertificate adds the serving certificate that a kubelet requests with a CSR.
 func (c *compiler) servingCertificate(h inventory.Host) []StepID {
 	requested := c.rotated(kubeletServingRow(), h, kubeletServingPair)
 	requested.Requested = true

@@ -14,60 +14,61 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// balancerKind describes one kind of load balancer: what a host gets that carries
-// it, and what others count on.
+// balancerKind describes one kind of load balancer: what is installed on its hosts, and the
+// behaviour that other components rely on.
 type balancerKind struct {
 	kind     string
 	packages []string
-	// disables are links of its packages, by their names: see resource.Package.
+	// disables maps a package name to a link of that package to disable; see resource.Package.
 	disables map[string]string
-	unit     string // that serves; every file, and each package, is one of its inputs
-	program  string // that it runs, as it is called in a list of processes
+	unit     string // systemd unit; all files and packages are its inputs
+	program  string // process name
 	files    []balancerFile
-	// credentials are files of the PKI that it reads when it reads its configuration.
+	// credentials are the PKI files that the balancer reads with its configuration.
 	credentials []string
-	// local: every node carries one, for itself alone; else the hosts that the
-	// inventory names.
+	// local is true if every node runs an instance for its own use. Otherwise the inventory names
+	// the hosts.
 	local bool
-	// quit is the signal on which it listens no longer and keeps its clients.
+	// quit is the signal that makes the balancer stop listening but keep its open connections.
 	quit string
-	// listens finds, in the file that names the API servers, the port (its first
-	// group) where clients of the API come; nil where nobody else asks.
+	// listens captures the API's listening port from the file that lists the API servers. It is nil
+	// if no other host connects to the balancer.
 	listens *regexp.Regexp
-	// allowed are booleans of SELinux' policy, without which it may not dial API servers.
+	// allowed are the SELinux booleans that the balancer needs to connect to API servers.
 	allowed []string
-	// webServer: SELinux takes it for one, which may listen at few ports.
+	// webServer is true if SELinux treats the balancer as a web server, which may listen on only a
+	// few ports.
 	webServer bool
-	// idle are units that its packages start beside it and that nobody asked for.
+	// idle are unwanted units that the balancer's packages start.
 	idle []string
-	// asks says that it asks each API server again and again whether it is ready.
-	// One that is about to end says that it isn't, and is sent nothing new (see
-	// shutdownDelay): nothing has to be said to balancers, of which there may be
-	// thousands. Where it can't ask, its configuration says who is left out.
+	// asks reports whether the balancer polls each API server's readiness. A server that is
+	// shutting down reports that it is not ready and gets no new connections (see shutdownDelay),
+	// so kinstall need not reconfigure the balancers, which may be thousands. If the balancer can't
+	// poll, kinstall marks the server as down in its configuration.
 	asks func(*inventory.Inventory) bool
 }
 
 // balancerFile is a file of a load balancer, rendered from the template at its path.
 type balancerFile struct {
 	path string
-	// upstream: it names the API servers and where clients are listened to, as an
-	// upstream says.
+	// upstream is true if the file lists the API servers and listeners. Its template gets a value
+	// of type upstream.
 	upstream bool
-	// restart: it is read when the unit starts; others when it is reloaded.
+	// restart is true if a change to the file needs a restart. Other files need only a reload.
 	restart bool
-	// folder: its directory is kinstall's to make.
+	// folder is true if kinstall creates the file's directory.
 	folder bool
-	test   resource.ConfigTest // how its program is asked about it beforehand
+	test   resource.ConfigTest // validates the file before it is written
 }
 
-// balancerKinds are those of inventory.BalancerKinds. The last is the user's own, which
-// no host carries, and which nothing can be said to.
+// balancerKinds describes each of inventory.BalancerKinds. The last is the user's external load
+// balancer, which kinstall neither installs nor reconfigures.
 var balancerKinds = []balancerKind{
 	nginxBalancer(), haproxyBalancer(), localBalancer(),
 	{kind: inventory.BalancerExternal, asks: func(*inventory.Inventory) bool { return true }},
 }
 
-// balancerOf describes the load balancer of an inventory; false without one.
+// balancerOf returns the kind of an inventory's load balancer, or false if it has none.
 func balancerOf(inv *inventory.Inventory) (balancerKind, bool) {
 	if inv.LoadBalancer == nil {
 		return balancerKind{}, false
@@ -80,8 +81,9 @@ func balancerOf(inv *inventory.Inventory) (balancerKind, bool) {
 	panic("plan: load balancer " + inv.LoadBalancer.Kind + " is not described")
 }
 
-// balancersKnown are the programs of the balancers that a host has from kinstall, by
-// its state or, where an apply died before it wrote that down, by their files.
+// balancersKnown returns the process names of the balancers that kinstall installed on a host. It
+// checks the state file and also the configuration files, because an interrupted apply may not have
+// recorded a balancer.
 func balancersKnown(facts fact.Set) []string {
 	var programs []string
 	for _, b := range balancerKinds {
@@ -97,7 +99,7 @@ func balancersKnown(facts fact.Set) []string {
 	return programs
 }
 
-// portIn is where clients of the API come by a configuration, 0 if it does not say.
+// portIn returns the API's listening port in a configuration, or 0 if there is none.
 func (b balancerKind) portIn(config []byte) int {
 	if b.listens == nil {
 		return 0
@@ -110,8 +112,8 @@ func (b balancerKind) portIn(config []byte) int {
 	return port
 }
 
-// oldPort is where the balancer of a host was found to listen, 0 if that is where it
-// is to listen or not known. Its configuration is observed as far as it differs.
+// oldPort returns the port that a host's balancer currently listens on, or 0 if that port is
+// unknown or already the desired one. The configuration's content is observed only if it differs.
 func (d *Delta) oldPort(host string) int {
 	inv := d.Plan.Inventory
 	b, _ := balancerOf(inv)
@@ -125,8 +127,8 @@ func (d *Delta) oldPort(host string) int {
 	return 0
 }
 
-// withOldPorts is the rollout of a balancer that asks the others at the ports where they
-// were found to listen, too: each listens there until its own turn.
+// withOldPorts returns a balancer's rollout with checks that also try the other balancers' current
+// ports. Each balancer keeps its old port until the rolling update reaches it.
 func (d *Delta) withOldPorts(r *Rollout) *Rollout {
 	if r.Group != groupBalancers {
 		return r
@@ -146,7 +148,7 @@ func (b balancerKind) on(inv *inventory.Inventory, h inventory.Host) bool {
 	return inv.Balances(h.Name)
 }
 
-// onBalanced are hosts with a load balancer that reads the file of the PKI.
+// onBalanced matches hosts whose load balancer reads the given PKI file.
 func onBalanced(credential string) condition {
 	return func(inv *inventory.Inventory, h inventory.Host) bool {
 		b, ok := balancerOf(inv)
@@ -154,42 +156,40 @@ func onBalanced(credential string) condition {
 	}
 }
 
-// upstream is what the files of balancers are rendered from.
+// upstream is the template data for a balancer's configuration files.
 type upstream struct {
 	Servers []upstreamServer
 	Listen  []upstreamListen
-	Timeout string // of silent connections, like "1h"
-	// Of balancers that ask: the authority of the API servers, how often, and
-	// which answer says that one is ready.
+	Timeout string // for idle connections, such as "1h"
+	// For health checks: the API servers' CA, the interval, and the HTTP status that means ready.
 	Authority string
 	Interval  string
 	Ready     string
-	// Services are the user's own.
+	// Services are the user's additional listeners.
 	Services []service
 }
 
 type upstreamServer struct {
 	Name, Address string
-	Weight        int  // 0: as all others
-	Down          bool // it is sent nothing new
+	Weight        int  // 0 means the default weight
+	Down          bool // the server gets no new connections
 }
 
-// service is a TCP service of the user's, whose servers are sorted by name.
+// service is a user-defined TCP service. Its servers are sorted by name.
 type service struct {
 	Name    string
 	Listen  []upstreamListen
 	Servers []upstreamServer
 }
 
-// upstreamListen is where clients come; without an address, at all of IPv4's.
+// upstreamListen is a listening address. An empty Address means all IPv4 addresses.
 type upstreamListen struct {
 	Address string
 	Port    int
 }
 
-// loadBalancer adds the load balancer to a host that carries it: a layer-4 proxy
-// over all API servers. Files of Debian's packages stay as they are; what belongs
-// to kinstall stands in files of its own.
+// loadBalancer adds a layer 4 proxy for all API servers, if the host runs one. kinstall writes
+// separate configuration files and does not modify those of the distribution's packages.
 func (c *compiler) loadBalancer(h inventory.Host) {
 	b, ok := balancerOf(c.inventory)
 	if !ok || !b.on(c.inventory, h) {
@@ -208,7 +208,7 @@ func (c *compiler) loadBalancer(h inventory.Host) {
 		packages, unit.Inputs = append(packages, c.add(h.Name, p)), append(unit.Inputs, p)
 	}
 	data := c.upstream(b, h)
-	// A configuration is tried out with all that it names.
+	// Validating a configuration requires all files that it refers to.
 	read := c.credentials(h, b.credentials...)
 	credentials := inputSteps(h.Name, read)
 	var earlier []StepID
@@ -237,7 +237,7 @@ func (c *compiler) loadBalancer(h inventory.Host) {
 	c.virtualAddress(h, b)
 }
 
-// upstream is what a host's balancer is told.
+// upstream returns the template data for a host's balancer.
 func (c *compiler) upstream(b balancerKind, h inventory.Host) upstream {
 	inv := c.inventory
 	lb := inv.LoadBalancer
@@ -245,7 +245,7 @@ func (c *compiler) upstream(b balancerKind, h inventory.Host) upstream {
 		Timeout: duration(lb.Timeout), Authority: caFile, Interval: duration(checkInterval(inv)), Ready: "200",
 	}
 	if !anonymousAsk(inv) {
-		data.Ready = "401" // it answers, and that is all that can be learnt
+		data.Ready = "401" // without anonymous access, a check shows only that the server responds
 	}
 	for _, m := range inv.With(inventory.RoleMaster) {
 		data.Servers = append(data.Servers, upstreamServer{Name: m.Name, Address: hostPort(m.Address, APIServerPort), Weight: lb.Weights[m.Name]})
@@ -258,7 +258,7 @@ func (c *compiler) upstream(b balancerKind, h inventory.Host) upstream {
 	endpoint := inv.Cluster.Endpoint.Address
 	ipv6 := h.Address.Is6() && !h.Address.Is4In6() || endpoint.IsValid() && endpoint.Is6() && !endpoint.Is4In6()
 	listen := func(port int) []upstreamListen {
-		if !ipv6 { // with IPv6 turned off balancers would not start
+		if !ipv6 { // a balancer would fail to start if it listened on IPv6 and IPv6 is disabled
 			return []upstreamListen{{"", port}}
 		}
 		return []upstreamListen{{"", port}, {"::", port}}
@@ -270,7 +270,7 @@ func (c *compiler) upstream(b balancerKind, h inventory.Host) upstream {
 	return data
 }
 
-// targets are the servers of a service of the user's.
+// targets returns the backend servers of a user-defined listener.
 func (c *compiler) targets(l *inventory.Listener) []upstreamServer {
 	var servers []upstreamServer
 	for _, h := range c.inventory.Hosts {
@@ -282,9 +282,8 @@ func (c *compiler) targets(l *inventory.Listener) []upstreamServer {
 	return servers
 }
 
-// drains remembers, for each API server, the configuration of a balancer that
-// sends it nothing new, for balancers that have to be told. With a single one
-// there is nobody else to send it to.
+// drains records, for each API server, a balancer configuration that sends it no new connections.
+// Only balancers without health checks need this, and only if there is another API server.
 func (c *compiler) drains(b balancerKind, host string, file resource.File, data upstream) {
 	if len(data.Servers) < 2 || b.asks(c.inventory) {
 		return
@@ -298,8 +297,8 @@ func (c *compiler) drains(b balancerKind, host string, file resource.File, data 
 	}
 }
 
-// replaceBalancers has a load balancer listen when the one whose place it takes on its host has
-// ended, which listens until then.
+// replaceBalancers tells a new load balancer's unit which old balancer it replaces on its host. The
+// old one keeps listening until the new one takes over the port.
 func (d *Delta) replaceBalancers(gone []Item) {
 	next, balanced := balancerOf(d.Plan.Inventory)
 	if !balanced {
@@ -317,7 +316,7 @@ func (d *Delta) replaceBalancers(gone []Item) {
 		if !ok || unit.Name != next.unit {
 			continue
 		}
-		// Who had HAProxy on the host before has it for something.
+		// If HAProxy was already installed, the user may need its service: don't stop it.
 		if !slices.ContainsFunc(next.packages, func(name string) bool {
 			return created[NewStepID(item.Step.Host, resource.Package{Name: name}.ID())]
 		}) {
@@ -332,8 +331,8 @@ func (d *Delta) replaceBalancers(gone []Item) {
 	}
 }
 
-// server is where the programs of a host find the API: on a master at the API
-// server beside them, which depends on nobody else.
+// server returns the API address for a host's components. A control-plane node uses its own API
+// server, so that it depends on no other host.
 func (c *compiler) server(h inventory.Host) string {
 	switch {
 	case h.Has(inventory.RoleMaster):
@@ -344,17 +343,15 @@ func (c *compiler) server(h inventory.Host) string {
 	return c.inventory.Cluster.Endpoint.String()
 }
 
-// anonymousAsk reports whether somebody without credentials may ask API servers
-// whether they are ready. The flag is read as API servers read it: "False" and "0"
-// turn it off, too.
+// anonymousAsk reports whether anonymous clients may query an API server's readiness. It parses the
+// flag as API servers do: "False" and "0" also disable it.
 func anonymousAsk(inv *inventory.Inventory) bool {
 	on, err := strconv.ParseBool(inv.APIServer.Args["anonymous-auth"])
 	return on || err != nil
 }
 
-// checkInterval is how often a balancer asks each API server whether it is ready.
-// With one on each node, a server is asked 500 to 1000 times a second at most,
-// each time over a connection of its own.
+// checkInterval returns how often a balancer polls each API server's readiness. With a balancer on
+// every node, this limits a server to 500 to 1000 checks a second, each on its own connection.
 func checkInterval(inv *inventory.Inventory) time.Duration {
 	nodes := 0
 	if b, ok := balancerOf(inv); ok && b.local {
@@ -370,14 +367,14 @@ func checkInterval(inv *inventory.Inventory) time.Duration {
 	}
 }
 
-// shutdownDelay is how long an API server that was told to end says that it isn't
-// ready, and serves on all the same: until the slowest balancer has asked it twice
-// (after the first such answer in half a second), with a second to spare.
+// shutdownDelay returns how long a terminating API server keeps serving while it reports that it is
+// not ready. That is enough for the slowest balancer to check twice (the second check follows the
+// first failure by half a second), plus one second.
 func shutdownDelay(inv *inventory.Inventory) time.Duration {
 	return checkInterval(inv) + 2*time.Second
 }
 
-// duration writes a duration as nginx and HAProxy read it.
+// duration formats a duration for nginx and HAProxy.
 func duration(d time.Duration) string {
 	for _, unit := range []struct {
 		of   time.Duration
