@@ -10,12 +10,11 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// ProposeLock returns the lock an inventory should have: what the present one
-// pins stays, as far as it is still about something in the inventory, and what
-// is new is added. digests maps a release's location to its hex SHA-256, as
-// learnt from checksum files; the inventory's own pins win over both.
+// ProposeLock returns the desired lock file for an inventory. It keeps the existing entries that
+// the inventory still needs and adds the missing ones. digests maps a release's location to its hex
+// SHA-256 from a checksum file. A digest that the inventory pins overrides both.
 //
-// When subnets can't be allocated the present ones stay; Compile says why.
+// If subnets can't be allocated, the existing ones are kept, and Compile reports the error.
 func ProposeLock(inv *inventory.Inventory, lock inventory.Lock, digests map[string]string) inventory.Lock {
 	proposed := inventory.Lock{Subnets: map[string]netip.Prefix{}, Artifacts: map[string]string{}, Steps: placeSteps(inv, lock)}
 	if subnets, err := AllocateSubnets(inv, lock); err == nil {
@@ -53,14 +52,14 @@ func (h holder) String() string {
 	return fmt.Sprintf("%s, which the lock file gives to host %q", h.subnet, h.host)
 }
 
-// AllocateSubnets gives every host that runs containers its part of the pod network: the one the
-// inventory fixes, else the one the lock file remembers, else the lowest one
-// that is free, in order of the hosts' names. The order of host blocks does
-// not matter, and no host's subnet ever changes because another came or went.
+// AllocateSubnets assigns a pod subnet to every host that runs containers. A host gets the subnet
+// that the inventory sets, or else the one in the lock file, or else the lowest free one, in order
+// of host names. The order of host blocks does not matter, and adding or removing a host never
+// changes another host's subnet.
 //
-// A subnet the lock file remembers of another pod network is forgotten. It is
-// an error if two subnets overlap, if a fixed one lies outside the pod network,
-// or if there are not enough.
+// A subnet in the lock file that is outside the pod network is ignored. It is an error if two
+// subnets overlap, if a subnet in the inventory is outside the pod network, or if there are too few
+// subnets.
 func AllocateSubnets(inv *inventory.Inventory, lock inventory.Lock) (map[string]netip.Prefix, error) {
 	return allocate(inv.ContainerHosts(), lock.Subnets, family{
 		"pod_cidr", "pod_subnet_size", "pod_subnet", inv.Cluster.PodCIDR, inv.Cluster.PodSubnetSize,
@@ -68,8 +67,8 @@ func AllocateSubnets(inv *inventory.Inventory, lock inventory.Lock) (map[string]
 	})
 }
 
-// AllocateSubnetsV6 is AllocateSubnets for the second address family; there is
-// none but with dual-stack.
+// AllocateSubnetsV6 is AllocateSubnets for the IPv6 pod network. It returns nil unless the cluster
+// is dual-stack.
 func AllocateSubnetsV6(inv *inventory.Inventory, lock inventory.Lock) (map[string]netip.Prefix, error) {
 	if !inv.DualStack() {
 		return nil, nil
@@ -80,8 +79,7 @@ func AllocateSubnetsV6(inv *inventory.Inventory, lock inventory.Lock) (map[strin
 	})
 }
 
-// family is what the inventory says of the pod network of one address family,
-// and what it calls it.
+// family holds the pod network settings of one IP family, and their attribute names for messages.
 type family struct {
 	podCIDR, podSubnetSize, podSubnet string
 	pods                              netip.Prefix
@@ -126,7 +124,7 @@ func allocate(nodes []*inventory.Host, lock map[string]netip.Prefix, f family) (
 			if next := taken[0].subnet; candidate.Overlaps(next) {
 				candidate = following(last(candidate, next), size)
 			} else if next.Addr().Less(candidate.Addr()) {
-				taken = taken[1:] // behind us
+				taken = taken[1:] // already below the candidate
 			} else {
 				break
 			}
@@ -144,7 +142,7 @@ func within(inner, outer netip.Prefix) bool {
 	return inner.Bits() >= outer.Bits() && outer.Overlaps(inner)
 }
 
-// last returns the one of two overlapping prefixes that ends last: the larger.
+// last returns the larger of two overlapping prefixes, which is the one that ends last.
 func last(a, b netip.Prefix) netip.Prefix {
 	if a.Bits() < b.Bits() {
 		return a
@@ -152,14 +150,14 @@ func last(a, b netip.Prefix) netip.Prefix {
 	return b
 }
 
-// following returns the prefix of the given size behind another; invalid when
-// the address space ends there.
+// following returns the next prefix of the given size after p. The result is invalid at the end of
+// the address space.
 func following(p netip.Prefix, size int) netip.Prefix {
 	bytes := p.Addr().AsSlice()
 	for bit := p.Bits(); bit < len(bytes)*8; bit++ {
 		bytes[bit/8] |= 0x80 >> (bit % 8)
 	}
-	end, _ := netip.AddrFromSlice(bytes) // as long as it was
+	end, _ := netip.AddrFromSlice(bytes) // the length is unchanged, so this can't fail
 	next := end.Next()
 	if !next.IsValid() {
 		return netip.Prefix{}
@@ -167,8 +165,8 @@ func following(p netip.Prefix, size int) netip.Prefix {
 	return netip.PrefixFrom(next, size).Masked()
 }
 
-// nthAddress is the address that many places after a network's own; ok is
-// false when the network ends before. As HCL's cidrhost, for small n.
+// nthAddress returns the network's address plus n, like HCL's cidrhost. ok is false if the result
+// is outside the network. It is meant for small n.
 func nthAddress(network netip.Prefix, n int) (address netip.Addr, ok bool) {
 	address = network.Masked().Addr()
 	for range n {

@@ -16,21 +16,20 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// bootstrapFile holds what a member of etcd reads at its very first start.
+// bootstrapFile holds the settings that an etcd member reads only at its first start.
 const bootstrapFile = "/etc/etcd/bootstrap.env"
 
-// etcdConfig holds what it reads at every start.
+// etcdConfig holds the settings that an etcd member reads at every start.
 const etcdConfig = "/etc/etcd/etcd.env"
 
-// memberDirectory is what etcd makes in its data directory when it first
-// starts: a host that has it is, or was, a member.
+// memberDirectory returns the directory that etcd creates at its first start. A host that has it
+// is, or was, a member.
 func memberDirectory(inv *inventory.Inventory) string { return inv.Etcd.DataDir + "/member" }
 
-// logDirectory is where a member keeps its write-ahead log.
+// logDirectory returns the directory of a member's write-ahead log.
 func logDirectory(inv *inventory.Inventory) string { return memberDirectory(inv) + "/wal" }
 
-// memberQueries ask what tells a host that is, or was, a member of etcd from
-// one that never was.
+// memberQueries returns the queries that show whether a host is, or ever was, an etcd member.
 func memberQueries(p *Plan, host inventory.Host) []fact.Query {
 	inv := p.Inventory
 	if !p.look().etcd {
@@ -44,8 +43,8 @@ func memberQueries(p *Plan, host inventory.Host) []fact.Query {
 	return queries
 }
 
-// ElsewhereQueries are what must be known of a host that the plan leaves out, to
-// judge etcd's list of members and versions (see Observed.Elsewhere).
+// ElsewhereQueries returns the queries for a host that a limited plan excludes. The answers are
+// needed to check etcd's member list and the component versions (see Observed.Elsewhere).
 func (p *Plan) ElsewhereQueries(host string) []fact.Query {
 	h, _ := p.Inventory.Host(host)
 	if p.reset != nil {
@@ -54,8 +53,8 @@ func (p *Plan) ElsewhereQueries(host string) []fact.Query {
 	return fact.Merge(memberQueries(p, h), versionQueries(h), etcdDataDirQueries(p.Inventory, h), p.elsewherePKIQueries(h), historyQueries(p, h))
 }
 
-// ElsewhereAsked names the hosts that the plan leaves out and that are asked all
-// the same, in inventory order: members of etcd, and masters.
+// ElsewhereAsked returns the excluded hosts that are queried anyway, in inventory order: etcd
+// members and control-plane nodes.
 func (p *Plan) ElsewhereAsked() []string {
 	return slices.DeleteFunc(p.Elsewhere(""), func(name string) bool {
 		h, _ := p.Inventory.Host(name)
@@ -63,8 +62,8 @@ func (p *Plan) ElsewhereAsked() []string {
 	})
 }
 
-// Elsewhere names the hosts that the plan leaves out, in inventory order, with
-// the given role ("": all of them).
+// Elsewhere returns the hosts with a role that a limited plan excludes, in inventory order. The
+// role "" matches all hosts.
 func (p *Plan) Elsewhere(role string) []string {
 	var names []string
 	for _, h := range p.Inventory.Hosts {
@@ -75,8 +74,8 @@ func (p *Plan) Elsewhere(role string) []string {
 	return names
 }
 
-// Learnt returns what was learnt of a host: of the plan, left out of it, or
-// leaving.
+// Learnt returns the observed facts of a host that is in the plan, excluded from it, or being
+// removed. ok is false if the host was not reached.
 func (o Observed) Learnt(host string) (facts fact.Set, ok bool) {
 	observation, ok := o.Hosts[host]
 	if !ok {
@@ -88,8 +87,8 @@ func (o Observed) Learnt(host string) (facts fact.Set, ok bool) {
 	return observation.Facts, ok && observation.Err == nil
 }
 
-// WasMember reports whether kinstall made a host a member of etcd that it may
-// still be: its unit is remembered, and its data is there or it runs.
+// WasMember reports whether a host may still be an etcd member that kinstall installed: the state
+// file lists the unit, and the data exists or the unit is active.
 func WasMember(inv *inventory.Inventory, facts fact.Set) bool {
 	if facts.Host.State.Resources[EtcdUnit] == nil {
 		return false
@@ -98,18 +97,18 @@ func WasMember(inv *inventory.Inventory, facts fact.Set) bool {
 	return exists(facts, memberDirectory(inv)) || err == nil && unit.ActiveState == "active"
 }
 
-// LacksData reports whether a host is known to have no data of etcd.
+// LacksData reports whether a host is known to have no etcd data.
 func LacksData(inv *inventory.Inventory, facts fact.Set) bool {
 	data, err := facts.File(memberDirectory(inv))
 	return err == nil && !data.Exists
 }
 
-// memberChanges computes how etcd's list of members becomes that of the
-// inventory, and what is in the way of it.
+// memberChanges computes the changes that make etcd's member list match the inventory, or the
+// problems that block them.
 //
-// Where etcd answers, its own list counts. Where it does not, it does not exist
-// yet, its first start was interrupted, or it is down; then the hosts tell, and
-// no change of the list is planned.
+// If etcd answers, its own list is authoritative. If it does not, etcd does not exist yet, its
+// first start was interrupted, or it is down. Then only the hosts' facts are checked, and no
+// membership change is planned.
 func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) {
 	if len(p.Inventory.With(inventory.RoleEtcd)) == 0 {
 		return nil, nil
@@ -138,10 +137,10 @@ func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) 
 	return changes, nil
 }
 
-// earlierCluster finds hosts whose etcd answers and is not the cluster's: more of the
-// members have begun another one together. That happens where a machine had data of an
-// earlier etcd when an installation began. A cluster that a restoration has begun is the
-// later one, however many machines come back with the data of the one before.
+// earlierCluster reports hosts whose etcd answered but belongs to a different cluster than the
+// largest group of members. This happens if a machine had leftover etcd data when the installation
+// began. A restored cluster always counts as the current one, however many machines come back with
+// data from before the restore.
 func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Problem {
 	answering := found.ClusterID
 	hosts := map[uint64][]string{}
@@ -167,8 +166,8 @@ func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Pro
 	return problems
 }
 
-// memberHostsIn are the hosts of the inventory that are members of etcd, or are to be,
-// then those that leave it.
+// memberHostsIn returns the inventory's current and future etcd members, followed by the hosts that
+// are being removed.
 func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []membership.Host {
 	inv := p.Inventory
 	leftOut := p.Elsewhere("")
@@ -178,7 +177,7 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []members
 		if !member && !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool {
 			return slices.Contains(m.PeerURLs, peerURL(h)) || m.Name == h.Name
 		}) {
-			continue // of many workers
+			continue // unrelated to etcd, and there may be many such workers
 		}
 		s := membership.Host{Host: h.Name, PeerURL: peerURL(h), Wanted: member, Directory: memberDirectory(inv)}
 		o, inPlan := observed.Hosts[h.Name]
@@ -207,8 +206,8 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []members
 	return memberHosts
 }
 
-// withoutServers finds API servers that -limit leaves out though the members
-// that they should know of change.
+// withoutServers reports API servers that -limit excludes although their list of etcd members has
+// to change.
 func (p *Plan) withoutServers(changes []membership.Change, found fact.EtcdMembers) []Problem {
 	if !slices.ContainsFunc(changes, func(c membership.Change) bool {
 		replaced := slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { return slices.Equal(m.PeerURLs, c.Entry.PeerURLs) })
@@ -225,9 +224,9 @@ func (p *Plan) withoutServers(changes []membership.Change, found fact.EtcdMember
 
 func peerURL(h inventory.Host) string { return "https://" + hostPort(h.Address, EtcdPeerPort) }
 
-// etcdctl is the command on a member with what it needs to be let in, and to
-// change the members. Where etcd has roles, and no member is a master, that is a
-// certificate which somebody has to make first: docs/concepts/security.md says how.
+// etcdctl returns an etcdctl command line for a member's host, with credentials that may change the
+// member list. If etcd's access control is enabled and no member is a control-plane node, the user
+// must first issue the certificate; see docs/concepts/security.md.
 func etcdctl(inv *inventory.Inventory) string {
 	certificate := etcdHealthCert
 	if inv.Etcd.Access == inventory.EtcdAccessRoles {
@@ -239,12 +238,11 @@ func etcdctl(inv *inventory.Inventory) string {
 	return "etcdctl --cacert " + etcdCAFile + " --cert " + certificate + " --key " + keyFile(certificate)
 }
 
-// guessMembers judges by what hosts have, where etcd does not answer. An
-// installation that was interrupted must be able to go on: there, members have
-// data already that wait for others, which have none.
+// guessMembers checks the hosts' facts when etcd does not answer. It must let an interrupted
+// installation resume, in which some members already have data and wait for others that have none.
 func guessMembers(p *Plan, observed Observed) []Problem {
 	inv := p.Inventory
-	lived := false // etcd once served: what is in it was recorded
+	lived := false // etcd has run before: a host has recorded cluster-wide resources
 	for _, h := range inv.Hosts {
 		facts, _ := observed.Learnt(h.Name)
 		for id := range facts.Host.State.Resources {
@@ -270,7 +268,7 @@ func guessMembers(p *Plan, observed Observed) []Problem {
 					"give the host the role `etcd` again, and start etcd. Only if it was already removed from etcd, move its data aside on the host; if it is still a member, etcd loses a vote and possibly its latest data:\n" + membership.MoveAside(memberDirectory(inv))})
 			}
 		case LacksData(inv, facts):
-			if lived && inPlan && !hasHeldData(facts) { // missingEtcdData reports the others
+			if lived && inPlan && !hasHeldData(facts) { // missingEtcdData reports hosts that lost their data
 				problems = append(problems, Problem{h.Name, fmt.Sprintf("has no data of etcd (%s is not there), though the cluster has lived, and etcd does not answer", memberDirectory(inv)),
 					"start the members that have their data. If the role `etcd` is new on this host, remove it until etcd answers. If `data_dir` was changed, change it back. If no member has data, restore a backup (`kinstall restore`); everything written since that backup is lost"})
 			}
@@ -295,10 +293,10 @@ func exists(facts fact.Set, path string) bool {
 	return err == nil && found.Exists
 }
 
-// foundsAnother finds hosts that would found an etcd while one that can't be asked
-// may have it already. A host where kinstall was at work says that there may be one;
-// a member that has data says that it was begun with the same members, whoever
-// starts next.
+// foundsAnother reports hosts that would bootstrap a new etcd cluster while an unreachable host may
+// hold the existing one. A cluster may exist if kinstall has configured any host before. There is
+// no risk if a member has data and was bootstrapped with the same members, because the hosts that
+// start next join that cluster.
 func foundsAnother(p *Plan, observed Observed, begun map[string]bool) []Problem {
 	var founders, silent []string
 	atWork := false
@@ -327,8 +325,8 @@ func foundsAnother(p *Plan, observed Observed, begun map[string]bool) []Problem 
 		fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", enumerate(silent))}}
 }
 
-// beganWith returns the names of the members that an etcd was begun with, where
-// they are not those wanted ("NAME=URL"); "" if they are, or are not known.
+// beganWith returns the members ("NAME=URL") that a host's etcd was bootstrapped with, if they
+// differ from wanted. It returns "" if they match or are unknown.
 func beganWith(facts fact.Set, wanted map[string]bool) string {
 	members := flagIn(facts, bootstrapFile, "ETCD_INITIAL_CLUSTER")
 	if members == "" {
@@ -348,9 +346,8 @@ const etcdUnitFile = unitDirectory + "/" + etcdUnit
 
 var dataDirectoryFlag = regexp.MustCompile(`(?m)^ExecStart=.* "--data-dir=([^"]*)"$`)
 
-// dataDirectoryIn returns the data directory that etcd's unit on the host names; ""
-// if it is not known, or the host's configuration is from a kinstall that had it
-// in etcd.env.
+// dataDirectoryIn returns the data directory in a host's etcd unit file. It returns "" if that is
+// unknown, or if an earlier kinstall version set the directory in etcd.env.
 func dataDirectoryIn(facts fact.Set) string {
 	found, err := facts.File(etcdUnitFile)
 	if err != nil {
@@ -362,11 +359,11 @@ func dataDirectoryIn(facts fact.Set) string {
 	return ""
 }
 
-// flagIn returns a flag of etcd as a file of variables on the host has it; "" if
-// it has none, or is as planned.
+// flagIn returns the value of an etcd variable in an environment file on the host. It returns "" if
+// the variable is not set or the file already matches the plan.
 func flagIn(facts fact.Set, file, name string) string {
 	found, err := facts.File(file)
-	if err != nil || !found.HasContent { // no content: the file is as planned
+	if err != nil || !found.HasContent { // the content is not fetched if the file matches the plan
 		return ""
 	}
 	for line := range strings.Lines(string(found.Content)) {

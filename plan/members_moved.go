@@ -12,9 +12,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// movedMembers recognizes etcd members that kept their data and got new addresses. etcd
-// stores its members' addresses, and needs a quorum at the old ones to change them. Without
-// that quorum, the way out is to restore the latest data with the new addresses.
+// movedMembers recognizes etcd members that kept their data and got new addresses. etcd stores its
+// members' addresses, and needs a quorum at the old ones to change them. Without that quorum, the
+// only fix is to restore the latest data with the new addresses.
 func (p *Plan) movedMembers(observed Observed) []Problem {
 	inv := p.Inventory
 	members := inv.With(inventory.RoleEtcd)

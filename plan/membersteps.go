@@ -12,8 +12,8 @@ import (
 
 var bootstrapID = resource.NewID(resource.KindFile, bootstrapFile)
 
-// asFound returns a step and the facts it is judged by where the members of
-// etcd decide on them: what a member reads at its very first start.
+// asFound adjusts a step, and the facts that it is compared with, for the planned etcd membership
+// changes. These affect the bootstrap file and the etcd unit.
 func (d *Delta) asFound(step Step, facts fact.Set) (Step, fact.Set) {
 	switch step.Resource.ID() {
 	case bootstrapID:
@@ -26,7 +26,7 @@ func (d *Delta) asFound(step Step, facts fact.Set) (Step, fact.Set) {
 	return step, facts
 }
 
-// withoutEtcd is what a host is like when its etcd has been stopped.
+// withoutEtcd returns a host's facts as they will be once its etcd is stopped.
 func withoutEtcd(facts fact.Set) fact.Set {
 	unit, err := facts.Unit(etcdUnit)
 	if err != nil || unit.LoadState == "not-found" {
@@ -35,19 +35,19 @@ func withoutEtcd(facts fact.Set) fact.Set {
 	return facts.With(fact.Key{Kind: fact.KindUnit, Name: etcdUnit}, fact.Unit{LoadState: unit.LoadState, ActiveState: "inactive", UnitFileState: unit.UnitFileState})
 }
 
-// bootstrap returns what is to be in a host's bootstrapFile. A host that joins
-// gets the list of etcd's members as it is when it starts: etcd compares them.
-// One that has its data never reads it again, and is left as it is.
+// bootstrap returns the step for a host's bootstrapFile. A joining host gets the member list as it
+// will be when its etcd starts, because etcd rejects a list that differs. A host that has data
+// never reads the file again, so its file is left unchanged.
 func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
 	file, ok := step.Resource.(resource.File)
 	found, err := facts.File(bootstrapFile)
-	if !ok || err != nil || d.Plan.restores != nil { // all begin anew
+	if !ok || err != nil || d.Plan.restores != nil { // a restore bootstraps all members again
 		return step, facts
 	}
 	content := []byte(nil)
 	if joins := d.memberStep(membership.StartMember, step.Host); joins != nil {
 		content = templates.New().Render(bootstrapFile[1:], bootstrapFlags(d.Plan.Inventory, initialCluster(joins.List), "existing"))
-		if found.SHA256 == file.Digest() { // then its content was not fetched
+		if found.SHA256 == file.Digest() { // the content was not fetched because the digest matched
 			found.Content, found.HasContent = []byte(file.Content), true
 		} else if found.SHA256 == resource.SHA256(content) {
 			found.Content, found.HasContent = nil, false
@@ -64,7 +64,7 @@ func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
 	return step, facts.With(fact.Key{Kind: fact.KindFile, Name: bootstrapFile}, found)
 }
 
-// initialCluster is etcd's list of members as the flag has it, sorted by name.
+// initialCluster formats a member list for --initial-cluster, sorted by name.
 func initialCluster(list resource.EtcdList) string {
 	var all []string
 	for _, e := range list {
@@ -77,7 +77,7 @@ func initialCluster(list resource.EtcdList) string {
 	return strings.Join(all, ",")
 }
 
-// memberStep is what is to be done about the member on a host, nil if it is not.
+// memberStep returns the planned membership change with this action and host, or nil.
 func (d *Delta) memberStep(action membership.Action, host string) *membership.Change {
 	for i := range d.members {
 		if c := &d.members[i]; c.Action == action && c.Host == host {
@@ -87,13 +87,13 @@ func (d *Delta) memberStep(action membership.Action, host string) *membership.Ch
 	return nil
 }
 
-// MovesInEtcd reports whether the member on a host joins etcd or leaves it: it
-// may then be listed or not, with a vote or without.
+// MovesInEtcd reports whether a host's member is joining or leaving etcd. Such a member may be
+// absent from the list, a learner or a voter.
 func (d *Delta) MovesInEtcd(host string) bool {
 	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Host == host && c.Host != "" })
 }
 
-// removesLate reports whether a member is removed that serves until then.
+// removesLate reports whether a removal is of a healthy member, which keeps running until then.
 func (d *Delta) removesLate(r resource.EtcdRemoval) bool {
 	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
 }

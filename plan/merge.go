@@ -10,13 +10,13 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// writtenBy heads generated files whose format is a plain list of settings.
+// writtenBy is the header of generated files that are a plain list of settings.
 const writtenBy = "# Written by kinstall.\n"
 
-// merged merges a user's settings over a document. That takes longer than all else of a
-// host, and most hosts have the same: what was merged before is remembered.
+// merged merges a user's settings over a document. Results are cached, because merging is the
+// slowest part of compiling a host and most hosts have the same settings.
 func (c *compiler) merged(document []byte, user map[string]any, merge func([]byte, map[string]any) []byte) []byte {
-	key := string(document) + string(must(json.Marshal(user))) // decoded from HCL, so it is JSON
+	key := string(document) + string(must(json.Marshal(user))) // values decoded from HCL always encode as JSON
 	text, known := c.merges[key]
 	if !known {
 		text = merge(document, user)
@@ -25,8 +25,7 @@ func (c *compiler) merged(document []byte, user map[string]any, merge func([]byt
 	return text
 }
 
-// mergedYAML is a rendered YAML document with a user's settings merged over
-// it, keys sorted.
+// mergedYAML merges a user's settings over a rendered YAML document, and sorts the keys.
 func mergedYAML(document []byte, user map[string]any) []byte {
 	var base map[string]any
 	if err := yaml.UnmarshalStrict(document, &base); err != nil {
@@ -35,7 +34,7 @@ func mergedYAML(document []byte, user map[string]any) []byte {
 	return written(inventory.Merged(base, user))
 }
 
-// written is a configuration as a file.
+// written returns a configuration as YAML with the writtenBy header.
 func written(config any) []byte {
 	return append([]byte(writtenBy), must(yaml.Marshal(config))...)
 }
@@ -48,7 +47,7 @@ func mergedTOML(document []byte, user map[string]any) []byte {
 	return append([]byte(writtenBy), must(toml.Marshal(inventory.Merged(base, user)))...)
 }
 
-// must unwraps what can't fail: plain data always encodes.
+// must panics on an error. It is for encoding plain data, which can't fail.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)

@@ -2,7 +2,7 @@ package plan
 
 import "github.com/kinstall/kinstall/plan/inventory"
 
-// Authorities of a cluster, by the name their files have in the pki directory.
+// The cluster's CAs and its service account signing key, as named in the pki directory.
 const (
 	AuthorityKubernetes     = "kubernetes"
 	AuthorityEtcd           = "etcd"
@@ -10,7 +10,8 @@ const (
 	AuthorityServiceAccount = "service-account"
 )
 
-// AuthorityNames are the names of all authorities that a cluster may have.
+// AuthorityNames returns the names of all CAs that a cluster may have, and of the service account
+// signing key.
 func AuthorityNames() []string {
 	return []string{AuthorityKubernetes, AuthorityEtcd, AuthorityFrontProxy, AuthorityServiceAccount}
 }
@@ -21,7 +22,7 @@ const (
 	EtcdClientPort = 2379
 	EtcdPeerPort   = 2380
 	kubeletPort    = 10250
-	// Where these two say how they are, unless their users moved them.
+	// Default ports of the health endpoints. Users can override them.
 	controllerPort = 10257
 	schedulerPort  = 10259
 )

@@ -8,23 +8,22 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// cniConfig is what the runtime reads to join a pod to the bridge.
+// cniConfig is the CNI configuration with which the runtime attaches pods to the bridge.
 const cniConfig = "/etc/cni/net.d/10-kinstall.conflist"
 
 const (
-	// networkScript sets routes and rules at boot, the routes as routesFile has
-	// them, which is the same on every host.
+	// networkScript sets routes and firewall rules at boot. It reads the routes from routesFile,
+	// which is the same on every host.
 	networkScript = "/usr/local/lib/kinstall/network.sh"
 	routesFile    = "/etc/kinstall/routes"
 )
 
-// network adds a node's part of the pod network: the CNI configuration with
-// the node's own subnet, firewall rules, and what carries packets between the
-// nodes' bridges. With an external network, kinstall keeps out.
+// network adds a node's part of the pod network: the CNI configuration with the node's subnet, the
+// firewall rules, and the transport between the nodes' bridges. It adds nothing for an external
+// network.
 //
-// Routes and rules are set at once, each a resource of its own, and again at
-// boot by a unit that runs a script of the same; running it anew disturbs
-// nothing.
+// Each route and rule is a resource that takes effect immediately. At boot, a unit runs a script
+// that sets the same routes and rules. That script is idempotent.
 func (c *compiler) network(h inventory.Host) {
 	if !onBridged(c.inventory, h) {
 		return
@@ -45,7 +44,7 @@ func (c *compiler) network(h inventory.Host) {
 	if c.inventory.DualStack() {
 		addressV6 = h.AddressV6.String()
 	}
-	var own []string // by which the host finds itself among all routes
+	var own []string // the host's addresses, which identify its own entries in the route table
 	if h.RunsContainers() && n.Kind == inventory.NetworkRoutes && len(c.sorted) > 1 {
 		own = append(own, h.Address.String())
 		if addressV6 != "" {
@@ -55,13 +54,14 @@ func (c *compiler) network(h inventory.Host) {
 	}
 	rules := append(c.firewallRules(h), c.tunnelRules()...)
 	for _, r := range rules {
-		live = append(live, c.add(h.Name, r, tools, step(h.Name, resource.FirewalldZone{}))) // which has firewalld remove them
+		live = append(live, c.add(h.Name, r, tools, step(h.Name, resource.FirewalldZone{}))) // changing the zone makes firewalld remove these rules
 	}
 	bridge := ""
 	if onOpenVSwitch(c.inventory, h) {
 		bridge = switchedBridge(c.inventory, h)
 	}
-	// What sets them at boot is written when they were seen to cut nobody off.
+	// Write the boot script only after the live routes and rules have proved not to cut off the
+	// host.
 	script := c.script(h.Name, networkScript, map[string]any{
 		"AddressV6": addressV6, "Metric": resource.RouteMetric, "Rules": rules, "Routes": routesFile, "Own": own, "PortMappings": onCNI(c.inventory, h), "Proxied": onProxied(c.inventory, h),
 		"Bridge": bridge, "Network": c.inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.inventory),
@@ -69,8 +69,8 @@ func (c *compiler) network(h inventory.Host) {
 	inputs := []resource.Input{script, c.unitFile(h.Name, networkUnit, nil)}
 	needs := live
 	if len(own) > 0 {
-		// The unit reads the table, yet it is no input: the routes are set already, and
-		// each host would have its turn whenever one comes or goes.
+		// The unit reads the table, but the table is not an input. The routes are already set, and
+		// adding or removing a node would otherwise start a rolling update of all hosts.
 		table := c.shared(h.Name, c.routesCopy, live)
 		needs = slices.Concat(live, step(h.Name, table))
 	}
@@ -92,14 +92,13 @@ func (c *compiler) network(h inventory.Host) {
 
 const networkUnit = "kinstall-network.service"
 
-// forwardingV6 makes a router of IPv6 out of a host. It stands not among the
-// settings of /etc/sysctl.d: the kernel forgets the default routes that it was
-// told by advertisements as soon as it is set, unless the interface was told to
-// take them nevertheless. The script of the boot does both, in that order, when
-// the network is up.
+// forwardingV6 enables IPv6 forwarding. It is not set in /etc/sysctl.d, because enabling it makes
+// the kernel drop default routes from router advertisements, unless the interface is configured to
+// accept them anyway. Once the network is up, the boot script configures the interface and then
+// enables forwarding.
 const forwardingV6 = "net.ipv6.conf.all.forwarding"
 
-// podNetworks are the pod networks of all families, IPv4 first.
+// podNetworks returns the pod CIDRs of all IP families, IPv4 first.
 func (c *compiler) podNetworks() []string {
 	networks := []string{c.inventory.Cluster.PodCIDR.String()}
 	if c.inventory.DualStack() {
@@ -108,13 +107,13 @@ func (c *compiler) podNetworks() []string {
 	return networks
 }
 
-// bridgeAddress is that of the bridge on which a subnet's pods are, with the
-// subnet's length: the first there is.
+// bridgeAddress returns the address of a pod subnet's bridge: the first usable address, with the
+// subnet's prefix length.
 func bridgeAddress(subnet netip.Prefix) netip.Prefix {
 	return netip.PrefixFrom(subnet.Addr().Next(), subnet.Bits())
 }
 
-// routeTable leads to the containers of every host.
+// routeTable returns the routes to the pod subnets of all hosts.
 func (c *compiler) routeTable() *resource.RouteTable {
 	var routes []resource.Route
 	for _, n := range c.sorted {
@@ -126,16 +125,14 @@ func (c *compiler) routeTable() *resource.RouteTable {
 	return resource.NewRouteTable(routes)
 }
 
-// firewallRules let pods' traffic through a FORWARD chain whose policy is
-// DROP, and give what leaves the pod network the host's own address. The
-// bridge plugin's ipMasq would do that to traffic between nodes' pods as well,
-// and hide who is calling.
+// firewallRules let pod traffic through a FORWARD chain whose policy is DROP, and masquerade
+// traffic that leaves the pod network. The bridge plugin's ipMasq would also masquerade traffic
+// between pods on different nodes, and so hide the source address.
 //
-// Docker puts chains of its own in front of all other rules and keeps
-// DOCKER-USER, which it goes through first, for its users
-// (https://docs.docker.com/engine/network/packet-filtering-firewalls/). Without
-// Kubernetes only containers reach each other: what else dials them goes
-// through published ports, as with Docker everywhere.
+// Docker inserts its own chains before all other rules. It evaluates DOCKER-USER first and reserves
+// that chain for users (https://docs.docker.com/engine/network/packet-filtering-firewalls/).
+// Without Kubernetes, only containers reach each other directly. Other clients use published ports,
+// as usual with Docker.
 func (c *compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
 	chain := runtimeOf(c.inventory).forward
 	var rules []resource.FirewallRule
@@ -152,5 +149,5 @@ func (c *compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
 	return rules
 }
 
-// dockerUserChain is the chain Docker leaves to its users.
+// dockerUserChain is the iptables chain that Docker reserves for its users.
 const dockerUserChain = "DOCKER-USER"

@@ -8,31 +8,30 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// networkKind is what one kind of pod network is told from the others by,
-// besides its attributes in the inventory.
+// networkKind describes how one kind of pod network differs from the others, apart from its
+// inventory attributes.
 type networkKind struct {
 	kind string
-	// add adds what a host needs besides the bridge, the rules and the routes
-	// that stand in network.go; nil: nothing.
+	// add adds a host's resources beyond the bridge, rules and routes of network.go. It may be nil.
 	add func(*compiler, inventory.Host)
-	// programs carry packets between the hosts' pods, in whichever store or mode.
-	// What they leave behind is told by its kind (resource.Descriptor.CarriesPods).
+	// programs are the daemons that carry pod traffic between hosts, for every store and mode.
+	// Their leftovers are recognized by resource kind (resource.Descriptor.CarriesPods).
 	programs []resource.ID
-	// eachHost are the kinds that change as other hosts come and go, which makes no
-	// change of networks; what other versions of kinstall had for it included.
+	// eachHost are the resource kinds that change when nodes are added or removed, including kinds
+	// from other kinstall versions. Such a change is not a switch of networks.
 	eachHost []resource.Kind
-	// learnt says that its program sets a route to each other host's subnet, of
-	// this metric.
+	// learnt is true if the daemon installs a route to each other host's subnet. metric is the
+	// metric of those routes.
 	learnt bool
 	metric int
-	// reached says how hosts reach each other's pods, by what the kind's block chooses
-	// (its backend, mode or tunnel; "" where there is nothing to choose).
+	// reached describes how hosts reach each other's pods, by backend, mode or tunnel type. The key
+	// is "" if the kind has no such option.
 	reached map[string]string
-	// withdraws says that its routes are gone as soon as it leaves.
+	// withdraws is true if the network's routes disappear as soon as it is removed.
 	withdraws bool
 }
 
-// networkKinds has one line for each of inventory.NetworkKinds.
+// networkKinds describes each of inventory.NetworkKinds.
 func networkKinds() []networkKind {
 	return []networkKind{
 		{kind: inventory.NetworkRoutes, reached: map[string]string{"": "a static route on each host to each other host's subnet"}, eachHost: []resource.Kind{resource.KindStaticRoutes, resource.KindRoute}, withdraws: true},
@@ -52,34 +51,34 @@ func networkOf(inv *inventory.Inventory) networkKind {
 	return networkKind{}
 }
 
-// Reached says how the pods of an inventory reach those of other hosts, "" if that
-// is not known.
+// Reached describes how an inventory's pods reach the pods on other hosts, or returns "" if that is
+// unknown.
 func Reached(inv *inventory.Inventory) string {
 	n := inv.Network
 	return networkOf(inv).reached[cmp.Or(n.Backend, n.Mode, n.Tunnel)]
 }
 
-// sends reports whether a resource is what the network sends packets by: its
-// program, or what it has for each host.
+// sends reports whether a resource carries the network's traffic: its daemon or one of its per-host
+// resources.
 func (n networkKind) sends(id resource.ID) bool {
 	return slices.Contains(n.programs, id) || slices.Contains(n.eachHost, id.Kind())
 }
 
 func unitID(name string) resource.ID { return resource.NewID(resource.KindUnit, name) }
 
-// pingPackage has what the gates between hosts look with.
+// pingPackage provides ping, which the connectivity checks between hosts use.
 const pingPackage = "iputils-ping"
 
-// carriesPods tells what carries packets between the hosts' pods: by its kind,
-// or because it is the program of a network. What else a network leaves behind
-// (files, certificates, images) goes after it.
+// carriesPods reports whether a resource carries pod traffic between hosts, either by its kind or
+// as a network's daemon. A network's other leftovers (files, certificates, images) are removed
+// after these resources.
 func carriesPods(id resource.ID) bool {
 	kind := describe(id)
 	return kind.CarriesPods || kind.Program() && slices.ContainsFunc(networkKinds(), func(n networkKind) bool { return slices.Contains(n.programs, id) })
 }
 
-// LearntRouteMetric is that of the routes a network's own program sets, one
-// for each other host's subnet; ok is false when it has no such program.
+// LearntRouteMetric returns the metric of the routes that a network's daemon installs to the other
+// hosts' subnets. ok is false if the network has no such daemon.
 func LearntRouteMetric(inv *inventory.Inventory) (metric int, ok bool) {
 	n := networkOf(inv)
 	return n.metric, n.learnt

@@ -7,11 +7,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// mostNamespaces is how many namespaces with idle policies are named.
+// mostNamespaces is how many namespaces with unenforced policies a message lists.
 const mostNamespaces = 3
 
-// policyObjects adds kube-router, which enforces network policies, as an add-on. Its name
-// is none that an add-on of the user's can have.
+// policyObjects adds kube-router, which enforces network policies, as an add-on. Its name is not
+// valid for a user's add-on, so it can't collide with one.
 func (c *compiler) policyObjects() {
 	inv := c.inventory
 	if !inv.Network.Policies {
@@ -36,7 +36,7 @@ func (c *compiler) policyObjects() {
 	c.addon("kube-system/kube-router", objects, append(images, c.served()...))
 }
 
-// networkPolicyQueries ask for what kinstall's own networks would leave without effect.
+// networkPolicyQueries queries the NetworkPolicies if kinstall's network would not enforce them.
 func networkPolicyQueries(p *Plan) []fact.Query {
 	if !p.Inventory.Kubernetes() || !p.Inventory.Network.Bridged() || p.Inventory.Network.Policies || p.Dismantles() {
 		return nil
@@ -44,14 +44,14 @@ func networkPolicyQueries(p *Plan) []fact.Query {
 	return []fact.Query{{Kind: fact.KindNetworkPolicies}}
 }
 
-// IdlePolicies tells of NetworkPolicies that nobody enforces: the API takes them without a
-// word, and whoever wrote them believes that pods are kept apart.
+// IdlePolicies warns about NetworkPolicies that no controller enforces. The API accepts them
+// silently, so their authors believe that pods are isolated.
 func (d *Delta) IdlePolicies() []Problem { return idlePolicies(d.Plan, d.Observed) }
 
 func idlePolicies(p *Plan, observed Observed) []Problem {
 	found, err := observed.Cluster.NetworkPolicies()
 	if err != nil || found.Count == 0 || found.Enforced {
-		return nil // or it is not known
+		return nil // no policies, enforced, or unknown
 	}
 	policies, have := "policy", "has"
 	if found.Count > 1 {

@@ -9,11 +9,11 @@ import (
 
 const nginxUnit = "nginx.service"
 
-// nginxListens finds where nginx listens; the first is for clients of the API.
+// nginxListens matches the ports in an nginx configuration. The first match is the API's port.
 var nginxListens = regexp.MustCompile(`(?m)^\s*listen (?:\[[^]\s]*\]:)?(\d+)[ ;]`)
 
-// nginxBalancer is nginx with a stream upstream. It asks nobody how they are: who
-// does not answer is left out for a while.
+// nginxBalancer describes nginx with a stream upstream. It has no active health checks: it skips a
+// server for a while after a failed connection.
 func nginxBalancer() balancerKind {
 	return balancerKind{
 		kind:     inventory.BalancerNginx,

@@ -17,18 +17,17 @@ const (
 	switchNoKmod  = "/etc/modprobe.d/kinstall-openvswitch.conf"
 	switchPackage = "openvswitch-switch"
 
-	// podSwitch is where pods' packets go into tunnels and come out of them. A
-	// cable joins it to the pods' Linux bridge: podPort is the end in the switch,
-	// podCable the other one.
+	// podSwitch is the switch that sends pod traffic into and out of the tunnels. A veth pair
+	// connects it to the pods' Linux bridge: podPort is the end in the switch, and podCable is the
+	// end in the bridge.
 	podSwitch  = "br0"
 	tunnelPort = "tunnel0"
 	podPort    = "pods0"
 	podCable   = "ovs0"
-	// underlaySwitch has the interface and the address that tunnels of a userspace
-	// datapath go through.
+	// underlaySwitch holds the interface and address that tunnels use with the userspace datapath.
 	underlaySwitch = "br-underlay"
 
-	// podBridge is the Linux bridge that the CNI plugin joins pods to.
+	// podBridge is the Linux bridge that the CNI plugin attaches pods to.
 	podBridge = "cni0"
 
 	tunDevice = "/dev/net/tun"
@@ -38,7 +37,7 @@ func onOpenVSwitch(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Kind == inventory.NetworkOpenVSwitch
 }
 
-// switchedBridge is the bridge of a host's containers, which a cable joins to the switch.
+// switchedBridge returns the bridge of a host's containers. A veth pair connects it to the switch.
 func switchedBridge(inv *inventory.Inventory, h inventory.Host) string {
 	if onCNI(inv, h) {
 		return podBridge
@@ -50,7 +49,7 @@ func inUserspace(inv *inventory.Inventory) bool {
 	return inv.Network.Kind == inventory.NetworkOpenVSwitch && inv.Network.Datapath == inventory.DatapathUserspace
 }
 
-// openVSwitchModules are what the kernel must have for a datapath and a tunnel.
+// openVSwitchModules returns the kernel modules that the datapath and tunnel type require.
 func openVSwitchModules(n inventory.Network) []string {
 	switch {
 	case n.Kind != inventory.NetworkOpenVSwitch:
@@ -64,13 +63,11 @@ func openVSwitchModules(n inventory.Network) []string {
 	}
 }
 
-// openVSwitch adds the switch with one tunnel port, whatever the number of
-// hosts: flows say to which host a packet goes. What comes out of the tunnel
-// goes to the pods and nowhere else, so that there is no loop.
+// openVSwitch adds a switch with a single tunnel port, regardless of the number of hosts. Flows
+// select the destination host. Packets from the tunnel go only to the pods, which prevents loops.
 //
-// The pod network as a whole leads to the pods' bridge: hosts and pods ask for
-// the MAC address of a pod elsewhere by ARP, and those packets travel like all
-// others.
+// The whole pod network is routed to the pods' bridge. Hosts and pods use ARP to find a remote
+// pod's MAC address, and ARP packets go through the tunnel like all others.
 func (c *compiler) openVSwitch(h inventory.Host) {
 	inv := c.inventory
 	n := inv.Network
@@ -78,14 +75,14 @@ func (c *compiler) openVSwitch(h inventory.Host) {
 	userspace := inUserspace(inv)
 	pods, ready, gateway := switchedBridge(inv, h), []StepID(nil), bridgeAddress(subnet).String()
 	after := [][]StepID{step(h.Name, resource.Package{Name: "iproute2"})}
-	if !onCNI(inv, h) { // docker0 is Docker's to make
+	if !onCNI(inv, h) { // Docker creates docker0 itself
 		gateway = ""
 		ready = step(h.Name, resource.Unit{Name: DockerUnit})
 	}
 
 	software := resource.Package{Name: switchPackage}
 	if userspace {
-		// The service would not start where the module is not to be had.
+		// Without this file, the service would not start if the kernel module is unavailable.
 		after = append(after, step(h.Name, c.file(h.Name, switchNoKmod, nil)), c.packages(h.Name, "ethtool"))
 	}
 	for _, m := range openVSwitchModules(n) {
@@ -145,9 +142,8 @@ func (c *compiler) openVSwitch(h inventory.Host) {
 	successor(resource.Route{Destination: inv.Cluster.PodCIDR.String(), Device: pods}, []StepID{inForce})
 }
 
-// tunnelRules keep the host's own kernel from answering what arrives for a
-// switch: it sees the packets of an interface that a userspace datapath has as a
-// port, too
+// tunnelRules stop the host's kernel from answering packets that are meant for the switch. The
+// kernel also receives the packets of an interface that is a port of a userspace datapath
 // (https://docs.openvswitch.org/en/latest/intro/install/userspace/#firewall-rules).
 func (c *compiler) tunnelRules() []resource.FirewallRule {
 	if !inUserspace(c.inventory) {
@@ -156,7 +152,7 @@ func (c *compiler) tunnelRules() []resource.FirewallRule {
 	return []resource.FirewallRule{{Table: "raw", Chain: "PREROUTING", Rule: []string{"-i", c.inventory.Network.Interface, "-j", "DROP"}}}
 }
 
-// switchDatapath is Open vSwitch's word.
+// switchDatapath returns Open vSwitch's name for the datapath type.
 func switchDatapath(n inventory.Network) string {
 	if n.Datapath == inventory.DatapathUserspace {
 		return "netdev"
@@ -164,16 +160,15 @@ func switchDatapath(n inventory.Network) string {
 	return "system"
 }
 
-// bridgeMAC is the hardware address of a host's bridge, made from its IP address
-// as CNI plugins make theirs, so that neighbours find it where it was before a
-// reboot.
+// bridgeMAC derives the MAC address of a host's bridge from its IP address, as CNI plugins do.
+// Neighbours' ARP entries then stay valid across a reboot.
 func bridgeMAC(subnet netip.Prefix) string {
 	ip := bridgeAddress(subnet).Addr().As4()
 	return fmt.Sprintf("0a:58:%02x:%02x:%02x:%02x", ip[0], ip[1], ip[2], ip[3])
 }
 
-// checkOpenVSwitch wants the kernel to have what the chosen datapath is made
-// of, and a userspace datapath to have an interface of its own.
+// checkOpenVSwitch checks that the kernel has the modules for the chosen datapath, and that a
+// userspace datapath has a dedicated interface.
 func checkOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	n := inv.Network
 	if !onOpenVSwitch(inv, host) {
@@ -183,7 +178,7 @@ func checkOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o Observati
 	for _, name := range openVSwitchModules(n) {
 		found, err := o.Facts.Module(name)
 		if err != nil || found.Exists || found.Value != "" {
-			continue // what was not observed is reported with the module's own step
+			continue // the module's own step reports a missing observation
 		}
 		hint := fmt.Sprintf("set `datapath = %q` in the network block and give each host a tunnel_address, or boot a kernel that has the module", inventory.DatapathUserspace)
 		if inUserspace(inv) {
@@ -210,7 +205,7 @@ func checkOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o Observati
 		return problems
 	}
 	tun, err := o.Facts.File(tunDevice)
-	if module, noModule := o.Facts.Module("tun"); err == nil && !tun.Exists && noModule == nil && module.Exists { // else it comes with the module
+	if module, noModule := o.Facts.Module("tun"); err == nil && !tun.Exists && noModule == nil && module.Exists { // if the module is not loaded yet, loading it creates the device
 		problems = append(problems, Problem{host.Name, fmt.Sprintf("has no %s, which datapath = %q needs", tunDevice, n.Datapath), "load the module tun; in a container, bind the device"})
 	}
 	if _, there := links[n.Interface]; len(links) > 0 && !there {
@@ -224,8 +219,8 @@ func checkOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o Observati
 	return problems
 }
 
-// tunnelLink is the interface that tunnelled packets go through and its MTU, as
-// far as they were learnt.
+// tunnelLink returns the interface that carries tunnelled packets and its MTU, as far as they were
+// observed.
 func tunnelLink(inv *inventory.Inventory, host inventory.Host, facts fact.Host) (name string, mtu int) {
 	if inUserspace(inv) {
 		return inv.Network.Interface, facts.Links[inv.Network.Interface].MTU

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// authoritiesOf names the authorities of an inventory's cluster.
+// authoritiesOf returns the names of the CAs and signing keys that an inventory's cluster needs.
 func authoritiesOf(inv *inventory.Inventory) []string {
 	switch {
 	case inv.Kubernetes():
@@ -18,12 +18,12 @@ func authoritiesOf(inv *inventory.Inventory) []string {
 	return nil
 }
 
-// NewAuthority is what an authority is like when it is made.
+// NewAuthority returns the specification of a new CA or service account signing key.
 func NewAuthority(inv *inventory.Inventory, name string) resource.Authority {
 	pki := inv.PKI
 	return resource.Authority{
 		Name: name,
-		// That of the pair which signs tokens has no name.
+		// The service account signing key has no common name.
 		CommonName: map[string]string{AuthorityKubernetes: "kubernetes", AuthorityEtcd: "etcd-ca", AuthorityFrontProxy: "front-proxy-ca"}[name],
 		Subject: resource.Subject{
 			Organization: pki.Organization, OrganizationalUnit: pki.OrganizationalUnit, Country: pki.Country, Province: pki.Province, Locality: pki.Locality,
@@ -33,22 +33,21 @@ func NewAuthority(inv *inventory.Inventory, name string) resource.Authority {
 	}
 }
 
-// Rotate returns the plan while an authority is replaced by a new one: that it ends soon
-// is no reason to stop.
+// Rotate returns a plan for the rotation of a CA. That CA's approaching expiry does not block the
+// plan.
 func (p *Plan) Rotate(authority string) *Plan {
 	other := p.another()
 	other.rotates = authority
 	return other
 }
 
-// operator adds what is kept on the operator's machine: the authorities
-// everything is signed by, and the lock file.
+// operator adds the files on the local machine: the CAs, the keys and the lock file.
 func (c *compiler) operator(before []byte) {
 	for _, name := range authoritiesOf(c.inventory) {
 		c.keepsKey(name)
 		a := NewAuthority(c.inventory, name)
 		a.Exists = c.authorities.Exists(name)
-		a.Certificate = c.authorities.Certificate(name) // nil of the pair that signs tokens
+		a.Certificate = c.authorities.Certificate(name) // nil for the service account signing key
 		a.Remote = c.inventory.PKI.SignerOf(name) != nil
 		a.Encrypt = c.inventory.PKI.Encryption != nil
 		a.Encrypted = c.authorities.Encrypted(name)
@@ -66,8 +65,8 @@ func (c *compiler) operator(before []byte) {
 	c.encryptionKeys()
 	lock := c.lock
 	lock.Subnets = c.subnets
-	// What the inventory pins is not remembered beside it: a wrong digest would
-	// outlive its correction there.
+	// Don't copy digests that the inventory pins to the lock file. A wrong digest would remain
+	// there after the inventory is corrected.
 	lock.Artifacts = maps.Clone(lock.Artifacts)
 	for _, r := range Releases(c.inventory) {
 		if c.inventory.Artifacts.SHA256[r.PinName()] != "" {
@@ -79,9 +78,9 @@ func (c *compiler) operator(before []byte) {
 	c.pkiCopies(after)
 }
 
-// keepsKey warns of an authority whose key is not what the inventory asks for:
-// another key would be another authority, and cut off everything that the old
-// one signed. Who says nothing of keys may bring an authority of any.
+// keepsKey warns if an existing CA's key does not use the inventory's algorithm. The key is kept,
+// because a new key would be a new CA and invalidate all certificates that the old one signed. If
+// the inventory sets no algorithm, any key is accepted.
 func (c *compiler) keepsKey(authority string) {
 	wanted := resource.KeyAlgorithm(c.inventory.PKI.KeyAlgorithm)
 	cert, err := resource.ParseCertificate(c.authorities.Certificate(authority))

@@ -6,8 +6,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// addressFirst has a living cluster's hosts go on dialling what they dialled before
-// until the virtual address is there, and every API server's certificate names it.
+// addressFirst keeps the hosts of a running cluster on their current endpoint until the virtual IP
+// is up and every API server's certificate includes it.
 func (d *Delta) addressFirst(o order) {
 	if !d.addressComes() {
 		return
@@ -18,15 +18,14 @@ func (d *Delta) addressFirst(o order) {
 		return item.Step.ID() == gate || item.Step.Resource.ID() == certificate && item.Change.Changes()
 	})
 	if !slices.Contains(before, gate) {
-		return // its hosts can't be reached
+		return // the virtual IP's hosts are unreachable
 	}
 	o.follow(stepsOf(d.Items, func(item Item) bool {
 		return item.Change.Changes() && item.Change.Action != resource.Create && leadsToEndpoint(item.Step)
 	}), before)
 }
 
-// addressComes reports whether a living cluster is to get a virtual address that none of
-// its hosts has yet.
+// addressComes reports whether a running cluster gets a virtual IP that no host holds yet.
 func (d *Delta) addressComes() bool {
 	vip := d.Plan.Inventory.VirtualAddress()
 	return vip.IsValid() && d.living() && !slices.ContainsFunc(d.Plan.Inventory.LoadBalancer.Hosts, func(name string) bool {
@@ -34,18 +33,19 @@ func (d *Delta) addressComes() bool {
 	})
 }
 
-// leadsToEndpoint tells steps by which somebody dials the cluster's endpoint, wherever
-// that is.
+// leadsToEndpoint reports whether a step can change how a client connects to the cluster's
+// endpoint.
 func leadsToEndpoint(s *Step) bool {
 	_, names := s.Resource.(resource.Block)
 	return names || s.Rollout != nil && slices.Contains([]string{groupControllers, groupMasterKubelets, groupWorkerKubelets, groupProxies}, s.Rollout.Group)
 }
 
-// addressMovesOnce has hosts that come to share the virtual address do so before others
-// cease to. Those leave while the rest still accepts their adverts: they resign, and one
-// of the others takes the address over. Later their adverts would be ignored, and two
-// hosts would have the address.
-// The host that has it is changed when all others have been.
+// addressMovesOnce orders keepalived changes so that the virtual IP moves at most once.
+//
+// New keepalived hosts start before old ones are removed. The old ones stop while the remaining
+// hosts still accept their VRRP advertisements, so they resign and another host takes over. If they
+// stopped later, their advertisements would be ignored and two hosts would hold the address. The
+// current holder is changed last.
 func (d *Delta) addressMovesOnce(o order) {
 	vip := d.Plan.Inventory.VirtualAddress()
 	if !vip.IsValid() {
@@ -61,7 +61,7 @@ func (d *Delta) addressMovesOnce(o order) {
 		switch has := slices.Contains(d.Observed.Facts(item.Step.Host).Host.Addresses, vip.String()); {
 		case leaves:
 			leaving = append(leaving, id)
-		case has: // also where keepalived was killed and left it behind
+		case has: // also if keepalived was killed and left the address behind
 			holding = append(holding, id)
 		case item.Change.Action == resource.Create:
 			coming = append(coming, id)

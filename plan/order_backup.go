@@ -32,7 +32,7 @@ func (d *Delta) backupFirst() {
 	snapshot := &Step{Host: host, Resource: backup, Block: blockBackup}
 	items := d.byStep()
 	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: etcdBackupCert}} {
-		// On a host that loses the role etcd, these are orphans, and are removed last.
+		// On a host that loses the etcd role, these are orphans and are removed last.
 		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.has(host, needed.ID()) {
 			snapshot.After = sortedIDs(append(snapshot.After, id))
 		}
@@ -53,7 +53,7 @@ func (d *Delta) backupFirst() {
 	d.Items = slices.Insert(d.Items, 0, Item{snapshot, &created})
 }
 
-// waitsForBackup selects the steps that change running services, keys or etcd's members.
+// waitsForBackup reports whether a step changes running services, keys or etcd's members.
 func waitsForBackup(s *Step) bool {
 	switch s.Resource.(type) {
 	case resource.AuthorityFile, resource.Certificate, resource.RotatedCertificate,
@@ -64,8 +64,9 @@ func waitsForBackup(s *Step) bool {
 	return s.Rollout != nil
 }
 
-// riskyChange names the change that needs a snapshot, for a file name and for people. Both
-// are "" if the delta has no such change. All applies of one change get the same label.
+// riskyChange names the change that needs a snapshot: label is for the file name, and text is for
+// messages. Both are "" if the delta has no such change. All applies of one change get the same
+// label.
 func (d *Delta) riskyChange() (label, text string) {
 	var upgrades, encrypts, members bool
 	var rotated string
@@ -75,7 +76,7 @@ func (d *Delta) riskyChange() (label, text string) {
 		}
 		updated := item.Change.Action == resource.Update
 		switch r := item.Step.Resource.(type) {
-		case resource.Artifact: // a kubelet that catches up changes no stored data
+		case resource.Artifact: // upgrading only a kubelet changes no stored data
 			upgrades = upgrades || updated && r.Name == releaseEtcd
 		case resource.StaticPod:
 			upgrades = upgrades || updated
@@ -83,7 +84,7 @@ func (d *Delta) riskyChange() (label, text string) {
 			if r.Stage != "" {
 				rotated = r.Name
 			}
-		case resource.AuthorityFile: // also of a stage that was interrupted
+		case resource.AuthorityFile: // also detects an interrupted rotation stage
 			record, _ := d.Observed.Facts(item.Step.Host).Host.State.Record(string(r.ID()))
 			if written := record.Files[r.Path]; updated && written != "" && written != r.SHA256 && r.Part != resource.PartVRRPPassword && slices.Contains(AuthorityNames(), r.Authority) {
 				rotated = r.Authority
@@ -122,7 +123,7 @@ func (d *Delta) backupHost() (host, whyNone string) {
 		return "", "etcd has no quorum"
 	}
 	certificate := resource.Certificate{Path: etcdBackupCert}.ID()
-	leaving := "" // a member that loses its role, for when no other one exists yet
+	leaving := "" // fallback: a member that is losing the etcd role
 	for _, m := range found.Members {
 		o, planned := d.Observed.Hosts[m.Name]
 		switch {

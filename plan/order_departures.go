@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// depart adds what the departures of hosts take to the delta's items.
+// depart adds the steps that remove hosts from the cluster.
 func (d *Delta) depart(o order) {
 	if len(d.Leaving) == 0 {
 		return
@@ -25,20 +25,20 @@ func (d *Delta) depart(o order) {
 	elsewhere = d.independent(o, elsewhere, remade)
 	for _, l := range d.Leaving {
 		stopped := d.leaves(o, l, elsewhere)
-		for _, id := range remade { // as long as the host's programs run, they would make it again
+		for _, id := range remade { // the host's daemons would recreate the resource while they run
 			o.wait(id, stopped...)
 		}
 	}
 }
 
-// independent returns those of some steps that don't wait for any of others, by
-// whichever way. What a program is started with comes in its turn, and so waits
-// for what the program waits for.
+// independent returns the steps in some that don't depend, even indirectly, on any step in others.
+// A service's inputs are written during its rolling update, so they inherit the service's
+// dependencies.
 func (d *Delta) independent(o order, some, others []StepID) []StepID {
 	if len(others) == 0 {
 		return some
 	}
-	next := map[StepID][]StepID{} // steps by what they wait for
+	next := map[StepID][]StepID{} // reverse edges: the steps that wait for each step
 	for i := range d.Items {
 		id := d.Items[i].Step.ID()
 		for _, before := range slices.Concat(d.Items[i].Step.After, o[id]) {
@@ -64,21 +64,21 @@ func (d *Delta) independent(o order, some, others []StepID) []StepID {
 	return slices.DeleteFunc(slices.Clone(some), func(id StepID) bool { return waits[id] })
 }
 
-// leaves adds the departure of a host, in the order that departures.go begins with;
-// elsewhere is what the others do before the host stops. It returns the steps after
-// which nothing of the host's own runs.
+// leaves adds the removal of one host, in the order described at the top of departures.go.
+// elsewhere are the steps on other hosts that must finish before the host stops. It returns the
+// steps after which nothing runs on the host.
 func (d *Delta) leaves(o order, l Departure, elsewhere []StepID) (stopped []StepID) {
 	here, asked := d.Observed.Leaving[l.Name]
 	if !l.Forgotten && (!asked || here.Err != nil) {
-		return nil // it stays remembered; checkDepartures says so
+		return nil // the host stays recorded, and checkDepartures reports it
 	}
-	var last []StepID // before the host is forgotten
+	var last []StepID // steps that must finish before the host's record is deleted
 	node, err := d.Observed.Cluster.Node(l.Name)
 	if err != nil {
-		node = fact.Node{} // checkDepartures says so
+		node = fact.Node{} // checkDepartures reports the error
 	}
 	if drain := (resource.Drain{Node: l.Name}); node.Exists && !l.Forgotten {
-		change, _ := drain.Diff(d.Observed.Cluster) // it was observed
+		change, _ := drain.Diff(d.Observed.Cluster) // can't fail: the node was observed
 		drained := d.add(o, Cluster, drain, change, nil)
 		for i := range d.Items {
 			if item := &d.Items[i]; item.Change.Changes() && d.leadsToPods(*item.Step) {
@@ -92,7 +92,7 @@ func (d *Delta) leaves(o order, l Departure, elsewhere []StepID) (stopped []Step
 	}
 	if node.Exists {
 		orphan := resource.Orphan{Was: resource.NewID(resource.KindNode, l.Name)}
-		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff looks at nothing and can't fail
+		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff reads no facts and can't fail
 		last = append(last, d.add(o, Cluster, orphan, change, slices.Concat(last, elsewhere)))
 	}
 	if l.Unknown {
@@ -110,10 +110,10 @@ func (d *Delta) leaves(o order, l Departure, elsewhere []StepID) (stopped []Step
 	return stopped
 }
 
-// clear adds the deletion of all that a host's state remembers. First its kubelet
-// stops, then the containers that it had started, then the other programs, then
-// the rest goes, and what was there before kinstall comes back if that is asked for. It
-// returns all these steps, and those after which no program runs.
+// clear adds the deletion of every resource in a host's state file. It stops the kubelet, then the
+// kubelet's containers, then the other services, and then deletes the rest. A reset also restores
+// the host's original files and settings. clear returns all these steps, and the steps after which
+// no service runs.
 func (d *Delta) clear(o order, host string, facts fact.Set, before []StepID) (all, stopped []StepID) {
 	state, runtime := facts.Host.State, runtimeKind{}
 	for _, r := range runtimeKinds() {
@@ -140,11 +140,11 @@ func (d *Delta) clear(o order, host string, facts fact.Set, before []StepID) (al
 	containers := resource.Containers{Runtime: runtime.unit, Removed: d.Plan.reset != nil}
 	containers.All = containers.Removed && broughtRuntime(facts, runtime)
 	if runtime.unit != "" && (state.Resources[string(unitID(KubeletUnit))] != nil || containers.All) {
-		change, _ := containers.Diff(fact.Set{}) // it looks at nothing and can't fail
+		change, _ := containers.Diff(fact.Set{}) // reads no facts and can't fail
 		first = step(containers, change, first)
 	}
 	isImage := func(item Item) bool { return item.Step.Resource.ID().Kind() == resource.KindImage }
-	if containers.Removed && !containers.All && runtime.unit != "" { // images go while their runtime can be asked
+	if containers.Removed && !containers.All && runtime.unit != "" { // remove images while the runtime still runs
 		for _, item := range rest {
 			if isImage(item) {
 				first = append(slices.Clone(first), step(item.Step.Resource, *item.Change, first)...)
@@ -167,7 +167,7 @@ func (d *Delta) clear(o order, host string, facts fact.Set, before []StepID) (al
 		stopped = first
 	}
 	for _, item := range rest {
-		if isImage(item) { // data of its runtime, which can't be asked any more
+		if isImage(item) { // the runtime is stopped by then, so its images stay
 			item.Change = &resource.Change{Action: resource.NoOp}
 		}
 		if !describe(item.Step.Resource.ID()).Program() {
@@ -177,7 +177,7 @@ func (d *Delta) clear(o order, host string, facts fact.Set, before []StepID) (al
 	return append(all, d.restoreOriginals(o, host, facts, all)...), stopped
 }
 
-// leadsToPods tells steps that say where other hosts' pods are.
+// leadsToPods reports whether a step configures the routes or tunnels to other hosts' pods.
 func (d *Delta) leadsToPods(s Step) bool {
 	return !d.isLeaving(s.Host) && (s.Successor || carriesPods(s.Resource.ID()) || s.Rollout != nil && s.Rollout.Group == groupNetworks)
 }

@@ -7,26 +7,26 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyOrder brings the stages of a change of keys among the delta's items.
+// keyOrder inserts the stages of an encryption key change into the delta.
 type keyOrder struct {
 	delta   *Delta
 	order   order
 	items   map[StepID]*Item
 	steps   []Item
-	last    []StepID // what the next stage's step waits for
-	pods    []StepID // API servers that are started anew
+	last    []StepID // dependencies of the next stage's step
+	pods    []StepID // API servers that start or restart
 	reads   []StepID
-	crossed bool // the steps wait for the API servers
+	crossed bool // the edges to the API servers have been added
 }
 
-// encrypt has API servers learn and forget keys, and says what waits for what:
+// encrypt returns the steps that add and remove the API servers' encryption keys, and orders them:
 //
-//   - one after the other, and the objects in between;
-//   - an API server that is started anew, or for the first time, has its file before;
-//   - the first that writes with another key waits for all API servers that are
-//     started anew: each of them must be able to read it;
-//   - where the inventory wants no encryption any more, API servers that are started
-//     without the file wait until nothing needs it.
+//   - API servers change one at a time, and stored objects are rewritten between stages.
+//   - An API server that starts or restarts gets its file first.
+//   - The first API server to write with a new key waits for all restarting API servers,
+//     because each of them must be able to read that key.
+//   - If the inventory disables encryption, API servers restart without the file only when
+//     nothing needs it any more.
 func (d *Delta) encrypt(o order) []Item {
 	k := keyOrder{delta: d, order: o, items: map[StepID]*Item{}}
 	var finals []*Item
@@ -59,8 +59,8 @@ func (d *Delta) encrypt(o order) []Item {
 	return k.steps
 }
 
-// add brings one change among the items; what a host has in the end is an item
-// already.
+// add adds the step for one key change. The step for a host's final configuration already exists,
+// so add only updates it.
 func (k *keyOrder) add(c keyring.Change) {
 	wanted := len(k.delta.Plan.keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
@@ -69,7 +69,7 @@ func (k *keyOrder) add(c keyring.Change) {
 	}
 	restoring := k.delta.Plan.restores != nil
 	if c.Stage != keyring.StageRead && restoring {
-		k.last = append(k.last, NewStepID(Cluster, etcdGateID)) // the objects to rewrite are the backup's
+		k.last = append(k.last, NewStepID(Cluster, etcdGateID)) // rewrite the objects from the restored backup
 	}
 	switch c.Stage {
 	case keyring.StageRewrite:
@@ -109,8 +109,7 @@ func (k *keyOrder) add(c keyring.Change) {
 	}
 }
 
-// readsAnew reports whether an API server reads the file in that stage without being
-// started anew.
+// readsAnew reports whether an API server reloads the file in this stage without a restart.
 func (k *keyOrder) readsAnew(c keyring.Change) bool {
 	if c.Stage == keyring.StageRead && k.delta.Plan.restores != nil {
 		return false // the API server may be down until etcd is restored
@@ -139,7 +138,7 @@ func reasonOf(c keyring.Change) resource.Reason {
 	return resource.Reason{Cause: resource.Intent, Text: "before any API server writes with another key, all can read it"}
 }
 
-// put adds a step after the last one.
+// put appends a step that waits for the previous one.
 func (k *keyOrder) put(host string, r resource.Resource) {
 	step := Step{Host: host, Resource: r, After: slices.Clone(k.last)}
 	directory := NewStepID(host, resource.Directory{Path: encryptionDirectory}.ID())
@@ -156,11 +155,12 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 	k.last = []StepID{step.ID()}
 }
 
-// finish places a file as it is in the end: after all stages where there are some,
-// else before its API server is started, or one API server after the other.
+// finish orders the step that writes the final configuration. It runs after all stages if there are
+// any. Otherwise it runs before its API server starts or, without a restart, on one API server at a
+// time.
 func (k *keyOrder) finish(item *Item) {
 	config, ok := item.Step.Resource.(resource.EncryptionConfig)
-	if !ok || config.Read { // it has its place
+	if !ok || config.Read { // already ordered by add
 		return
 	}
 	if len(k.delta.keys) > 0 {

@@ -7,17 +7,16 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// changeMembers returns the steps that change etcd's list of members, and says
-// what waits for what:
+// changeMembers returns the steps that change etcd's member list, and orders them:
 //
-//   - members that are down and have their data are started before all of them;
-//   - each waits for the one before;
-//   - a member is listed when its host is ready to start it, and starts then;
-//   - members that serve have their own turns after those that join: with one
-//     away, etcd adds none;
-//   - the API servers wait for etcd's gate, and that for the votes;
-//   - members that leave in good health do so when all API servers, and whatever
-//     else asks etcd, know the new list; then their service is stopped.
+//   - Stopped members that have their data start before any of these steps.
+//   - Each step waits for the previous one.
+//   - A member is added to the list when its host is ready, and then starts.
+//   - The rolling update of running members waits for joining members, because etcd adds no
+//     member while another one is down.
+//   - API servers wait for etcd's gate, which waits for the promotions.
+//   - A healthy member is removed once all API servers and other etcd clients have the new
+//     list. Then its service is stopped.
 func (d *Delta) changeMembers(o order, gone []Item) []Item {
 	if len(d.members) == 0 {
 		return nil
@@ -53,7 +52,7 @@ func (d *Delta) changeMembers(o order, gone []Item) []Item {
 			after = d.readyToStart(items[unit])
 		case membership.PromoteMember:
 			step.Resource = resource.EtcdVoter{Entry: c.Entry, List: c.List}
-			if !slices.Contains(up, unit) { // else it was started by an apply before
+			if !slices.Contains(up, unit) { // otherwise an earlier apply has already started it
 				after = []StepID{unit}
 			}
 		case membership.RemoveMember:
@@ -87,9 +86,9 @@ func (d *Delta) changeMembers(o order, gone []Item) []Item {
 	return steps
 }
 
-// readyToStart is what a host that joins must have before its member is
-// listed: all that its unit needs. Where the unit was there before, its inputs
-// come in its turn.
+// readyToStart returns the steps that must finish on a joining host before its member is added: the
+// unit's dependencies. If the unit existed before, its inputs are excluded, because its rolling
+// update writes them.
 func (d *Delta) readyToStart(unit *Item) []StepID {
 	if unit == nil {
 		return nil
@@ -102,8 +101,8 @@ func (d *Delta) readyToStart(unit *Item) []StepID {
 	return slices.DeleteFunc(slices.Clone(unit.Step.After), func(id StepID) bool { return slices.Contains(inputs, id) })
 }
 
-// learnsOfMembers are the steps by which whoever asks etcd learns of its new
-// members, and is seen to work with them.
+// learnsOfMembers returns the steps that give etcd's clients the new member list, and their health
+// checks.
 func (d *Delta) learnsOfMembers() []StepID {
 	var ids []StepID
 	for _, item := range d.Items {

@@ -8,23 +8,22 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// handOver orders the change from one pod network to another, so that pods
-// reach each other all the time and a bad change reaches one host only.
+// handOver orders the switch from one pod network to another, so that pods stay connected and a bad
+// change affects only one host.
 //
-// The new network comes first, beside the old one: host by host, and before
-// the next host a gate sees that the pods of this one and of all others still
-// reach each other. When every host knows the new way to every other, the old
-// one goes, host by host behind gates as well. That works because networks keep
-// their hands off each other's routes: those of flannel have the metric 0,
-// bird's 32, static ones 64 (see resource.RouteMetric); a packet takes the first
-// there is, and what arrives is taken in whatever way it came.
+// The new network is installed beside the old one, one host at a time. After each host, a gate
+// checks that its pods and all others still reach each other. When every host has the new route to
+// every other host, the old network is removed, again one host at a time with gates. The networks
+// can coexist because their routes have different metrics: 0 for flannel, 32 for BIRD and 64 for
+// static routes (see resource.RouteMetric). A packet takes the route with the lowest metric, and
+// hosts accept packets from either network.
 //
-// Interfaces and switches go when no host sends through them any more, and
-// flannel's keys when no flannel is left to write them anew.
+// Interfaces and switches are removed when no host sends through them. flannel's etcd keys are
+// removed when no flannel is left to recreate them.
 //
-// leaving are the orphans that carry pods. What the change takes beside the
-// delta's items is returned, gates above all: nothing when nothing is handed
-// over, as on bare machines, or when no more than a host comes or goes.
+// leaving are the orphans that carry pod traffic. handOver returns the additional items, mostly
+// gates. It returns none if there is no switch, as on a first installation or when only nodes are
+// added or removed.
 func (d *Delta) handOver(o order, leaving []Item) []Item {
 	if !d.switches(leaving) {
 		o.departures(leaving, nil, nil)
@@ -39,25 +38,24 @@ func (d *Delta) handOver(o order, leaving []Item) []Item {
 	return append(interim, h.gates...)
 }
 
-// handover is a chain of gates, each after the one before.
+// handover is a chain of gates, each of which waits for the previous one.
 type handover struct {
 	inventory *inventory.Inventory
-	hosts     []string // that have pods, in inventory order
-	all       []string // hosts, with or without pods
+	hosts     []string // hosts that run pods, in inventory order
+	all       []string // all hosts, with or without pods
 	gates     []Item
-	last      []StepID // what the next step waits for: the last gate
+	last      []StepID // the last gate, which the next step waits for
 }
 
-// newHandover begins with a look at how things are. Where packets take another way,
-// hosts that can't be reached would be left behind, cut off from the others: they are
-// a problem.
+// newHandover starts the chain with a gate that records the current connectivity. If traffic is
+// rerouted, an unreachable host is a problem, because its pods would be cut off.
 func (d *Delta) newHandover(reroutes bool) *handover {
 	h := &handover{inventory: d.Plan.Inventory, all: d.Plan.Hosts()}
 	var tools []StepID
 	for _, row := range d.Plan.Addresses {
 		switch {
 		case row.Bridge == "" || !d.Plan.covers(row.Host):
-		case d.Unreachable[row.Host] != nil && !reroutes: // it is reached as before
+		case d.Unreachable[row.Host] != nil && !reroutes: // the route to this host does not change
 		case d.Unreachable[row.Host] != nil:
 			d.Problems = append(d.Problems, Problem{row.Host, "can't be reached, and the pod network changes: its pods would be cut off from the others'",
 				"make it reachable, or take it out of the inventory; with -limit only the hosts you name are changed"})
@@ -77,8 +75,8 @@ func (h *handover) gate(kind resource.CheckKind, host, text string, after []Step
 	h.last = []StepID{step.ID()}
 }
 
-// arrive has what carries pods from now on come host by host, what belongs to
-// the whole cluster first. It returns those steps by host.
+// arrive orders the new network's steps: cluster-wide steps first, then one host at a time. It
+// returns these steps by host.
 func (h *handover) arrive(o order, items, interim []Item) map[string][]StepID {
 	arriving, ahead := map[string][]StepID{}, map[string]StepID{}
 	for _, item := range items {
@@ -111,9 +109,8 @@ func (h *handover) arrive(o order, items, interim []Item) map[string][]StepID {
 	return arriving
 }
 
-// depart has what carried pods until now go host by host. It returns what each
-// host has to wait for before its turn; what belongs to the whole cluster goes
-// first.
+// depart adds the gates for removing the old network one host at a time. It returns, by host, the
+// steps that the removal waits for. Cluster-wide resources are removed first.
 func (h *handover) depart(leaving []Item) map[string][]StepID {
 	turn := map[string][]StepID{Cluster: h.last}
 	gone, pods := map[string][]StepID{}, map[string]bool{}
@@ -134,9 +131,9 @@ func (h *handover) depart(leaving []Item) map[string][]StepID {
 	return turn
 }
 
-// interimRoutes are set ahead of a flannel of the backend host-gw that follows
-// another network: it leaves a route alone that leads where its own would, and
-// misses it for ten seconds when that network takes it along.
+// interimRoutes returns temporary routes for a switch to flannel's host-gw backend. flannel does
+// not add a route if an equivalent one exists. When the old network withdraws that route, flannel
+// takes ten seconds to notice.
 func (d *Delta) interimRoutes(hosts []string, leaving []Item) []Item {
 	n := d.Plan.Inventory.Network
 	if n.Kind != inventory.NetworkFlannel || n.Backend != inventory.FlannelHostGW {
@@ -165,11 +162,11 @@ func (d *Delta) interimRoutes(hosts []string, leaving []Item) []Item {
 	return items
 }
 
-// switches reports whether pods' packets are to take another way between hosts
-// that have one: a network leaves, or its program is started anew.
+// switches reports whether pod traffic between existing hosts may take a new path: a network is
+// removed, or its daemon restarts.
 func (d *Delta) switches(leaving []Item) bool {
 	if !d.Plan.Inventory.Network.Bridged() {
-		return false // nothing of kinstall's follows
+		return false // no kinstall network takes over
 	}
 	for _, item := range d.Items {
 		if !item.Step.Successor {
@@ -181,14 +178,14 @@ func (d *Delta) switches(leaving []Item) bool {
 	}
 	own := networkOf(d.Plan.Inventory).eachHost
 	return slices.ContainsFunc(leaving, func(item Item) bool {
-		// What led to a host that is gone makes no change of networks.
+		// Removing the route to a removed host is not a switch of networks.
 		return !slices.Contains(own, item.Step.Resource.ID().Kind())
 	})
 }
 
-// reroutes reports whether packets take another way from now on. They do not where
-// nothing leaves and flannel is started anew with the network that it had: with
-// another version, or because the API or etcd is reached by another address.
+// reroutes reports whether pod traffic really takes a new path. It does not if nothing is removed
+// and flannel restarts with the same network, for example for an upgrade or a new API or etcd
+// address.
 func (d *Delta) reroutes(leaving []Item) bool {
 	if len(leaving) > 0 || d.Plan.Inventory.Network.Kind != inventory.NetworkFlannel {
 		return true
@@ -199,8 +196,8 @@ func (d *Delta) reroutes(leaving []Item) bool {
 	})
 }
 
-// departures says when each part of a network goes: on its host's turn,
-// after the programs that would make it anew. What others may still use waits
+// departures orders the removal of a network's resources. Each waits for its host's position in the
+// chain, and for the daemons that would recreate it. Resources that other hosts may still use wait
 // for the end.
 func (o order) departures(leaving []Item, turn map[string][]StepID, end []StepID) {
 	programs := map[string][]StepID{}
@@ -227,8 +224,8 @@ func (o order) departures(leaving []Item, turn map[string][]StepID, end []StepID
 	}
 }
 
-// mtu has pods' interfaces shrink before packets take the new way, and
-// grow when none takes the old one.
+// mtu lowers the pods' MTU before traffic takes the new path, and raises it only after no traffic
+// takes the old path.
 func (o order) mtu(d *Delta, arriving map[string][]StepID, end StepID) {
 	for _, item := range d.Items {
 		s := item.Step

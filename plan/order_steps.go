@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// commandsInTurn runs a step's `run` on one host after the other, so that one which
-// fails reaches no further host.
+// commandsInTurn runs a user step's `run` on one host at a time, so that a failure stops it before
+// the next host.
 func (d *Delta) commandsInTurn(o order) {
 	last := map[resource.ID][]StepID{}
 	for _, item := range d.Items {
@@ -19,8 +19,7 @@ func (d *Delta) commandsInTurn(o order) {
 	}
 }
 
-// startedBeforeStopped has a unit of the user's that moves start on its new hosts before it
-// is stopped on the old ones.
+// startedBeforeStopped starts a user's unit on its new hosts before it is stopped on the old ones.
 func (d *Delta) startedBeforeStopped(o order, gone []Item) {
 	for _, s := range d.Plan.Inventory.Steps {
 		its := func(item Item) bool { return item.Step.Resource.ID() == unitID(s.Unit) && item.Change.Changes() }
@@ -28,7 +27,7 @@ func (d *Delta) startedBeforeStopped(o order, gone []Item) {
 	}
 }
 
-// changesOf are those of a step of the user's, by host and all together.
+// changesOf returns the changes of a user step, by host and as one list.
 func (d *Delta) changesOf(s *inventory.UserStep) (own map[string][]StepID, all []StepID) {
 	own = map[string][]StepID{}
 	for _, item := range d.Items {
@@ -39,8 +38,9 @@ func (d *Delta) changesOf(s *inventory.UserStep) (own map[string][]StepID, all [
 	return own, all
 }
 
-// stepsAfterPhases has a step with `after` wait for that phase and all earlier ones: for their
-// changes on its host, and for their gates. Of the gates of nodes, that of its own host counts.
+// stepsAfterPhases makes a user step with `after` wait for that phase and all earlier ones: for
+// their changes on the step's host, and for their gates. Of the node gates, it waits only for that
+// of its own host.
 func (d *Delta) stepsAfterPhases(o order) {
 	for _, s := range d.Plan.Inventory.Steps {
 		if s.After == "" {
@@ -56,16 +56,17 @@ func (d *Delta) stepsAfterPhases(o order) {
 				o.follow(own[gate.Host], id)
 			case isGate:
 				o.follow(all, id)
-			case !isPart(item, d.Observed.Facts(item.Step.Host)): // a file may come later, in its program's turn
+			case !isPart(item, d.Observed.Facts(item.Step.Host)): // a service's file may be written later, in the service's rolling update
 				o.follow(own[item.Step.Host], id)
 			}
 		}
 	}
 }
 
-// stepsBeforePhases has the phase that a step names in `before`, and all later ones, wait for
-// it: on its hosts, and objects on the cluster. What the step itself needs, like the directory
-// of its file, does not wait; to know that, all other edges must be there.
+// stepsBeforePhases makes the phase in a user step's `before`, and all later phases, wait for that
+// step. This applies to changes on the step's hosts and to Kubernetes objects. The step's own
+// dependencies, such as its file's directory, don't wait. Finding those requires that all other
+// edges have been added.
 func (d *Delta) stepsBeforePhases() {
 	for _, s := range stepsInOrder(d.Plan.Inventory) {
 		if s.Before == "" {
@@ -91,7 +92,7 @@ func (d *Delta) stepsBeforePhases() {
 	}
 }
 
-// span is the position of the first and the last phase that inventories call by a name.
+// span returns the positions of the first and last phase with this name in inventories.
 func (d *Delta) span(name string) (first, last int) {
 	first = slices.IndexFunc(d.phases(), func(p *phase) bool { return p.name == name })
 	for last = first; d.phases()[last+1].name == name; {
@@ -102,7 +103,7 @@ func (d *Delta) span(name string) (first, last int) {
 
 func (d *Delta) position(s *Step) int { return slices.Index(d.phases(), d.phaseOf(s)) }
 
-// reachable are some steps and all that edges lead to from them.
+// reachable returns the given steps and their transitive dependencies.
 func (o order) reachable(from []StepID) map[StepID]bool {
 	seen := map[StepID]bool{}
 	for queue := slices.Clone(from); len(queue) > 0; queue = queue[1:] {

@@ -7,15 +7,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// upgradeInOrder orders a change of versions, so that Kubernetes' version skew policy
-// holds at each moment: etcd and the runtimes come first, then the images on all
-// hosts, then the API servers; when all of these are new, the controller managers
-// and schedulers; then the kubelets of masters, then those of workers, and each
-// kube-proxy after its kubelet.
+// upgradeInOrder orders an upgrade so that the Kubernetes version skew policy always holds. First
+// come etcd and the runtimes, then the images on all hosts, then the API servers. When all API
+// servers are upgraded, the controller managers and schedulers follow, then the control-plane
+// kubelets, then the worker kubelets. Each kube-proxy follows its kubelet.
 //
-// A master's kubelet is installed before its API server, which it runs. On a
-// master that lives it is the other way round, and the API server's gate waits for
-// no kubelet.
+// On a new control-plane node, the kubelet is installed before the API server that it runs. On a
+// running one the order is reversed, and the API server's gate does not wait for the kubelet.
 func (d *Delta) upgradeInOrder(o order) {
 	if d.Upgrade == nil {
 		return
@@ -23,7 +21,7 @@ func (d *Delta) upgradeInOrder(o order) {
 	inv := d.Plan.Inventory
 	runtime := runtimeOf(inv)
 	runtimes := map[resource.ID]bool{unitID(runtime.unit): true, unitID(runtime.criUnit): true}
-	// Also of hosts that can't be reached: what waits for them is not begun.
+	// Includes unreachable hosts, so that steps which depend on them don't start.
 	steps := func(hosts []*inventory.Host, ids ...resource.ID) []StepID {
 		var all []StepID
 		for _, h := range hosts {
@@ -41,15 +39,15 @@ func (d *Delta) upgradeInOrder(o order) {
 	kubelets := steps(masters, unitID(KubeletUnit))
 	members := steps(inv.With(inventory.RoleEtcd), resource.ID(EtcdUnit))
 
-	var before []StepID    // of API servers
-	var balancers []StepID // that have to be right before they can leave one out
+	var before []StepID    // steps that API servers wait for
+	var balancers []StepID // must be up to date before they can drain an API server
 	balancer, balanced := balancerOf(inv)
 	for _, item := range d.Items {
 		id := item.Step.Resource.ID()
 		_, image := item.Step.Resource.(resource.Image)
 		_, orphan := item.Step.Resource.(resource.Orphan)
 		switch {
-		case !item.Change.Changes(), orphan: // what leaves goes when all is upgraded
+		case !item.Change.Changes(), orphan: // orphans are removed after the upgrade
 		case balanced && !balancer.asks(inv) && id == unitID(balancer.unit):
 			balancers = append(balancers, item.Step.ID())
 		case image:
@@ -69,10 +67,10 @@ func (d *Delta) upgradeInOrder(o order) {
 		case podID(apiServerPod):
 			o.wait(id, before...)
 			switch {
-			case !d.livingMaster(host): // a balancer may wait for it
+			case !d.livingMaster(host): // a balancer may be waiting for this new API server
 			case item.Change.Action == resource.Verify:
-				// A run that died in its turn left it out; it is sent clients when it was
-				// seen to serve.
+				// An interrupted apply left this server drained. The balancers add it back only
+				// after it passes its health check.
 				for _, balancer := range balancers {
 					o.wait(balancer, id)
 				}

@@ -7,9 +7,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Originals are the things that the delta's items take over, by host and without their
-// values: what they are like before is noted on the host, so that `kinstall reset` can
-// bring that back. What a host's state remembers is kinstall's already.
+// Originals returns, by host, the files and settings that the delta takes over, without their
+// values. The apply saves their previous state on the host, so that `kinstall reset` can restore
+// it. Resources in the host's state file are skipped, because kinstall already owns them.
 func (d *Delta) Originals() map[string][]fact.Original {
 	all := map[string][]fact.Original{}
 	for i := range d.Items {
@@ -32,8 +32,8 @@ func (d *Delta) Originals() map[string][]fact.Original {
 	return all
 }
 
-// originals are what a resource changes on its host. What is not among it has a remover
-// of its own that knows what was there, or can't have been there before.
+// originals returns the files and settings that a resource takes over on its host. Other resources
+// either have a remover that knows the previous state, or can't have existed before.
 func originals(item *Item, facts fact.Set) []fact.Original {
 	var all []fact.Original
 	add := func(kind fact.OriginalKind, names ...string) {
@@ -80,8 +80,8 @@ func originals(item *Item, facts fact.Set) []fact.Original {
 	return all
 }
 
-// madeByPrograms is what packages, runtimes, kubelets and CNI plugins make by themselves.
-// A Docker that somebody installs beside the cluster is not among it.
+// madeByPrograms returns the directories, links and units that packages, runtimes, kubelets and CNI
+// plugins create themselves. It excludes a Docker that the user installs beside the cluster.
 func madeByPrograms(docker bool) []fact.Original {
 	directories := []string{
 		"/var/lib/containerd", "/var/lib/cni", "/var/log/pods", "/var/log/containers", "/var/log/kubernetes",

@@ -78,7 +78,7 @@ func PKIPlan(inv *inventory.Inventory, authorities Authorities) *Plan {
 	return p
 }
 
-// PKIQueries returns what Plan.CheckPKI needs to know about a control-plane node.
+// PKIQueries returns the queries that Plan.CheckPKI needs from a control-plane node.
 func PKIQueries() []fact.Query {
 	queries := resource.PKICopy{}.Queries()
 	for _, name := range AuthorityNames() {

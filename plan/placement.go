@@ -7,12 +7,12 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// placeSteps chooses the hosts of the steps that have a count, sorted by name. A step stays
-// where the lock file has it, unless that host is drained or gone, or its spread can be
-// more even. Where there are too few hosts it gets those that there are.
+// placeSteps chooses the hosts for each user step that has a count, sorted by name. A step stays on
+// the hosts in the lock file, unless a host is drained or removed, or the spread can be more even.
+// If too few hosts match, the step gets all of them.
 func placeSteps(inv *inventory.Inventory, lock inventory.Lock) map[string][]string {
 	var placed map[string][]string
-	load := map[string]int{} // steps that were placed on a host
+	load := map[string]int{} // number of steps placed on each host
 	for _, s := range inv.Steps {
 		if s.Count == 0 {
 			continue
@@ -27,7 +27,7 @@ func placeSteps(inv *inventory.Inventory, lock inventory.Lock) map[string][]stri
 			return !s.On(h) || h.State == inventory.StateDrained || h.State == inventory.StateCordoned && moves(h) > 0
 		})
 		var chosen []string
-		zones := map[string]int{} // chosen hosts, by their value of the label
+		zones := map[string]int{} // number of chosen hosts for each value of the spread label
 		for len(chosen) < s.Count && len(free) > 0 {
 			best := slices.MinFunc(free, func(a, b inventory.Host) int {
 				return cmp.Or(zones[a.Labels[s.Spread]]-zones[b.Labels[s.Spread]], moves(a)-moves(b), load[a.Name]-load[b.Name], cmp.Compare(a.Name, b.Name))
@@ -45,13 +45,13 @@ func placeSteps(inv *inventory.Inventory, lock inventory.Lock) map[string][]stri
 	return placed
 }
 
-// hasStep reports whether a host gets a step of the user's.
+// hasStep reports whether a user step runs on a host.
 func (c *compiler) hasStep(h inventory.Host, s *inventory.UserStep) bool {
 	return s.On(h) && (s.Count == 0 || slices.Contains(c.lock.Steps[s.Name], h.Name))
 }
 
-// checkPlacement refuses a label that no host has, and warns of too few hosts: that must not
-// keep anybody from draining one.
+// checkPlacement rejects a spread label that no host has. Too few hosts are only a warning, because
+// that must not block draining a host.
 func (c *compiler) checkPlacement(s *inventory.UserStep) {
 	if s.Spread != "" && !slices.ContainsFunc(c.inventory.Hosts, func(h inventory.Host) bool { return h.Labels[s.Spread] != "" }) {
 		c.fail("Nothing to spread over", "The step %q at %s is spread over the label %q, which no host has. Give its hosts that label, or remove spread.", s.Name, s.Place, s.Spread)

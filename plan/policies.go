@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Where the API server's policies lie on masters, each mounted into its pod.
+// Paths of the API server's policy files on control-plane nodes. Each is mounted into the pod.
 const (
 	apiServerDirectory = "/etc/kubernetes/apiserver"
 	auditPolicyFile    = apiServerDirectory + "/audit-policy.yaml"
@@ -33,13 +33,13 @@ const (
 	admissionFile      = apiServerDirectory + "/admission.yaml"
 )
 
-// policies are files that an API server is started with besides its credentials.
+// policies collects an API server's configuration files other than its credentials.
 type policies struct {
 	flags  map[string]string
 	files  []resource.Input
-	mounts []mount  // what it reads anew by itself
+	mounts []mount  // directories with files that it reloads
 	writes []string // directories that it writes to
-	after  []StepID // what must be there besides the files
+	after  []StepID // dependencies other than the files
 }
 
 func (p *policies) add(flag string, f resource.File) {
@@ -47,8 +47,8 @@ func (p *policies) add(flag string, f resource.File) {
 	p.files = append(p.files, f)
 }
 
-// apiServerPolicies adds the files that say what an API server writes down, whom
-// it lets in and what it admits.
+// apiServerPolicies adds an API server's files for auditing, authentication, authorization,
+// admission and encryption at rest.
 func (c *compiler) apiServerPolicies(h inventory.Host) policies {
 	p := policies{flags: map[string]string{}}
 	c.audit(h, &p)
@@ -85,8 +85,7 @@ func (c *compiler) audit(h inventory.Host, p *policies) {
 	p.after = append(p.after, step(h.Name, resource.Directory{Path: dir})...)
 }
 
-// private adds a file that root alone reads. It ends with a line end, whoever wrote
-// it.
+// private adds a file that only root can read. It appends a final newline if that is missing.
 func (c *compiler) private(host, path string, content []byte, sensitive bool) resource.File {
 	if !bytes.HasSuffix(content, []byte("\n")) {
 		content = append(slices.Clone(content), '\n')
@@ -96,7 +95,7 @@ func (c *compiler) private(host, path string, content []byte, sensitive bool) re
 	return c.place(host, f)
 }
 
-// nodeRestriction is the admission plugin that confines kubelets to what is theirs.
+// nodeRestriction is the admission plugin that limits a kubelet to its own node and pods.
 const nodeRestriction = "NodeRestriction"
 
 func (c *compiler) admission(h inventory.Host, p *policies) {
@@ -114,8 +113,8 @@ func (c *compiler) admission(h inventory.Host, p *policies) {
 	p.add("admission-control-config-file", c.private(h.Name, admissionFile, content, false))
 }
 
-// withNodeRestriction adds the plugin to whatever the inventory enables: its own
-// list would take the place of kinstall's.
+// withNodeRestriction adds the plugin to the inventory's enable-admission-plugins, which would
+// otherwise replace kinstall's list.
 func withNodeRestriction(args []setting) []setting {
 	for i, arg := range args {
 		if arg.Name != "enable-admission-plugins" {
@@ -129,8 +128,8 @@ func withNodeRestriction(args []setting) []setting {
 	return args
 }
 
-// admissionContent is the user's configuration with the defaults of Pod Security in
-// it. The file was checked.
+// admissionContent returns the user's AdmissionConfiguration with the Pod Security defaults added.
+// The file must have been validated.
 func admissionContent(a inventory.Admission, own []byte) []byte {
 	config := &apiserverv1.AdmissionConfiguration{}
 	if a.ConfigFile != "" {
@@ -188,7 +187,7 @@ func admissionConfig(a inventory.Admission, content []byte) (*apiserverv1.Admiss
 	return config, problems
 }
 
-// auditProblems are what an API server has against an audit policy.
+// auditProblems validates an audit policy as an API server would.
 func auditProblems(content []byte) []fileProblem {
 	var policy auditv1.Policy
 	o, problems := readStrict(content, &policy)
@@ -207,7 +206,7 @@ func auditProblems(content []byte) []fileProblem {
 	return o.fieldProblems(auditvalidation.ValidatePolicy(&internal))
 }
 
-// webhookConfig is what is looked at of a kubeconfig.
+// webhookConfig holds the kubeconfig fields that webhookProblems checks.
 type webhookConfig struct {
 	Clusters []struct {
 		Name    string
@@ -232,9 +231,8 @@ type webhookConfig struct {
 	CurrentContext string `json:"current-context"`
 }
 
-// webhookProblems are what keeps a kubeconfig from working that is mounted alone:
-// nothing that it names by path is there. It holds secrets, and a reader's words may
-// repeat them.
+// webhookProblems validates a webhook's kubeconfig. Only this file is mounted, so it must not refer
+// to other files by path. Parser errors are not shown, because they may quote the file's secrets.
 func webhookProblems(content []byte) []fileProblem {
 	var config webhookConfig
 	if line := secondDocument(content); line > 0 {

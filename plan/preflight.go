@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// check is one condition a host must meet before anything is changed on it.
+// check is one preflight check that a host must pass before it is changed.
 type check func(p *Plan, host inventory.Host, o Observation) []Problem
 
 var checks = []check{
@@ -21,12 +21,12 @@ var checks = []check{
 	checkAddresses, checkOverrides, checkPackages,
 }
 
-// byInventory is a check that needs no more of the plan than its inventory.
+// byInventory adapts a check that needs only the inventory.
 func byInventory(check func(*inventory.Inventory, inventory.Host, Observation) []Problem) check {
 	return func(p *Plan, host inventory.Host, o Observation) []Problem { return check(p.Inventory, host, o) }
 }
 
-// preflight returns what must be mended on reachable hosts, in inventory order.
+// preflight runs the preflight checks on all reachable hosts, in inventory order.
 func preflight(p *Plan, observed Observed, unreachable map[string]error) []Problem {
 	problems := checkClocks(p, observed, unreachable)
 	for _, name := range p.Hosts() {
@@ -43,7 +43,7 @@ func preflight(p *Plan, observed Observed, unreachable map[string]error) []Probl
 	return problems
 }
 
-// hostRisks returns what should be known of reachable hosts, in inventory order.
+// hostRisks returns the warnings about reachable hosts, in inventory order.
 func hostRisks(p *Plan, observed Observed, unreachable map[string]error) []Problem {
 	var risks []Problem
 	for _, name := range p.Hosts() {
@@ -54,8 +54,8 @@ func hostRisks(p *Plan, observed Observed, unreachable map[string]error) []Probl
 	return append(risks, untried(p, observed, unreachable)...)
 }
 
-// untried names the distributions that no test of kinstall has run on, once each and as
-// long as nothing is installed there.
+// untried warns once about each distribution that kinstall has not been tested on. It skips hosts
+// that are already installed.
 func untried(p *Plan, observed Observed, unreachable map[string]error) []Problem {
 	var risks []Problem
 	told := map[string]bool{}
@@ -90,7 +90,7 @@ func checkSystem(_ *inventory.Inventory, host inventory.Host, o Observation) []P
 	return problems
 }
 
-// checkPackages finds what a host's distribution has no package for.
+// checkPackages reports required packages that a host's distribution does not provide.
 func checkPackages(p *Plan, host inventory.Host, o Observation) []Problem {
 	release, _ := distribution.Of(&o.Facts.Host)
 	if !release.Installs(distribution.DNF) {
@@ -119,8 +119,8 @@ func checkAddress(_ *inventory.Inventory, host inventory.Host, o Observation) []
 	return nil
 }
 
-// checkInterface finds hosts whose two addresses are on two interfaces, where
-// flannel wants them on one.
+// checkInterface reports a dual-stack host whose two addresses are on different interfaces. flannel
+// requires both on the same one.
 func checkInterface(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	if !inv.DualStack() || !host.RunsContainers() || inv.Network.Kind != inventory.NetworkFlannel {
 		return nil
@@ -134,12 +134,12 @@ func checkInterface(inv *inventory.Inventory, host inventory.Host, o Observation
 		"flannel wants both addresses on one interface; name another `address_v6`, or use network \"routes\""}}
 }
 
-// diskNeeded is what binaries and images take, with room to breathe.
+// diskNeeded is the disk space for binaries and images, plus a margin.
 const diskNeeded = 2 << 30
 
 func checkDisk(_ *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	if len(o.Facts.Host.State.Resources) > 0 {
-		return nil // installed already; what is there is not fetched again
+		return nil // already installed, and existing files are not downloaded again
 	}
 	for _, path := range []string{"/", "/var/lib"} {
 		if free, known := o.Facts.Host.DiskFree[path]; known && free < diskNeeded {

@@ -12,16 +12,15 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// AuthoritiesEnding are those that have ended or are about to.
+// AuthoritiesEnding reports the CAs that have expired or expire soon.
 func (d *Delta) AuthoritiesEnding() []Problem { return checkAuthorities(d.Plan, d.Observed) }
 
-// Now is the time on the operator's machine when the hosts were observed, false if none
-// could be.
+// Now returns the local machine's time at which the hosts were observed, or false if no host was
+// reached.
 func (d *Delta) Now() (time.Time, bool) { return d.Observed.now(d.Plan) }
 
-// checkAuthorities finds authorities that have ended or are about to. Leaf
-// certificates can't be renewed beyond the end of their authority, so that
-// renewing them is no way out.
+// checkAuthorities reports CAs that have expired or expire soon. Renewing leaf certificates does
+// not help, because they can't outlive their CA.
 func checkAuthorities(p *Plan, observed Observed) []Problem {
 	now, ok := observed.now(p)
 	if !ok {
@@ -58,31 +57,30 @@ func checkAuthorities(p *Plan, observed Observed) []Problem {
 	return problems
 }
 
-// keyToSignWith is how a shell in the directory of the authorities names the key of
-// one: the file, or what age reads of it.
+// keyToSignWith returns a shell word for a CA's key, for use in the pki directory: the file name,
+// or a process substitution that decrypts it with age.
 func keyToSignWith(inv *inventory.Inventory, a resource.Authority) string {
 	file := a.Name + "-ca.key"
 	if !a.Encrypted {
 		return file
 	}
-	identity := "identity.age" // opened by the passphrase
+	identity := "identity.age" // protected by the passphrase
 	if e := inv.PKI.Encryption; e != nil && e.IdentityFile != "" {
 		identity = e.IdentityFile
 	}
 	return fmt.Sprintf("<(age --decrypt -i %s %s)", shellWord(identity), file)
 }
 
-// shellWord writes a word of a command in a hint.
+// shellWord quotes a word for a command in a hint.
 func shellWord(s string) string {
 	word, err := templates.ShellWord(s)
-	if err != nil { // it has a line end in it
+	if err != nil { // the word contains a line break
 		return "NAME"
 	}
 	return word
 }
 
-// now is the time on the operator's machine, as far as it is known from a
-// host's clock and how far that was off.
+// now derives the local machine's time from a host's clock and its skew.
 func (o Observed) now(p *Plan) (time.Time, bool) {
 	for _, name := range p.Hosts() {
 		if found, ok := o.Hosts[name]; ok && found.Err == nil && !found.Facts.Host.Time.IsZero() {
@@ -92,7 +90,7 @@ func (o Observed) now(p *Plan) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// signedBy names the certificates on hosts that an authority signs, sorted.
+// signedBy returns the sorted names of the host certificates that a CA signs.
 func (p *Plan) signedBy(authority string) []string {
 	var names []string
 	for _, row := range certificateTable() {

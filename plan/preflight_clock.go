@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// ClocksOff are the clocks that differ by more than the inventory allows.
+// ClocksOff reports clocks whose skew exceeds the inventory's limit.
 func (d *Delta) ClocksOff() []Problem { return checkClocks(d.Plan, d.Observed, d.Unreachable) }
 
-// checkClocks finds hosts whose clock is off. Where all of them are off alike, it is that
-// of the operator's machine.
+// checkClocks reports hosts whose clock is skewed. If all hosts have about the same skew, it
+// reports the local machine's clock instead.
 func checkClocks(p *Plan, observed Observed, unreachable map[string]error) []Problem {
 	limit := p.Inventory.Preparation.MaxClockSkew
 	if limit <= 0 {

@@ -8,36 +8,35 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// hostCondition is a state in which machines are found that were used before, and in
-// which a cluster would not work, or do harm.
+// hostCondition is a preflight check that runs a script on the host. It detects a state, typical of
+// previously used machines, in which a cluster would fail or cause damage.
 type hostCondition struct {
 	name string
-	// state and remedy are for docs/reference/preflight.md: when it is in the way, and what
-	// becomes of it.
+	// state and remedy are the text for docs/reference/preflight.md: when the check fails, and how
+	// to fix it.
 	state, remedy string
 	on            condition // nil: all hosts
-	// ask is a script for the host's sh, with the functions of provision/probe/probe.sh.
-	// It only reads, sets its variables before it uses them, and prints nothing where all
-	// is well. One that begins with beforeInstall costs an installed host nothing.
+	// ask is a script for the host's sh, which may use the functions of provision/probe/probe.sh.
+	// It must only read, set its variables before using them, and print nothing if the check
+	// passes. A script that begins with beforeInstall costs nothing on an installed host.
 	ask  string
-	args func(*Plan, inventory.Host) []string // of the script
-	// judge says what is in the way, by the lines that the script printed; nil where
-	// that takes what several hosts say.
+	args func(*Plan, inventory.Host) []string // arguments of the script
+	// judge turns the script's output into problems. It is nil if the check needs the output of
+	// several hosts.
 	judge func(p *Plan, host inventory.Host, lines []string, facts fact.Host) []Problem
-	// risk makes it something to know before an apply, which does not keep it from
-	// beginning.
+	// risk makes the result a warning, which does not block the apply.
 	risk bool
 }
 
-// beforeInstall ends a script on hosts where kinstall was at work.
+// beforeInstall exits a script on hosts that kinstall has already configured.
 const beforeInstall = "installed && exit\n"
 
-// hostConditions lists them as they are shown.
+// hostConditions returns all conditions in display order.
 func hostConditions() []hostCondition {
 	return append(slices.Concat(leftovers(), overrides(), room(), names()), reach(), ufw(), serviceRoute())
 }
 
-// conditionQueries ask for what the conditions are judged by.
+// conditionQueries returns the queries that run the conditions' scripts on a host.
 func conditionQueries(p *Plan, host inventory.Host) []fact.Query {
 	var queries []fact.Query
 	for _, c := range hostConditions() {
@@ -55,8 +54,7 @@ func conditionQueries(p *Plan, host inventory.Host) []fact.Query {
 	return queries
 }
 
-// checkConditions returns what is in the way on a host, or, with risk, what should be
-// known of it.
+// checkConditions returns a host's blocking problems or, if risk is true, its warnings.
 func checkConditions(p *Plan, host inventory.Host, o Observation, risk bool) []Problem {
 	var problems []Problem
 	for _, c := range hostConditions() {

@@ -7,11 +7,11 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// defaultQuota is how large etcd's database may get where nothing says otherwise, in bytes.
+// defaultQuota is etcd's default limit on the database size, in bytes.
 const defaultQuota = 2 << 30
 
-// checkEtcdSpace finds an etcd that takes no writes because a database has reached its
-// quota. A plan that raises the quota is the way out, and may be applied.
+// checkEtcdSpace reports an etcd that rejects writes because its database has reached the quota. A
+// plan that raises the quota fixes that, so it is allowed.
 func checkEtcdSpace(p *Plan, observed Observed) []Problem {
 	found, err := observed.Cluster.EtcdMembers()
 	if err != nil || !found.Full || p.raisesQuota(observed) {
@@ -26,8 +26,7 @@ func checkEtcdSpace(p *Plan, observed Observed) []Problem {
 			}, "\n")}}
 }
 
-// raisesQuota reports whether the plan gives members of etcd a larger quota than they
-// were found to have.
+// raisesQuota reports whether the plan raises the quota of any etcd member.
 func (p *Plan) raisesQuota(observed Observed) bool {
 	wanted := quotaIn(p.Inventory.Etcd.Args["quota-backend-bytes"])
 	for _, h := range p.Inventory.With(inventory.RoleEtcd) {
@@ -43,7 +42,7 @@ func (p *Plan) raisesQuota(observed Observed) bool {
 	return false
 }
 
-// EtcdQuota is how large etcd's database may get by the inventory, in bytes.
+// EtcdQuota returns the inventory's limit on etcd's database size, in bytes.
 func EtcdQuota(inv *inventory.Inventory) int64 { return quotaIn(inv.Etcd.Args["quota-backend-bytes"]) }
 
 func quotaIn(text string) int64 {

@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// checkHostname finds machines that are not the ones that the inventory means, by what
-// they call themselves.
+// checkHostname reports a machine whose hostname differs from the inventory's, because it may be
+// the wrong machine.
 func checkHostname(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	found := o.Facts.Host.Hostname
 	if inv.Preparation.SetHostname || sameMachine(found, host.MachineName()) {
@@ -19,8 +19,8 @@ func checkHostname(inv *inventory.Inventory, host inventory.Host, o Observation)
 		fmt.Sprintf("check the address; if it is right, say `hostname = %q` in the host block, or have the machine renamed: `set_hostname = true` in the `preparation` block", found)}}
 }
 
-// sameMachine reports whether two names differ at most in case, or in that one of them has
-// a domain. Kubelets register under the host block's name, whatever the machine's is.
+// sameMachine reports whether two hostnames are equal, ignoring case and a domain on one of them.
+// Kubelets register under the host block's name, regardless of the hostname.
 func sameMachine(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// identity is what tells one machine from another.
+// identity holds the facts that distinguish one machine from another.
 type identity struct {
 	host      string
 	machineID string // "" if not known
@@ -17,12 +17,12 @@ type identity struct {
 	addresses []string
 }
 
-// machineIDForm is that of machine-id(5). Images that were never booted have
-// other words there.
+// machineIDForm matches a valid machine-id(5). An image that was never booted has other content in
+// that file.
 var machineIDForm = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 func (o Observed) identity(h inventory.Host) identity {
-	// A pinned fingerprint is known without asking.
+	// A pinned fingerprint is known even if the host is unreachable.
 	id := identity{host: h.Name, hostKey: strings.TrimRight(h.SSH.Fingerprint, "=")}
 	observation, ok := o.Hosts[h.Name]
 	if !ok {
@@ -41,16 +41,16 @@ func (o Observed) identity(h inventory.Host) identity {
 	return id
 }
 
-// checkIdentities finds hosts of the inventory that are one machine, or that
-// pass for one: two names that lead to the same machine, and clones. Hosts
-// behind one address, on ports of their own, are told apart as any others are.
+// checkIdentities reports inventory hosts that are, or look like, the same machine: two names for
+// one machine, and clones. Hosts that share an address and use different ports are compared like
+// any others.
 func checkIdentities(p *Plan, observed Observed) []Problem {
 	var all []identity
 	for _, h := range p.Inventory.Hosts {
 		all = append(all, observed.identity(h))
 	}
 	var problems []Problem
-	said := map[string]bool{} // groups of hosts that were named as one machine
+	said := map[string]bool{} // groups already reported as one machine
 	for _, group := range sharing(all, func(i identity) string { return i.machineID }) {
 		others, id := othersOf(group), group[0].machineID
 		if oneMachine(group) {
@@ -74,8 +74,7 @@ func checkIdentities(p *Plan, observed Observed) []Problem {
 	return problems
 }
 
-// sharing returns groups of hosts for which something known is the same, in inventory
-// order.
+// sharing groups the hosts that have the same non-empty value, in inventory order.
 func sharing(all []identity, of func(identity) string) [][]identity {
 	groups := map[string][]identity{}
 	for _, i := range all {
@@ -90,8 +89,8 @@ func sharing(all []identity, of func(identity) string) [][]identity {
 	return shared
 }
 
-// oneMachine tells one machine under several names from clones: it has one set
-// of addresses.
+// oneMachine reports whether a group is one machine under several names and not clones. One machine
+// has a single set of addresses.
 func oneMachine(group []identity) bool {
 	for _, i := range group[1:] {
 		if !slices.Equal(i.addresses, group[0].addresses) {
@@ -101,7 +100,7 @@ func oneMachine(group []identity) bool {
 	return len(group[0].addresses) > 0
 }
 
-// othersOf names the hosts of a group but the first.
+// othersOf lists the hosts of a group except the first.
 func othersOf(group []identity) string {
 	var names []string
 	for _, i := range group[1:] {

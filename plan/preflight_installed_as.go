@@ -8,9 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// refuseWrongMachines finds machines that were installed as another host of this cluster, as
-// happens when two addresses are swapped. They replace all other problems: those follow from the
-// mix-up, and their hints would rename the machine or delete its data.
+// refuseWrongMachines reports machines that were installed as another host of this cluster, as
+// happens when two addresses are swapped. These problems replace all others, which follow from the
+// mix-up and whose hints would rename the machine or delete its data.
 func (d *Delta) refuseWrongMachines() {
 	byHostKey := d.hostsByKey()
 	var problems []Problem
@@ -87,7 +87,7 @@ func (d *Delta) nameInCertificates(name string, o Observation) string {
 	return ""
 }
 
-// hostsByKey returns the hosts that the control plane remembers, by their SSH host key.
+// hostsByKey returns the hosts that control-plane nodes have recorded, by SSH host key.
 func (d *Delta) hostsByKey() map[string][]string {
 	byKey := map[string][]string{}
 	for _, keeper := range ControlPlane(d.Plan.Inventory) {

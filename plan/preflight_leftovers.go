@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// installers leave a file by which they are known, and have a command that removes
-// what they installed.
+// installers lists other Kubernetes installers, each with a file that identifies it and its
+// uninstall command.
 var installers = []struct{ file, name, remove string }{
 	{"/usr/local/bin/k3s-uninstall.sh", "k3s", "/usr/local/bin/k3s-uninstall.sh"},
 	{"/usr/local/bin/k3s-agent-uninstall.sh", "k3s", "/usr/local/bin/k3s-agent-uninstall.sh"},
@@ -21,7 +21,7 @@ var installers = []struct{ file, name, remove string }{
 	{"/var/snap/microk8s", "MicroK8s", "snap remove --purge microk8s"},
 }
 
-// leftovers are what other installers, networks and clusters have left on a host.
+// leftovers returns the checks for leftovers of other installers, networks and clusters.
 func leftovers() []hostCondition {
 	return []hostCondition{
 		{
@@ -61,7 +61,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 				for _, name := range lines {
 					switch name {
 					case "kube-apiserver.yaml", "kube-controller-manager.yaml", "kube-scheduler.yaml":
-						continue // kinstall's own, or replaced by them
+						continue // kinstall's own manifests, or files that they overwrite
 					}
 					file := ManifestDirectory + "/" + name
 					found = append(found, Problem{
@@ -124,7 +124,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 	}
 }
 
-// existing prints which of its arguments are there.
+// existing prints each argument that is an existing path.
 const existing = `for f; do [ -e "$f" ] && echo "$f"; done`
 
 func containers(count string) string {
@@ -134,8 +134,8 @@ func containers(count string) string {
 	return count + " containers"
 }
 
-// judgePolicies compares lines of FILE:"policyName":"NAME" with what the kubelet will
-// be told.
+// judgePolicies compares lines of the form FILE:"policyName":"NAME" with the planned kubelet
+// settings.
 func judgePolicies(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	var found []Problem
 	for _, line := range lines {

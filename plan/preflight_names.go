@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// names are ways in which a host resolves names that don't do for pods.
+// names returns the checks for host DNS configurations that would not work for pods.
 func names() []hostCondition {
 	return []hostCondition{
 		{
@@ -20,7 +20,7 @@ func names() []hostCondition {
 			on: func(inv *inventory.Inventory, h inventory.Host) bool {
 				return h.IsNode() && inv.DNS.Kind == dnsCoreDNS && len(inv.DNS.Upstreams) == 0
 			},
-			// What the kubelet's unit takes, see templates/etc/systemd/system/kubelet.service.
+			// Selects the same file as templates/etc/systemd/system/kubelet.service.
 			ask: `f=/etc/resolv.conf
 if grep -qs '^nameserver 127.0.0.53' "$f"; then f=/run/systemd/resolve/resolv.conf; fi
 echo "$f"
@@ -44,8 +44,8 @@ timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
 	}
 }
 
-// endpointNamed finds lines of /etc/hosts that were there before kinstall's own. An address
-// of the host itself does: what listens for the API listens there, too.
+// endpointNamed checks for existing /etc/hosts lines that map the endpoint's name to another
+// address. A loopback address is accepted, because the API's listener also listens there.
 func endpointNamed() hostCondition {
 	return hostCondition{
 		name:   "endpoint",
@@ -77,7 +77,8 @@ done`,
 	}
 }
 
-// judgeResolver reads the file that pods inherit and its name servers.
+// judgeResolver checks the DNS servers in the resolv.conf that pods inherit. The first line is that
+// file's path.
 func judgeResolver(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	const hint = "name servers that pods can reach in the inventory, those that this one asks:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"
 	for _, line := range lines[1:] {
