@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// networkQueries ask what only the preflight of networks wants to know.
+// networkQueries returns the queries that only the network preflight checks need.
 func networkQueries(p *Plan, host inventory.Host) []fact.Query {
 	inv := p.Inventory
 	var queries []fact.Query
@@ -31,12 +31,11 @@ func networkQueries(p *Plan, host inventory.Host) []fact.Query {
 	return queries
 }
 
-// kernelNeed is a module that must be there, or be built in, for something in
-// the inventory.
+// kernelNeed is a kernel module, loadable or built in, that a feature of the inventory requires.
 type kernelNeed struct {
 	module string
 	on     condition
-	what   string // needs it
+	what   string // the feature that needs the module
 	hint   string
 }
 
@@ -53,24 +52,24 @@ var kernelNeeds = []kernelNeed{
 	{"ip_vs", onProxyMode(proxyIPVS), fmt.Sprintf("kube_proxy.mode = %q", proxyIPVS), fmt.Sprintf("set kube_proxy.mode = %q, or boot a kernel with IPVS", proxyNFTables)},
 }
 
-// onProxyMode are the nodes whose kube-proxy is in that mode.
+// onProxyMode matches nodes whose kube-proxy runs in the given mode.
 func onProxyMode(mode string) condition {
 	return func(inv *inventory.Inventory, h inventory.Host) bool { return h.IsNode() && inv.KubeProxy.Mode == mode }
 }
 
-// onVXLAN are hosts whose containers' packets travel in UDP.
+// onVXLAN matches hosts whose containers use flannel's VXLAN backend.
 func onVXLAN(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Kind == inventory.NetworkFlannel && inv.Network.Backend == inventory.FlannelVXLAN
 }
 
-// checkKernel finds modules that the kernel lacks. A host that keeps no list of them is
-// taken to have them all.
+// checkKernel reports missing kernel modules. A host without a module list is assumed to have all
+// of them.
 func checkKernel(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	var problems []Problem
 	kmod := resource.Package{Name: "kmod"}
 	if found, err := o.Facts.Package(kmod.Name); err == nil && !found.Installed &&
 		slices.ContainsFunc(kmod.Names(o.Facts), func(name string) bool { return strings.HasPrefix(name, "kernel-") }) {
-		return nil // modules come with it
+		return nil // the package that will be installed provides the modules
 	}
 	for _, need := range kernelNeeds {
 		if !need.on(inv, host) {
@@ -85,11 +84,10 @@ func checkKernel(inv *inventory.Inventory, host inventory.Host, o Observation) [
 	return problems
 }
 
-// vxlanPort is where flannel's VXLAN listens, Linux' own default.
+// vxlanPort is the UDP port of flannel's VXLAN, which is the Linux default.
 const vxlanPort = 8472
 
-// checkUDPPorts finds ports that something else took, before the network that
-// wants them is there.
+// checkUDPPorts reports a VXLAN port that is already in use before flannel is installed.
 func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	if !onVXLAN(inv, host) {
 		return nil
@@ -109,8 +107,8 @@ func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o Observation)
 	return []Problem{{host.Name, fmt.Sprintf("UDP port %d, which flannel needs, is taken by %s", vxlanPort, process), hint}}
 }
 
-// checkLink finds nodes that a router stands before, where the network hands
-// packets of pods to the nodes themselves: no router knows the way to a pod.
+// checkLink reports nodes that are reachable only through a router, if the network routes pod
+// traffic directly to the nodes. The router would have no route to the pods.
 func checkLink(p *Plan, host inventory.Host, o Observation) []Problem {
 	inv := p.Inventory
 	if !host.RunsContainers() || !inv.Network.Direct() {
@@ -124,14 +122,14 @@ func checkLink(p *Plan, host inventory.Host, o Observation) []Problem {
 	}
 	var beyond []string
 	for _, own := range []netip.Addr{host.Address, host.AddressV6} {
-		var link netip.Prefix // what most nodes are on, if any network of the host's is
+		var link netip.Prefix // the host's network that most nodes are likely to be on
 		for _, n := range networks {
 			if own.IsValid() && n.Addr().Is4() == own.Is4() && (!link.IsValid() || n.Contains(own)) {
 				link = n
 			}
 		}
 		if !link.IsValid() {
-			continue // not learnt, or not there
+			continue // not observed, or the host has no network of this IP family
 		}
 		for _, node := range p.outsideOf(link) {
 			address := addressLike(node, own)
@@ -151,11 +149,11 @@ func checkLink(p *Plan, host inventory.Host, o Observation) []Problem {
 		fmt.Sprintf("routers don't know the pods' addresses, so that network %q can't work here; use network \"flannel\" with backend = \"vxlan\"", inv.Network.Kind)}}
 }
 
-// packetSize is the largest packet of pods that travels between hosts, with
-// what the network adds to it. No IPv4 packet is larger than 65,535 bytes.
+// packetSize returns the size of the largest pod packet between hosts, including the network's
+// overhead. An IPv4 packet has at most 65,535 bytes.
 func packetSize(inv *inventory.Inventory) int { return min(inv.Network.PodMTU()+inv.Overhead(), 65535) }
 
-// checkMTU finds interfaces that packets of pods would not fit through.
+// checkMTU reports an interface whose MTU is too small for pod packets.
 func checkMTU(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	n := inv.Network
 	link, found := tunnelLink(inv, host, o.Facts.Host)
@@ -169,10 +167,10 @@ func checkMTU(inv *inventory.Inventory, host inventory.Host, o Observation) []Pr
 	return []Problem{{host.Name, text, fmt.Sprintf("set `mtu = %d` in the network block", found-inv.Overhead())}}
 }
 
-// pathPeers are the hosts that a host sends large packets to: the next one by
-// name, so that all of them are a ring, and the first other master. All pairs would
-// be too many, and hosts behind one router fail together. Tunnels that leave by
-// an address of their own go another way, which is not looked at.
+// pathPeers returns the hosts that a host probes with large packets: the next host by name, so that
+// all hosts form a ring, and the first other control-plane node. Probing all pairs would cost too
+// much, and hosts behind one router fail together. Tunnels with a separate address take another
+// path, which is not checked.
 func pathPeers(p *Plan, host inventory.Host) []inventory.Host {
 	if !onBridged(p.Inventory, host) || onOpenVSwitch(p.Inventory, host) && host.TunnelAddress.IsValid() {
 		return nil
@@ -195,13 +193,13 @@ func pathPeers(p *Plan, host inventory.Host) []inventory.Host {
 	return peers
 }
 
-// checkPath finds ways between hosts that large packets don't pass. Hosts that
-// answer no ping at all say nothing about them.
+// checkPath reports paths between hosts that drop large packets. It skips peers that answer no ping
+// at all.
 func checkPath(p *Plan, host inventory.Host, o Observation) []Problem {
 	inv := p.Inventory
 	size := packetSize(inv)
 	if mtu := o.Facts.Host.MTU; mtu != 0 && mtu < size {
-		return nil // for checkMTU
+		return nil // checkMTU reports this
 	}
 	var problems []Problem
 	for _, peer := range pathPeers(p, host) {
@@ -223,10 +221,9 @@ func checkPath(p *Plan, host inventory.Host, o Observation) []Problem {
 	return problems
 }
 
-// checkAddresses finds addresses of pods and services that are in use already,
-// before the first apply: by an interface of something else (a VPN, libvirt,
-// an older cluster), or by a route to somewhere else. A larger network that
-// holds them is no obstacle: the more exact route wins.
+// checkAddresses runs before the first apply. It reports pod and Service addresses that are already
+// used by another interface (a VPN, libvirt, an older cluster) or by a route. A route to a larger,
+// enclosing network is harmless, because the more specific route wins.
 func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 	if len(o.Facts.Host.State.Resources) > 0 || !host.RunsContainers() {
 		return nil
@@ -239,7 +236,7 @@ func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 	if p.Inventory.Kubernetes() {
 		networks = append(networks, network{"the service network", "cluster.service_cidr", p.Inventory.Cluster.ServiceCIDR})
 	}
-	// What is found to be as planned is no obstacle.
+	// Addresses and routes that match the plan are no conflict.
 	bridge := ""
 	if row, ok := p.addressRow(host.Name); ok {
 		bridge = row.Bridge
@@ -248,7 +245,7 @@ func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 	devices := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(o.Facts.Host.Interfaces)) {
 		if name == resource.DockerBridge && onDocker(p.Inventory, host) {
-			devices[name] = true // Docker was here before; docker0 is made anew
+			devices[name] = true // an existing Docker's docker0 will be recreated
 			continue
 		}
 		for _, text := range o.Facts.Host.Interfaces[name] {
@@ -269,7 +266,7 @@ func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 	for _, route := range o.Facts.Host.Routes {
 		destination, err := netip.ParsePrefix(route.Destination)
 		if err != nil || devices[route.Device] || destination == p.Inventory.Cluster.ServiceCIDR && route.Via == "" {
-			continue // the last is what a host without a default route needs, see serviceRoute
+			continue // a host without a default route needs the Service route, see serviceRoute
 		}
 		planned, known := p.look().subnets[route.Destination]
 		if known && (planned.Host == host.Name || planned.Address == route.Via) {
@@ -297,8 +294,8 @@ func checkDuplicate(_ *inventory.Inventory, host inventory.Host, o Observation) 
 		"give one of the two another address; `ip neigh` on a third one, and the switches, say where it is"}}
 }
 
-// checkOverrides finds files that undo kinstall's kernel parameters, forwarding
-// among them, at the next boot: systemd reads them later than kinstall's own.
+// checkOverrides reports files that would override kinstall's kernel parameters, such as
+// forwarding, at the next boot. systemd reads those files after kinstall's.
 func checkOverrides(p *Plan, host inventory.Host, o Observation) []Problem {
 	later := map[string]map[string]fact.SysctlLine{sysctlFile: {}, sysctlMinimumFile: {}}
 	for _, line := range o.Facts.Host.Sysctls {
@@ -308,7 +305,7 @@ func checkOverrides(p *Plan, host inventory.Host, o Observation) []Problem {
 			}
 		}
 	}
-	if len(later[sysctlMinimumFile]) == 0 { // the one read first
+	if len(later[sysctlMinimumFile]) == 0 { // this file is read first, so nothing overrides the other one either
 		return nil
 	}
 	var problems []Problem
@@ -329,7 +326,7 @@ func checkOverrides(p *Plan, host inventory.Host, o Observation) []Problem {
 	return problems
 }
 
-// dotted is a kernel parameter's name as sysctl(8) prints it.
+// dotted returns a kernel parameter's name as sysctl(8) prints it.
 func dotted(key string) string {
 	if i := strings.IndexAny(key, "./"); i >= 0 && key[i] == '/' {
 		return strings.NewReplacer("/", ".", ".", "/").Replace(key)

@@ -9,18 +9,17 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// nginxSite is the link by which Debian's package enables a site of its own, and
-// nginxSiteFile what it leads to. It listens at port 80 of IPv4 and IPv6: where it can't,
-// nginx does not start.
+// nginxSite is the symlink that enables the default site of Debian's package, and nginxSiteFile is
+// its target. The site listens on port 80 of IPv4 and IPv6. If it can't, nginx does not start.
 const (
 	nginxSite     = "/etc/nginx/sites-enabled/default"
 	nginxSiteFile = "/etc/nginx/sites-available/default"
 )
 
-// ipv6Parameter is there unless the kernel was started without IPv6.
+// ipv6Parameter exists unless the kernel was booted without IPv6.
 const ipv6Parameter = "net.ipv6.conf.all.disable_ipv6"
 
-// nginxQueries ask whether an nginx that was there before kinstall could start.
+// nginxQueries returns the queries that show whether a preinstalled nginx can start.
 func nginxQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
 	if b, ok := balancerOf(inv); !ok || b.kind != inventory.BalancerNginx || !b.on(inv, host) {
 		return nil
@@ -32,11 +31,11 @@ func nginxQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
 	}
 }
 
-// siteListens finds where a site listens: the first group is set for IPv6.
+// siteListens matches a site's listen directives. The first group is set for IPv6.
 var siteListens = regexp.MustCompile(`(?m)^\s*listen\s+(\[[^]\s]*\]:)?(\d+)\b`)
 
-// checkNginxSite finds the default site in the way of an nginx that does not run and was
-// there before kinstall, which then leaves the site alone.
+// checkNginxSite reports a default site that would keep a stopped, preinstalled nginx from
+// starting. kinstall disables that site only if it installs nginx itself.
 func checkNginxSite(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	if len(nginxQueries(inv, host)) == 0 {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// overrides are files and rules that undo what kinstall writes.
+// overrides returns the checks for files and rules that would override kinstall's configuration.
 func overrides() []hostCondition {
 	return []hostCondition{
 		{
@@ -72,9 +72,9 @@ grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(
 			state:  "a firewall of the host's own drops what is forwarded, as templates for nftables.conf do, or rules of iptables-legacy that an earlier Docker left: pods' packets are, and no rule of another table lets them through",
 			remedy: "let the pod network through; the plan has the command",
 			on:     onBridged,
-			// Kinstall's own rules are in the FORWARD chain of iptables. Where a chain lets
-			// anything but answers and pings through, pods may be among it. Of a cluster that
-			// lives its pods say whether they are reached.
+			// kinstall's own rules are in the iptables FORWARD chain. A chain that accepts more
+			// than replies and pings may accept pod traffic, so it is not reported. On a running
+			// cluster, the pod checks show whether pods are reachable.
 			ask: beforeInstall + `own=nft
 case $(iptables -V) in *legacy*) own=legacy ;; esac
 nft list chains | while read -r kind a b rest; do
@@ -117,7 +117,7 @@ fi`,
 	}
 }
 
-// unitsWritten are the units whose files kinstall writes on a host.
+// unitsWritten returns the units whose files kinstall writes on a host.
 func unitsWritten(p *Plan, host inventory.Host) []string {
 	var units []string
 	for _, s := range p.look().steps[host.Name] {
@@ -129,8 +129,8 @@ func unitsWritten(p *Plan, host inventory.Host) []string {
 	return units
 }
 
-// judgeDropIns reads the paths of all drop-ins, then lines of those which replace
-// something, as PATH:LINE. Of two with one name systemd reads that below /etc.
+// judgeDropIns reads the paths of all drop-ins, followed by their overriding lines as PATH:LINE. Of
+// two drop-ins with the same name, systemd reads the one in /etc.
 func judgeDropIns(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	var found []Problem
 	said := map[string]bool{}
@@ -144,7 +144,7 @@ func judgeDropIns(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []P
 		said[file] = true
 		setting, _, _ := strings.Cut(strings.TrimSpace(what), "=")
 		commands := "mv " + shellWord(file) + " " + shellWord(file+".disabled")
-		if !strings.HasPrefix(file, "/etc/") { // it would come again with its package's next version
+		if !strings.HasPrefix(file, "/etc/") { // a package upgrade would bring a renamed file back
 			commands = "mkdir -p " + path.Dir(mask) + " && ln -s /dev/null " + shellWord(mask)
 		}
 		found = append(found, Problem{

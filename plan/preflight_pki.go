@@ -28,7 +28,7 @@ func (p *Plan) trustedKeys(facts fact.Set, name string) []string {
 	switch {
 	case err != nil, !file.Exists, state.Cluster != p.Inventory.Cluster.Name, recorded && record.Files[path] != file.SHA256:
 		return nil
-	case !file.HasContent: // the probe sends no content for a file that is as planned
+	case !file.HasContent: // the probe sends no content for a file that matches the plan
 		return p.pki.Keys[name].Trusted
 	}
 	return keyset.Trusted(file.Content)
@@ -76,7 +76,7 @@ func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []strin
 		}
 	}
 	for _, name := range AuthorityNames() {
-		// The files that hosts use outrank the record.
+		// The files that hosts use take precedence over the record.
 		inUse := slices.Concat(p.trustedByHosts(observed, controlPlane, name)...)
 		if key, ok := record.Keys[name]; ok && len(inUse) > 0 && !slices.Contains(inUse, key.Signer) {
 			record = record.Retire(name, inUse)
@@ -121,8 +121,8 @@ func (p *Plan) CheckPKI(observed Observed) *Problem {
 	return p.pkiProblem(relations, known.Foreign(p.pki.Keys), recoverable)
 }
 
-// compareWithHosts relates an entry that has no record to the files on the hosts. It also
-// returns the keys that the hosts trust, if any.
+// compareWithHosts compares a key that has no record with the files on the hosts. It also returns
+// the keys that the hosts trust, if any.
 func (p *Plan) compareWithHosts(observed Observed, record keyset.Record, name string) (keyset.Relation, []string) {
 	byHost := p.trustedByHosts(observed, ControlPlane(p.Inventory), name)
 	if len(byHost) == 0 { // the control plane is new or down
@@ -133,7 +133,7 @@ func (p *Plan) compareWithHosts(observed Observed, record keyset.Record, name st
 		byHost = p.trustedByHosts(observed, all, name)
 	}
 	local, inUse := p.pki.Keys[name], slices.Concat(byHost...)
-	// Without a record, dropping a trusted key can't be told from undoing a rotation.
+	// Without a record, dropping a trusted key looks the same as undoing a rotation.
 	fits := func(trusted []string) bool {
 		return slices.Contains(trusted, local.Signer) && keyset.Subset(trusted, local.Trusted)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// checkPorts finds ports that something else took: before the first apply all, and
-// those of load balancers, which inventories change, also afterwards. A balancer that
-// is told of a port which it can't have goes on as it was, and says so to nobody.
+// checkPorts reports required ports that another process uses. Before the first apply it checks all
+// ports. Later it checks only the load balancer's ports, which the inventory can change: a balancer
+// that can't bind a new port silently keeps its old configuration.
 func checkPorts(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	balancing := map[int]string{}
 	balancerPorts(balancing, inv, host)
@@ -37,7 +37,8 @@ func checkPorts(inv *inventory.Inventory, host inventory.Host, o Observation) []
 		if b, _ := balancerOf(inv); balancing[port] != "" {
 			hint = "stop that program, or choose another `port` in the block load_balancer"
 			if process == b.program {
-				// It is the one that is to listen there, and goes on with what it has.
+				// The balancer's own program holds the port, and kinstall keeps its existing
+				// configuration.
 				hint = fmt.Sprintf("that is %[1]s's own configuration, which stays: take port %[2]d out of it, or choose another `port` in the block load_balancer. It stands in:\n"+
 					"grep -rnw %[2]d /etc/%[1]s", process, port)
 			}
@@ -47,14 +48,15 @@ func checkPorts(inv *inventory.Inventory, host inventory.Host, o Observation) []
 	return problems
 }
 
-// clusterPrograms are those whose ports a new cluster wants, as the kernel names them: by
-// 15 characters.
+// clusterPrograms are the processes whose ports a new cluster needs. The kernel truncates process
+// names to 15 characters.
 var clusterPrograms = []string{"etcd", "kubelet", "kube-apiserver", "kube-controller", "kube-scheduler"}
 
-// endCluster ends a cluster's programs. Containers go on when their kubelet is stopped.
+// endCluster stops a cluster's components. Stopping the kubelet alone leaves its containers
+// running.
 const endCluster = "systemctl stop kubelet etcd; ctr -n k8s.io tasks ls -q | xargs -r -n 1 ctr -n k8s.io tasks kill -s KILL"
 
-// componentPorts adds where the components of a host listen but for load balancers.
+// componentPorts adds the ports of a host's components, except those of load balancers.
 func componentPorts(need map[int]string, inv *inventory.Inventory, host inventory.Host) {
 	if host.Has(inventory.RoleEtcd) {
 		need[EtcdClientPort], need[EtcdPeerPort] = "etcd", "etcd"

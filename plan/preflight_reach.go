@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// portNeed is a port at which some hosts must be reached by others.
+// portNeed is a port that must be reachable on some hosts from other hosts.
 type portNeed struct {
 	what     string
 	port     func(*inventory.Inventory) int
@@ -22,7 +22,7 @@ func always(port int) func(*inventory.Inventory) int {
 	return func(*inventory.Inventory) int { return port }
 }
 
-// portNeeds lists what the components of a cluster dial on other hosts.
+// portNeeds lists the ports that cluster components connect to on other hosts.
 var portNeeds = []portNeed{
 	{"etcd", always(EtcdPeerPort), onEtcd, onEtcd},
 	{"etcd", always(EtcdClientPort), onEtcd, anyOf(onMasters, onFlannelEtcd)},
@@ -31,20 +31,21 @@ var portNeeds = []portNeed{
 	{"the kubelet", always(kubeletPort), onNodes, onMasters},
 }
 
-// dialsAPIServers are the hosts with a load balancer and, where there is none, the nodes.
+// dialsAPIServers matches hosts that connect directly to API servers: the load balancers or,
+// without one, all nodes.
 func dialsAPIServers(inv *inventory.Inventory, h inventory.Host) bool {
 	b, ok := balancerOf(inv)
 	return ok && b.on(inv, h) || !ok && h.IsNode()
 }
 
-// onSharedBalancer are hosts with a load balancer that others dial.
+// onSharedBalancer matches hosts with a load balancer that other hosts connect to.
 func onSharedBalancer(inv *inventory.Inventory, h inventory.Host) bool {
 	b, ok := balancerOf(inv)
 	return ok && !b.local && b.on(inv, h)
 }
 
-// mostTried is how many other hosts one tries for each need: the next ones in the
-// inventory. Of thousands, those behind one firewall fail together.
+// mostTried limits how many other hosts a host probes for each port. It probes the next hosts in
+// the inventory. A sample is enough, because hosts behind one firewall fail together.
 const mostTried = 32
 
 // remotePort is a port of another host.
@@ -56,7 +57,7 @@ type remotePort struct {
 
 func (d remotePort) word() string { return d.host.Address.String() + "," + strconv.Itoa(d.port) }
 
-// remotePorts are what a host must reach of others.
+// remotePorts returns the ports on other hosts that a host must be able to reach.
 func (p *Plan) remotePorts(from inventory.Host) []remotePort {
 	inv := p.Inventory
 	own := p.look().places[from.Name]
@@ -76,8 +77,8 @@ func (p *Plan) remotePorts(from inventory.Host) []remotePort {
 	return ports
 }
 
-// reach finds out which ports of other hosts are closed by a firewall. Where nothing
-// listens yet, a refusal says as much as a connection: that packets come and go.
+// reach detects ports on other hosts that a firewall blocks. Nothing may be listening yet, so a
+// refused connection also counts as reachable: packets passed in both directions.
 func reach() hostCondition {
 	return hostCondition{
 		name:   "reach",
@@ -113,8 +114,8 @@ if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
 	}
 }
 
-// ufw finds out what a ufw lets in: a line for its being in force, then a port, or any,
-// and a network for each rule.
+// ufw lists the traffic that ufw accepts. It prints one line if ufw is enabled, and then a port (or
+// "any") and a source network for each rule.
 func ufw() hostCondition {
 	return hostCondition{
 		name:   "ufw",
@@ -127,8 +128,8 @@ awk '$2 == "tuple" && ($4 == "allow" || $4 == "limit") && $NF ~ /^in/ { print $6
 	}
 }
 
-// keepsPods reports whether a host's ufw keeps pods from its API server, which they dial
-// by their own addresses.
+// keepsPods reports whether a host's ufw blocks pods, which connect from their own addresses, from
+// its API server.
 func keepsPods(inv *inventory.Inventory, host inventory.Host, facts fact.Set) bool {
 	lines, err := facts.Condition(ufw().name)
 	return err == nil && len(lines) > 0 && onMasters(inv, host) && !slices.ContainsFunc(lines[1:], func(line string) bool {
@@ -148,8 +149,8 @@ func keepsPods(inv *inventory.Inventory, host inventory.Host, facts fact.Set) bo
 	})
 }
 
-// serviceRoute finds hosts that know no way to service addresses, where there is no
-// default route: packets are led to a service's pods only after they have found one.
+// serviceRoute detects hosts that have no route to the Service network, because they have no
+// default route. A packet needs a route before it can be redirected to a Service's pods.
 func serviceRoute() hostCondition {
 	return hostCondition{
 		name:   "service-route",
@@ -169,11 +170,11 @@ func serviceRoute() hostCondition {
 	}
 }
 
-// checkReach names the hosts whose ports others did not get through to.
+// checkReach reports the hosts whose ports other hosts could not reach.
 func checkReach(p *Plan, observed Observed, unreachable map[string]error) []Problem {
 	type closed struct{ ports, from []string }
 	found := map[string]*closed{}
-	tried := map[string]map[string]bool{} // who tried each host
+	tried := map[string]map[string]bool{} // for each host, the hosts that probed it
 	for _, name := range p.Hosts() {
 		host, ok := p.host(name)
 		lines, err := observed.Hosts[name].Facts.Condition(reach().name)
@@ -182,7 +183,7 @@ func checkReach(p *Plan, observed Observed, unreachable map[string]error) []Prob
 		}
 		for _, d := range p.remotePorts(host) {
 			if facts, ok := observed.Learnt(d.host.Name); !ok || facts.Host.Hostname == "" {
-				continue // it is down
+				continue // the target host is down
 			}
 			if tried[d.host.Name] == nil {
 				tried[d.host.Name], found[d.host.Name] = map[string]bool{}, &closed{}
@@ -219,7 +220,7 @@ func checkReach(p *Plan, observed Observed, unreachable map[string]error) []Prob
 	return problems
 }
 
-// letIn says how a host's firewall lets the cluster's networks in, and clients.
+// letIn returns a hint on opening a host's firewall to the cluster's networks and to clients.
 func letIn(inv *inventory.Inventory, host inventory.Host, facts fact.Set) string {
 	var networks []string
 	add := func(network string) {

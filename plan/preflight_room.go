@@ -15,7 +15,7 @@ import (
 // kubeletData is where the kubelet keeps pods' volumes and logs.
 const kubeletData = "/var/lib/kubelet"
 
-// room is about the file systems where a cluster's data and programs will lie.
+// room returns the checks of the file systems that will hold the cluster's data and binaries.
 func room() []hostCondition {
 	return []hostCondition{
 		{
@@ -63,7 +63,7 @@ done`,
 	}
 }
 
-// nearest replaces a script's arguments by the directories that they will lie in.
+// nearest replaces each script argument with its nearest existing directory.
 const nearest = `for p; do
 	while [ ! -d "$p" ]; do p=${p%/*}; p=${p:-/}; done
 	set -- "$@" "$p"
@@ -71,10 +71,10 @@ const nearest = `for p; do
 done
 `
 
-// dataPlace is a directory that kinstall or its programs write to.
+// dataPlace is a directory that kinstall or a cluster component writes to.
 type dataPlace struct {
 	path string
-	runs bool // programs and containers are started from there
+	runs bool // binaries or containers are executed from it
 }
 
 func dataPlaces(inv *inventory.Inventory, host inventory.Host) []dataPlace {
@@ -94,19 +94,19 @@ func dataPlaces(inv *inventory.Inventory, host inventory.Host) []dataPlace {
 	return places
 }
 
-// tableLine is a line of `df -P`: all, used, available, share in use, and where the
-// file system is mounted. The device before them may hold spaces.
+// tableLine matches a line of `df -P`: total, used, available, percentage used and mount point. The
+// device name before them may contain spaces.
 var tableLine = regexp.MustCompile(`\s([0-9]+)\s+[0-9]+\s+([0-9]+)\s+[0-9]+%\s+(/.*)$`)
 
-// judgePressure reads df's lines about the kubelet's and the runtime's directory, first
-// in KiB, then in inodes.
+// judgePressure reads df's output for the kubelet's and the runtime's directory, first in KiB and
+// then in inodes.
 func judgePressure(p *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	if len(lines) != 4 {
 		return nil
 	}
 	images := runtimeOf(p.Inventory).data
 	var found []Problem
-	said := map[string]bool{} // by where a file system is mounted
+	said := map[string]bool{} // mount points already reported
 	for i, check := range []struct {
 		what, of string
 		least    int
@@ -115,7 +115,7 @@ func judgePressure(p *Plan, host inventory.Host, lines []string, _ fact.Host) []
 	} {
 		match := tableLine.FindStringSubmatch(lines[i])
 		if match == nil {
-			continue // a file system that does not count them
+			continue // the file system does not report this number
 		}
 		all, err := strconv.ParseFloat(match[1], 64)
 		free, freeErr := strconv.ParseFloat(match[2], 64)

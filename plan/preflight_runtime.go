@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// checkRuntime refuses to swap the runtime under a host's containers: those of
-// the old one would be left to nobody.
+// checkRuntime refuses to change the runtime of an installed host, because nothing would manage the
+// old runtime's containers.
 func checkRuntime(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	if !host.RunsContainers() {
 		return nil
@@ -29,12 +29,12 @@ func checkRuntime(inv *inventory.Inventory, host inventory.Host, o Observation) 
 	return checkLibrary(inv, host, o)
 }
 
-// containerdGlibc is the version of the C library that containerd's own releases need:
-// from 2.1 on they are built on Ubuntu 22.04 (https://github.com/containerd/containerd/pull/11685).
+// containerdGlibc is the glibc version that containerd's official releases need. Since 2.1 they are
+// built on Ubuntu 22.04 (https://github.com/containerd/containerd/pull/11685).
 const containerdGlibc = "2.34"
 
-// checkLibrary finds a C library that is too old for containerd's release, which would
-// not start. Who pins the archive's digest may have one that is linked statically.
+// checkLibrary reports a glibc that is too old for the containerd release to start. The check is
+// skipped if the user pins the archive's digest, because that build may be statically linked.
 func checkLibrary(inv *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	version := inv.Runtime.Version
 	major, minor := 0, 0
@@ -50,8 +50,8 @@ func checkLibrary(inv *inventory.Inventory, host inventory.Host, o Observation) 
 		"upgrade it to " + distribution.Choice() + "; or put containerd's static release into a mirror (artifacts.source) and pin it in artifacts.sha256 as \"" + releaseContainerd + "\""}}
 }
 
-// checkDockerSource refuses a second Docker beside the one that a host has: two
-// daemons would share one socket and one place for their data.
+// checkDockerSource refuses to install a second Docker on a host. The two daemons would share one
+// socket and one data directory.
 func checkDockerSource(rt inventory.Runtime, host inventory.Host, o Observation) []Problem {
 	if rt.Version == "" {
 		if problems := checkDockerPackage(rt, host, o); len(problems) > 0 {
@@ -73,8 +73,8 @@ func checkDockerSource(rt inventory.Runtime, host inventory.Host, o Observation)
 	return problems
 }
 
-// checkDockerPackage finds a package of the distribution that is too old for the
-// cri-dockerd that kubelets reach it by, which would find out when it starts.
+// checkDockerPackage reports a Docker package that is too old for cri-dockerd. Otherwise the error
+// would appear only when cri-dockerd starts.
 func checkDockerPackage(rt inventory.Runtime, host inventory.Host, o Observation) []Problem {
 	if !host.IsNode() {
 		return nil
@@ -85,13 +85,13 @@ func checkDockerPackage(rt inventory.Runtime, host inventory.Host, o Observation
 	} else if release, ok := distribution.Of(&o.Facts.Host); ok && rt.Package == "docker.io" {
 		version = release.Docker
 	}
-	// EPOCH:MAJOR.MINOR…: only the major counts.
+	// The format is EPOCH:MAJOR.MINOR…, and only the major version matters.
 	if _, rest, ok := strings.Cut(version, ":"); ok {
 		version = rest
 	}
 	major, needed := 0, 0
 	if _, err := fmt.Sscanf(version, "%d.", &major); err != nil {
-		return nil // not installed and not known, or of another form
+		return nil // the version is unknown or has another format
 	}
 	if _, err := fmt.Sscanf(rt.DockerNeeded(), "%d.", &needed); err != nil || major >= needed {
 		return nil
@@ -100,10 +100,10 @@ func checkDockerPackage(rt inventory.Runtime, host inventory.Host, o Observation
 		"set `version` in the runtime block to take Docker's own release, or a newer `package`"}}
 }
 
-// dockerPackages are those known to have a Docker Engine.
+// dockerPackages returns the known packages that contain Docker Engine.
 func dockerPackages() []string { return []string{"docker-ce", "docker.io"} }
 
-// runtimeQueries ask what only the preflight of runtimes wants to know.
+// runtimeQueries returns the queries that only the runtime preflight checks need.
 func runtimeQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
 	if !onDocker(inv, host) || inv.Runtime.Version == "" {
 		return nil

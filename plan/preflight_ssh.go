@@ -9,26 +9,26 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// SSHLogin is how a host was logged in to, and what its sshd keeps kinstall from, as was tried.
+// SSHLogin describes the login to a host, and the sshd restrictions that kinstall found by testing.
 type SSHLogin struct {
 	Address, User string
-	// Closed are addresses of the host's own that sshd opens no connection to.
+	// Closed are the host's own addresses to which sshd refuses to forward connections.
 	Closed []string
-	// Sessions is how many a connection may have, and SessionsNeeded how many it must; both
-	// are 0 where there are enough.
+	// Sessions is the number of sessions that sshd allows per connection, and SessionsNeeded the
+	// number that kinstall needs. Both are 0 if sshd allows enough.
 	Sessions, SessionsNeeded int
-	// Settings are those of sshd that are to blame, none if that could not be learnt.
+	// Settings are the sshd settings that cause the restrictions. It is empty if they are unknown.
 	Settings []SSHSetting
 }
 
-// SSHSetting is a setting of sshd in force, and where it stands.
+// SSHSetting is an effective sshd setting and the place where it is set.
 type SSHSetting struct {
 	Name, Value string
-	Path        string // "" if no file has it
+	Path        string // "" if no file sets it
 	Line        int
 }
 
-// PortsForwarded are the ports of a host that kinstall reaches through its sshd.
+// PortsForwarded returns the ports of a host that kinstall reaches through SSH forwarding.
 func PortsForwarded(h inventory.Host) []int {
 	var ports []int
 	if h.Has(inventory.RoleEtcd) {
@@ -40,7 +40,7 @@ func PortsForwarded(h inventory.Host) []int {
 	return ports
 }
 
-// checkSSH finds hosts whose sshd forbids what an apply would need minutes later.
+// checkSSH reports sshd restrictions that would otherwise fail an apply minutes after it starts.
 func checkSSH(_ *inventory.Inventory, host inventory.Host, o Observation) []Problem {
 	var problems []Problem
 	add := func(what string, names ...string) {
@@ -77,7 +77,7 @@ func checkSSH(_ *inventory.Inventory, host inventory.Host, o Observation) []Prob
 	return problems
 }
 
-// Forbids reports whether the setting keeps kinstall from its work.
+// Forbids reports whether the setting blocks kinstall. needed is the required number of sessions.
 func (s SSHSetting) Forbids(needed int) bool {
 	value := strings.ToLower(s.Value)
 	switch s.Name {
@@ -94,7 +94,7 @@ func (s SSHSetting) Forbids(needed int) bool {
 	return false
 }
 
-// wanted is the line to have instead.
+// wanted returns the sshd_config line that should replace the setting.
 func (s SSHSetting) wanted(closed []string) string {
 	switch s.Name {
 	case "AllowTcpForwarding":

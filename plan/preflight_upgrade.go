@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// check finds changes of versions that must not be made, and what must be seen to
-// before those that may.
+// check reports version changes that are not allowed, and problems that must be fixed before an
+// allowed upgrade.
 func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	if u == nil {
 		return nil
@@ -23,7 +23,7 @@ func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	skew := checkSkew(p, o)
 	problems = append(problems, skew...)
 	if len(skew) > 0 {
-		return problems // another version has to come first
+		return problems // a different version must be applied first
 	}
 	if u.minor {
 		problems = append(problems, checkLeftOut(p, o)...)
@@ -31,19 +31,19 @@ func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	return slices.Concat(problems, checkRunningKubelets(p, o), checkEtcdQuorum(o), checkUpgradeDisk(p, o))
 }
 
-// setVersion is how an inventory says a version.
+// setVersion formats a version as an inventory attribute, for hints.
 func setVersion(version string) string { return fmt.Sprintf("`version = %q`", version) }
 
-// nextMinor is the minor version that follows a version's.
+// nextMinor returns the minor version that follows the given version.
 func nextMinor(version string) string {
 	major, rest, _ := strings.Cut(inventory.MinorOf(version), ".")
-	n, _ := strconv.Atoi(rest) // a number: it has the form of a release
+	n, _ := strconv.Atoi(rest) // a release version always has a numeric minor
 	return fmt.Sprintf("%s.%d", major, n+1)
 }
 
-// checkSkew holds the versions found to those that the API servers will have.
-// All else may be older by what its program says, and nothing newer; so that
-// each step of the upgrade keeps Kubernetes' own policy.
+// checkSkew compares the observed versions with the API servers' target version. No component may
+// be newer, and each may be older only by its allowed skew. Every step of the upgrade then
+// satisfies the Kubernetes version skew policy.
 func checkSkew(p *Plan, o Observed) []Problem {
 	target := p.Inventory.Cluster.Version
 	minor := inventory.MinorOf(target)
@@ -53,7 +53,7 @@ func checkSkew(p *Plan, o Observed) []Problem {
 		return []Problem{{oldest.place(), fmt.Sprintf("%s, and %s: they may be one minor version apart, not more", oldest.state(serverProgram()), newest.state(serverProgram())),
 			fmt.Sprintf("set %s in the cluster block, and take away the older manifest on %s; the next apply installs it anew:\nmv %s /root/", setVersion(newest.version), oldest.hosts(), manifestPath(apiServerPod))}}
 	}
-	oldest := target // of the API servers' versions
+	oldest := target // the oldest API server version
 	if len(servers) > 0 {
 		oldest = servers[0].version
 	}
@@ -83,7 +83,7 @@ func checkSkew(p *Plan, o Observed) []Problem {
 	return problems
 }
 
-// passThrough says how to go over a minor in between.
+// passThrough returns a hint on upgrading through an intermediate minor version.
 func passThrough(minor, target string) string {
 	patch := inventory.PatchOf(minor)
 	if patch == "" {
@@ -92,8 +92,8 @@ func passThrough(minor, target string) string {
 	return fmt.Sprintf("go to %s first: set %s in the cluster block (or another patch of %s) and apply, then set it to %q again", minor, setVersion(patch), minor, target)
 }
 
-// checkLeftOut refuses a new minor version where an API server stays behind: what
-// is changed on other hosts would be newer than it.
+// checkLeftOut refuses a minor upgrade that would leave an API server behind, because components on
+// other hosts would become newer than that server.
 func checkLeftOut(p *Plan, o Observed) []Problem {
 	target := p.Inventory.Cluster.Version
 	var left, silent []string
@@ -119,8 +119,8 @@ func checkLeftOut(p *Plan, o Observed) []Problem {
 	return problems
 }
 
-// checkRunningKubelets finds masters whose kubelet does not run, which has to
-// run the API server's new version before it is changed itself.
+// checkRunningKubelets reports control-plane nodes whose kubelet is not running. The kubelet must
+// start the new API server before it is upgraded itself.
 func checkRunningKubelets(p *Plan, o Observed) []Problem {
 	target := p.Inventory.Cluster.Version
 	var problems []Problem
@@ -137,7 +137,7 @@ func checkRunningKubelets(p *Plan, o Observed) []Problem {
 	return problems
 }
 
-// checkEtcdVersions finds ways that etcd does not go
+// checkEtcdVersions reports upgrade paths that etcd does not support
 // (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/).
 func checkEtcdVersions(p *Plan, o Observed) []Problem {
 	target := p.Inventory.Etcd.Version
@@ -161,27 +161,25 @@ func checkEtcdVersions(p *Plan, o Observed) []Problem {
 	return problems
 }
 
-// checkEtcdQuorum finds an etcd that could not serve a new API server.
+// checkEtcdQuorum reports an etcd without a quorum, which could not serve an upgraded API server.
 func checkEtcdQuorum(o Observed) []Problem {
 	members, err := o.Cluster.EtcdMembers()
 	if err != nil || members.Quorum {
-		return nil // where etcd does not answer, a gate waits for it before the API servers
+		return nil // if etcd does not answer, a gate waits for it before the API servers change
 	}
 	return []Problem{{Cluster, "etcd has no leader that a majority follows", "heal etcd before an upgrade: look at its members' logs\njournalctl -u " + etcdUnit}}
 }
 
-// upgradeNeeds is what the new binaries and images take, with room for those
-// that they replace.
+// upgradeNeeds is the disk space for the new binaries and images while the old ones are kept.
 const upgradeNeeds = 1 << 30
 
-// checkUpgradeDisk finds hosts without room for another version beside the one
-// that is kept.
+// checkUpgradeDisk reports hosts without enough disk space for the new version beside the old one.
 func checkUpgradeDisk(p *Plan, o Observed) []Problem {
 	var problems []Problem
 	for _, name := range p.Hosts() {
 		facts, ok := o.Learnt(name)
 		if !ok || len(facts.Host.State.Resources) == 0 {
-			continue // checkDisk sees to bare hosts
+			continue // checkDisk covers hosts that are not installed yet
 		}
 		for _, path := range []string{"/", "/var/lib"} {
 			if free, known := facts.Host.DiskFree[path]; known && free < upgradeNeeds {

@@ -9,10 +9,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// setting is a name and a value, as templates range over them.
+// setting is a name and a value, for templates to range over.
 type setting struct{ Name, Value string }
 
-// settings merges tables of settings, later ones winning, sorted by name.
+// settings merges maps of settings and sorts the result by name. Later maps take precedence.
 func settings(tables ...map[string]string) []setting {
 	merged := map[string]string{}
 	for _, table := range tables {
@@ -28,24 +28,23 @@ func settings(tables ...map[string]string) []setting {
 const (
 	// sysctlFile sets kernel parameters at boot.
 	sysctlFile = "/etc/sysctl.d/99-kinstall.conf"
-	// sysctlMinimumFile raises limits at boot. It is read before other files,
-	// so that one that asks for more wins.
+	// sysctlMinimumFile raises limits at boot. It is read before other files, so that a file with a
+	// higher limit overrides it.
 	sysctlMinimumFile = "/etc/sysctl.d/05-kinstall.conf"
 )
 
-// prepare adds what a host's system must have before anything is installed on
-// it: its name, names for the others, kernel settings, packages, directories.
-// A host gets what its roles need and nothing more.
+// prepare adds a host's prerequisites: its hostname, /etc/hosts entries, kernel settings, packages
+// and directories. A host gets only those that its roles need.
 func (c *compiler) prepare(h inventory.Host) {
 	inv := c.inventory
 	if inv.Preparation.SetHostname {
 		c.add(h.Name, resource.Hostname{Name: h.MachineName()})
 	}
 	if inv.Preparation.Swap == "off" && (h.IsNode() || h.Has(inventory.RoleEtcd)) {
-		// It stays off whatever would start it.
+		// The drop-in keeps swap off, whatever tries to activate it.
 		c.add(h.Name, resource.SwapOff{}, step(h.Name, c.file(h.Name, resource.SwapDropIn, nil)))
 	}
-	var tools []StepID // modprobe and sysctl among them
+	var tools []StepID // packages, including those with modprobe and sysctl
 	if h.RunsContainers() {
 		tools = c.packages(h.Name, c.hostPackages(h)...)
 	}
@@ -63,7 +62,7 @@ func (c *compiler) prepare(h inventory.Host) {
 	for _, s := range sysctls {
 		live = append(live, c.add(h.Name, s, tools, loaded))
 	}
-	// At boot they are set again when they were seen to cut nobody off.
+	// Write the boot configuration only after the live values have proved not to cut off the host.
 	for _, file := range []struct {
 		path    string
 		atLeast bool
@@ -79,9 +78,9 @@ func (c *compiler) prepare(h inventory.Host) {
 			c.directory(h.Name, d.path, d.mode)
 		}
 	}
-	// The copy is written first: were the two different, the host would put the old names
-	// back. Every program of the cluster waits for them, and so for what keeps the host's
-	// proxies from it.
+	// Write the copy first: if it differed from /etc/hosts, the repair timer would restore the old
+	// names. Every cluster component waits for the /etc/hosts block, and therefore also for the
+	// drop-ins that disable the host's proxies.
 	c.add(h.Name, c.names, step(h.Name, c.shared(h.Name, c.namesCopy)), c.directly(h))
 	c.firewalld(h)
 	c.repair(h)
@@ -93,8 +92,8 @@ func (c *compiler) prepare(h inventory.Host) {
 	}
 }
 
-// hostsBlock is the block of /etc/hosts by which every host finds every other one,
-// and the API server's endpoint, without a name server.
+// hostsBlock returns the /etc/hosts block with which every host resolves the other hosts and the
+// API endpoint without a DNS server.
 func (c *compiler) hostsBlock() resource.Block {
 	content := c.templates.Render("etc/hosts", map[string]any{"Lines": c.hostLines()})
 	return resource.Block{Path: "/etc/hosts", Name: "hosts", Content: string(content)}.WithDigests()
@@ -102,14 +101,14 @@ func (c *compiler) hostsBlock() resource.Block {
 
 type hostLine struct{ Address, Name string }
 
-// hostLines are the names of all hosts and of the endpoint, sorted by name.
+// hostLines returns the entries for all hosts and the endpoint, sorted by name.
 func (c *compiler) hostLines() []hostLine {
 	var lines []hostLine
 	endpoint := c.inventory.Cluster.Endpoint
 	_, isHost := c.inventory.Host(endpoint.Host)
 	for _, h := range c.inventory.Hosts {
 		lines = append(lines, hostLine{h.Address.String(), h.Name})
-		if h.Hostname != "" && !strings.EqualFold(h.Hostname, h.Name) { // sudo looks for the machine's own
+		if h.Hostname != "" && !strings.EqualFold(h.Hostname, h.Name) { // sudo resolves the machine's own hostname
 			lines = append(lines, hostLine{h.Address.String(), h.Hostname})
 		}
 	}
@@ -120,8 +119,7 @@ func (c *compiler) hostLines() []hostLine {
 	return lines
 }
 
-// modules of the kernel: what containers' filesystems and bridges need, and
-// what kube-proxy's mode does.
+// modules returns the kernel modules for container file systems, bridges and kube-proxy's mode.
 func (c *compiler) modules(h inventory.Host) []string {
 	if !h.RunsContainers() {
 		return nil
@@ -134,23 +132,23 @@ func (c *compiler) modules(h inventory.Host) []string {
 	return modules
 }
 
-// nodeMinimums are limits of the kernel that a host with containers soon meets,
-// counted over all programs of a user, root's among them.
+// nodeMinimums raises kernel limits that a container host quickly reaches. The limits count all
+// processes of a user, including root.
 //
-// The kernel's own 128 inotify instances are used up by kubelet, containerd, its
-// shims, systemd and a few dozen containers that watch their configuration;
-// what comes then fails with "too many open files", kubelets start no static pod,
-// and nothing else says why. 8192 is what kops and the images of EKS and GKE set.
-// The kernel derives its limit of watches from the memory, 1048576 at most:
-// asking for less would lower it at boot on a large machine. A watch takes memory
-// only once it is used.
+// The kubelet, containerd, its shims, systemd and a few dozen containers that watch their
+// configuration use up the default of 128 inotify instances. Further processes then fail with "too
+// many open files", and the kubelet starts no static pods, with no other explanation. kops and the
+// EKS and GKE images also set 8192.
+//
+// The kernel derives its limit on watches from the memory size, up to 1048576. A smaller value
+// would lower that limit at boot on a large machine. A watch uses memory only when it exists.
 var nodeMinimums = map[string]string{
 	"fs.inotify.max_user_instances": "8192",
 	"fs.inotify.max_user_watches":   "1048576",
 }
 
-// sysctls are what containers need of the kernel and the inventory's additions,
-// which can't say otherwise.
+// sysctls returns the kernel parameters that containers need and those that the inventory adds. The
+// inventory can't contradict the required ones.
 func (c *compiler) sysctls(h inventory.Host) []resource.Sysctl {
 	var node, minimums map[string]string
 	if h.RunsContainers() {
@@ -188,8 +186,8 @@ func (c *compiler) sysctlSteps(h inventory.Host) []StepID {
 	return steps
 }
 
-// hostPackages are those of a host that runs containers; without a kubelet it
-// needs what kinstall itself calls.
+// hostPackages returns the packages of a host that runs containers. A host without a kubelet needs
+// only the tools that kinstall itself calls.
 func (c *compiler) hostPackages(h inventory.Host) []string {
 	if h.IsNode() {
 		return c.nodePackages()
@@ -197,8 +195,8 @@ func (c *compiler) hostPackages(h inventory.Host) []string {
 	return []string{"iproute2", "iptables", pingPackage, "kmod", "procps"}
 }
 
-// nodePackages are the programs kubelet, kube-proxy, CNI plugins and kinstall
-// itself call on a node.
+// nodePackages returns the packages whose tools the kubelet, kube-proxy, CNI plugins and kinstall
+// call on a node.
 func (c *compiler) nodePackages() []string {
 	packages := []string{"conntrack", "ethtool", "iproute2", "iptables", pingPackage, "kmod", "procps", "socat"}
 	switch c.inventory.KubeProxy.Mode {
@@ -210,18 +208,18 @@ func (c *compiler) nodePackages() []string {
 	return packages
 }
 
-// condition tells the hosts a row of a table is about.
+// condition selects the hosts that a table row applies to.
 type condition func(*inventory.Inventory, inventory.Host) bool
 
-// directory is a row of directories.
+// directory is a row of the table that directories returns.
 type directory struct {
 	path string
 	mode uint32
 	on   condition
 }
 
-// directories that programs share or that do not make themselves, parents
-// first. They are made before any program could make them with another mode.
+// directories lists the directories that components share or don't create themselves, parents
+// first. kinstall creates them before any component could create them with another mode.
 func directories() []directory {
 	return []directory{
 		{"/etc/kubernetes", 0o755, hasPKI},
@@ -251,12 +249,12 @@ func onEtcd(_ *inventory.Inventory, h inventory.Host) bool    { return h.Has(inv
 func onMasters(_ *inventory.Inventory, h inventory.Host) bool { return h.Has(inventory.RoleMaster) }
 func onNodes(_ *inventory.Inventory, h inventory.Host) bool   { return h.IsNode() }
 
-// onPlannedNodes are nodes whose certificates kinstall renews.
+// onPlannedNodes matches nodes whose kubelet client certificate kinstall renews.
 func onPlannedNodes(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.IsNode() && inv.Kubelet.Certificates == inventory.CertificatesPlanned
 }
 
-// onPlannedServing are nodes whose certificates for serving kinstall renews.
+// onPlannedServing matches nodes whose kubelet serving certificate kinstall renews.
 func onPlannedServing(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.IsNode() && inv.Kubelet.ServingCertificates == inventory.CertificatesPlanned
 }
@@ -271,19 +269,18 @@ func onDocker(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Runtime.Kind == inventory.RuntimeDocker
 }
 
-// onDockerAlone are hosts where Docker's users log in to registries.
+// onDockerAlone matches Docker hosts without a kubelet that need registry credentials.
 func onDockerAlone(inv *inventory.Inventory, h inventory.Host) bool {
 	return onDocker(inv, h) && !h.IsNode() &&
 		slices.ContainsFunc(h.Runtime.Registries, func(r *inventory.Registry) bool { return r.PasswordFile != "" })
 }
 
-// onCNI are hosts whose containers get their network from CNI plugins: all but
-// those where Docker gives it.
+// onCNI matches hosts whose containers get their network from CNI plugins and not from Docker.
 func onCNI(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.IsNode() || onContainerd(inv, h)
 }
 
-// onBridged are hosts whose containers have a subnet of the pod network.
+// onBridged matches hosts whose containers have a subnet of the pod network.
 func onBridged(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Bridged()
 }

@@ -11,41 +11,41 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// ChecksumFormat says how a checksum file names a digest.
+// ChecksumFormat is the format of a checksum file.
 type ChecksumFormat string
 
-// The formats official checksum files have.
+// The formats of official checksum files.
 const (
-	// ChecksumBare is nothing but the hex digest.
+	// ChecksumBare is only the hex digest.
 	ChecksumBare ChecksumFormat = "bare"
 	// ChecksumList is lines of "HEX  FILE", as sha256sum prints them; FILE is
 	// the last part of the release's location.
 	ChecksumList ChecksumFormat = "list"
 )
 
-// Checksum is the official file that tells a release's SHA-256.
+// Checksum is the official file that lists a release's SHA-256.
 type Checksum struct {
-	Location string // HOST/PATH; "" if there is none, and GitHub's own list has to do
+	Location string // HOST/PATH; "" if there is none, and GitHub's own digest list is used
 	Format   ChecksumFormat
 }
 
-// Release is one file kinstall takes from a source: software or an image archive.
+// Release is one file that kinstall downloads: software or an image archive.
 type Release struct {
 	Name string // "etcd", "image/pause"
-	// Architecture is that of the hosts it is for; "" for an archive of the user's.
+	// Architecture is the CPU architecture, or "" for a user's archive.
 	Architecture string
 	Version      string // without v
-	Location     string // HOST/PATH of the official download, also its path in a mirror; or an absolute path here
+	Location     string // HOST/PATH of the official download and in a mirror, or an absolute local path
 	Checksum     Checksum
-	Members      []resource.Member // of software: what is installed of it
-	// Image is the reference an image archive is imported under. An image
-	// without an official archive (Registry is true) lies at Location in a
-	// mirror only; otherwise it is pulled from its registry.
+	Members      []resource.Member // for software: the files to install
+	// Image is the reference under which an image archive is imported. Registry is true if the
+	// image has no official archive. Such an image is at Location only in a mirror; without a
+	// mirror it is pulled from its registry.
 	Image    string
 	Registry bool
 }
 
-// PinName is what artifacts.sha256 calls it: "etcd", "etcd-arm64".
+// PinName returns the release's key in artifacts.sha256, such as "etcd" or "etcd-arm64".
 func (r Release) PinName() string {
 	if r.Architecture == "" || r.Architecture == inventory.ArchitectureAMD64 {
 		return r.Name
@@ -53,12 +53,11 @@ func (r Release) PinName() string {
 	return r.Name + "-" + r.Architecture
 }
 
-// IsImage tells an image archive from software.
+// IsImage reports whether the release is an image archive and not software.
 func (r Release) IsImage() bool { return r.Image != "" }
 
-// Pinned tells whether the lock file keeps the release's digest. An archive on
-// the operator's own disk is the operator's to change: its digest is learnt
-// anew each time.
+// Pinned reports whether the lock file stores the release's digest. It does not for a local
+// archive: the user may change that file, so its digest is computed on every run.
 func (r Release) Pinned() bool { return !path.IsAbs(r.Location) }
 
 // The names of releases.
@@ -81,9 +80,9 @@ const (
 	releaseKubeRouter        = "image/kube-router"
 )
 
-// Releases returns every artifact and image archive an inventory needs, in a
-// fixed order. Where each lies is what its project publishes:
-// https://kubernetes.io/releases/download/ and the release pages on GitHub.
+// Releases returns every artifact and image archive that an inventory needs, in a fixed order. The
+// locations are those that the projects publish: https://kubernetes.io/releases/download/ and the
+// release pages on GitHub.
 func Releases(inv *inventory.Inventory) []Release {
 	var releases []Release
 	for _, architecture := range []string{inventory.ArchitectureAMD64, inventory.ArchitectureARM64} {
@@ -97,7 +96,7 @@ func Releases(inv *inventory.Inventory) []Release {
 	return append(releases, ownImages(inv)...)
 }
 
-// releasesFor are those of hosts of one architecture.
+// releasesFor returns the releases for hosts of one architecture.
 func releasesFor(inv *inventory.Inventory, architecture string) []Release {
 	kubernetes := "dl.k8s.io/release/v" + inv.Cluster.Version + "/bin/linux/" + architecture + "/"
 	binary := func(name string) Release {
@@ -167,7 +166,7 @@ func releasesFor(inv *inventory.Inventory, architecture string) []Release {
 	return releases
 }
 
-// runtimeReleases are those of the runtime; Docker itself may be a package.
+// runtimeReleases returns the container runtime's releases. Docker may come from a package instead.
 func runtimeReleases(inv *inventory.Inventory, architecture string) []Release {
 	rt := inv.Runtime
 	var releases []Release
@@ -217,8 +216,7 @@ func runtimeReleases(inv *inventory.Inventory, architecture string) []Release {
 	return releases
 }
 
-// ownImages are the archives the user names: their locations are absolute
-// paths of the operator's machine.
+// ownImages returns the user's image archives. Their locations are absolute local paths.
 func ownImages(inv *inventory.Inventory) []Release {
 	var releases []Release
 	if len(inv.Artifacts.Images) == 0 || len(inv.ContainerHosts()) == 0 {
@@ -230,7 +228,7 @@ func ownImages(inv *inventory.Inventory) []Release {
 	return releases
 }
 
-// addonImages are those that add-ons want on nodes.
+// addonImages returns the images that add-ons need on nodes.
 func addonImages(inv *inventory.Inventory) []string {
 	var all []string
 	for _, a := range inv.Addons {
@@ -240,7 +238,7 @@ func addonImages(inv *inventory.Inventory) []string {
 	return slices.Compact(all)
 }
 
-// github is where a project's files of one version lie.
+// github returns the download location of a project's release on GitHub.
 func github(project, version string) string {
 	return fmt.Sprintf("github.com/%s/releases/download/v%s/", project, version)
 }
@@ -253,8 +251,8 @@ func members(from, to string, names ...string) []resource.Member {
 	return all
 }
 
-// pulled is an image without an official archive: in a mirror REPOSITORY/TAG.tar, or
-// REPOSITORY/TAG-arm64.tar.
+// pulled returns the release of an image without an official archive. Its path in a mirror is
+// REPOSITORY/TAG.tar or REPOSITORY/TAG-arm64.tar.
 func pulled(name, architecture, reference string) Release {
 	repository, version := reference, "latest"
 	if named, digest, ok := strings.Cut(reference, "@"); ok {

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// namesFile has the block of /etc/hosts, for when somebody else writes that file anew.
+	// namesFile holds a copy of kinstall's /etc/hosts block, in case another program overwrites
+	// /etc/hosts.
 	namesFile = "/etc/kinstall/hosts"
 
 	repairScript  = "/usr/local/lib/kinstall/repair.sh"
@@ -17,24 +18,24 @@ const (
 	repairTimer   = "kinstall-repair.timer"
 )
 
-// copyOf is the file that a host sets the names from again.
+// copyOf returns the file from which a host restores its /etc/hosts block.
 func copyOf(names resource.Block) resource.File {
 	begin, end := names.Markers()
 	return newFile(namesFile, []byte(begin+"\n"+names.Content+end+"\n"))
 }
 
-// repair has a host set again what others take away of its names, routes and firewall
-// rules: cloud-init writes /etc/hosts at each boot, systemd-networkd removes routes
-// that are not its own, and whoever reloads a firewall flushes the rules of all.
+// repair adds a timer that restores the /etc/hosts entries, routes and firewall rules that other
+// programs remove. cloud-init rewrites /etc/hosts at each boot, systemd-networkd removes foreign
+// routes, and a firewall reload flushes all rules.
 func (c *compiler) repair(h inventory.Host) {
 	script := c.script(h.Name, repairScript, nil)
 	inputs := []resource.Input{c.unitFile(h.Name, repairService, nil), c.unitFile(h.Name, repairTimer, nil)}
 	c.add(h.Name, resource.Unit{Name: repairTimer, Inputs: inputs}, inputSteps(h.Name, inputs), step(h.Name, script), step(h.Name, c.names))
 }
 
-// leaveAlone tells the programs that manage a host's network to keep their hands off
-// that of the pods. They read it when they start the next time, which is when they
-// would do harm. A host that has neither of them is not changed by the files.
+// leaveAlone configures systemd-networkd and NetworkManager not to manage the pod network. They
+// read the files at their next start, which is also when they would interfere. The files have no
+// effect on a host without these programs.
 func (c *compiler) leaveAlone(h inventory.Host) {
 	c.file(h.Name, "/etc/systemd/networkd.conf.d/kinstall.conf", nil)
 	names := podInterfaces(c.inventory, h)
@@ -45,8 +46,8 @@ func (c *compiler) leaveAlone(h inventory.Host) {
 	c.file(h.Name, "/etc/NetworkManager/conf.d/kinstall.conf", map[string]any{"Interfaces": "interface-name:" + strings.Join(names, ";interface-name:")})
 }
 
-// podInterfaces are the names, or patterns of them, of the interfaces that kinstall,
-// CNI plugins and the network's program make on a host.
+// podInterfaces returns the names, or name patterns, of the interfaces that kinstall, CNI plugins
+// and the network's daemon create on a host.
 func podInterfaces(inv *inventory.Inventory, h inventory.Host) []string {
 	if !onBridged(inv, h) {
 		return nil

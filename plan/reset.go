@@ -10,23 +10,24 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// reset says that hosts which leave are to be as they were before kinstall.
+// reset specifies that removed hosts return to their state before kinstall.
 type reset struct {
 	resource.Reset
-	hosts []inventory.Host // that leave although they may not be remembered
-	all   bool             // the cluster goes: nobody stays who would have to know
+	hosts []inventory.Host // hosts to remove, even if they are not recorded
+	all   bool             // the whole cluster is uninstalled, so no remaining host needs an update
 }
 
-// Reset returns the plan with hosts that are as before kinstall when they have left: those
-// that left the inventory, and the given ones, which the plan's inventory lacks as well.
+// Reset returns a plan that also restores removed hosts to their state before kinstall. It applies
+// to the hosts that were removed from the inventory and to the given hosts, which the plan's
+// inventory must not list either.
 func (p *Plan) Reset(hosts []inventory.Host, how resource.Reset) *Plan {
 	other := p.another()
 	other.reset = &reset{Reset: how, hosts: hosts}
 	return other
 }
 
-// Dismantle returns the plan by which a whole cluster goes, and all hosts are as before
-// kinstall. It asks nothing but the hosts, each by itself: the cluster may be dead.
+// Dismantle returns a plan that uninstalls a whole cluster and restores all hosts to their state
+// before kinstall. It queries only the hosts, each independently, because the cluster may be down.
 func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 	p := &Plan{Inventory: inv, reset: &reset{Reset: how, all: true}}
 	for _, h := range inv.Hosts {
@@ -35,11 +36,11 @@ func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 	return p
 }
 
-// Dismantles reports whether the whole cluster goes.
+// Dismantles reports whether the plan uninstalls the whole cluster.
 func (p *Plan) Dismantles() bool { return p.reset != nil && p.reset.all }
 
-// named adds the hosts that leave because they were named, and how they are reached, to
-// those that control plane hosts remember.
+// named adds the explicitly named hosts, with their SSH settings, to the removals that follow from
+// the control-plane nodes' records.
 func (r *reset) named(leaving []Departure) []Departure {
 	if r == nil {
 		return leaving
@@ -58,9 +59,8 @@ func (r *reset) named(leaving []Departure) []Departure {
 	return leaving
 }
 
-// restoreOriginals adds the last step on a host that leaves: what was there before
-// kinstall comes back after all else has gone. It returns nothing where there is nothing
-// to do.
+// restoreOriginals adds the last step on a host that is reset, which restores the original files
+// and settings after everything else is removed. It returns nil if there is nothing to restore.
 func (d *Delta) restoreOriginals(o order, host string, facts fact.Set, after []StepID) []StepID {
 	if d.Plan.reset == nil {
 		return nil
@@ -76,14 +76,14 @@ func (d *Delta) restoreOriginals(o order, host string, facts fact.Set, after []S
 	return []StepID{d.add(o, host, d.Plan.reset.Reset, change, after)}
 }
 
-// broughtRuntime reports whether the runtime of a host came with kinstall, and with it all
-// containers and images.
+// broughtRuntime reports whether kinstall installed a host's runtime, so that all its containers
+// and images may be removed.
 func broughtRuntime(facts fact.Set, runtime runtimeKind) bool {
 	list, err := facts.File(fact.OriginalsPath)
 	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.data && o.Absent() })
 }
 
-// dismantle compares what each host has with nothing.
+// dismantle returns the delta that removes every recorded resource from every host.
 func (p *Plan) dismantle(observed Observed) *Delta {
 	delta := &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed)}
 	o := order{}
@@ -115,7 +115,7 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 	return delta
 }
 
-// add adds a step to the delta's items, after others.
+// add appends a step that waits for the steps in after, and returns its ID.
 func (d *Delta) add(o order, host string, r resource.Resource, change resource.Change, after []StepID) StepID {
 	step := &Step{Host: host, Resource: r}
 	d.Items = append(d.Items, Item{step, &change})

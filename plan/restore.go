@@ -22,28 +22,28 @@ func (p *Plan) Restore(s resource.Snapshot) *Plan {
 	return other
 }
 
-// RevisionBump is how far, at least, the revisions of a restored etcd are ahead of all that
-// clients may have seen: they must never meet one again with other content. It is what
-// etcd's own guide takes, and more than a week of 1500 writes a second.
+// RevisionBump is the minimum distance between a restored etcd's revision and any revision that
+// clients may have seen. Clients must never see the same revision with different content. etcd's
+// own guide uses this value, which covers more than a week at 1500 writes a second.
 const RevisionBump = 1_000_000_000
 
-// mostBumps is how often, at most, an interrupted restoration has bumped revisions: a
-// cluster that was restored every day for years is below it.
+// mostBumps limits the search for the number of bumps that an interrupted restore used. A cluster
+// that is restored daily for years stays below it.
 const mostBumps = 2000
 
-// restoration computes what each member begins with, in inventory order. Its cluster is
-// another one than any that hosts have data of: what is left of that can't take part in
-// it. The token tells them apart. It follows from the snapshot, its bump, and from what the
-// hosts had before, so that a restoration which was interrupted finds the members that have
-// the data already, and gives the others the same.
+// restoration computes each member's restore, in inventory order. A new cluster token gives the
+// restored cluster an ID that differs from any data on the hosts, so leftover members can't join
+// it. The token is derived from the snapshot, the bump and the hosts' previous cluster ID. An
+// interrupted restore can therefore recognize the members that are already restored, and give the
+// others the same token.
 func (p *Plan) restoration(observed Observed) []resource.EtcdRestore {
 	inv := p.Inventory
 	seed := resource.EtcdSnapshot{Snapshot: *p.restores, Members: map[string][]string{}, Directory: inv.Etcd.DataDir, Owner: hardening.EtcdUser, Log: logDirectory(inv)}
-	var had []uint64 // 0 for a host without data
+	var had []uint64 // each member's current cluster ID, or 0 without data
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		seed.Members[h.Name] = []string{peerURL(*h)}
 		facts, _ := observed.Learnt(h.Name)
-		data, _ := facts.EtcdData(seed.Log) // one that can't be asked is a problem of its own
+		data, _ := facts.EtcdData(seed.Log) // an unreachable member is reported separately
 		had = append(had, data.ClusterID)
 	}
 	after := func(cluster uint64, bumps int64) resource.EtcdSnapshot {
@@ -59,7 +59,7 @@ func (p *Plan) restoration(observed Observed) []resource.EtcdRestore {
 	begins := after(slices.Max(had), 1+(max(seen-seed.Snapshot.Revision, 0)+RevisionBump-1)/RevisionBump)
 	for _, cluster := range had {
 		for bumps := range int64(mostBumps) {
-			if next := after(cluster, bumps+1); slices.Contains(had, next.ClusterID()) { // some have the data already
+			if next := after(cluster, bumps+1); slices.Contains(had, next.ClusterID()) { // some members are already restored with this token
 				begins = next
 			}
 		}
@@ -73,8 +73,8 @@ func (p *Plan) restoration(observed Observed) []resource.EtcdRestore {
 	return members
 }
 
-// beforeRestoration is what holds when the members begin: etcd is stopped, and what the
-// cluster has now says nothing of what it will have.
+// beforeRestoration returns the observed state as it will be when the restore starts: etcd is
+// stopped, and the cluster's current objects are discarded.
 func beforeRestoration(observed Observed, members []resource.EtcdRestore) Observed {
 	hosts := maps.Clone(observed.Hosts)
 	for _, m := range members {
@@ -103,8 +103,8 @@ func (d *Delta) checkRestoration() []Problem {
 	return problems
 }
 
-// restore returns the steps by which the members begin with the snapshot: none stops
-// before all have the data ready, and none starts before all have stopped.
+// restore returns the steps that restore the snapshot on all members. No member stops before all
+// have the data ready, and none starts before all have stopped.
 func (d *Delta) restore(o order) []Item {
 	if len(d.restoration) == 0 {
 		return nil
@@ -123,7 +123,7 @@ func (d *Delta) restore(o order) []Item {
 	units := map[string]*Item{}
 	for i := range d.Items {
 		if item := &d.Items[i]; item.Step.Resource.ID() == EtcdUnit {
-			item.Step.Rollout = nil // they start together, as for the first time
+			item.Step.Rollout = nil // the members start together, as in a first installation
 			units[item.Step.Host] = item
 		}
 	}
@@ -140,7 +140,7 @@ func (d *Delta) restore(o order) []Item {
 	for _, m := range d.restoration {
 		if unit := units[m.Name]; unit != nil {
 			o.wait(unit.Step.ID(), stopped...)
-			if unit.Change.Changes() { // whatever it does now, it is stopped then
+			if unit.Change.Changes() { // the restore stops the unit, whatever its state is now
 				unit.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "starts with the backup's data"}}
 			}
 		}
@@ -154,34 +154,33 @@ func (d *Delta) restore(o order) []Item {
 	return slices.Concat(items, d.lostNodes(), d.restartWorkloads(o))
 }
 
-// crashLoop is how long a program has to run before its kubelet starts the next one at once
-// again, and does not count how often it ended before.
+// crashLoop is how long a container must run before the kubelet resets its restart backoff.
 const crashLoop = 10 * time.Minute
 
-// restartControlPlane has the control plane begin with what etcd has now. Since all earlier
-// revisions are marked as compacted, every client lists anew by itself. But a restored object
-// has the version that it had at the snapshot, and some programs keep the highest one that
-// they have seen: API servers of quotas (quotaAccessor.checkCache in Kubernetes' source),
-// controller managers of volumes and claims (storeObjectUpdate), schedulers of these
-// (AssumeCache). Kubelets and kube-proxies compare none.
+// restartControlPlane restarts the control plane so that it drops its cached objects. All earlier
+// revisions are marked as compacted, so every client relists by itself. But a restored object has
+// its old resourceVersion, and some components keep the highest version that they have seen: API
+// servers for quotas (quotaAccessor.checkCache in the Kubernetes source), controller managers for
+// volumes and claims (storeObjectUpdate), and schedulers for the same objects (AssumeCache).
+// Kubelets and kube-proxy compare no versions.
 func (d *Delta) restartControlPlane(served bool) {
 	for _, item := range d.Items {
 		pod, ok := item.Step.Resource.(resource.StaticPod)
 		if !ok || item.Change.Action != resource.NoOp {
-			continue // it starts anew in any case
+			continue // the pod restarts anyway
 		}
 		found, err := d.Observed.Facts(item.Step.Host).Pod(pod.Name)
 		if err != nil || !found.Running || !served && found.Attempt > 0 && found.Age < crashLoop {
-			continue // one that ends again and again for lack of etcd has nothing in memory
+			continue // a pod that crash-loops without etcd has nothing cached
 		}
 		item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(found.PID)
 		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: it has newer versions of objects in memory than etcd will have, and would go by them"}}
 	}
 }
 
-// lostNodes removes the nodes of hosts that the inventory lacks. Kubernetes would take them
-// for machines that come back, and start their pods elsewhere after minutes only: those of
-// the name service, perhaps.
+// lostNodes deletes the Node objects of hosts that the inventory no longer lists. Otherwise
+// Kubernetes would wait minutes for those machines before it reschedules their pods, which may
+// include CoreDNS.
 func (d *Delta) lostNodes() []Item {
 	serves := d.apiServerGates()
 	var gone []string

@@ -171,8 +171,8 @@ func (p *Plan) backupRisks() []Problem {
 	return risks
 }
 
-// restartWorkloads returns the step that restarts pods which start with the backup's CA
-// bundle, before the controller manager has published the current one.
+// restartWorkloads returns the step that restarts workloads. Their pods would otherwise keep the
+// backup's CA bundle, which they mount before the controller manager publishes the current one.
 func (d *Delta) restartWorkloads(o order) []Item {
 	if !d.Plan.backupLacksCA() {
 		return nil

@@ -11,38 +11,38 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// Rollout says, as plain data, how a step that changes what serves is carried
-// out on a living cluster: one member of its group after the other. The
-// decisions that follow from it are those of package rollout.
+// Rollout describes, as plain data, the rolling update of a service on a running cluster. The
+// members of a group change one after another. Package rollout makes the decisions.
 type Rollout struct {
 	Group string // one of the constants below
-	// Before must hold before a member that serves is touched: the others can
-	// do without it.
+	// Before must pass before a running member is changed. It shows that the other members can take
+	// over.
 	Before []resource.Gate
-	// After must hold before the change counts as done, and still after a
-	// settling time; else the member gets its previous bytes back.
+	// After must pass, and still pass after a settling time, before the change counts as done.
+	// Otherwise the member's files are rolled back.
 	After []resource.Check
-	// Drains are the load balancers that are told to send the member no new clients
-	// during its turn: a server that has begun to listen may not yet know who may do what.
+	// Drains are the load balancers that must send the member no new connections during its update.
+	// An API server that has just started listening may not have loaded its authorization rules
+	// yet.
 	Drains []Drain
-	// Evacuate is the node that is cordoned and drained before the member is
-	// changed, and takes pods again when it was seen to work, or was rolled back;
-	// "" for none. The plan asks for the pods on it (fact.Query.Pods) where it is to
-	// say how many there are.
+	// Evacuate is the node to cordon and drain before the member changes, or "". The node is
+	// uncordoned after the member passes its health check or is rolled back. The plan queries the
+	// node's pods (fact.Query.Pods) if it has to show their number.
 	Evacuate string
 	// Timeout limits the wait for After; 0 for the default.
 	Timeout time.Duration
 }
 
-// Drain is a balancer's configuration, and what it is while a member has its turn.
+// Drain holds a balancer's normal configuration and the one without the member that is being
+// updated.
 type Drain struct {
 	Host    string
-	Unit    string        // that reads it anew when it is reloaded
-	File    resource.File // as it is otherwise
+	Unit    string        // the unit to reload
+	File    resource.File // the normal configuration
 	Without []byte
 }
 
-// The groups, in the order in which a plan lists them.
+// The rolling update groups, in the order in which a plan lists them.
 const (
 	groupEtcd           = "etcd"
 	groupAPIServers     = "apiserver"
@@ -58,11 +58,11 @@ const (
 	groupProxies        = "kube-proxy"
 )
 
-// kubeletsTitle is what the groups of kubelets run.
+// kubeletsTitle is the component name that the kubelet groups share.
 const kubeletsTitle = "kubelets"
 
-// groupTitles is how groups are called in a plan, and the programs that several
-// of them run.
+// groupTitles holds each group's title in a plan, and the component name if several groups run the
+// same component.
 var groupTitles = []struct{ name, title, program string }{
 	{groupEtcd, "etcd's members", ""},
 	{groupAPIServers, "API servers", ""},
@@ -78,9 +78,9 @@ var groupTitles = []struct{ name, title, program string }{
 	{groupProxies, "kube-proxies", ""},
 }
 
-// Groups are the groups of an inventory with how many members of each may be
-// changed at a time, once the first has been seen to work: one, and of what
-// runs on workers as many as its rollout block says.
+// Groups returns an inventory's rolling update groups. Once a group's first member has passed its
+// health check, the group changes one member at a time. For components on workers, the rollout
+// block sets that number.
 func Groups(inv *inventory.Inventory) []rollout.Group {
 	workers := len(inv.Hosts) - len(inv.With(inventory.RoleMaster))
 	var groups []rollout.Group
@@ -98,7 +98,7 @@ func Groups(inv *inventory.Inventory) []rollout.Group {
 	return groups
 }
 
-// GroupTitle is how a group is called in a plan.
+// GroupTitle returns a group's title in a plan.
 func GroupTitle(name string) string {
 	for _, g := range groupTitles {
 		if g.name == name {
@@ -108,8 +108,8 @@ func GroupTitle(name string) string {
 	return name
 }
 
-// ProgramTitle is how what a group's members run is called: after a failure
-// none of these is touched any more, in whichever group.
+// ProgramTitle returns the name of the component that a group's members run. After a failure, no
+// instance of that component is changed, in any group.
 func ProgramTitle(name string) string {
 	for _, g := range groupTitles {
 		if g.name == name && g.program != "" {
@@ -119,12 +119,12 @@ func ProgramTitle(name string) string {
 	return GroupTitle(name)
 }
 
-// serving adds a unit that serves: it is changed as its rollout says.
+// serving adds a unit that is changed by a rolling update.
 func (c *compiler) serving(host string, u resource.Unit, r Rollout, after ...[]StepID) StepID {
 	return c.addStep(Step{Host: host, Resource: u, Rollout: &r}, after...)
 }
 
-// unitRuns is the first thing to be seen of a unit that was started.
+// unitRuns returns the first check after a unit starts: its process is running.
 func unitRuns(host, unit string) resource.Check {
 	return resource.Check{Kind: resource.CheckProcess, Host: host, Process: resource.Process{Host: host, Unit: unit}, Text: unit + " runs"}
 }
@@ -141,8 +141,8 @@ func nodeReadyGate(host string) resource.Gate {
 	return resource.Gate{Check: nodeReady(host), Watches: []resource.Process{{Host: host, Unit: KubeletUnit}}}
 }
 
-// elsewhere asks for a gate of each other host of a role, in the order of their
-// names: that of host blocks decides no content.
+// elsewhere returns a gate for every other host with a role. The gates are sorted by host name, so
+// that the order of host blocks does not affect the plan's content.
 func (c *compiler) elsewhere(h inventory.Host, role string, gate func(inventory.Host) resource.Gate) []resource.Gate {
 	var gates []resource.Gate
 	for _, other := range c.inventory.With(role) {
@@ -154,7 +154,7 @@ func (c *compiler) elsewhere(h inventory.Host, role string, gate func(inventory.
 	return gates
 }
 
-// etcdRollout changes a member when the others can do without it.
+// etcdRollout changes a member only when the other members are healthy.
 func (c *compiler) etcdRollout(h inventory.Host) Rollout {
 	return Rollout{
 		Group: groupEtcd,
@@ -175,7 +175,7 @@ func (c *compiler) apiServerRollout(h inventory.Host) Rollout {
 	}
 }
 
-// controllerRollout is that of a program which says at /healthz how it is.
+// controllerRollout returns the rollout of a component that reports its health at /healthz.
 func (c *compiler) controllerRollout(h inventory.Host, pod string, healthz func(inventory.Host) string) Rollout {
 	healthy := func(on inventory.Host) resource.Check {
 		return resource.Check{Kind: resource.CheckHealthz, Host: on.Name, URL: healthz(on), Text: fmt.Sprintf("%s on %s is well", pod, on.Name)}
@@ -189,8 +189,8 @@ func (c *compiler) controllerRollout(h inventory.Host, pod string, healthz func(
 	}
 }
 
-// nodeRollout is that of a node's container runtime or kubelet. With an external network
-// a node is not Ready until the user installs a CNI plugin, so the Ready checks depend on
+// nodeRollout returns the rollout of a node's container runtime or kubelet. With an external
+// network a node is not Ready until the user installs a CNI plugin, so the Ready checks depend on
 // the observed state: Delta.checkExternalNetwork adds them.
 func (c *compiler) nodeRollout(h inventory.Host, masters, workers string, after ...resource.Check) Rollout {
 	r := Rollout{Group: workers, After: after}
@@ -210,8 +210,8 @@ func (c *compiler) runtimeRollout(h inventory.Host, unit string, after ...resour
 	return c.nodeRollout(h, groupMasterRuntimes, groupWorkerRuntimes, slices.Concat([]resource.Check{unitRuns(h.Name, unit)}, after)...)
 }
 
-// balancerRollout changes a balancer while the API can be reached through the
-// others; one that only its own host dials is for nobody else to ask about.
+// balancerRollout changes a balancer only while the API is reachable through the other balancers. A
+// node-local balancer serves only its own host, so no other balancer is checked.
 func (c *compiler) balancerRollout(h inventory.Host, b balancerKind) Rollout {
 	r := Rollout{Group: groupBalancers, After: []resource.Check{unitRuns(h.Name, b.unit), throughBalancer(h.Name)}}
 	if b.local {
@@ -230,13 +230,13 @@ func throughBalancer(host string) resource.Check {
 	return resource.Check{Kind: resource.CheckEndpoint, Host: host, Text: "/readyz through " + host}
 }
 
-// networkRollout is that of a program of the pod network. Whether pods reach
-// each other is what the gates of a handover see, see Delta.handOver.
+// networkRollout returns the rollout of a pod network daemon. Pod connectivity is checked by the
+// gates of Delta.handOver.
 func networkRollout(host, unit string) *Rollout {
 	return &Rollout{Group: groupNetworks, After: []resource.Check{unitRuns(host, unit)}}
 }
 
-// proxyRollout asks kube-proxy, unless its user turned that off.
+// proxyRollout checks kube-proxy's health endpoint, unless the user has disabled it.
 func proxyRollout(host, unit, healthz string) Rollout {
 	r := Rollout{Group: groupProxies, After: []resource.Check{unitRuns(host, unit)}}
 	if healthz != "" {

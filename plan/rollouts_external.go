@@ -33,7 +33,7 @@ func (d *Delta) checkExternalNetwork() {
 		if !h.IsNode() || !slices.Contains([]string{groupMasterRuntimes, groupMasterKubelets, groupWorkerRuntimes, groupWorkerKubelets}, turn.Group) {
 			continue
 		}
-		r := *step.Rollout // the plan keeps its own
+		r := *step.Rollout // copy, because the plan must not change
 		if h.Has(inventory.RoleMaster) {
 			r.Before = slices.Concat(d.readyPeers(h.Name), r.Before)
 		}
@@ -77,7 +77,7 @@ func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
 	return resumed && node.Exists && !strings.Contains(node.Message, "NetworkPluginNotReady")
 }
 
-// readyPeers are gates for the other control-plane nodes that are Ready and stay so.
+// readyPeers returns gates for the other control-plane nodes that are Ready and will stay Ready.
 func (d *Delta) readyPeers(host string) []resource.Gate {
 	var gates []resource.Gate
 	for _, other := range byName(d.Plan.Inventory.With(inventory.RoleMaster)) {

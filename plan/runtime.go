@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The units runtimes run as.
+// The systemd units of the container runtimes.
 const (
 	containerdUnit = "containerd.service"
 	// DockerUnit is the unit of Docker's daemon.
@@ -16,23 +16,21 @@ const (
 
 const containerdConfig = "/etc/containerd/config.toml"
 
-// runtimeKind is what one kind of container runtime is told from the others by,
-// besides its attributes in the inventory.
+// runtimeKind describes how one container runtime differs from the others, apart from its inventory
+// attributes.
 type runtimeKind struct {
 	kind string
-	// add adds the runtime to a host, and returns the step that has it ready.
+	// add adds the runtime to a host, and returns the step after which it is ready.
 	add func(*compiler, inventory.Host) StepID
-	// unit is the runtime's own; criUnit and criSocket are those by which kubelets
-	// reach it.
+	// unit is the runtime's own unit. criUnit and criSocket provide the CRI endpoint for kubelets.
 	unit, criUnit, criSocket string
 	// data is where the runtime keeps images and containers.
 	data string
-	// forward is the chain of the table filter where packets of pods are let
-	// through.
+	// forward is the chain of the filter table in which pod traffic is accepted.
 	forward string
 }
 
-// runtimeKinds has one line for each of inventory.RuntimeKinds.
+// runtimeKinds describes each of inventory.RuntimeKinds.
 func runtimeKinds() []runtimeKind {
 	return []runtimeKind{
 		{
@@ -55,8 +53,8 @@ func runtimeOf(inv *inventory.Inventory) runtimeKind {
 	return runtimeKind{}
 }
 
-// runtime adds the container runtime of a host, and the images its own pods
-// are made of, imported from archives so that no node needs a registry.
+// runtime adds a host's container runtime and the images of kinstall's own pods. The images are
+// imported from archives, so that nodes need no registry.
 func (c *compiler) runtime(h inventory.Host) {
 	if !h.RunsContainers() {
 		return
@@ -79,14 +77,14 @@ func (c *compiler) containerd(h inventory.Host) StepID {
 	inputs := c.containerdInputs(h)
 	after := [][]StepID{inputSteps(h.Name, inputs), step(h.Name, resource.Module{Name: "overlay"})}
 	if onBridgedCNI(c.inventory, h) {
-		// containerd makes the directory itself, with another mode, if it is not there.
+		// Otherwise containerd would create the directory itself, with a different mode.
 		after = append(after, step(h.Name, resource.Directory{Path: "/etc/cni/net.d"}))
 	}
 	rollout := c.runtimeRollout(h, containerdUnit, resource.Check{Kind: resource.CheckContainerd, Host: h.Name, Text: "containerd answers"})
 	return c.serving(h.Name, resource.Unit{Name: containerdUnit, Inputs: inputs}, rollout, after...)
 }
 
-// containerdInputs adds all that containerd reads, and returns what it is restarted for.
+// containerdInputs adds all of containerd's files, and returns those whose change restarts it.
 func (c *compiler) containerdInputs(h inventory.Host) []resource.Input {
 	rt := h.Runtime
 	config := c.templates.Render("etc/containerd/config.toml", map[string]any{
@@ -101,7 +99,7 @@ func (c *compiler) containerdInputs(h inventory.Host) []resource.Input {
 		c.unitFile(h.Name, containerdUnit, nil),
 	}
 	inputs = append(inputs, c.proxy(h, containerdUnit)...)
-	// CNI plugins are started anew for every pod: a change restarts nothing.
+	// CNI plugins are executed for each pod, so changing them needs no restart.
 	c.artifact(h, releaseCNI)
 	for _, registry := range rt.Registries {
 		c.containerdRegistry(h, registry)
@@ -109,12 +107,11 @@ func (c *compiler) containerdInputs(h inventory.Host) []resource.Input {
 	return inputs
 }
 
-// containerdRegistry tells containerd where a registry's images are to be had.
-// It reads that anew at every pull.
-// https://github.com/containerd/containerd/blob/main/docs/guides/hosts.md
+// containerdRegistry configures the mirrors and CA of a registry. containerd rereads these files at
+// every pull. See https://github.com/containerd/containerd/blob/main/docs/guides/hosts.md
 func (c *compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	if len(r.Mirrors) == 0 && r.CAFile == "" {
-		return // only credentials, which are the kubelet's business
+		return // only credentials, which the kubelet handles
 	}
 	dir := "/etc/containerd/certs.d/" + r.Name
 	authority := ""
@@ -124,7 +121,7 @@ func (c *compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	}
 	type mirror struct {
 		URL          string
-		OverridePath bool // its path is the API's own, so that /v2 is not to be added
+		OverridePath bool // the URL includes the API path, so containerd must not append /v2
 	}
 	var mirrors []mirror
 	for _, m := range r.Mirrors {
@@ -133,19 +130,18 @@ func (c *compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	}
 	server := r.Name
 	if r.Name == inventory.DockerHub {
-		server = "registry-1.docker.io" // where it really is
+		server = "registry-1.docker.io" // Docker Hub's actual server
 	}
 	c.content(h.Name, dir+"/hosts.toml", c.templates.Render("etc/containerd/certs.d/hosts.toml", map[string]any{
 		"Authority": authority, "Mirrors": mirrors, "Server": "https://" + server,
 	}))
 }
 
-// proxyInput is the drop-in for whose change a runtime is restarted.
+// proxyInput is the proxy drop-in whose change restarts the runtime.
 const proxyInput = "kinstall-proxy.conf"
 
-// proxy adds a drop-in that tells a runtime's unit by which proxy it reaches
-// registries; nothing where there is none. What lies inside the cluster is
-// dialled directly.
+// proxy adds the drop-ins that set the HTTP proxy through which a runtime reaches registries. It
+// adds nothing without a proxy. Addresses inside the cluster bypass the proxy.
 func (c *compiler) proxy(h inventory.Host, unit string) []resource.Input {
 	inv := c.inventory
 	p := h.Runtime.Proxy
@@ -162,9 +158,8 @@ func (c *compiler) proxy(h inventory.Host, unit string) []resource.Input {
 	return []resource.Input{c.dropIn(h.Name, unit, proxyInput, "proxy.conf", data, step(h.Name, last))}
 }
 
-// registryCredentials adds what a client of registries logs in with, in
-// Docker's own form, which the kubelet reads as well
-// (https://kubernetes.io/docs/concepts/containers/images/#config-json).
+// registryCredentials adds the registry credentials in Docker's config.json format, which the
+// kubelet also reads (https://kubernetes.io/docs/concepts/containers/images/#config-json).
 func (c *compiler) registryCredentials(h inventory.Host, path string) {
 	content := c.credentialsOfRegistries(h.Runtime)
 	if content == nil {
@@ -175,8 +170,8 @@ func (c *compiler) registryCredentials(h inventory.Host, path string) {
 	c.place(h.Name, f)
 }
 
-// engine is the step that has a host's runtime ready for those who run
-// containers: kubelets reach Docker through cri-dockerd.
+// engine returns the step after which a host can run containers. On a Docker node that is
+// cri-dockerd's step, because the kubelet reaches Docker through it.
 func (c *compiler) engine(h inventory.Host) []StepID {
 	runtime := runtimeOf(c.inventory)
 	if h.IsNode() {
@@ -185,7 +180,7 @@ func (c *compiler) engine(h inventory.Host) []StepID {
 	return step(h.Name, resource.Unit{Name: runtime.unit})
 }
 
-// images are the names of the releases a host has images of.
+// images returns the release names of the images that a host needs.
 func (c *compiler) images(h inventory.Host) []string {
 	var names []string
 	if h.Has(inventory.RoleMaster) {
@@ -217,7 +212,7 @@ func (c *compiler) image(h inventory.Host, name string) resource.Image {
 	}
 }
 
-// reference names an image, the same for hosts of all architectures.
+// reference returns an image's reference, which is the same for all architectures.
 func (c *compiler) reference(name string) string {
 	for _, h := range c.inventory.Hosts {
 		if r := c.release(h, name); r.Image != "" {

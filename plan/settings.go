@@ -17,12 +17,12 @@ import (
 // value of a setting from the hosts and the API. They need no record of an earlier
 // inventory, so they work from any directory and on clusters of earlier versions.
 
-// Disruption is a change of a setting that apply makes although it can do harm.
+// Disruption is a setting change that apply makes although it can cause harm.
 type Disruption struct {
 	Problem
 	Setting string // as in inventory.ChangeRule
 	Impact  inventory.Impact
-	Hosts   []string // on which the setting changes; none for a setting of the whole cluster
+	Hosts   []string // hosts on which the setting changes; empty for a cluster-wide setting
 }
 
 // settingChange is a setting whose value in the cluster differs from that in the inventory.
@@ -37,7 +37,7 @@ type settingChange struct {
 	text string
 }
 
-// settingsCheck holds what the comparisons of settings have in common.
+// settingsCheck holds the state that all comparisons of settings share.
 type settingsCheck struct {
 	*Delta
 	inventory *inventory.Inventory
@@ -47,13 +47,13 @@ type settingsCheck struct {
 	inUse bool
 }
 
-// checkSettings adds a problem for each immutable setting that changes, in place of the
-// problems that only follow from it. If there is none, it adds the disruptions.
+// checkSettings adds a problem for each immutable setting that changes, and removes the problems
+// that only follow from that change. If no immutable setting changes, it adds the disruptions.
 func (d *Delta) checkSettings(api fact.Set) {
 	c := settingsCheck{Delta: d, inventory: d.Plan.Inventory, api: api}
 	c.inUse = c.clusterInUse()
 	changes := c.clusterName()
-	if len(changes) == 0 { // else the hosts may belong to another cluster
+	if len(changes) == 0 { // with a different name, the hosts may belong to another cluster
 		changes = slices.Concat(c.serviceCIDRs(), c.podCIDRs(), c.domain(), c.etcdDataDirs(), c.nodeSettings(), c.clusterDisruptions())
 	}
 	var refusals []Problem
@@ -156,7 +156,7 @@ func someHosts(names []string) string {
 	return enumerate(names)
 }
 
-// settingQueries ask a host of the plan for settings that its resources don't reveal.
+// settingQueries returns the queries for settings that a host's resources don't reveal.
 func settingQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	queries := etcdDataDirQueries(inv, h)
 	if h.IsNode() {
@@ -185,8 +185,8 @@ func (c settingsCheck) clusterInUse() bool {
 	return false
 }
 
-// inService reports whether a unit has served a purpose on a host. The units of an
-// unfinished first installation have not.
+// inService reports whether a unit on a host has been in real use. The units of an unfinished first
+// installation have not.
 func (c settingsCheck) inService(facts fact.Set, unit string) bool {
 	record, known := facts.Host.State.Record(string(unitID(unit)))
 	return known && (c.inUse || !record.Unproven)
@@ -217,7 +217,7 @@ func (c settingsCheck) planned(host, path string) string {
 	return ""
 }
 
-// reachedHosts are the hosts of the plan that answered.
+// reachedHosts returns the plan's hosts that answered.
 func (c settingsCheck) reachedHosts() []*inventory.Host {
 	var hosts []*inventory.Host
 	for i := range c.inventory.Hosts {

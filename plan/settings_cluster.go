@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// clusterName detects a renamed cluster: every host that answered has the same other name.
-// checkOwner reports single hosts of another cluster.
+// clusterName detects a renamed cluster: all reachable hosts agree on a name that differs from the
+// inventory's. checkOwner reports individual hosts of another cluster.
 func (c settingsCheck) clusterName() []settingChange {
 	name := ""
 	for i := range c.inventory.Hosts {
@@ -73,7 +73,7 @@ func (c settingsCheck) serviceCIDRs() []settingChange {
 		if i >= len(current) || current[i] == wanted[i] {
 			continue
 		}
-		// Earlier versions applied another prefix length, which moves no Service.
+		// Earlier versions allowed a different prefix length, which changes no Service address.
 		if address, _, _ := strings.Cut(current[i], "/"); configured && strings.HasPrefix(wanted[i], address+"/") {
 			continue
 		}
@@ -116,8 +116,8 @@ func (c settingsCheck) podCIDRs() []settingChange {
 	return changes
 }
 
-// podFamilyChanges returns one change of the range, or else those of single subnets. index
-// is the position of the family in a node's podCIDRs.
+// podFamilyChanges returns one change if the pod range changes, and otherwise the changes of
+// individual subnets. index is the position of the IP family in a node's podCIDRs.
 func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange {
 	ofRange := func(current string) []settingChange {
 		change := settingChange{setting: f.rangeSetting, host: Cluster, current: current}
@@ -221,7 +221,8 @@ const sameDataDir = `current=$(sed -n 's/^ExecStart=.*"--data-dir=\([^"]*\)".*/\
 [ -n "$current" ] && [ "$current" != "$2" ] && inode=$(stat -L -c %d:%i -- "$current/member") &&
 [ "$inode" = "$(stat -L -c %d:%i -- "$2/member")" ] && echo same`
 
-// etcdDataDirQueries ask a member, also one that -limit leaves out, where its data is.
+// etcdDataDirQueries returns the queries for a member's data directory. They also go to members
+// that -limit excludes.
 func etcdDataDirQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleEtcd) {
 		return nil
