@@ -39,7 +39,7 @@ func (c settingsCheck) clusterDisruptions() []settingChange {
 	return changes
 }
 
-// hostDisruptions compares addresses and roles with the list of hosts on the control plane.
+// hostDisruptions compares addresses and roles with the control-plane nodes' host records.
 func (c settingsCheck) hostDisruptions() []settingChange {
 	var changes []settingChange
 	for _, master := range c.inventory.With(inventory.RoleMaster) {

@@ -83,8 +83,8 @@ func (c settingsCheck) kubeletChanges(h *inventory.Host, facts fact.Set) []setti
 	const unitFile = unitDirectory + "/" + KubeletUnit
 	unit, unitDiffers := c.found(h.Name, unitFile)
 	text, configDiffers := c.found(h.Name, kubeletConfig)
-	// Without a difference the user's settings are enough to check the checkpoints, and a
-	// plan without changes decodes no file.
+	// If the file matches the plan, the user's settings are enough to check the checkpoints. A plan
+	// without changes then decodes no file.
 	wantedConfig, currentConfig := h.Kubelet.Settings, h.Kubelet.Settings
 	if configDiffers {
 		wantedConfig, currentConfig = decodeYAML(c.planned(h.Name, kubeletConfig)), decodeYAML(text)
@@ -160,8 +160,8 @@ func runsSteadily(facts fact.Set, name string) bool {
 	return unit.Running() && unit.Trouble() == ""
 }
 
-// unchangedInInventory reports whether the plan has the same content for the files that
-// the last apply wrote. Any difference on the host is then an edit by hand.
+// unchangedInInventory reports whether the planned content of these files equals what the last
+// apply wrote. Any difference on the host is then a manual edit.
 func (c settingsCheck) unchangedInInventory(host string, facts fact.Set, paths ...string) bool {
 	return !slices.ContainsFunc(paths, func(path string) bool {
 		record, _ := facts.Host.State.Record(string(resource.File{Path: path}.ID()))

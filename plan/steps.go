@@ -13,15 +13,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// stepGroup is the group of a step's units: they take turns.
+// stepGroup returns the rolling update group of a user step's units.
 func stepGroup(s *inventory.UserStep) string { return "step " + s.Name }
 
-// userSteps adds what the user wants on hosts beside the cluster.
+// userSteps adds the resources of the inventory's `step` blocks.
 func (c *compiler) userSteps() {
 	if len(c.inventory.Steps) == 0 {
 		return
 	}
-	files := map[string]bool{} // that are written on a host, as HOST/PATH
+	files := map[string]bool{} // files that are already managed, as HOST/PATH
 	for i := range c.steps {
 		s := &c.steps[i]
 		if b, ok := s.Resource.(resource.Block); ok {
@@ -33,7 +33,7 @@ func (c *compiler) userSteps() {
 			}
 		}
 	}
-	previous := map[string][]StepID{} // of each host's last step
+	previous := map[string][]StepID{} // for each host, the steps of the previous user step
 	for _, s := range stepsInOrder(c.inventory) {
 		c.user = s
 		c.userCertificate(s)
@@ -52,8 +52,8 @@ func (c *compiler) userSteps() {
 	c.user = nil
 }
 
-// stepsInOrder are the user's steps as a host goes through them: those before a phase, those
-// that name none, those after one; among equals, as the inventory has them.
+// stepsInOrder returns the user steps in execution order: those with `before`, those without a
+// phase, then those with `after`. Ties keep the inventory's order.
 func stepsInOrder(inv *inventory.Inventory) []*inventory.UserStep {
 	phases := inventory.Phases()
 	rank := func(s *inventory.UserStep) int {
@@ -73,8 +73,8 @@ func (c *compiler) addedSince(begin int) []StepID {
 	return ids
 }
 
-// once adds a resource unless kinstall or an earlier step has it, whose place in the order
-// it keeps.
+// once adds a resource unless kinstall or an earlier user step has added it. An existing step keeps
+// its dependencies.
 func (c *compiler) once(host string, r resource.Resource, after []StepID) StepID {
 	if c.resource(host, r.ID()) == nil {
 		c.add(host, r, after)
@@ -82,8 +82,8 @@ func (c *compiler) once(host string, r resource.Resource, after []StepID) StepID
 	return NewStepID(host, r.ID())
 }
 
-// userCertificate refuses one that can't be signed, and one that would be taken for the
-// API server's by whoever trusts the authority.
+// userCertificate rejects a step's certificate if no CA can sign it, or if clients that trust the
+// CA would accept it as the API server's.
 func (c *compiler) userCertificate(s *inventory.UserStep) {
 	if s.Certificate != "" && !c.inventory.Kubernetes() {
 		c.fail("Certificate without a cluster", "The step %q at %s has a certificate, and there is no Kubernetes whose authority signs it.", s.Name, s.Place)
@@ -121,11 +121,11 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 	before := slices.Clone(previous)
 	var inputs []resource.Input
-	for _, name := range s.Packages { // whose unit systemd has read by then, without these files
+	for _, name := range s.Packages { // systemd loads a package's unit before the step's files exist, so it is an input
 		inputs = append(inputs, resource.Package{Name: name})
 		before = append(before, c.once(host, resource.Package{Name: name}, previous))
 	}
-	for _, wanted := range settings(s.Sysctls) { // they are among the host's own, see sysctls
+	for _, wanted := range settings(s.Sysctls) { // already added with the host's other parameters, see sysctls
 		set := c.resource(host, resource.Sysctl{Key: wanted.Name}.ID()).(resource.Sysctl)
 		if set.Value != wanted.Value {
 			twice(wanted.Name)
@@ -151,7 +151,7 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 		}
 		f := newFile(path, c.operatorFile(s.Files[path]))
 		f.Mode, f.Sensitive, f.Packages = s.Mode, s.Mode&0o004 == 0, s.Packages
-		c.place(host, f, before) // in place of the package's own
+		c.place(host, f, before) // replaces the package's version of the file
 		inputs = append(inputs, f)
 	}
 	if s.Secret != "" && free(s.Secret) {
@@ -175,7 +175,7 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 		twice(s.Unit)
 	case strings.HasSuffix(s.Unit, ".service"):
 		c.serving(host, unit, Rollout{Group: stepGroup(s), After: []resource.Check{unitRuns(host, s.Unit)}}, before, inputSteps(host, inputs))
-	default: // it has no process of its own
+	default: // not a service, so there is no process to check
 		c.add(host, unit, before, inputSteps(host, inputs))
 	}
 	if s.Run != "" {
@@ -187,7 +187,7 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 }
 
-// systemUser creates a user and its group where no package has.
+// systemUser creates a user and its group, unless they already exist.
 func systemUser(name string) resource.Command {
 	return resource.Command{
 		Name:   "user/" + name,
@@ -196,5 +196,5 @@ func systemUser(name string) resource.Command {
 	}
 }
 
-// secretOf names what the hosts of a step share.
+// secretOf returns the name of the secret that a step's hosts share.
 func secretOf(s *inventory.UserStep) string { return resource.SharedPrefix + s.Name }

@@ -85,8 +85,8 @@ func (p *Plan) backupKeys(holders []keyring.Holder) (resource.Keyring, []Problem
 	return needed, problems
 }
 
-// findKey completes a key, of which stored data tells only the provider and the name, from
-// the inventory, the API servers' configuration or pki.dir.
+// findKey looks up the full key in the inventory, the API servers' configuration or pki.dir. Stored
+// data reveals only the key's provider and name.
 func (p *Plan) findKey(stored resource.StorageKey, holders []keyring.Holder) (resource.StorageKey, bool) {
 	known := append(p.keyring.Keys(), resource.InTheClear())
 	for _, h := range holders {

@@ -9,49 +9,48 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Turn is the change of one member of what serves on a living cluster: it is
-// begun when its group's rollout lets it, and everything that belongs to the
-// member's new version reaches its place in it and not before.
+// Turn is one member's part of a rolling update on a running cluster. It starts when the group's
+// rollout allows it. The member's new files are put in place during the turn, and not earlier.
 type Turn struct {
 	Step  StepID // the unit, static pod or certificate
 	Group string
-	// Parts are the steps that bring what the member is started with, in the
-	// order in which they are carried out. Those without a change were written
-	// by a run that ended before the member was seen to work with them.
+	// Parts are the steps that write the member's inputs, in execution order. A part without a
+	// change was written by an earlier apply that ended before the member passed its health check.
 	Parts []StepID
-	// Kept are the files whose previous bytes are kept on the host, and put back
-	// when the member is not seen to work.
+	// Kept are the files whose previous content is saved on the host, for a rollback if the member
+	// fails its health check.
 	Kept []KeptFile
-	// Owned are the directories that change hands in it, with whom they belonged to.
+	// Owned are the directories whose owner changes in the turn, with their previous owners.
 	Owned []resource.Directory
-	// Down: it does not serve now. Unchanged: nothing is written or restarted.
+	// Down means that the member is not running now. Unchanged means that nothing is written or
+	// restarted.
 	Down, Unchanged bool
-	// Inconclusive: its checks can pass although the change breaks nodes (see rollout.Member).
+	// Inconclusive means that the checks can pass although the change breaks nodes (see
+	// rollout.Member).
 	Inconclusive bool
 }
 
 // KeptFile is a file that a turn replaces.
 type KeptFile struct {
-	Step   StepID // that writes it
+	Step   StepID // the step that writes the file
 	Path   string
-	Found  string // its SHA-256 when the host was observed; "" when it was not there
-	Served string // that of the bytes which were last seen to work; "" if not known
-	Secret bool   // not kept for longer than it may be needed
+	Found  string // observed SHA-256; "" if the file did not exist
+	Served string // SHA-256 of the last content that passed a health check; "" if unknown
+	Secret bool   // the saved copy is deleted as soon as no rollback needs it
 }
 
-// turns finds the members that are changed in a turn of their own: those that
-// serve, or did before. What is new joins beside whatever else goes on: the
-// others may need it.
+// turns returns the members that need a rolling update: those that are running, or were before. New
+// members start without waiting, because the others may need them.
 //
-// What only runs serves nobody yet: after a first installation that was not
-// finished, runtimes and load balancers may run while there is no API server.
-// To wait for nodes or the endpoint would be to wait for what comes after them.
+// A member that runs but has never passed a health check needs no rolling update. After an
+// unfinished first installation, runtimes and load balancers may run without any API server. Their
+// checks of nodes or the endpoint would wait for later steps.
 //
-// Nor does one serve whose certificate has ended, as after a year without power: all
-// such members are changed at once, since none could be asked about the others.
+// A member with an expired certificate, as after a year without power, does not count as running.
+// All such members change at once, because none of them could pass a peer check.
 func (d *Delta) turns() []Turn {
 	ended := d.endedCertificates()
-	living, changes := map[string]bool{}, false // by group
+	living, changes := map[string]bool{}, false // living is keyed by group
 	for i := range d.Items {
 		item := &d.Items[i]
 		r := item.Step.Rollout
@@ -93,15 +92,15 @@ func (d *Delta) turns() []Turn {
 			}
 		}
 		for _, id := range slices.Concat(inputSteps(step.Host, resource.InputsOf(step.Resource)), dropIns[step.ID()]) {
-			// The proxy stands in two drop-ins. The second is no input, since it restarts
-			// nothing by itself, but has to be rolled back with the first.
+			// The proxy is set in two drop-ins. The second is not an input, because it restarts
+			// nothing, but it must be rolled back with the first.
 			if dir, proxy := strings.CutSuffix(string(id), "/"+proxyInput); proxy && items[id] != nil && isPart(*items[id], facts) {
 				claim(StepID(dir + "/" + ProxyDropIn))
 			}
 			claim(id)
 		}
 		turn.keep(d.Items[i], facts)
-		if turn.Unchanged { // what served last needs no copy of what was there before
+		if turn.Unchanged { // a file that last passed a health check needs no saved copy
 			turn.Kept = slices.DeleteFunc(turn.Kept, func(f KeptFile) bool { return f.Found == f.Served })
 		}
 		turns = append(turns, turn)
@@ -126,8 +125,8 @@ func (d *Delta) restoreInputs() map[StepID]bool {
 	return inputs
 }
 
-// endedCertificates are the steps of certificates that have ended, and of the units
-// that renew theirs themselves and have failed to.
+// endedCertificates is a set of steps: expired certificates, and units that failed to renew their
+// own certificate.
 type endedCertificates map[StepID]bool
 
 func (d *Delta) endedCertificates() endedCertificates {
@@ -147,10 +146,10 @@ func (d *Delta) endedCertificates() endedCertificates {
 	return ended
 }
 
-// hold reports whether a member shows others a certificate that has ended.
+// hold reports whether a member presents an expired certificate.
 func (ended endedCertificates) hold(member *Step) bool {
 	if pod, ok := member.Resource.(resource.StaticPod); ok && pod.Name == apiServerPod && ended[NewStepID(member.Host, resource.Certificate{Path: APIServerCertificate}.ID())] {
-		return true // which it reads anew by itself
+		return true // the API server reloads this certificate, so it is not an input
 	}
 	return ended[member.ID()] || slices.ContainsFunc(resource.InputsOf(member.Resource), func(input resource.Input) bool { return ended[NewStepID(member.Host, input.ID())] })
 }
@@ -163,9 +162,9 @@ func (d *Delta) byStep() map[StepID]*Item {
 	return items
 }
 
-// reloadBalancers has balancers read their configuration anew that an apply told to
-// leave out a server, and that died before it told them otherwise: the plan mends
-// the file, and would not know that the balancer has read it as it is.
+// reloadBalancers reloads the balancers that an interrupted apply left with a drained API server.
+// The plan fixes the configuration file, but would not otherwise know that the balancer has loaded
+// the drained version.
 func (d *Delta) reloadBalancers() {
 	for i := range d.Items {
 		step := d.Items[i].Step
@@ -187,11 +186,10 @@ func (d *Delta) reloadBalancers() {
 	}
 }
 
-// withoutUnreadyNode is a step's rollout that does not wait for the step's own node where
-// that is not Ready before the change. What the node lacks may wait for this very step (a
-// kubelet for its runtime, the API server's image for Docker), and an interrupted
-// installation could never be finished. Kubelets always wait for their node, and a gate
-// sees to all nodes in the end.
+// withoutUnreadyNode returns a step's rollout without the Ready check of its own node, if that node
+// is not Ready before the change. The node may depend on this step (a kubelet needs its runtime,
+// the API server's image needs Docker), so an interrupted installation could never finish. Kubelets
+// always keep the check, and a final gate checks all nodes.
 func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	if d.staysReady(step.Host) || step.Resource.ID() == unitID(KubeletUnit) {
 		return step.Rollout
@@ -201,9 +199,9 @@ func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	return &rest
 }
 
-// takesTurn reports whether a member is changed in a turn: one that serves
-// where others of its group do, and one that is down and did serve before, so
-// that it gets its previous files back if it does not come up with the new ones.
+// takesTurn reports whether a member is changed by a rolling update. A running member is, if its
+// group is in service. So is a stopped member that ran before, so that its files are rolled back if
+// it does not start with the new ones.
 func (d *Delta) takesTurn(step Step, up, living bool) bool {
 	if up {
 		return living
@@ -213,7 +211,7 @@ func (d *Delta) takesTurn(step Step, up, living bool) bool {
 	return known && isProgram(step.Resource) && (living || proven(step.Resource, facts))
 }
 
-// serves reports whether a member of a group serves on its host.
+// serves reports whether a member of a group is running on its host.
 func serves(r resource.Resource, facts fact.Set) bool {
 	switch r := r.(type) {
 	case resource.Unit:
@@ -229,14 +227,14 @@ func serves(r resource.Resource, facts fact.Set) bool {
 	return false
 }
 
-// isProgram tells members that run from a certificate that one of them serves:
-// where none runs, it is a file for one to start with.
+// isProgram distinguishes a member that is a process from a serving certificate. While its API
+// server is not running, the certificate is an ordinary file.
 func isProgram(r resource.Resource) bool {
 	_, certificate := r.(resource.Certificate)
 	return !certificate
 }
 
-// proven reports whether a member was seen to work once.
+// proven reports whether a member has ever passed its health check.
 func proven(r resource.Resource, facts fact.Set) bool {
 	id := r.ID()
 	if !isProgram(r) {
@@ -246,10 +244,10 @@ func proven(r resource.Resource, facts fact.Set) bool {
 	return known && !record.Unproven
 }
 
-// isPart reports whether a step of a member's inputs belongs to its turn: it
-// replaces bytes that are read when the member starts, or has replaced them
-// without its being recorded. Packages are the distribution's to replace, and
-// an image is named by its version: both come beforehand.
+// isPart reports whether one of a member's inputs is written during the member's turn. That is so
+// if the step replaces a file that the member reads at startup, or has replaced it without
+// recording that. Packages and images are installed beforehand: the distribution replaces packages,
+// and each image version has its own name.
 func isPart(item Item, facts fact.Set) bool {
 	switch r := item.Step.Resource.(type) {
 	case resource.File, resource.Artifact, resource.Certificate, resource.AuthorityFile, resource.Orphan:
@@ -259,7 +257,7 @@ func isPart(item Item, facts fact.Set) bool {
 		return false
 	}
 	if item.Step.Rollout != nil {
-		return false // it has turns of its own
+		return false // it has its own rolling update
 	}
 	if item.Change.Changes() {
 		return true
@@ -268,7 +266,7 @@ func isPart(item Item, facts fact.Set) bool {
 	return !record.Equal(item.Change.Record) && !item.Change.Record.Empty()
 }
 
-// keep remembers what a step of the turn replaces.
+// keep records the files and directory owners that a step of the turn replaces.
 func (t *Turn) keep(item Item, facts fact.Set) {
 	id := item.Step.ID()
 	record, _ := facts.Host.State.Record(string(item.Step.Resource.ID()))
@@ -307,9 +305,8 @@ func (t *Turn) keep(item Item, facts fact.Set) {
 	}
 }
 
-// dropIns are the orphaned drop-ins of each unit that stays: systemd reads
-// them as long as they are there, so they go with their unit's turn, or
-// before it is started.
+// dropIns returns the orphaned drop-ins of each remaining unit. systemd reads a drop-in as long as
+// it exists, so it is removed during its unit's turn or before the unit starts.
 func (d *Delta) dropIns() map[StepID][]StepID {
 	found := map[StepID][]StepID{}
 	isOrphan := func(item Item) bool {
@@ -337,7 +334,7 @@ func (d *Delta) dropIns() map[StepID][]StepID {
 	return found
 }
 
-// unitOfDropIn is the unit that a file is a drop-in of, "" if it is none.
+// unitOfDropIn returns the unit that a drop-in file belongs to, or "" for any other resource.
 func unitOfDropIn(id resource.ID) resource.ID {
 	unit, ok := strings.CutSuffix(path.Dir(id.Name()), ".d")
 	if !ok || id.Kind() != resource.KindFile || path.Dir(unit) != unitDirectory {
@@ -346,28 +343,27 @@ func unitOfDropIn(id resource.ID) resource.ID {
 	return unitID(path.Base(unit))
 }
 
-// Node is one thing to be carried out: an item, or a turn with its parts.
+// Node is a node of the execution graph: one item, or a turn with its parts.
 type Node struct {
-	// Items in the order in which they are carried out: of a turn the parts,
-	// then the member itself; else one.
+	// Items are in execution order. For a turn they are the parts followed by the member. Otherwise
+	// there is a single item.
 	Items []Item
-	Turn  *Turn // nil for an item that is no member's change
-	// After are the indices of the nodes that must be done before.
+	Turn  *Turn // nil if the node is not part of a rolling update
+	// After are the indices of the nodes that must finish first.
 	After []int
-	// Blocked: it waits for a step that is not in the delta, as those of hosts
-	// that can't be reached.
+	// Blocked means that the node depends on a step that is not in the delta, such as a step of an
+	// unreachable host.
 	Blocked bool
 }
 
-// Graph is the delta as it is carried out, in an order in which each node
-// stands after those it depends on, unless two depend on each other. What changes
-// on the operator's machine comes before all else.
+// Graph returns the delta's execution graph. Each node is listed after its dependencies, unless two
+// nodes depend on each other. Changes on the local machine run before all others.
 func (d *Delta) Graph() []Node {
 	nodes := make([]Node, 0, len(d.Items))
-	at := map[StepID]int{}         // index of a step's node
-	owner := map[StepID]*Turn{}    // of a part
+	at := map[StepID]int{}         // index of each step's node
+	owner := map[StepID]*Turn{}    // the turn that each part belongs to
 	byMember := map[StepID]*Turn{} // turns by their member
-	var items map[StepID]*Item     // if there are parts
+	var items map[StepID]*Item     // built only if there are parts
 	for i := range d.Turns {
 		turn := &d.Turns[i]
 		byMember[turn.Step] = turn
@@ -381,7 +377,7 @@ func (d *Delta) Graph() []Node {
 	for _, item := range d.Items {
 		id := item.Step.ID()
 		if owner[id] != nil {
-			continue // joins its member's node
+			continue // added with its member's node
 		}
 		node := Node{Turn: byMember[id]}
 		if node.Turn != nil {
@@ -412,9 +408,9 @@ func (d *Delta) Graph() []Node {
 	return nodes
 }
 
-// operatorFirst has hosts and the cluster wait for what is written on the
-// operator's machine: without the lock file or the authorities, what is done on
-// hosts could not be repeated. What is forgotten there comes last, see forgetLast.
+// operatorFirst makes host and cluster steps wait for the files on the local machine. Without the
+// lock file or the CAs, the changes on hosts could not be reproduced. An old CA is deleted last
+// instead, see forgetLast.
 func operatorFirst(nodes []Node) {
 	var operator []int
 	for i, node := range nodes {
@@ -429,10 +425,9 @@ func operatorFirst(nodes []Node) {
 	}
 }
 
-// breakCycles drops the edges by which a turn would wait for itself: a package
-// that wants a configuration to be there before it is installed, where its
-// program is then started with both, has long been installed when the
-// configuration changes in a turn.
+// breakCycles removes the edges through which a turn would wait for itself. For example, a package
+// may wait for a configuration file, and the unit has both as inputs. When a turn changes that
+// file, the package is already installed, so the edge is not needed.
 func (d *Delta) breakCycles(nodes []Node) {
 	for i := range nodes {
 		if nodes[i].Turn == nil || len(nodes[i].Turn.Parts) == 0 {

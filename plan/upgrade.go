@@ -10,28 +10,28 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Upgrade is a change of versions on a cluster that lives.
+// Upgrade is a version change on a running cluster.
 type Upgrade struct {
 	Software []Upgraded
-	// Risks are what a reader should know before anything else.
+	// Risks are warnings that a plan shows first.
 	Risks []string
 
 	minor bool // Kubernetes changes its minor version
 }
 
-// Upgraded is one thing whose version changes.
+// Upgraded is one piece of software whose version changes.
 type Upgraded struct {
 	Name string   `json:"name"` // "Kubernetes"
-	From []string `json:"from"` // versions found, without those that are as wanted; oldest first
+	From []string `json:"from"` // observed versions other than the target, oldest first
 	To   string   `json:"to"`
-	// Begun: it is as wanted on some hosts already.
+	// Begun is true if some hosts already have the target version.
 	Begun bool `json:"begun,omitempty"`
 }
 
-// kubernetesName is what Kubernetes is called as one of Upgrade.Software.
+// kubernetesName is the name of Kubernetes in Upgrade.Software.
 const kubernetesName = "Kubernetes"
 
-// String is "Kubernetes 1.35.4 → 1.36.3".
+// String returns a text such as "Kubernetes 1.35.4 → 1.36.3".
 func (u Upgraded) String() string {
 	text := fmt.Sprintf("%s %s → %s", u.Name, strings.Join(u.From, ", "), u.To)
 	if u.Begun {
@@ -40,7 +40,7 @@ func (u Upgraded) String() string {
 	return text
 }
 
-// Title is "Upgrade of Kubernetes 1.35.4 → 1.36.3".
+// Title returns a text such as "Upgrade of Kubernetes 1.35.4 → 1.36.3".
 func (u *Upgrade) Title() string {
 	var all []string
 	word := "Downgrade"
@@ -53,13 +53,13 @@ func (u *Upgrade) Title() string {
 	return word + " of " + strings.Join(all, ", ")
 }
 
-// software is a program with its version in an inventory.
+// software is a component and the version that the inventory sets for it.
 type software struct {
 	program
 	wanted string
 }
 
-// otherSoftware is what is upgraded beside Kubernetes.
+// otherSoftware returns the upgradable components other than Kubernetes.
 func otherSoftware(inv *inventory.Inventory) []software {
 	all := []software{{program{name: "etcd", plural: "members of etcd", found: ofArtifact(releaseEtcd)}, inv.Etcd.Version}}
 	if inv.Runtime.Kind == inventory.RuntimeContainerd {
@@ -68,8 +68,8 @@ func otherSoftware(inv *inventory.Inventory) []software {
 	return all
 }
 
-// upgraded compares what was found with what is wanted; ok is false where it is
-// the same everywhere.
+// upgraded compares the observed versions with the target. ok is false if all hosts have the target
+// version.
 func upgraded(name string, found []finding, wanted string) (u Upgraded, ok bool) {
 	u = Upgraded{Name: name, To: wanted}
 	for _, version := range distinct(found) {
@@ -82,8 +82,7 @@ func upgraded(name string, found []finding, wanted string) (u Upgraded, ok bool)
 	return u, len(u.From) > 0
 }
 
-// upgrade is the change of versions that a plan makes of what was observed; nil
-// where versions stay.
+// upgrade returns the version changes of a plan, or nil if there are none.
 func (p *Plan) upgrade(o Observed) *Upgrade {
 	if !p.Inventory.Kubernetes() {
 		return nil
@@ -125,8 +124,8 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 // kubernetes reports whether the version of Kubernetes changes.
 func (u *Upgrade) kubernetes() bool { return u != nil && u.Software[0].Name == kubernetesName }
 
-// skewMended names what is newer than an API server and as new as wanted: the
-// API servers come first, and are as new then.
+// skewMended warns about components that already have the target version and are newer than an API
+// server. The upgrade fixes that skew, because it starts with the API servers.
 func (p *Plan) skewMended(o Observed) []string {
 	servers := p.findings(o, serverProgram())
 	if len(servers) == 0 {
@@ -145,8 +144,7 @@ func (p *Plan) skewMended(o Observed) []string {
 	return risks
 }
 
-// LaterQueries are what must be known of the cluster besides, once the versions
-// of what runs are known.
+// LaterQueries returns the additional cluster queries that depend on the observed versions.
 func (p *Plan) LaterQueries(o Observed) []fact.Query {
 	u := p.upgrade(o)
 	if u == nil || !u.minor {
@@ -164,15 +162,15 @@ func (p *Plan) LaterQueries(o Observed) []fact.Query {
 	return queries
 }
 
-// deprecated names APIs that somebody still asks for and that the new version
-// lacks (https://kubernetes.io/docs/reference/using-api/deprecation-policy/).
+// deprecated warns about APIs that clients still request and that the new version has removed
+// (https://kubernetes.io/docs/reference/using-api/deprecation-policy/).
 func (p *Plan) deprecated(o Observed) []string {
 	minor := inventory.MinorOf(p.Inventory.Cluster.Version)
-	asked := map[string][]string{} // hosts of API servers, by what they say
+	asked := map[string][]string{} // for each warning, the hosts whose API server reported it
 	for _, f := range p.findings(o, serverProgram()) {
 		found, err := o.Cluster.Deprecated(f.host)
 		if err != nil {
-			continue // versions stay within a minor
+			continue // not queried, because the minor version does not change
 		}
 		if found.Err != "" {
 			text := fmt.Sprintf("deprecated APIs: whether somebody uses what %s lacks is not known: %s", minor, found.Err)
@@ -192,7 +190,7 @@ func (p *Plan) deprecated(o Observed) []string {
 	return risks
 }
 
-// versionGroup is the hosts on which a program was found in the same version.
+// versionGroup is a set of hosts that run the same version of a component.
 type versionGroup struct {
 	version string
 	names   []string
@@ -200,7 +198,7 @@ type versionGroup struct {
 
 func (g versionGroup) hosts() string { return enumerate(g.names) }
 
-// state is "the kubelet of shaolin is 1.35.4", or "the kubelets of shaolin and
+// state returns a text such as "the kubelet of shaolin is 1.35.4" or "the kubelets of shaolin and
 // wudang are 1.35.4".
 func (g versionGroup) state(of program) string {
 	if len(g.names) == 1 {
@@ -209,7 +207,7 @@ func (g versionGroup) state(of program) string {
 	return fmt.Sprintf("the %s of %s are %s", of.plural, g.hosts(), g.version)
 }
 
-// place is where a problem of the group is shown.
+// place returns the host that a problem of the group is reported for, or Cluster.
 func (g versionGroup) place() string {
 	if len(g.names) == 1 {
 		return g.names[0]
@@ -217,7 +215,7 @@ func (g versionGroup) place() string {
 	return Cluster
 }
 
-// enumerate is "a", "a and b", or "a, b and c".
+// enumerate joins names as "a", "a and b", or "a, b and c".
 func enumerate(names []string) string {
 	last := len(names) - 1
 	if last < 1 {
@@ -226,7 +224,7 @@ func enumerate(names []string) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// byVersion groups findings of one program, oldest version first.
+// byVersion groups one component's findings by version, oldest first.
 func byVersion(found []finding) []versionGroup {
 	var groups []versionGroup
 	for _, f := range found {

@@ -7,19 +7,19 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// etcdGateID is what the gate for all of etcd is called.
+// etcdGateID is the ID of the gate that checks the whole etcd cluster.
 const etcdGateID resource.ID = "gate:etcd"
 
-// livingMaster reports whether a master's kubelet runs an API server of which the
-// version is known.
+// livingMaster reports whether a control-plane node has a running kubelet and an API server of a
+// known version.
 func (d *Delta) livingMaster(host string) bool {
 	unit, err := d.Observed.Facts(host).Unit(KubeletUnit)
 	return err == nil && unit.Running() && serverProgram().found(d.Observed, host) != ""
 }
 
-// evacuates reports whether a host's node is drained before its kubelet is
-// changed, as Kubernetes asks for a new minor version. The pods of an only node
-// could go nowhere, and a node that is not Ready has nobody to end its pods.
+// evacuates reports whether a node is drained before its kubelet changes, as Kubernetes requires
+// for a minor upgrade. The only node of a cluster is not drained, because its pods can't move. A
+// NotReady node is not drained, because nothing there would terminate the pods.
 func (p *Plan) evacuates(o Observed, host string) bool {
 	version := kubeletFound(o, host)
 	node, err := o.Cluster.Node(host)
@@ -27,15 +27,15 @@ func (p *Plan) evacuates(o Observed, host string) bool {
 		len(p.Inventory.Nodes()) > 1 && err == nil && node.Ready
 }
 
-// kubelets prepares the turns of kubelets that change their version: with another
-// minor version their nodes are drained. A kubelet tells static pods by a digest
-// of all they may have, which is another in other versions: on a master its turn
-// is one of the control plane there, too, and takes as much care.
+// kubelets adjusts the rollouts of kubelets that change version. For a minor upgrade it drains the
+// node. A kubelet identifies static pods by a hash of their fields, which differs between versions.
+// Upgrading a control-plane kubelet may therefore restart the control plane on that node, so it
+// also gets the static pods' checks.
 func (d *Delta) kubelets() {
 	if !d.Upgrade.kubernetes() {
 		return
 	}
-	pods := map[string][]*Rollout{} // of masters that live
+	pods := map[string][]*Rollout{} // static pod rollouts on running control-plane nodes
 	for i := range d.Items {
 		step := d.Items[i].Step
 		if _, pod := step.Resource.(resource.StaticPod); pod && step.Rollout != nil && d.livingMaster(step.Host) {
@@ -50,7 +50,7 @@ func (d *Delta) kubelets() {
 			version == "" || version == d.Plan.Inventory.Cluster.Version {
 			continue
 		}
-		rollout := *item.Step.Rollout // the plan's own stays
+		rollout := *item.Step.Rollout // copy, because the plan must not change
 		rollout.Before, rollout.After = slices.Clone(rollout.Before), slices.Clone(rollout.After)
 		if d.Plan.evacuates(d.Observed, host) {
 			rollout.Evacuate = host
@@ -65,7 +65,7 @@ func (d *Delta) kubelets() {
 			rollout.Before = append(rollout.Before, pod.Before...)
 			rollout.Drains = append(rollout.Drains, pod.Drains...)
 			for _, check := range pod.After {
-				if check.Kind != resource.CheckProcess { // it may be the one from before
+				if check.Kind != resource.CheckProcess { // the pod may keep its old process
 					rollout.After = append(rollout.After, check)
 				}
 			}

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// networkCheck is the DaemonSet by whose pods it is seen what pods can do, and the
-	// headless Service with their addresses.
+	// networkCheck names the DaemonSet whose pods test the pod network, and the headless Service
+	// that lists their addresses.
 	networkCheck = "network-check"
-	// checkPods names its pods for fact.KindPods.
+	// checkPods selects those pods in a fact.KindPods query.
 	checkPods = "kube-system/" + networkCheck
-	// DNSPods names those of the name service.
+	// DNSPods selects the cluster DNS pods in a fact.KindPods query.
 	DNSPods = "kube-system/kube-dns"
-	// apiIndex is the place of the API in the service network.
+	// apiIndex is the offset of the API's address in the Service network.
 	apiIndex = 1
 )
 
@@ -28,9 +28,8 @@ var dnsDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", N
 
 var usableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
 
-// usable adds the pods by which it is seen that pods can be used, and a gate that
-// waits for that: behind all that starts pods, carries their packets or resolves
-// their names.
+// usable adds the network check pods and a gate that waits until they work. The gate runs after
+// every step that is needed to start pods, carry their traffic or resolve names.
 func (c *compiler) usable() {
 	inv := c.inventory
 	var after []StepID
@@ -65,7 +64,7 @@ func (c *compiler) usable() {
 	}, after)
 }
 
-// UsableQueries are what the API is asked to learn whether pods can be used.
+// UsableQueries returns the API queries that show whether pods work.
 func UsableQueries(inv *inventory.Inventory) []fact.Query {
 	queries := []fact.Query{{Kind: fact.KindPods, Name: checkPods}}
 	if inv.DNS.Kind == dnsCoreDNS {
@@ -74,7 +73,8 @@ func UsableQueries(inv *inventory.Inventory) []fact.Query {
 	return queries
 }
 
-// PodViewQueries ask a host what its pods see; peers are addresses of pods elsewhere.
+// PodViewQueries returns the queries that test connectivity from a pod on a host. peers are
+// addresses of pods on other hosts.
 func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...string) []fact.Query {
 	if !host.IsNode() {
 		return nil
@@ -82,15 +82,15 @@ func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...stri
 	api, _ := nthAddress(inv.Cluster.ServiceCIDR, apiIndex)
 	dns := "-"
 	if inv.DNS.Kind == dnsCoreDNS {
-		address, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // checked
+		address, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // Compile has checked the size
 		dns = address.String()
 	}
 	name := networkCheck + ".kube-system.svc." + strings.TrimSuffix(inv.Cluster.Domain, ".")
 	return []fact.Query{{Kind: fact.KindPodView, Name: checkPods, Args: append([]string{api.String(), dns, name}, peers...)}}
 }
 
-// PodPeer is the address of the pod that the pod of a host is to reach: that on the next
-// node by name which is Ready, so that all of them are a ring. "" if there is no other.
+// PodPeer returns the address that a host's check pod must reach: that of the pod on the next Ready
+// node by name, so that all pods form a ring. It returns "" if there is no other pod.
 func PodPeer(cluster fact.Set, host string) string {
 	pods, _ := cluster.Pods(checkPods)
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p fact.ClusterPod) bool {
@@ -108,14 +108,14 @@ func PodPeer(cluster fact.Set, host string) string {
 	return pods[0].Address
 }
 
-// Unusable is something that pods need and that does not work.
+// Unusable is a failure that keeps pods from working.
 type Unusable struct {
-	Step StepID // the node, or the name service's Deployment
+	Step StepID // the node, or the cluster DNS Deployment
 	Text string
 	Hint string
 }
 
-// String is the text with what it is about.
+// String returns the text, prefixed with the node or component that it concerns.
 func (u Unusable) String() string {
 	if u.Step.Kind() == resource.KindNode {
 		_, of, _ := strings.Cut(string(u.Step), "/")
@@ -124,17 +124,17 @@ func (u Unusable) String() string {
 	return "the name service: " + u.Text
 }
 
-// Unusable tells what keeps pods from being used, by what was observed: of the nodes
-// in the order of the inventory, then of the name service. Hosts that were not asked
-// say nothing of what their pods see.
+// Unusable returns the observed failures that keep pods from working: first for the nodes, in
+// inventory order, then for cluster DNS. Hosts that were not queried are skipped.
 //
-// With a network that the user brings, nodes wait for it, and so does the name
-// service. Without kube-proxy, service addresses count once they work anywhere.
+// With an external network, nodes and cluster DNS may still be waiting for that network, which is
+// not a failure. Without kube-proxy, Service addresses are checked only once they work on some
+// node.
 func (p *Plan) Unusable(o Observed) []Unusable {
 	inv := p.Inventory
 	pods, err := o.Cluster.Pods(checkPods)
 	if err != nil {
-		return nil // no API answers
+		return nil // no API server answered
 	}
 	on, nodeOf := map[string]fact.ClusterPod{}, map[string]string{}
 	for _, pod := range pods {
@@ -153,7 +153,7 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		}
 	}
 	dns, dnsKnown := o.Cluster.Pods(DNSPods)
-	// No answer at an address that the Service does not have says nothing about the network.
+	// If the Service has a different address, a missing answer does not indicate a network fault.
 	service, _ := o.Cluster.DNSService()
 	served = served && !otherServiceRange(inv, service)
 	available := dnsKnown == nil && slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready })
@@ -172,7 +172,7 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		pod, view := on[h.Name], views[h.Name]
 		var unreached []string
 		for _, address := range slices.Sorted(maps.Keys(view.Peers)) {
-			// A pod that is gone, or is on a machine that is down, need not answer.
+			// Don't expect an answer from a deleted pod or from a machine that is down.
 			node := nodeOf[address]
 			if peer, err := o.Cluster.Node(node); err == nil && peer.Ready && o.Hosts[node].Err == nil && view.Peers[address] == fact.Silent {
 				unreached = append(unreached, node)
@@ -212,7 +212,7 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 	return all
 }
 
-// droppedHint says what drops packets of pods where those of hosts come through.
+// droppedHint lists likely causes when hosts reach each other but pods don't.
 func droppedHint(inv *inventory.Inventory) string {
 	const firewall = "where the hosts reach each other and pods don't, something drops their packets: a firewall, "
 	if inv.Overhead() == 0 {
@@ -221,8 +221,8 @@ func droppedHint(inv *inventory.Inventory) string {
 	return firewall + "on a host or between them, that does not let the network's tunnels pass (docs/guides/networks.md)"
 }
 
-// verifyUnusable has what pods need and does not work looked at again, as a node is that
-// is not Ready: nothing that could be written would mend it.
+// verifyUnusable marks the affected steps to be checked again during the apply, like a NotReady
+// node. No change that kinstall could write would fix them.
 func (d *Delta) verifyUnusable() {
 	unusable := d.Plan.Unusable(d.Observed)
 	if len(unusable) == 0 {
@@ -241,8 +241,8 @@ func (d *Delta) verifyUnusable() {
 	}
 }
 
-// registerAgain restarts the kubelets of nodes that somebody deleted: a kubelet
-// registers its node when it starts, and never again.
+// registerAgain restarts the kubelets whose Node object was deleted. A kubelet registers its node
+// only when it starts.
 func (d *Delta) registerAgain() {
 	var items map[StepID]*Item
 	for i := range d.Items {
@@ -251,9 +251,9 @@ func (d *Delta) registerAgain() {
 			continue
 		}
 		if found, err := d.Observed.Cluster.Node(node.Name); err != nil || found.Exists {
-			continue // no API answers
+			continue // no API server answered, or the node exists
 		}
-		if items == nil { // only where it is needed: it is large
+		if items == nil { // the index is large, so build it only when needed
 			items = d.byStep()
 		}
 		unit := items[NewStepID(node.Name, unitID(KubeletUnit))]

@@ -12,24 +12,23 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// program is what runs in some version on hosts, and need not be the same on all
-// of them while an upgrade is under way.
+// program is a versioned component. During an upgrade, hosts may run different versions of it.
 type program struct {
 	name, plural string // "API server", "API servers"
-	// behind is how many minors it may be older than the API servers
-	// (https://kubernetes.io/releases/version-skew-policy/). None may be newer.
+	// behind is the number of minor versions by which the component may be older than the API
+	// servers (https://kubernetes.io/releases/version-skew-policy/). It may never be newer.
 	behind int
-	// found is the version that runs on a host, or is about to, as far as what was
-	// observed tells; "" if it does not.
+	// found returns the observed version that a host runs or is about to run, or "" if that is
+	// unknown.
 	found func(o Observed, host string) string
 }
 
-// serverProgram is that of the API servers, against which the others are held.
+// serverProgram describes the API server, whose version the others are compared with.
 func serverProgram() program {
 	return program{"API server", "API servers", 1, inManifest(apiServerPod)}
 }
 
-// kubernetesPrograms are those that have the version of cluster.version.
+// kubernetesPrograms returns the components whose version is cluster.version.
 func kubernetesPrograms() []program {
 	return []program{
 		serverProgram(),
@@ -43,8 +42,8 @@ func kubernetesPrograms() []program {
 // finding is a version that was found on a host.
 type finding struct{ host, version string }
 
-// findings are the versions of a program on all hosts of the inventory that were
-// asked, in inventory order; those of hosts that the plan leaves out as well.
+// findings returns a component's version on each observed host, in inventory order. It includes
+// hosts that the plan excludes.
 func (p *Plan) findings(o Observed, of program) []finding {
 	var all []finding
 	for i := range p.Inventory.Hosts {
@@ -56,10 +55,10 @@ func (p *Plan) findings(o Observed, of program) []finding {
 	return all
 }
 
-// releaseForm is that of the versions that can be compared.
+// releaseForm matches the versions that can be compared.
 var releaseForm = regexp.MustCompile(`^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}$`)
 
-// asRelease is a version that can be compared, without v; "" for any other.
+// asRelease returns a version without its leading v, or "" if it can't be compared.
 func asRelease(version string) string {
 	version = strings.TrimPrefix(version, "v")
 	if !releaseForm.MatchString(version) {
@@ -68,8 +67,8 @@ func asRelease(version string) string {
 	return version
 }
 
-// inManifest finds a version by the image in a static pod's manifest: what the
-// kubelet runs, or will in a moment.
+// inManifest reads a version from the image in a static pod's manifest. The kubelet runs that
+// version, or is about to.
 func inManifest(pod string) func(Observed, string) string {
 	return func(o Observed, host string) string {
 		facts, ok := o.Learnt(host)
@@ -88,14 +87,14 @@ func inManifest(pod string) func(Observed, string) string {
 			} `json:"spec"`
 		}
 		if yaml.Unmarshal(file.Content, &manifest) != nil || len(manifest.Spec.Containers) != 1 {
-			return "" // somebody wrote it who is not kinstall
+			return "" // kinstall did not write this manifest
 		}
 		image := manifest.Spec.Containers[0].Image
 		return asRelease(image[strings.LastIndexByte(image, ':')+1:])
 	}
 }
 
-// ofArtifact finds the version that a host remembers to have been installed.
+// ofArtifact reads the installed version of a release from a host's state file.
 func ofArtifact(release string) func(Observed, string) string {
 	id := string(resource.NewID(resource.KindArtifact, release))
 	return func(o Observed, host string) string {
@@ -108,8 +107,8 @@ func ofArtifact(release string) func(Observed, string) string {
 	}
 }
 
-// kubeletFound is what the node says, which is the one that runs; else what the
-// host remembers.
+// kubeletFound returns the running kubelet's version from the Node object, or else the version in
+// the host's state file.
 func kubeletFound(o Observed, host string) string {
 	if node, err := o.Cluster.Node(host); err == nil && node.Exists {
 		if version := asRelease(node.Kubelet); version != "" {
@@ -119,14 +118,14 @@ func kubeletFound(o Observed, host string) string {
 	return ofArtifact(releaseKubelet)(o, host)
 }
 
-// manifestPath is where the kubelet looks for a static pod.
+// manifestPath returns the path of a static pod's manifest.
 func manifestPath(pod string) string { return ManifestDirectory + "/" + pod + ".yaml" }
 
 // podID is the ID of a static pod.
 func podID(pod string) resource.ID { return resource.StaticPod{Path: manifestPath(pod)}.ID() }
 
-// versionQueries ask for what tells the versions of a master's control plane,
-// also of one that the plan leaves out.
+// versionQueries returns the queries for the component versions on a control-plane node. They also
+// go to nodes that the plan excludes.
 func versionQueries(host inventory.Host) []fact.Query {
 	if !host.Has(inventory.RoleMaster) {
 		return nil
@@ -138,7 +137,7 @@ func versionQueries(host inventory.Host) []fact.Query {
 	return queries
 }
 
-// distinct are the versions found, oldest first.
+// distinct returns the distinct versions, oldest first.
 func distinct(found []finding) []string {
 	var versions []string
 	for _, f := range found {

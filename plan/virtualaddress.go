@@ -11,32 +11,30 @@ import (
 )
 
 const (
-	// KeepalivedUnit moves the virtual address between the load balancer's hosts.
+	// KeepalivedUnit moves the virtual IP between the load balancer's hosts.
 	KeepalivedUnit = "keepalived.service"
 
 	keepalivedConfig = "/etc/keepalived/keepalived.conf"
-	// keepalivedAuth is a line of the configuration that nobody but root may read.
+	// keepalivedAuth holds the password line of the configuration. Only root may read it.
 	keepalivedAuth   = "/etc/keepalived/kinstall-password.conf"
 	keepalivedScript = "/usr/local/lib/kinstall/keepalived.sh"
-	// keepalivedInterface is written on the host when keepalived is started, so that
-	// an interface may get another name.
+	// keepalivedInterface is generated on the host each time keepalived starts, so that it survives
+	// a renamed interface.
 	keepalivedInterface = runDirectory + "/keepalived-interface.conf"
 	runDirectory        = "/run/kinstall"
 )
 
-// onVirtualAddress are hosts that may get the virtual address.
+// onVirtualAddress matches hosts that can hold the virtual IP.
 func onVirtualAddress(inv *inventory.Inventory, h inventory.Host) bool {
 	return inv.VirtualAddress().IsValid() && inv.Balances(h.Name)
 }
 
-// virtualAddress adds keepalived, which gives the virtual address to another host
-// of the load balancer when the one that has it fails.
+// virtualAddress adds keepalived, which moves the virtual IP to another load balancer host when its
+// holder fails.
 //
-// Adverts go to the other hosts by name, not to everybody on the link, and are
-// believed from them alone. VRRP's password, which only its version 2 has, keeps
-// two clusters from each other that were given one router ID by mistake; it is
-// no protection from somebody who listens. Version 3 is for IPv6, where there is
-// no version 2.
+// VRRP advertisements are sent by unicast to the other hosts, and accepted only from them. The
+// password, which only VRRP version 2 has, separates two clusters that accidentally have the same
+// router ID. It does not protect against eavesdropping. IPv6 requires version 3.
 func (c *compiler) virtualAddress(h inventory.Host, b balancerKind) {
 	if !onVirtualAddress(c.inventory, h) {
 		return
@@ -76,14 +74,14 @@ func (c *compiler) virtualAddress(h inventory.Host, b balancerKind) {
 		inputs, reload = append(inputs, password), append(reload, password.ID())
 	}
 	config := newFile(keepalivedConfig, c.templates.Render(keepalivedConfig[1:], data))
-	config.Test, config.Packages = resource.KeepalivedTest, []string{"keepalived"} // RHEL's brings a sample
+	config.Test, config.Packages = resource.KeepalivedTest, []string{"keepalived"} // RHEL's package ships a sample file
 	c.place(h.Name, config, before...)
 	inputs, reload = append(inputs, config), append(reload, config.ID())
 	c.serving(h.Name, resource.Unit{Name: KeepalivedUnit, Inputs: inputs, ReloadOn: reload, Allowed: resource.Allowed{Booleans: []string{"keepalived_connect_any"}}},
 		c.virtualAddressRollout(h), inputSteps(h.Name, inputs), step(h.Name, resource.Unit{Name: b.unit}))
 }
 
-// balancers are the hosts that carry the load balancer, in the order of its block.
+// balancers returns the load balancer's hosts, in the order of its block.
 func (c *compiler) balancers() []inventory.Host {
 	var hosts []inventory.Host
 	if c.inventory.LoadBalancer == nil {
@@ -97,14 +95,14 @@ func (c *compiler) balancers() []inventory.Host {
 	return hosts
 }
 
-// priority is the higher the earlier a host stands in the block: who has the
-// address first, and who gets it next, is said there.
+// priority returns a host's VRRP priority. Hosts that are listed earlier get a higher one, so the
+// list decides who holds the address first and who takes over.
 func priority(lb *inventory.LoadBalancer, host string) int {
 	const highest, step = 250, 10
 	return highest - step*slices.Index(lb.Hosts, host)
 }
 
-// virtualAddressRollout changes a host while another one could take the address.
+// virtualAddressRollout changes a host only while another host could take over the virtual IP.
 func (c *compiler) virtualAddressRollout(h inventory.Host) Rollout {
 	vip := c.inventory.VirtualAddress()
 	return Rollout{
@@ -114,8 +112,8 @@ func (c *compiler) virtualAddressRollout(h inventory.Host) Rollout {
 	}
 }
 
-// virtualAddressGate sees in the end that no two hosts have the address: until all
-// of them have taken up another router ID, say, two do.
+// virtualAddressGate adds a final check that only one host holds the virtual IP. Two hosts may hold
+// it temporarily, for example until all have loaded a new router ID.
 func (c *compiler) virtualAddressGate() {
 	vip := c.inventory.VirtualAddress()
 	if !vip.IsValid() {
@@ -131,13 +129,12 @@ func (c *compiler) virtualAddressGate() {
 	c.add(Cluster, gate, after...)
 }
 
-// checkVirtualAddress finds a virtual address that is not of the host's networks,
-// and one that a machine has which does not share it. As long as a host of the load balancer
-// may have it, nobody else is suspected.
+// checkVirtualAddress reports a virtual IP that is outside the host's networks, or that an
+// unrelated machine holds. The second check is skipped if a load balancer host may hold the
+// address.
 //
-// Whether somebody on the link has the same router ID can't be seen from here, and
-// does no harm: adverts are sent to the other hosts alone, and believed from them
-// alone.
+// A duplicate router ID on the link can't be detected here. It is harmless, because advertisements
+// are sent only to the other hosts and accepted only from them.
 func checkVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed Observed, unreachable map[string]error) []Problem {
 	if !onVirtualAddress(inv, host) {
 		return nil
@@ -146,7 +143,7 @@ func checkVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 	var networks []string
 	inside := false
 	for _, text := range facts.Host.Networks {
-		// An address alone, as the virtual one itself, is no network.
+		// A single address, such as the virtual IP itself, is not a network.
 		if network, err := netip.ParsePrefix(text); err == nil && !network.IsSingleIP() {
 			networks = append(networks, text)
 			inside = inside || network.Contains(vip)
@@ -161,7 +158,7 @@ func checkVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 	}
 	for _, hosts := range []map[string]Observation{observed.Hosts, observed.Leaving} {
 		for name, o := range hosts {
-			shares := slices.Contains(inv.LoadBalancer.Hosts, name) || o.Facts.Host.State.Resources[string(unitID(KeepalivedUnit))] != nil // until now
+			shares := slices.Contains(inv.LoadBalancer.Hosts, name) || o.Facts.Host.State.Resources[string(unitID(KeepalivedUnit))] != nil // is or was a keepalived host
 			if o.Err != nil || shares && slices.Contains(o.Facts.Host.Addresses, vip.String()) {
 				return nil
 			}
@@ -175,7 +172,7 @@ func checkVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 		"choose a free address, or take it from that machine; `ip neigh` and the switches say where it is"}}
 }
 
-// living reports whether an API server runs that was seen to work.
+// living reports whether an API server is running and has ever passed its health check.
 func (d *Delta) living() bool {
 	server := resource.StaticPod{Name: apiServerPod, Path: manifestPath(apiServerPod)}
 	return slices.ContainsFunc(d.Plan.Inventory.With(inventory.RoleMaster), func(h *inventory.Host) bool {

@@ -6,11 +6,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Waits says of each item that is not left as it is (changes and gates) which
-// others of them it waits for: edges through steps that stay as they are lead to
-// what those wait for, and what is waited for by way of another is left out as far
-// as that is found within its place, or between two places, in little time. The
-// names are in the order of the items.
+// Waits returns the direct dependencies of each change and gate, in item order. Unchanged steps are
+// replaced by their own dependencies. An edge that another path implies is omitted if a bounded
+// search finds that path. The search stays within the hosts at both ends of the edge.
 func (d *Delta) Waits() map[StepID][]StepID {
 	w := newWaits(d)
 	waits := map[StepID][]StepID{}
@@ -29,15 +27,15 @@ func (d *Delta) Waits() map[StepID][]StepID {
 	return waits
 }
 
-// waits is what Waits finds out, by places in Delta.Items.
+// waits is the working state of Waits. Steps are identified by their index in Delta.Items.
 type waits struct {
 	items  []Item
 	at     map[StepID]int
-	rank   []int   // later than the ranks of all that it waits for; 0: not looked at
-	before [][]int // that count, reached through those that do not; sorted
-	cut    [][]int // of those, what is left
-	ranked []int   // all, by rank
-	seen   []int   // of which step's walk it was met in last
+	rank   []int   // topological rank, higher than that of all dependencies; 0 means not visited
+	before [][]int // changes and gates that a step waits for, also through unchanged steps; sorted
+	cut    [][]int // before, without the implied edges
+	ranked []int   // all steps, sorted by rank
+	seen   []int   // the last search that visited each step
 }
 
 func newWaits(d *Delta) *waits {
@@ -49,7 +47,7 @@ func newWaits(d *Delta) *waits {
 	for i := range d.Items {
 		w.visit(i)
 	}
-	for _, i := range w.ranked { // so that what it waits for is cut before
+	for _, i := range w.ranked { // in rank order, so that dependencies are reduced first
 		if w.cut[i] = w.before[i]; len(w.cut[i]) > 1 && w.counts(i) {
 			w.cut[i] = w.reduced(i)
 		}
@@ -59,12 +57,12 @@ func newWaits(d *Delta) *waits {
 
 func (w *waits) counts(i int) bool { return w.items[i].Change.Action != resource.NoOp }
 
-// visit ranks a step after all that it waits for, and collects what of that counts.
+// visit ranks a step after its dependencies, and collects the changes and gates among them.
 func (w *waits) visit(i int) {
 	if w.rank[i] != 0 {
 		return
 	}
-	w.rank[i] = -1 // under way: an edge back to it is none
+	w.rank[i] = -1 // in progress; an edge back to this step is ignored
 	var before []int
 	for _, id := range w.items[i].Step.After {
 		b, ok := w.at[id]
@@ -86,14 +84,14 @@ func (w *waits) visit(i int) {
 	w.rank[i] = len(w.ranked)
 }
 
-// longWalk is how many steps are looked at before an edge is kept that another way
-// may make needless.
+// longWalk limits the number of steps that one search visits. Beyond it, edges are kept even if
+// they may be implied.
 const longWalk = 4096
 
-// reduced is what a step waits for, without what others of it wait for.
+// reduced returns the transitive reduction of a step's dependencies.
 func (w *waits) reduced(i int) []int {
 	all := slices.Clone(w.before[i])
-	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // none waits for one before it
+	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // highest rank first, so none depends on an earlier one
 	walk, lowest, steps := w.rank[i], w.rank[all[len(all)-1]], 0
 	var kept []int
 	for _, b := range all {
@@ -121,8 +119,7 @@ func (w *waits) reduced(i int) []int {
 	return kept
 }
 
-// near keeps a walk within the places that an edge leads from and to, and what is
-// no host.
+// near limits a search to the hosts at both ends of an edge, the cluster and the local machine.
 func (w *waits) near(step, from, to int) bool {
 	place := w.items[step].Step.Host
 	return place == w.items[from].Step.Host || place == w.items[to].Step.Host || place == Cluster || place == Operator

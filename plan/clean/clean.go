@@ -1,5 +1,5 @@
-// Package clean escapes text from hosts, files and servers, so that it can't steer the
-// terminal that it is shown on.
+// Package clean escapes text from hosts, files and servers, so that it can't control the terminal
+// that displays it.
 package clean
 
 import (
@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// Text escapes what would not show as itself: control characters, bytes that
-// are not UTF-8, and invisible or direction-changing characters. Tabs stay.
+// Text escapes control characters, invalid UTF-8, and invisible or direction-changing characters.
+// It keeps tabs.
 func Text(s string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); {
@@ -29,7 +29,7 @@ func Text(s string) string {
 	return b.String()
 }
 
-// Lines is Text for a text of several lines.
+// Lines applies Text to each line, and keeps the line breaks.
 func Lines(s string) string {
 	lines := strings.Split(s, "\n")
 	for i := range lines {

@@ -1,4 +1,4 @@
-// Package keyring plans how the keys with which API servers encrypt are changed, in stages.
+// Package keyring plans the stages in which API servers change their keys for encryption at rest.
 package keyring
 
 import (
@@ -9,51 +9,53 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Holder is a master, and with what its API server reads and writes what is stored
-// in etcd.
+// Holder is a control-plane node and the keys with which its API server reads and writes etcd's
+// data.
 type Holder struct {
 	Host string
-	// Living: it has an API server, if perhaps one that is down. One that is still to
-	// come reads the file when it starts.
+	// Living is true if the node has an API server, even one that is down. A new API server reads
+	// the file when it starts.
 	Living bool
-	// Runs: its API server is started with the file, and reads it anew when it changes.
+	// Runs is true if the API server was started with the encryption configuration file, and so
+	// reloads it on a change.
 	Runs   bool
-	Exists bool // the file
+	Exists bool // the file exists
 	Ring   resource.Keyring
-	Seen   bool // the API server was seen to have read the file as it is
+	Seen   bool // the API server is known to have loaded the current file
 }
 
-// keyStage is a stage on the way from some keys to others.
+// keyStage is one stage of a key change.
 type keyStage string
 
-// The stages, in their order.
+// The stages, in order.
 const (
-	StageRead    keyStage = "read"    // an API server learns to read with all keys that are needed
-	StageWrite   keyStage = "write"   // it writes with the wanted ones
-	StageRewrite keyStage = "rewrite" // all objects of a resource are stored anew
-	StageDrop    keyStage = "drop"    // it forgets the others
+	StageRead    keyStage = "read"    // an API server gets all keys that it needs for reading
+	StageWrite   keyStage = "write"   // it writes with the desired keys
+	StageRewrite keyStage = "rewrite" // all objects of a resource are rewritten
+	StageDrop    keyStage = "drop"    // the other keys are removed
 )
 
-// Change is one step on that way.
+// Change is one step of a key change.
 type Change struct {
 	Stage         keyStage
-	Host          string           // "" where objects are rewritten
-	Before, After resource.Keyring // before is nil where there is no file
-	Resource      string           // of objects that are rewritten
+	Host          string           // "" for StageRewrite
+	Before, After resource.Keyring // Before is nil if there is no file
+	Resource      string           // for StageRewrite: the resource whose objects are rewritten
 	// ForStored is set if the change adds a key that only stored objects need.
 	ForStored bool
 }
 
-// storedIn tells how the objects of a resource lie in etcd; false if it is not known.
+// storedIn returns how a resource's objects are encrypted in etcd, or false if that is unknown.
 type storedIn func(resource string) (fact.Stored, bool)
 
-// Plan computes how the keys of API servers become the wanted ones, so that at
-// each moment every API server can read whatever any of them writes or wrote:
-// first all of them learn to read with the wanted keys, then they write with them,
-// then all objects are rewritten, and when etcd holds nothing else the other keys go.
-// Nothing is remembered of how far a change got: the API servers' files and what lies
-// in etcd say so, and a change that was killed, or overtaken by another one, is taken
-// further from there. No encryption is a key among others (resource.InTheClear).
+// Plan computes the changes that give API servers the desired keys. At every moment, every API
+// server can read whatever any of them writes or has written. First all of them get the desired
+// keys for reading, then they write with these keys, then all objects are rewritten. The old keys
+// are removed when etcd no longer needs them.
+//
+// No progress is stored. It follows from the API servers' files and etcd's data, so an interrupted
+// or superseded change resumes from there. Plaintext is treated as one more key
+// (resource.InTheClear).
 func Plan(holders []Holder, wanted resource.Keyring, stored storedIn) []Change {
 	return PlanReading(holders, wanted, nil, stored)
 }
@@ -75,19 +77,19 @@ func PlanReading(holders []Holder, wanted, inUse resource.Keyring, stored stored
 	p.stage(StageRead, p.readable)
 	p.stage(StageWrite, p.written)
 	p.rewrite()
-	if len(wanted) > 0 { // else the file goes, when no API server is started with it
+	if len(wanted) > 0 { // otherwise the file is removed once no API server uses it
 		p.stage(StageDrop, func(name string, _ []resource.StorageKey) []resource.StorageKey { return wanted[name] })
 	}
 	return p.changes
 }
 
-// keyPlanner is the computation of Plan.
+// keyPlanner holds the working state of Plan.
 type keyPlanner struct {
 	holders []Holder
 	wanted  resource.Keyring
-	extra   resource.Keyring // needed by stored objects, and not wanted
+	extra   resource.Keyring // keys that stored objects need and that are not desired
 	stored  storedIn
-	names   []string // of all resources
+	names   []string // the names of all resources
 	changes []Change
 }
 
@@ -105,14 +107,14 @@ func (p *keyPlanner) needed() bool {
 		return false
 	}
 	for i, h := range p.holders {
-		if !h.Living || h.Runs && !h.Exists { // it gets what the others have
+		if !h.Living || h.Runs && !h.Exists { // a new or missing file starts with the other servers' keys
 			p.holders[i].Ring = p.known()
 		}
 	}
 	return true
 }
 
-// known is what an API server has that has a file.
+// known returns the keys that the existing API servers have.
 func (p *keyPlanner) known() resource.Keyring {
 	if !slices.ContainsFunc(p.holders, func(h Holder) bool { return h.Living }) {
 		return p.wanted // new machines never write unencrypted
@@ -125,13 +127,13 @@ func (p *keyPlanner) known() resource.Keyring {
 	return resource.Keyring{}
 }
 
-// Stage gives each holder what it has in a stage, if that is something else than
-// before, or if it was not seen to have read what is there.
+// stage adds a change for each holder whose keys differ in this stage, or that is not known to have
+// loaded its file.
 func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource.StorageKey) []resource.StorageKey) {
 	for i := range p.holders {
 		h := &p.holders[i]
 		if h.Living && !h.Runs && len(p.wanted) == 0 {
-			continue // it has no use for the file any more
+			continue // this API server no longer uses the file
 		}
 		after := resource.Keyring{}
 		for _, name := range p.names {
@@ -157,10 +159,9 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 	}
 }
 
-// readable adds what is missing to read whatever lies in etcd, and whatever comes to
-// lie there before the next stage: with what API servers write now, and will write
-// then. Unless all objects are known to lie under the wanted key, each key that an API
-// server has may be needed.
+// readable adds the keys that are needed to read etcd's current data and any data written before
+// the next stage: the API servers' current and future write keys. Unless all objects are known to
+// use the desired key, any key of any API server may be needed.
 func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource.StorageKey {
 	need := []resource.StorageKey{p.key(name)}
 	for _, h := range p.holders {
@@ -180,7 +181,7 @@ func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource
 	return ring
 }
 
-// written has the wanted key first.
+// written moves the desired key to the front, which makes it the write key.
 func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.StorageKey {
 	key := p.key(name)
 	ring := []resource.StorageKey{key}
@@ -192,7 +193,7 @@ func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.
 	return ring
 }
 
-// rewrite has the objects stored anew of all resources that may lie under another key.
+// rewrite adds a rewrite for each resource whose objects may be encrypted with another key.
 func (p *keyPlanner) rewrite() {
 	for _, name := range p.names {
 		key := p.key(name)
@@ -204,16 +205,16 @@ func (p *keyPlanner) rewrite() {
 	}
 }
 
-// key is what a resource is to be written with.
+// key returns the desired write key of a resource.
 func (p *keyPlanner) key(name string) resource.StorageKey { return p.wanted.Of(name)[0] }
 
-// settled reports whether all objects of a resource lie in etcd as is wanted.
+// settled reports whether all objects of a resource are stored with the desired key.
 func (p *keyPlanner) settled(name string) bool {
 	found, known := p.stored(name)
 	return known && found.All(p.key(name).Prefix())
 }
 
-// DescribeStored says how objects lie in etcd.
+// DescribeStored describes how objects are encrypted in etcd.
 func DescribeStored(found fact.Stored, known bool) string {
 	switch {
 	case !known:
@@ -226,10 +227,10 @@ func DescribeStored(found fact.Stored, known bool) string {
 	return StoredUnder(found.First) + " and " + StoredUnder(found.Last)
 }
 
-// Encrypted reports whether what begins so in etcd is encrypted.
+// Encrypted reports whether an etcd value with this prefix is encrypted.
 func Encrypted(prefix string) bool { return strings.HasPrefix(prefix, fact.EncryptedPrefix) }
 
-// StoredUnder names a prefix: "under secretbox key 2026-11".
+// StoredUnder describes a prefix, for example "under secretbox key 2026-11".
 func StoredUnder(prefix string) string {
 	rest, ok := strings.CutPrefix(prefix, fact.EncryptedPrefix)
 	if !ok {

@@ -1,4 +1,4 @@
-// Package membership plans how etcd's members come and go, so that it keeps its quorum.
+// Package membership plans the addition and removal of etcd members without losing the quorum.
 package membership
 
 import (
@@ -10,56 +10,55 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Host is a host of the inventory that is a member of etcd, or is to be one.
+// Host is an inventory host that is, or will be, an etcd member.
 type Host struct {
 	Host    string
 	PeerURL string
-	Wanted  bool // it has the role `etcd`; else its member is to leave
-	Planned bool // it is in the plan and was reached: it may be changed
-	LeftOut bool // by -limit
+	Wanted  bool // it has the role `etcd`; otherwise its member is removed
+	Planned bool // it is in the plan and reachable, so it may be changed
+	LeftOut bool // -limit excludes it
 	Data    bool // it has a member's data
 	Whose   fact.EtcdData
-	Told    bool // whose is known, or known not to be told by the data
-	Runs    bool // its etcd.service runs or tries to
-	// Elsewhere is the data directory that its etcd was configured with last, where
-	// that is another one.
+	Told    bool // Whose was read from the data, even if it names no member
+	Runs    bool // its etcd.service is running or starting
+	// Elsewhere is the data directory that its etcd was last configured with, if that differs from
+	// the inventory's.
 	Elsewhere string
-	Directory string // where its data lies, or would
+	Directory string // where its data is, or will be, stored
 }
 
-// holds reports whether a host has the data of a member. Data that could not be
-// looked into counts as that of whoever is listed there.
+// holds reports whether a host has a member's data. Data that could not be read is assumed to
+// belong to the member that is listed for the host.
 func (s Host) holds(m fact.EtcdMember) bool {
 	return s.Data && (!s.Told || s.Whose.MemberID == m.ID)
 }
 
-// Action is what one step does about a member.
+// Action is the kind of a membership change.
 type Action int
 
 // The actions.
 const (
-	ClearData     Action = iota // stop the unit, and move aside what it has of another member
-	RemoveMember                // take it off the list
-	AddLearner                  // put it on the list, without a vote
-	StartMember                 // have its unit start with the list as it then is
-	PromoteMember               // give it its vote
+	ClearData     Action = iota // stop the unit and move another member's data aside
+	RemoveMember                // remove the member from the list
+	AddLearner                  // add the member to the list as a learner
+	StartMember                 // start its unit with the member list at that point
+	PromoteMember               // promote the learner to a voting member
 )
 
-// Change is one step on the way from etcd's list of members to that of
-// the inventory.
+// Change is one step from etcd's current member list towards the inventory's.
 type Change struct {
 	Action Action
-	Host   string // of the inventory, "" for none
+	Host   string // the inventory host, or ""
 	Entry  resource.EtcdEntry
-	List   resource.EtcdList // just before
+	List   resource.EtcdList // the member list just before this change
 	Reason resource.Reason
-	// Late changes wait until nobody needs the member any more.
+	// Late changes wait until no client needs the member any more.
 	Late bool
 }
 
-// Problem is why the members can't be changed.
+// Problem is a reason why the member list can't be changed.
 type Problem struct {
-	Host          string // "" where it is one of the whole cluster
+	Host          string // "" if it concerns the whole cluster
 	Summary, Hint string
 }
 
@@ -69,18 +68,16 @@ func MoveAside(directory string) string {
 	return fmt.Sprintf("systemctl stop etcd; mv -T --backup=numbered %[1]s %[1]s.old", directory)
 }
 
-// Plan computes how etcd's list of members becomes that of the
-// inventory: one change at a time, in an order in which a quorum is kept at each
-// moment. What can't be done so is a problem, and then nothing is done.
+// Plan computes the changes that make etcd's member list match the inventory, one at a time and in
+// an order that always keeps a quorum. If that is impossible, it returns problems and no changes.
 //
-// Members that can't serve any more go first: each of them counts for the
-// quorum, and etcd adds none while one is away. Then members join, one after the
-// other: listed without a vote, started, and given the vote when they have
-// caught up. Those that leave in good health go last, the leader behind the
-// others, since clients rely on them until they have learnt the new list.
+// Members that can no longer work are removed first: each counts towards the quorum size, and etcd
+// adds no member while one is down. Then new members join one at a time: each is added as a
+// learner, started, and promoted when it has caught up. Healthy members are removed last, because
+// clients rely on them until they have the new list. The leader is the last of those.
 //
-// A member that was listed and has not joined yet is taken further from where
-// it stands: so an apply that was killed is resumed.
+// A member that is listed but has not finished joining continues from its current state, so an
+// interrupted apply resumes.
 func Plan(memberHosts []Host, found fact.EtcdMembers, etcdctl string) ([]Change, []Problem) {
 	c := memberPlanner{etcdctl: etcdctl, found: found, memberHosts: memberHosts, at: hostsOf(memberHosts, found)}
 	c.sort()
@@ -94,9 +91,8 @@ func Plan(memberHosts []Host, found fact.EtcdMembers, etcdctl string) ([]Change,
 	return c.steps, nil
 }
 
-// hostsOf finds the host of each listed member, by its place in the list: the
-// host that has its data, else the one that it is reached at, else the one
-// that has its name; -1 for none.
+// hostsOf returns the index of the host of each listed member, or -1. It prefers the host with the
+// member's data, then the host with its peer URL, then the host with its name.
 func hostsOf(memberHosts []Host, found fact.EtcdMembers) []int {
 	at := make([]int, len(found.Members))
 	for i := range at {
@@ -120,19 +116,19 @@ func hostsOf(memberHosts []Host, found fact.EtcdMembers) []int {
 	return at
 }
 
-// memberPlanner is the computation of Plan.
+// memberPlanner holds the working state of Plan.
 type memberPlanner struct {
-	etcdctl     string // how people ask etcd, for hints
+	etcdctl     string // the etcdctl command line, for hints
 	found       fact.EtcdMembers
 	memberHosts []Host
 	at          []int // the host of each listed member, -1 for none
 
-	dead     []int  // listed members that can't serve any more, by their place in the list
-	departed []int  // that leave, and don't serve
-	leaving  []int  // that leave, and serve
-	begun    []int  // that are listed and have not started, or have no vote yet
+	dead     []int  // members that have lost their data, by index in the list
+	departed []int  // members to remove that are unhealthy or learners
+	leaving  []int  // members to remove that are healthy
+	begun    []int  // members that are listed but not started or not promoted
 	joining  []int  // hosts that are not listed
-	live     []bool // whether a listed member serves, or will when the plan has repaired it
+	live     []bool // whether each member is healthy, or will be once the plan has repaired it
 	reasons  map[int]string
 
 	list     resource.EtcdList
@@ -144,7 +140,7 @@ func (c *memberPlanner) problem(host, summary, hint string) {
 	c.problems = append(c.problems, Problem{host, summary, hint})
 }
 
-// sort says what is to become of each member and host.
+// sort classifies each member and host.
 func (c *memberPlanner) sort() {
 	c.reasons = map[int]string{}
 	c.live = make([]bool, len(c.found.Members))
@@ -187,7 +183,7 @@ func (c *memberPlanner) leftOut(s Host, what string) {
 		"add it to -limit, or give the role `etcd` to the hosts that have it in etcd's own list: "+nameMembers(c.found.Members))
 }
 
-// unknown refuses a member of which kinstall knows no host.
+// unknown reports a member that matches no known host.
 func (c *memberPlanner) unknown(m fact.EtcdMember) {
 	name := entryOf(m).String()
 	if m.Learner {
@@ -199,7 +195,7 @@ func (c *memberPlanner) unknown(m fact.EtcdMember) {
 		fmt.Sprintf("add its host to the inventory: with the role `etcd` it stays, and without the role kinstall removes it safely. Or check that the other members are healthy, and remove it on one of them; etcd loses its vote, and it can't rejoin with its data:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
-// stays says how a listed member stands whose host has the role.
+// stays classifies a listed member whose host has the etcd role.
 func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	served := len(m.ClientURLs) > 0
 	moved := !slices.Contains(m.PeerURLs, s.PeerURL)
@@ -209,7 +205,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 			fmt.Sprintf("revert the address. Or, once the host has the new address, update it in etcd from another member; no data is lost:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
 	case !s.Planned:
 	case s.holds(m):
-		c.live[i] = m.Healthy || !s.Runs // what is down is started first
+		c.live[i] = m.Healthy || !s.Runs // a stopped member is started first
 		if m.Learner || !served && m.Name == "" {
 			c.begun = append(c.begun, i)
 		}
@@ -227,7 +223,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	}
 }
 
-// others says whose data a host has.
+// others describes which member a host's data belongs to.
 func (s Host) others() string {
 	if !s.Whose.Known() {
 		return "without a log that says whose it is"
@@ -235,9 +231,8 @@ func (s Host) others() string {
 	return fmt.Sprintf("that of member %x, which is not on etcd's list", s.Whose.MemberID)
 }
 
-// changes reports whether anything is to be done. Where all members are listed
-// as they are to be, and some of them have not started yet, etcd is coming up
-// for the first time.
+// changes reports whether the member list must change. If it is already correct and some members
+// have not started yet, etcd is bootstrapping and nothing needs to change.
 func (c *memberPlanner) changes() bool {
 	if len(c.dead)+len(c.departed)+len(c.leaving)+len(c.joining) > 0 {
 		return true
@@ -245,7 +240,7 @@ func (c *memberPlanner) changes() bool {
 	return slices.ContainsFunc(c.begun, func(i int) bool { return c.found.Members[i].Learner || c.found.Members[i].Name == "" })
 }
 
-// order makes the steps.
+// order creates the changes in a safe order.
 func (c *memberPlanner) order() {
 	voters, live := 0, 0
 	var away []string
@@ -291,7 +286,7 @@ func (c *memberPlanner) order() {
 			voters--
 		}
 	}
-	for _, i := range c.begun { // those with a vote first: they are missed
+	for _, i := range c.begun { // voting members first, because the quorum counts them
 		if !c.found.Members[i].Learner {
 			c.join(c.memberHosts[c.at[i]], c.list[c.position(c.found.Members[i].ID)])
 			live++
@@ -329,7 +324,7 @@ func (c *memberPlanner) order() {
 	}
 }
 
-// leads is 1 for the member that leads, 0 for the others.
+// leads returns 1 for the leader and 0 for other members.
 func (c *memberPlanner) leads(i int) int {
 	if c.found.Members[i].ID == c.found.Leader {
 		return 1
@@ -337,7 +332,7 @@ func (c *memberPlanner) leads(i int) int {
 	return 0
 }
 
-// position is where a member stands in the list as it is by then.
+// position returns a member's index in the list after the changes so far.
 func (c *memberPlanner) position(id uint64) int {
 	return slices.IndexFunc(c.list, func(e resource.EtcdEntry) bool { return e.ID == id })
 }
@@ -347,8 +342,8 @@ func (c *memberPlanner) step(s Change) {
 	c.steps = append(c.steps, s)
 }
 
-// clear has a host that joins begin without what it has of another member, and
-// without a process that may try to go on with it.
+// clear removes another member's data from a joining host, and stops any etcd process that could
+// still use it.
 func (c *memberPlanner) clear(s Host) {
 	text := "etcd runs without it"
 	if s.Data {
@@ -359,8 +354,7 @@ func (c *memberPlanner) clear(s Host) {
 	}
 }
 
-// join takes a member further from where it stands: an entry without an ID is
-// not listed yet.
+// join adds the remaining steps for a joining member. An entry without an ID is not listed yet.
 func (c *memberPlanner) join(s Host, entry resource.EtcdEntry) {
 	listed := c.position(entry.ID)
 	fresh := entry.ID == 0
@@ -377,7 +371,7 @@ func (c *memberPlanner) join(s Host, entry resource.EtcdEntry) {
 		listed = len(c.list)
 		c.list = append(c.list, entry)
 	}
-	entry.Name = s.Host // it may be listed without a name yet
+	entry.Name = s.Host // a member that has not started has no name in the list
 	c.list[listed].Name = s.Host
 	if !begun {
 		c.step(Change{Action: StartMember, Host: s.Host, Entry: entry})

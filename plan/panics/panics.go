@@ -1,12 +1,11 @@
-// Package panics keeps panics from ending the program with a page of stacks and
-// the exit code of something else (2 means "changes pending").
+// Package panics keeps a panic from ending the program with a page of stack traces and a misleading
+// exit code (2 means "changes pending").
 //
-// Contract: whoever starts a goroutine starts it so that its panic reaches
-// somebody. Where an error of it is waited for, Recover makes the panic that
-// error; where functions are waited for together, a Group raises it again in the
-// goroutine that waits; and one that nobody waits for is started with
-// Handler.Go. None of it catches what the runtime calls fatal (out of memory, a
-// stack that overflows), or panics in goroutines of libraries.
+// Every goroutine must be started so that its panic is reported. If the caller waits for an error,
+// Recover turns the panic into that error. If it waits for several functions, a Group panics again
+// in the waiting goroutine. A goroutine that nobody waits for is started with Handler.Go. None of
+// these catches fatal runtime errors (out of memory, stack overflow) or panics in goroutines that
+// libraries start.
 package panics
 
 import (
@@ -19,22 +18,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Error is a panic: a fault of kinstall itself, and of no host.
+// Error is a recovered panic. It indicates a bug in kinstall, not a fault of a host.
 type Error struct {
 	Value any
-	Stack []byte // of the goroutine, as runtime/debug.Stack prints it
+	Stack []byte // the goroutine's stack, as runtime/debug.Stack prints it
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
 
-// Unwrap returns the value if it is an error, as those of the runtime are.
+// Unwrap returns the panic value if that is an error, as it is for runtime panics.
 func (e *Error) Unwrap() error {
 	err, _ := e.Value.(error)
 	return err
 }
 
-// Recover makes do's panic its error, an *Error. It catches none of other
-// goroutines but those of a Group that do waits for.
+// Recover runs do and returns its panic as an *Error. It catches panics of other goroutines only if
+// they belong to a Group that do waits for.
 func Recover(do func() error) (err error) {
 	defer func() {
 		switch value := recover().(type) {
@@ -48,15 +47,15 @@ func Recover(do func() error) (err error) {
 	return do()
 }
 
-// A Handler is told of the panic of a goroutine that nobody waits for. It may be
-// called from several goroutines at once, and should end the program: what the
-// goroutine owed to others won't come. With a nil Handler it ends as ever.
+// A Handler receives the panic of a goroutine that nobody waits for. It may be called concurrently.
+// It should end the program, because other goroutines may be waiting for the failed one's work.
+// With a nil Handler, the panic crashes the program as usual.
 type Handler func(*Error)
 
-// Go runs do in a goroutine of its own.
+// Go runs Guard(do) in a new goroutine.
 func (h Handler) Go(do func()) { go h.Guard(do) }
 
-// Guard runs do.
+// Guard runs do and passes its panic to the handler.
 func (h Handler) Guard(do func()) {
 	err := Recover(func() error {
 		do()
@@ -72,8 +71,8 @@ func (h Handler) Guard(do func()) {
 	}
 }
 
-// Group is an errgroup.Group whose Wait raises the first panic of its functions
-// again, as an *Error. The zero value is ready for use.
+// Group is an errgroup.Group whose Wait panics with the first panic of its functions, as an *Error.
+// The zero value is ready for use.
 type Group struct {
 	group *errgroup.Group // made on first use
 
@@ -81,8 +80,8 @@ type Group struct {
 	first *Error
 }
 
-// WithContext returns a group and a context that ends with its first error, as
-// that of errgroup does.
+// WithContext returns a group and a context that is canceled at the group's first error, like
+// errgroup.WithContext.
 func WithContext(ctx context.Context) (*Group, context.Context) {
 	group, ctx := errgroup.WithContext(ctx)
 	return &Group{group: group}, ctx
@@ -98,7 +97,7 @@ func (g *Group) errgroup() *errgroup.Group {
 // SetLimit bounds how many functions run at a time.
 func (g *Group) SetLimit(n int) { g.errgroup().SetLimit(n) }
 
-// Go runs do in a goroutine of its own, as soon as the limit allows.
+// Go runs do in a new goroutine as soon as the limit allows.
 func (g *Group) Go(do func() error) {
 	g.errgroup().Go(func() error {
 		err := Recover(do)
@@ -122,7 +121,7 @@ func (g *Group) Wait() error {
 	return err
 }
 
-// Each runs do for every number below n at the same time, and waits.
+// Each calls do concurrently for every i from 0 to n-1, and waits for all calls.
 func Each(n int, do func(i int)) {
 	var g Group
 	for i := range n {

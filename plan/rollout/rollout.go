@@ -1,25 +1,22 @@
-// Package rollout decides how members of what serves are changed: who is next,
-// what is taken back, what is recorded.
+// Package rollout makes the decisions of a rolling update: which member is next, what is rolled
+// back, and what is recorded.
 //
-// It is a pure core: no goroutines, no clock, no I/O. A Machine is told what
-// happened (Event) and answers with what to do (Command); whoever drives it
-// carries the commands out, in any order and beside each other, and reports each
-// with the event that answers it. The same events give the same commands.
+// It is a pure state machine: no goroutines, no clock, no I/O. A Machine receives an Event and
+// returns Commands. The driver executes the commands, in any order and concurrently, and reports
+// the result of each as an event. The same events always produce the same commands.
 //
-// What it promises, whatever the driver reports:
+// The machine guarantees the following, whatever the driver reports:
 //
-//   - Of a group, no more members that serve are under way than its batch
-//     allows. Of all groups of one program, only one until the first (the canary)
-//     has been seen to work.
-//   - A member that serves is not touched before it was asked whether the others
-//     can do without it.
-//   - Members that do not serve come first and all together: there is nothing to
-//     take down, and they may need each other. No member that serves is
-//     touched before all of them have ended.
-//   - Nothing is recorded that was not seen to work.
-//   - What was touched and is not seen to work is rolled back.
-//   - After a failure, or once stopped, no further member of the group, nor of
-//     another group of its program, is touched.
+//   - No more running members of a group are in progress than its batch size allows. Across all
+//     groups of one program, only one member (the canary) is in progress until it has passed its
+//     health check.
+//   - A running member is changed only after a check that the others can take over.
+//   - Members that are down go first and all at once: there is no service to interrupt, and they
+//     may need each other. No running member is changed until all of them have ended.
+//   - A change is recorded only after the member passes its health check.
+//   - A changed member that fails its health check is rolled back.
+//   - After a failure or a Stop, no further member is changed in the group, or in any other group
+//     of the same program.
 package rollout
 
 import (
@@ -28,99 +25,98 @@ import (
 	"slices"
 )
 
-// Group is members that take turns.
+// Group is a set of members that share a rolling update.
 type Group struct {
 	Name string
-	// Program is what the members of several groups run, as the kubelets of
-	// masters and those of workers: one canary is enough for all of them. ""
-	// stands for a program of the group's own.
+	// Program names the component that several groups run, such as the kubelet on control-plane
+	// nodes and on workers. One canary is enough for all those groups. "" means that the group
+	// shares its program with no other.
 	Program string
-	// AtOnce is how many members that serve may be under way at a time, once
-	// the first has been seen to work; less than 1 counts as 1.
+	// AtOnce is the number of running members that may be in progress at a time, once the canary
+	// has passed its health check. A value below 1 counts as 1.
 	AtOnce int
 }
 
 // Member is one process, on one host, to be changed.
 type Member struct {
-	Name  string // unique over all groups
+	Name  string // unique across all groups
 	Group string
-	// Down says that it does not serve now.
+	// Down means that the member is not running now.
 	Down bool
-	// Unchanged says that nothing is to be written or restarted: it is only to
-	// be seen to work, and rolled back when it does not.
+	// Unchanged means that nothing is written or restarted. The member only gets its health check,
+	// and is rolled back if that fails.
 	Unchanged bool
-	// Inconclusive means that its checks can pass although the change is bad. It is no
-	// canary, and it waits for the canary if its group has a candidate.
+	// Inconclusive means that the member's checks can pass although the change is bad. It can't be
+	// the canary, and it waits for the canary if its group has a candidate.
 	Inconclusive bool
 }
 
 // EventKind is what happened to a member.
 type EventKind string
 
-// The events. Each but Ready, Blocked and Stop answers a command.
+// The events. All except Ready, Blocked and Stop report the result of a command.
 const (
-	Ready      EventKind = "ready"       // what it depends on is done
-	Blocked    EventKind = "blocked"     // what it depends on won't be done
-	Asked      EventKind = "asked"       // Err: the others can't do without it
+	Ready      EventKind = "ready"       // the member's dependencies are done
+	Blocked    EventKind = "blocked"     // the member's dependencies will never be done
+	Asked      EventKind = "asked"       // Err: the other members can't take over
 	Changed    EventKind = "changed"     // Err: the change failed
-	Seen       EventKind = "seen"        // Err: it does not work
-	RolledBack EventKind = "rolled-back" // Err: it could not be put back, or does not work as before
-	Recorded   EventKind = "recorded"    // Err: it works, but that could not be written down
-	Stop       EventKind = "stop"        // of no member: nothing further is to be begun
+	Seen       EventKind = "seen"        // Err: the health check failed
+	RolledBack EventKind = "rolled-back" // Err: the rollback or its health check failed
+	Recorded   EventKind = "recorded"    // Err: the member is healthy, but recording that failed
+	Stop       EventKind = "stop"        // names no member: start nothing further
 )
 
-// Event is told to a Machine.
+// Event is an input of a Machine.
 type Event struct {
 	Kind   EventKind
 	Member string
 	Err    error
-	// Untouched says of an error that the member is as it was: nothing is put back.
+	// Untouched means that the member is unchanged despite Err, so no rollback is needed.
 	Untouched bool
 }
 
-// CommandKind is what is to be done with a member.
+// CommandKind is an action to take for a member.
 type CommandKind string
 
-// The commands. Finished, Failed and Skipped end a member; each member has
-// exactly one of them, as its last command.
+// The commands. Each member's last command is exactly one of Finished, Failed and Skipped.
 const (
-	Ask      CommandKind = "ask"       // whether the others can do without it
-	Change   CommandKind = "change"    // put the new bytes in place and start it
-	See      CommandKind = "see"       // that the new process works, and goes on working
-	RollBack CommandKind = "roll-back" // put the previous bytes in place, start it, see it work
-	Record   CommandKind = "record"    // what was changed as done
+	Ask      CommandKind = "ask"       // check that the other members can take over
+	Change   CommandKind = "change"    // write the new files and start the member
+	See      CommandKind = "see"       // check that the new process is healthy and stays healthy
+	RollBack CommandKind = "roll-back" // restore the previous files, start the member and check its health
+	Record   CommandKind = "record"    // record the change as done
 	Finished CommandKind = "finished"
 	Failed   CommandKind = "failed"
 	Skipped  CommandKind = "skipped"
 )
 
-// Command is what a Machine wants done.
+// Command is an action that a Machine requests from its driver.
 type Command struct {
 	Kind   CommandKind
 	Member string
-	// Err is why a member failed, or what stopped its group before its turn.
+	// Err is why the member failed or, for Skipped, the error that stopped its group.
 	Err error
-	// Stands says of Failed what became of the member.
+	// Stands is the state in which a Failed member was left.
 	Stands Standing
 }
 
-// Standing is how a failed member was left.
+// Standing is the state in which a failed member was left.
 type Standing string
 
-// How a failed member may be left.
+// The states of a failed member.
 const (
-	Untouched  Standing = "untouched"   // as it was
-	PutBack    Standing = "put back"    // as it was, and seen to work
-	Unrestored Standing = "unrestored"  // it could not be put back, or does not work as before
-	Unrecorded Standing = "not on file" // changed and seen to work, but that is not recorded
+	Untouched  Standing = "untouched"   // never changed
+	PutBack    Standing = "put back"    // rolled back and healthy
+	Unrestored Standing = "unrestored"  // the rollback or its health check failed
+	Unrecorded Standing = "not on file" // changed and healthy, but not recorded
 )
 
-// phase is how far a member is.
+// phase is a member's progress through its update.
 type phase int
 
 const (
-	pending phase = iota // waits for what it depends on
-	waiting              // waits for its turn
+	pending phase = iota // waits for its dependencies
+	waiting              // waits for a free slot in its group
 	asking
 	changing
 	seeing
@@ -141,23 +137,23 @@ type group struct {
 	program *program
 }
 
-// program is what groups share.
+// program is the state that all groups of one component share.
 type program struct {
-	proven  bool  // a member that was changed has been seen to work
-	stopped error // why no further member is touched
+	proven  bool  // a changed member has passed its health check
+	stopped error // the error after which no further member is changed
 }
 
 // Machine is the state of all groups. The zero value is not ready for use.
 type Machine struct {
 	groups  map[string]*group
 	members map[string]*member
-	order   []*member // as given
-	stopped bool      // told to stop
+	order   []*member // in the order given to New
+	stopped bool      // a Stop event was received
 }
 
-// New returns a machine for the given members; those that are ready at the
-// same time have their turns in the order given. A group that is not listed
-// takes one member at a time. A name given twice is a bug.
+// New returns a machine for the given members. Members that are ready at the same time start in the
+// given order. A group that is not listed changes one member at a time. New panics if a member name
+// occurs twice.
 func New(groups []Group, members []Member) *Machine {
 	m := &Machine{groups: map[string]*group{}, members: map[string]*member{}}
 	programs := map[string]*program{}
@@ -188,8 +184,8 @@ func New(groups []Group, members []Member) *Machine {
 	return m
 }
 
-// Step takes in an event and returns what is to be done now. An event that
-// can't happen in the state the member is in is a bug.
+// Step processes an event and returns the commands to execute now. It panics on an event that is
+// impossible in the member's current phase.
 func (m *Machine) Step(e Event) []Command {
 	if e.Kind == Stop {
 		m.stopped = true
@@ -230,7 +226,8 @@ func (m *Machine) Step(e Event) []Command {
 		fail(e.Err, Untouched)
 	case (e.Kind == Changed || e.Kind == Seen) && e.Err != nil:
 		one.cause = e.Err
-		// At once, not after the rollback: in a batch others wait.
+		// Stop now, not after the rollback, because other members of the batch are waiting to
+		// start.
 		m.groups[one.Group].program.stop(e.Err)
 		do(RollBack, rollingBack)
 	case e.Kind == Changed:
@@ -252,7 +249,7 @@ func (m *Machine) Step(e Event) []Command {
 	return append(commands, m.next()...)
 }
 
-// expects is the event that ends a phase.
+// expects returns the event that ends a phase.
 func expects(p phase) EventKind {
 	return map[phase]EventKind{asking: Asked, changing: Changed, seeing: Seen, rollingBack: RolledBack, recording: Recorded}[p]
 }
@@ -263,7 +260,7 @@ func (p *program) stop(err error) {
 	}
 }
 
-// next begins what may begin.
+// next starts all members that may start.
 func (m *Machine) next() []Command {
 	commands := m.skipWaiting()
 	for _, name := range slices.Sorted(maps.Keys(m.groups)) {
@@ -272,7 +269,7 @@ func (m *Machine) next() []Command {
 	return commands
 }
 
-// skipWaiting ends the members that wait for a turn that won't come.
+// skipWaiting skips the waiting members of stopped groups.
 func (m *Machine) skipWaiting() []Command {
 	var commands []Command
 	for _, one := range m.order {
@@ -285,11 +282,11 @@ func (m *Machine) skipWaiting() []Command {
 	return commands
 }
 
-// begin gives turns to members of a group that wait for one.
+// begin starts as many of a group's waiting members as the rules allow.
 func (m *Machine) begin(g *group) []Command {
 	var commands []Command
-	down := 0             // that are still to come or under way
-	serving, same := 0, 0 // that are under way, of the group and of its program
+	down := 0             // down members that have not ended
+	serving, same := 0, 0 // running members in progress, in the group and in its program
 	for _, one := range m.order {
 		own := one.Group == g.Name
 		switch {
@@ -323,7 +320,7 @@ func (m *Machine) begin(g *group) []Command {
 	return commands
 }
 
-// first is the first command of a member's turn.
+// first returns the first command of a member's update.
 func (m *Machine) first(one *member) Command {
 	kind := Ask
 	one.phase = asking
@@ -336,7 +333,7 @@ func (m *Machine) first(one *member) Command {
 	return Command{Kind: kind, Member: one.Name}
 }
 
-// Left names the members that have not ended, in the order given.
+// Left returns the names of the members that have not ended, in the order given to New.
 func (m *Machine) Left() []string {
 	var names []string
 	for _, one := range m.order {

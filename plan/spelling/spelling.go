@@ -1,4 +1,4 @@
-// Package spelling finds what a misspelt word was meant to be.
+// Package spelling suggests corrections for misspelt words.
 package spelling
 
 import (
@@ -8,12 +8,12 @@ import (
 	"github.com/agext/levenshtein"
 )
 
-// longest is the length of a word, in bytes, from which on a typo is no typo.
+// longest is the maximum length, in bytes, of a word that is compared.
 const longest = 64
 
-// Nearest returns the candidate most like word, or the first that it begins, ""
-// when none is near enough to be what was meant. Case does not count. Ties go to
-// the earlier candidate.
+// Nearest returns the candidate that is most similar to word, or else the first candidate that
+// starts with word. It returns "" if none is close enough. Case is ignored, and the earlier
+// candidate wins a tie.
 func Nearest(word string, candidates []string) string {
 	if len(word) > longest {
 		return ""
@@ -34,9 +34,9 @@ func Nearest(word string, candidates []string) string {
 	return best
 }
 
-// distance counts the characters to change, insert or delete. Two neighbours that
-// were swapped, the commonest typo, count twice for the library, which makes a
-// word of four letters another one: with the same letters, words are one nearer.
+// distance returns the edit distance between two words. Levenshtein counts two swapped neighbours,
+// the most common typo, as two edits, which is too many for a four-letter word. The distance is
+// therefore one less if both words have the same letters.
 func distance(a, b string) int {
 	n := levenshtein.Distance(a, b, nil)
 	if n > 1 && len(a) == len(b) && sorted(a) == sorted(b) {

@@ -33,7 +33,7 @@ type Log struct {
 	// Serial grows with each write. It identifies the newest copy without relying on clocks.
 	Serial  int     `json:"serial"`
 	Applies []Apply `json:"applies"` // the oldest first
-	// Settings are the fingerprints that are in force, see inventory.Fingerprints.
+	// Settings are the current fingerprints, see inventory.Fingerprints.
 	Settings map[string]string `json:"settings"`
 }
 
@@ -56,7 +56,8 @@ type Change struct {
 	After   string `json:"after,omitempty"`
 }
 
-// Undo is a change that an inventory would make, and the apply whose work that undoes.
+// Undo is a change that an inventory would make, and the earlier apply that the change would
+// revert.
 type Undo struct {
 	Change
 	Apply Apply
