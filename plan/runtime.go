@@ -108,7 +108,7 @@ func (c *compiler) containerdInputs(h inventory.Host) []resource.Input {
 }
 
 // containerdRegistry configures the mirrors and CA of a registry. containerd rereads these files at
-// every pull. See https://github.com/containerd/containerd/blob/main/docs/guides/hosts.md
+// every pull. See https://github.com/containerd/containerd/blob/main/docs/hosts.md
 func (c *compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	if len(r.Mirrors) == 0 && r.CAFile == "" {
 		return // only credentials, which the kubelet handles
