@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What a new worker changes on the hosts that are there. Whatever the network,
-// that is a line of /etc/hosts and of its copy; beyond it, networks whose hosts name each other
-// have more. No program but those of such networks is started anew.
+// Adding a worker changes little on existing hosts. With every network it changes one line of
+// /etc/hosts and of its copy. Networks whose hosts list each other change more, and only their
+// daemons restart.
 func TestNewWorkerTouchesOthersLittle(t *testing.T) {
 	all := networks()
 	all["routes"] = inventory.Network{Kind: inventory.NetworkRoutes}
@@ -24,7 +24,8 @@ func TestNewWorkerTouchesOthersLittle(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		with := without(load(t, "lab"))
 		with.Network = all[name]
-		// The last by its name: others keep their subnets, as the lock file has it.
+		// Make the new host sort last, so that the others keep their subnets as they would with a
+		// lock file.
 		with.Hosts[slices.IndexFunc(with.Hosts, func(h inventory.Host) bool { return h.Name == "huashan" })].Name = "yandang"
 		before := map[StepID]resource.Resource{}
 		for _, s := range compile(t, without(with, "yandang")).Steps {

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A key that an API server would refuse is found before anything is changed, with its
-// file and where the inventory names it.
+// A key that an API server would reject is reported before any change, with its file and its
+// position in the inventory.
 func TestEncryptionKeyFiles(t *testing.T) {
 	key := func(length int) string { return base64.StdEncoding.EncodeToString(make([]byte, length)) + "\n" }
 	const box, cbc = "encryption {\n  key_file = \"k\"\n}\n", "encryption {\n  provider = \"aescbc\"\n  key_file = \"k\"\n}\n"
@@ -23,7 +23,7 @@ func TestEncryptionKeyFiles(t *testing.T) {
 	for _, tt := range []struct {
 		name, block, file string
 		keys              map[string]resource.EncryptionKeyFile
-		want              []string // nil for good
+		want              []string // nil if the key is valid
 	}{
 		{"32 bytes", box, key(32), nil, nil},
 		{"16 bytes of AES", cbc, key(16), nil, nil},
@@ -60,8 +60,8 @@ func TestEncryptionKeyFiles(t *testing.T) {
 	}
 }
 
-// No key enters a plan; the API server is started with the file's directory, is not
-// restarted for what is in it, and reads it anew.
+// A plan contains no key. The API server mounts the file's directory and reloads the file, so a
+// change does not restart it.
 func TestEncryptionIsDelivered(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}}}
 	p := encrypting(t, a, "new")

@@ -22,7 +22,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// somebody is a certificate and its key, in PEM.
+// somebody returns a self-signed certificate and its key, in PEM.
 func somebody(t *testing.T) (certificate, key []byte) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
@@ -63,7 +63,7 @@ authentication {
 
 const hints = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n"
 
-// renderedAuthentication is what the API server of a plan is given.
+// renderedAuthentication returns the AuthenticationConfiguration of a plan's API server.
 func renderedAuthentication(t *testing.T, p *Plan) apiserverv1.AuthenticationConfiguration {
 	t.Helper()
 	r := renderedOn(p, "solo")
@@ -77,8 +77,8 @@ func renderedAuthentication(t *testing.T, p *Plan) apiserverv1.AuthenticationCon
 	return config
 }
 
-// Providers stand in one file with the limits of requests without credentials, which
-// API servers of each minor take.
+// OIDC providers and the limits on anonymous requests share one file, which API servers of every
+// supported minor version accept.
 func TestProviders(t *testing.T) {
 	ca, _ := somebody(t)
 	for _, version := range versions() {
@@ -106,7 +106,7 @@ func TestProviders(t *testing.T) {
 		if diff := cmp.Diff(want, config); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", version, diff)
 		}
-		// What is rendered is what API servers take.
+		// API servers must accept the rendered file.
 		if _, problems := authenticationConfig(p.Inventory, []byte(renderedOn(p, "solo").text[authenticationFile])); len(problems) > 0 {
 			t.Errorf("%s: %v", version, problems)
 		}
@@ -118,8 +118,7 @@ func TestProviders(t *testing.T) {
 	}
 }
 
-// A file of the user's keeps what it says of requests without credentials, and gets
-// kinstall's limits where it says nothing.
+// A user's file keeps its own anonymous settings, and gets kinstall's limits if it has none.
 func TestOwnAuthenticationConfiguration(t *testing.T) {
 	const block = "authentication {\n  config_file = \"authn.yaml\"\n}\n"
 	const jwt = "jwt:\n- issuer: {url: https://id.example.com, audiences: [a]}\n  claimMappings:\n    username: {expression: \"'x:' + claims.sub\"}\n"
@@ -146,8 +145,8 @@ func TestOwnAuthenticationConfiguration(t *testing.T) {
 	}
 }
 
-// Static tokens and ABAC policies are there only where that was said, and the table
-// of hardening says that they are.
+// Static tokens and ABAC policies are installed only if the inventory allows them, and the
+// hardening rules then fail.
 func TestInsecureAccess(t *testing.T) {
 	const tokens = "authentication {\n  token_file = \"tokens.csv\"\n  allow_static_tokens = true\n}\n"
 	const policies = "authorization {\n  abac_policy_file = \"abac.jsonl\"\n  allow_abac = true\n}\n"
@@ -181,7 +180,7 @@ func TestInsecureAccess(t *testing.T) {
 	}
 }
 
-// withPoliciesOf is withPolicies for a version of Kubernetes.
+// withPoliciesOf is withPolicies for a given Kubernetes version.
 func withPoliciesOf(t *testing.T, version, blocks string, files map[string]string) (*Plan, string) {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/single.hcl")
@@ -200,8 +199,8 @@ func withPoliciesOf(t *testing.T, version, blocks string, files map[string]strin
 	return p, ""
 }
 
-// What API servers would refuse is found with file and line, all of it at once, and
-// nothing of a secret is told.
+// All errors that API servers would reject are reported at once, with file and line, and without
+// revealing secrets.
 func TestAccessFiles(t *testing.T) {
 	ca, key := somebody(t)
 	const config = "authentication {\n  config_file = \"f\"\n}\n"
@@ -280,7 +279,7 @@ func TestAccessFiles(t *testing.T) {
 	}
 }
 
-// expectProblems compares errors with what is wanted of them, LINE: TEXT.
+// expectProblems compares errors with the expected ones, given as "LINE: TEXT".
 func expectProblems(t *testing.T, diags hcl.Diagnostics, want []string) {
 	t.Helper()
 	var found []string

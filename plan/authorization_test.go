@@ -41,8 +41,8 @@ authorization {
 }
 `
 
-// Without the block, and with it, Node and RBAC are asked; webhooks where they were
-// put, by kubeconfigs that root alone reads.
+// The Node and RBAC authorizers are always present. Webhooks are in their configured positions, and
+// only root can read their kubeconfigs.
 func TestAuthorizationWebhooks(t *testing.T) {
 	files := map[string]string{"late.yaml": goodWebhook, "early.yaml": strings.TrimSuffix(strings.Replace(goodWebhook, "hush", "hush2", 1), "\n")}
 	for _, version := range versions() {
@@ -108,8 +108,8 @@ func TestAuthorizationWebhooks(t *testing.T) {
 	}
 }
 
-// A webhook before RBAC is asked about people, and not about what keeps the cluster
-// running: it can be away.
+// A webhook before RBAC receives users' requests but not those of cluster components, so the
+// cluster survives its outage.
 func TestWebhooksLeaveTheClusterAlone(t *testing.T) {
 	resources := &authorizationv1.ResourceAttributes{Verb: "get", Resource: "pods"}
 	path := func(path string) *authorizationv1.NonResourceAttributes {
@@ -152,7 +152,7 @@ func TestWebhooksLeaveTheClusterAlone(t *testing.T) {
 	}
 }
 
-// isWebhookFile reports whether a path is one of webhookFile's.
+// isWebhookFile reports whether a path has the form that webhookFile returns.
 func isWebhookFile(file string) bool {
 	ok, err := path.Match(webhookFile("*"), file)
 	return ok && err == nil

@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Members of etcd are asked for their newest snapshot, and nobody else is.
+// Only etcd members are queried for their newest snapshot.
 func TestNewestBackup(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "it's here")
 	inv := load(t, "lab")

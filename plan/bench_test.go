@@ -29,7 +29,7 @@ import (
 	"github.com/kinstall/kinstall/provision/probe"
 )
 
-// largeText is an inventory of three masters and many workers.
+// largeText returns an inventory with three control-plane nodes and many workers.
 func largeText(workers int, network string) string {
 	return fmt.Sprintf(`
 cluster "large" {
@@ -65,7 +65,7 @@ host "worker" {
 `, network, workers)
 }
 
-// largeNetworks are the networks that large clusters are measured with.
+// largeNetworks are the networks that the benchmarks cover.
 var largeNetworks = []struct{ name, block string }{
 	{"flannel-etcd", "network \"flannel\" {\n  store = \"etcd\"\n}"},
 	{"flannel-kubernetes", "network \"flannel\" {\n  store = \"kubernetes\"\n}"},
@@ -87,7 +87,7 @@ func large(t testing.TB, workers int, network string) *inventory.Inventory {
 	return inv
 }
 
-// authority is one that has signed all certificates of a cluster.
+// authority is a test CA that signs all certificates of a cluster.
 type authority struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
@@ -101,7 +101,7 @@ func (a authority) Encrypted(string) bool               { return false }
 func (authority) Stage(string) resource.Stage           { return "" }
 func (a authority) Exists(string) bool                  { return true }
 func (authority) EncryptionKeys() map[string]resource.EncryptionKeyFile {
-	// That of the golden case which encrypts, as the simulated hosts have it.
+	// The key of the golden case with encryption, matching the simulated hosts.
 	return map[string]resource.EncryptionKeyFile{"2026-11": {Length: 32, Fingerprint: resource.Fingerprint(make([]byte, 32))}}
 }
 
@@ -127,7 +127,7 @@ func newAuthority(t testing.TB) authority {
 
 var benchTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// issue makes the certificate that is asked for.
+// issue signs a certificate with the given specification.
 func (a authority) issue(t testing.TB, c resource.Certificate) []byte {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: c.CommonName, Organization: c.Organization},
@@ -147,11 +147,11 @@ func (a authority) issue(t testing.TB, c resource.Certificate) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return bytes.Clone(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) // as it is read, without room for more
+	return bytes.Clone(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) // no spare capacity, as if read from a host
 }
 
-// installed is what is observed of a cluster that is as the plan wants it, and
-// of one that is bare: everything that the plan does not ask about is left out.
+// installed returns the observed state of hosts that match the plan. It omits all facts that the
+// plan does not query.
 func installed(t testing.TB, p *Plan, a authority) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	steps := map[string][]Step{}
@@ -182,7 +182,7 @@ func installed(t testing.TB, p *Plan, a authority) Observed {
 	return observed
 }
 
-// settle puts into facts what is found where a resource is as desired.
+// settle adds the facts that a host reports when a resource is in its desired state.
 func settle(t testing.TB, facts fact.Set, r resource.Resource, a authority) {
 	t.Helper()
 	put := func(kind fact.Kind, name string, value any) { facts.Put(fact.Key{Kind: kind, Name: name}, value) }
@@ -264,11 +264,10 @@ func settle(t testing.TB, facts fact.Set, r resource.Resource, a authority) {
 	}
 }
 
-// sizes are numbers of workers: the time for each host must be much the same.
+// sizes are the numbers of workers. The time per host must be about the same for each.
 var sizes = []int{1000, 5000}
 
-// onLarge runs a benchmark for each network and size, and reports what a host
-// costs.
+// onLarge runs a benchmark for each network and size, and reports the cost per host.
 func onLarge(b *testing.B, run func(b *testing.B, inv *inventory.Inventory)) {
 	for _, network := range largeNetworks {
 		for _, workers := range sizes {
@@ -310,7 +309,8 @@ func BenchmarkCompile(b *testing.B) {
 	})
 }
 
-// The questions put to each host, with and without the script they are put in.
+// BenchmarkQueries measures building each host's queries. BenchmarkScripts also builds the probe
+// scripts.
 func BenchmarkQueries(b *testing.B) {
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
 		p := compileWith(b, inv, noAuthorities{})
@@ -333,7 +333,7 @@ func BenchmarkScripts(b *testing.B) {
 	})
 }
 
-// scripts makes those of every nth host, from one on.
+// scripts builds the probe script of every nth host, starting at index from.
 func scripts(b testing.TB, p *Plan, from, nth int) (size int) {
 	for i := from; i < len(p.Inventory.Hosts); i += nth {
 		h := &p.Inventory.Hosts[i]
@@ -358,11 +358,10 @@ func BenchmarkDiff(b *testing.B) {
 	})
 }
 
-// All that is done between loading an inventory and showing the plan, but for
-// talking to hosts: seconds of all processors beside those that pass; the largest
-// heap meanwhile, what was observed included; and what stays of what was observed,
-// of the plan and of the delta. Scripts are made for several hosts at a time, as
-// when they are asked.
+// BenchmarkPlan measures everything between loading an inventory and showing the plan, except
+// talking to hosts. It reports CPU time beside wall time, the peak heap including the observed
+// facts, and the retained size of the facts, the plan and the delta. Scripts are built
+// concurrently, as in a real run.
 func BenchmarkPlan(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(GCPercent))
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
@@ -395,16 +394,16 @@ func BenchmarkPlan(b *testing.B) {
 	})
 }
 
-// liveHeap is the size of what is in use, in bytes.
+// liveHeap returns the size of the live heap, in bytes.
 func liveHeap() float64 {
 	runtime.GC()
-	runtime.GC() // what the first one swept
+	runtime.GC() // frees what the first cycle swept
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return float64(stats.HeapAlloc)
 }
 
-// processorTime is that of the whole process, of all processors together.
+// processorTime returns the CPU time of the whole process.
 func processorTime() time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -413,8 +412,7 @@ func processorTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// heapOf runs a function and returns the largest size of the heap meanwhile, in
-// bytes, garbage that was not collected yet included.
+// heapOf runs a function and returns the peak heap size in bytes, including uncollected garbage.
 func heapOf(run func()) float64 {
 	runtime.GC()
 	var largest uint64

@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Whatever is compiled stems from a block of the inventory, whose line is known if it
-// is there.
+// Every compiled step belongs to an inventory block. If the inventory has that block, its line is
+// known.
 func TestStepsKnowTheirBlock(t *testing.T) {
 	inv := load(t, "lab")
 	content, err := os.ReadFile("../docs/reference/inventory.md") // all blocks are listed there

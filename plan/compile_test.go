@@ -37,7 +37,7 @@ func (noAuthorities) Stage(string) resource.Stage                           { re
 func (noAuthorities) Exists(string) bool                                    { return false }
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
-// load reads the inventory of a golden case: its own, or the example of that name.
+// load reads a golden case's own inventory, or else the example with that name.
 func load(t testing.TB, name string) *inventory.Inventory {
 	t.Helper()
 	path := filepath.Join("testdata", "compile", name, "inventory.hcl")
@@ -60,7 +60,7 @@ func load(t testing.TB, name string) *inventory.Inventory {
 	return inv
 }
 
-// networks are those that pods of the golden cases don't have.
+// networks returns the pod networks that no golden case uses.
 func networks() map[string]inventory.Network {
 	const version = "0.28.4"
 	return map[string]inventory.Network{
@@ -73,7 +73,7 @@ func networks() map[string]inventory.Network {
 	}
 }
 
-// dual gives an inventory a second address family.
+// dual makes an inventory dual-stack.
 func dual(inv *inventory.Inventory) *inventory.Inventory {
 	inv.Cluster.PodCIDRv6, inv.Cluster.PodSubnetSizeV6 = prefix("fd00:10:244::/56"), 64
 	inv.Cluster.ServiceCIDRv6 = prefix("fd00:10:96::/112")
@@ -88,7 +88,7 @@ func dual(inv *inventory.Inventory) *inventory.Inventory {
 	return inv
 }
 
-// dualNetworks are the networks of the golden cases with two families.
+// dualNetworks returns the networks of the dual-stack golden cases.
 func dualNetworks() map[string]inventory.Network {
 	all := map[string]inventory.Network{
 		"routes":   {Kind: inventory.NetworkRoutes},
@@ -102,7 +102,7 @@ func dualNetworks() map[string]inventory.Network {
 	return all
 }
 
-// variants are the golden cases and the lab with each of the networks, by name.
+// variants returns the golden cases, and the lab with each network, by name.
 func variants(t testing.TB) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}
@@ -131,7 +131,7 @@ func digests(inv *inventory.Inventory) map[string]string {
 	return found
 }
 
-// operatorFiles has something in every file of the operator's machine.
+// operatorFiles returns placeholder content for every local file that an inventory names.
 func operatorFiles(inv *inventory.Inventory) map[string][]byte {
 	files := map[string][]byte{}
 	for _, path := range OperatorFiles(inv) {
@@ -205,8 +205,7 @@ func TestCompileGolden(t *testing.T) {
 	}
 }
 
-// describeSteps lists every step and what it directly waits for; edges that
-// follow from others are left out.
+// describeSteps lists every step and its direct dependencies. It omits implied edges.
 func describeSteps(p *Plan) []byte {
 	after := map[StepID][]StepID{}
 	for _, s := range p.Steps {
@@ -253,7 +252,7 @@ func checksOf(gates []resource.Gate) []resource.Check {
 	return checks
 }
 
-// describeChecks is what checks look at, in short.
+// describeChecks summarizes the targets of checks.
 func describeChecks(checks []resource.Check) string {
 	var words []string
 	for _, c := range checks {
@@ -285,7 +284,7 @@ func indent(s string) string {
 	return "    " + strings.ReplaceAll(strings.TrimSuffix(s, "\n"), "\n", "\n    ") + "\n"
 }
 
-// describeFiles concatenates everything a host gets, in order of the names.
+// describeFiles concatenates everything that a host gets, sorted by name.
 func describeFiles(p *Plan, host string) []byte {
 	var parts []string
 	for _, s := range p.Steps {
@@ -357,8 +356,7 @@ func TestCompileOrder(t *testing.T) {
 	}
 }
 
-// A unit or pod is never started before what it is started with is there, and
-// everything whose content it is restarted for is the very resource of the plan.
+// A unit or pod waits for all its inputs, and each input equals the plan's own resource.
 func TestInputsArePartOfThePlan(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
@@ -380,7 +378,7 @@ func TestInputsArePartOfThePlan(t *testing.T) {
 	}
 }
 
-// The order of host blocks changes the order of steps, and nothing in them.
+// The order of host blocks affects the order of steps but not their content.
 func TestCompileIsDeterministic(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for name, inv := range variants(t) {
@@ -406,7 +404,7 @@ func TestCompileIsDeterministic(t *testing.T) {
 	}
 }
 
-// Nobody restarts because a host was added, but for what must know of it.
+// Adding a host restarts only the components that must know about it.
 func TestAddedHostRestartsNothingElse(t *testing.T) {
 	inv := load(t, "lab")
 	before := compile(t, inv)
@@ -434,7 +432,7 @@ func TestAddedHostRestartsNothingElse(t *testing.T) {
 		}
 	}
 
-	// An etcd member more: the others' units stay as they are.
+	// Adding an etcd member does not change the other members' units.
 	added.Roles = []string{inventory.RoleEtcd}
 	grown.Hosts[len(grown.Hosts)-1] = added
 	after = compile(t, &grown)

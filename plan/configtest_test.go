@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What a program can be asked about before it is written, it is asked about:
-// wherever the file stands, in a step or as a balancer's way to leave a server out.
+// Every configuration file that its program can validate is validated before it is written, both in
+// a step and when a balancer drains an API server.
 func TestConfigurationsAreTested(t *testing.T) {
 	tests := map[string]resource.ConfigTest{
 		"/etc/nginx/":                     resource.NginxTest,

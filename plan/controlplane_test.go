@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Losing the load balancer stops no program of a control plane: on masters all
-// that dial the API dial the server of their own host, and wait for no balancer.
+// The control plane survives the loss of the load balancer. On control-plane nodes, all components
+// use the local API server and wait for no balancer.
 func TestMastersDialTheirOwnServer(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
@@ -47,7 +47,7 @@ func TestMastersDialTheirOwnServer(t *testing.T) {
 	}
 }
 
-// awaited is everything a step waits for, directly or not.
+// awaited returns a step's transitive dependencies.
 func awaited(after map[StepID][]StepID, id StepID) map[StepID]bool {
 	seen := map[StepID]bool{}
 	var walk func(StepID)
@@ -63,8 +63,8 @@ func awaited(after map[StepID][]StepID, id StepID) map[StepID]bool {
 	return seen
 }
 
-// Controller managers and schedulers end when no API server answers for long: they are seen
-// to run again before an apply is done.
+// Controller managers and schedulers exit when no API server answers for a while. An apply checks
+// that they run again before it finishes.
 func TestOnlyAPIServerIsNotTheLastThingSeen(t *testing.T) {
 	for _, tt := range []struct {
 		masters int

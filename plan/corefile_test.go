@@ -19,20 +19,19 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// corefileServer is a server block of a Corefile: its key, and the plugins in it.
+// corefileServer is a server block of a Corefile: its key and its plugins.
 type corefileServer struct {
 	key     string
 	plugins []string
 }
 
-// corefilePlugins are those that kinstall's Corefile names.
+// corefilePlugins returns the plugins that kinstall's Corefile uses.
 func corefilePlugins() []string {
 	return []string{"errors", "health", "ready", "hosts", "kubernetes", "prometheus", "forward", "loop", "cache", "reload", "loadbalance"}
 }
 
-// parseCorefile reads a Corefile as CoreDNS does
-// (https://coredns.io/manual/configuration/), without what kinstall writes none
-// of: snippets, imports, quotes and variables.
+// parseCorefile parses a Corefile as CoreDNS does (https://coredns.io/manual/configuration/). It
+// does not support snippets, imports, quotes or variables, which kinstall never writes.
 func parseCorefile(text string) ([]corefileServer, error) {
 	var servers []corefileServer
 	depth := 0
@@ -138,8 +137,8 @@ func TestParseCorefile(t *testing.T) {
 	}
 }
 
-// TestRealCoreDNS has CoreDNS read every Corefile of the test inventories, and asks
-// it for the names of nodes.
+// TestRealCoreDNS starts CoreDNS with each Corefile of the test inventories, and resolves the names
+// of nodes.
 func TestRealCoreDNS(t *testing.T) {
 	coredns := os.Getenv("KINSTALL_COREDNS")
 	if coredns == "" {
@@ -173,8 +172,7 @@ func TestRealCoreDNS(t *testing.T) {
 	}
 }
 
-// startCoreDNS runs it on ports of the loopback, beside an API server that is not
-// there, until the test ends.
+// startCoreDNS runs CoreDNS on loopback ports, without an API server, until the test ends.
 func startCoreDNS(t *testing.T, binary, corefile string) *net.Resolver {
 	t.Helper()
 	address := func() string {

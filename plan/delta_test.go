@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// bare is what is observed of a machine fresh from its installation.
+// bare returns the observation of a freshly installed machine.
 func bare(p *Plan, h inventory.Host) Observation {
 	hostname := h.Name
 	if p.Inventory.Preparation.SetHostname {
@@ -30,7 +30,7 @@ func bare(p *Plan, h inventory.Host) Observation {
 	return Observation{Facts: facts}
 }
 
-// bareAnswer is what a machine fresh from its installation answers.
+// bareAnswer returns a freshly installed machine's answer to a query.
 func bareAnswer(q fact.Query) any {
 	switch q.Kind {
 	case fact.KindFile:
@@ -61,8 +61,7 @@ func bareAnswer(q fact.Query) any {
 	return fact.Value{}
 }
 
-// On bare machines everything is to be done, nothing is in the way, and no
-// lane holds anybody up.
+// On fresh machines every step is a change, there are no problems, and there is no rolling update.
 func TestDeltaOfBareMachines(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
@@ -92,7 +91,7 @@ func TestDeltaOfBareMachines(t *testing.T) {
 	}
 }
 
-// A plan limited to some hosts keeps its order and its own edges.
+// A limited plan keeps its order and the edges between its own steps.
 func TestLimit(t *testing.T) {
 	p := compile(t, load(t, "lab")).Limit([]string{"huashan"})
 	seen := map[StepID]bool{}
@@ -117,7 +116,7 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// The states of these hosts say what is in the API and in etcd.
+// The state files of these hosts record the resources in the API and in etcd.
 func TestKeepers(t *testing.T) {
 	for name, want := range map[string][]string{
 		"split":          {"master-1", "master-2"},

@@ -15,15 +15,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// without is an inventory that lacks hosts.
+// without returns a copy of an inventory without the named hosts.
 func without(inv *inventory.Inventory, names ...string) *inventory.Inventory {
 	rest := *inv
 	rest.Hosts = slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return slices.Contains(names, h.Name) })
 	return &rest
 }
 
-// departed is what is observed when hosts have left the inventory of a plan that
-// was applied.
+// departed returns the observed state after hosts were removed from the inventory of an applied
+// plan.
 func departed(old, next *Plan) Observed {
 	observed := follows(old, next)
 	observed.Leaving = map[string]Observation{}
@@ -49,8 +49,7 @@ func departed(old, next *Plan) Observed {
 	return observed
 }
 
-// leavingSteps are the departures' own steps of a delta in a valid order, and all
-// its steps by name.
+// leavingSteps returns a delta's host removal steps in a valid order, and all its steps by ID.
 func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step) {
 	t.Helper()
 	steps = map[StepID]Step{}
@@ -60,7 +59,7 @@ func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step
 		steps[item.Step.ID()], byID[item.Step.ID()] = *item.Step, item
 		order = append(order, *item.Step)
 	}
-	order = inOrder(order) // panics at a cycle
+	order = inOrder(order) // panics on a cycle
 	for _, s := range order {
 		kind := s.Resource.ID().Kind()
 		_, orphan := s.Resource.(resource.Orphan)
@@ -71,8 +70,8 @@ func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step
 	return own, steps
 }
 
-// A host that left the inventory is drained, stopped, cleared and forgotten, in
-// this order. The golden files hold what is done; then what must hold of any.
+// A removed host is drained, stopped, cleaned up and forgotten, in this order. The test compares
+// the steps with golden files and then checks the general ordering rules.
 func TestDepartures(t *testing.T) {
 	lab := load(t, "lab")
 	split := load(t, "split")
@@ -147,7 +146,7 @@ func TestDepartures(t *testing.T) {
 	}
 }
 
-// Where nothing changes elsewhere, the host still stops after its pods have gone.
+// Even if no other host changes, the host stops only after it is drained.
 func TestDepartureAlone(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)
@@ -186,8 +185,8 @@ func TestDepartureAlone(t *testing.T) {
 	}
 }
 
-// A member of etcd is taken off its list before it stops, and after the API
-// servers know that; one that is gone for good, before all else.
+// An etcd member is removed from the list after the API servers are updated and before it stops. A
+// permanently lost member is removed first.
 func TestMembersDepart(t *testing.T) {
 	lab := load(t, "lab")
 	leaves := []string{"wudang", "emei"}
@@ -302,7 +301,8 @@ func TestCheckDepartures(t *testing.T) {
 	}
 }
 
-// Where all masters are new and nodes are not, another cluster would be founded.
+// If all control-plane nodes are new and the other nodes are not, an apply would create a second
+// cluster.
 func TestCheckMasters(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)
@@ -342,8 +342,7 @@ func TestCheckMasters(t *testing.T) {
 	}
 }
 
-// A host may leave in the same plan in which versions change: nothing waits for
-// itself then.
+// Removing a host during an upgrade creates no dependency cycle.
 func TestDepartureInAnUpgrade(t *testing.T) {
 	for _, network := range []string{`"routes" {}`, "\"flannel\" {\n  store = \"etcd\"\n}", "\"flannel\" {\n  store = \"kubernetes\"\n}"} {
 		d := upgradable(35, 4)

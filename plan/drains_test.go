@@ -10,8 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A node with pods that would be gone for good is not drained; one that is only
-// cordoned keeps them.
+// A node is not drained if that would delete pods permanently. Cordoning it keeps those pods.
 func TestCheckDrains(t *testing.T) {
 	for _, c := range []struct {
 		schedule resource.Schedule
@@ -38,8 +37,8 @@ func TestCheckDrains(t *testing.T) {
 	}
 }
 
-// A budget that forbids a drain is told before it is waited for, and an upgrade can do
-// without one.
+// A disruption budget that blocks a drain is reported in advance, and an upgrade can skip the
+// drain.
 func TestUpgradeWithoutDrain(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	for _, drain := range []bool{true, false} {

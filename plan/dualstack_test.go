@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What a second address family adds to each network that can carry it.
+// The golden files show what dual-stack adds to each network that supports it.
 func TestDualStackGolden(t *testing.T) {
 	for name, network := range dualNetworks() {
 		t.Run(name, func(t *testing.T) {
@@ -19,7 +19,7 @@ func TestDualStackGolden(t *testing.T) {
 	}
 }
 
-// Who sets forwarding of IPv6 by hand is left alone.
+// kinstall does not override IPv6 forwarding if the inventory sets it.
 func TestDualStackWithOwnForwarding(t *testing.T) {
 	inv := dual(load(t, "lab"))
 	inv.Preparation.Sysctls = map[string]string{forwardingV6: "1"}

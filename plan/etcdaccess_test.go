@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Whatever gets a certificate for etcd is one of its users, or a member; and a
-// user that may do everything is none that workers have a certificate of.
+// Every etcd client certificate belongs to an etcd user or a member. No worker has the certificate
+// of a user with the root role.
 func TestEveryClientOfEtcdIsKnown(t *testing.T) {
 	clients := map[string]etcdClient{}
 	for _, c := range etcdClients() {
@@ -65,7 +65,7 @@ func TestWantedEtcdAccess(t *testing.T) {
 	}
 }
 
-// Advice names a certificate that is good for it.
+// Hints name a certificate that has the required permissions.
 func TestAdviceOnEtcd(t *testing.T) {
 	both := inventory.Host{Name: "both", Roles: []string{inventory.RoleEtcd, inventory.RoleMaster}}
 	member := inventory.Host{Name: "member", Roles: []string{inventory.RoleEtcd}}

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// firewalld removes the rules of others when it reads a new zone.
+// firewalld removes other programs' rules when it loads a new zone.
 func TestFirewallRulesFollowTheZone(t *testing.T) {
 	for name, inv := range variants(t) {
 		for _, s := range compile(t, inv).Steps {

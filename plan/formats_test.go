@@ -15,10 +15,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Everything that is rendered is read back by a reader of its format.
+// Every rendered file is accepted by a parser for its format.
 func TestRenderedFilesParse(t *testing.T) {
 	all := variants(t)
-	for _, name := range []string{"haproxy", "large", "vagrant/inventory"} { // examples that are no golden cases
+	for _, name := range []string{"haproxy", "large", "vagrant/inventory"} { // examples that are not golden cases
 		all[name] = load(t, name)
 	}
 	for name, inv := range all {
@@ -75,7 +75,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// containerd's reader takes 200.0 for no integer.
+// containerd's parser does not accept 200.0 as an integer.
 func TestWholeNumbersStayWhole(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {

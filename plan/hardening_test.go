@@ -18,7 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// rendered is what a plan puts on one host.
+// rendered holds the files that a plan writes on one host.
 type rendered struct {
 	text  map[string]string // content by path
 	files map[string]hardeningtest.File
@@ -59,7 +59,7 @@ var (
 	etcdEnvForm = regexp.MustCompile(`(?m)^(ETCD_[A-Z_]+)="(.*)"$`)
 )
 
-// seen is what a checker would see of it once it runs.
+// seen returns what a hardening check would observe on the running host.
 func (r *rendered) seen(t *testing.T) hardeningtest.Seen {
 	t.Helper()
 	seen := hardeningtest.Seen{Flags: map[string]map[string]string{}, Users: map[string]string{}, Files: maps.Clone(r.files)}
@@ -111,7 +111,7 @@ func (r *rendered) seen(t *testing.T) hardeningtest.Seen {
 	return seen
 }
 
-// versions has a release of every supported minor.
+// versions returns a release of every supported minor version.
 func versions() []string {
 	var all []string
 	for _, minor := range inventory.SupportedMinors() {
@@ -120,7 +120,8 @@ func versions() []string {
 	return all
 }
 
-// hardened compiles three masters and a worker of a version, at a level.
+// hardened compiles three control-plane nodes and a worker with the given version and hardening
+// level.
 func hardened(t *testing.T, version, level string) *Plan {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/three-masters.hcl")
@@ -145,8 +146,8 @@ func loadText(t *testing.T, text string) *inventory.Inventory {
 	return inv
 }
 
-// What is rendered passes every check of its level, and only at the level cis
-// those of that level.
+// The rendered files pass every check of their level. The checks of level cis pass only at that
+// level.
 func TestHardeningIsRendered(t *testing.T) {
 	for _, version := range versions() {
 		for _, level := range []string{inventory.HardeningCIS, inventory.HardeningBaseline} {
@@ -168,7 +169,7 @@ func TestHardeningIsRendered(t *testing.T) {
 	}
 }
 
-// valueAgainst returns a value that a demand refuses; false if it refuses none.
+// valueAgainst returns a value that violates a requirement, or false if no value does.
 func valueAgainst(is hardening.Is) (string, bool) {
 	switch {
 	case is.Nothing:
@@ -185,7 +186,7 @@ func valueAgainst(is hardening.Is) (string, bool) {
 	return "", false
 }
 
-// violate takes away what a test looks at, or makes it what it must not be.
+// violate returns copies in which the value that a test checks is missing or wrong.
 func (r *rendered) violate(t *testing.T, test any) []*rendered {
 	t.Helper()
 	changed := func(file, text string) *rendered {
@@ -274,8 +275,8 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 	return all
 }
 
-// Whatever a rule looks at: without it, or with another value, mode or owner, its
-// check fails, for every minor.
+// For every rule and minor version, the check fails if its target is missing or has a wrong value,
+// mode or owner.
 func TestHardeningChecksCanFail(t *testing.T) {
 	for _, version := range versions() {
 		p := hardened(t, version, inventory.HardeningCIS)
@@ -296,7 +297,7 @@ func TestHardeningChecksCanFail(t *testing.T) {
 	}
 }
 
-// The user's own flags win.
+// The user's flags override the hardening flags.
 func TestHardeningYields(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {
@@ -320,7 +321,7 @@ kubelet {
 	seen := r.seen(t)
 	for flag, want := range map[string]string{
 		"profiling": "true", "enable-admission-plugins": "AlwaysPullImages,NodeRestriction", "audit-log-maxage": "90",
-		"authentication-config": "", // API servers refuse it beside the flags of OIDC
+		"authentication-config": "", // API servers reject it together with the OIDC flags
 	} {
 		if got := seen.Flags[hardening.APIServer][flag]; got != want {
 			t.Errorf("%s is %q, want %q", flag, got, want)

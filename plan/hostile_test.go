@@ -30,9 +30,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// hostile values: what ends a line, a string or a document somewhere, what
-// shells, systemd, Kubernetes and templates expand, what leaves a directory,
-// looks like a flag, or is read otherwise than it is written.
+// hostile returns values that are dangerous in some context. They end a line, string or document;
+// are expanded by shells, systemd, Kubernetes or templates; escape a directory; look like a flag;
+// or display differently from how they are written.
 func hostile() map[string]string {
 	return map[string]string{
 		"double quote":   `a"b`,
@@ -68,15 +68,15 @@ func hostile() map[string]string {
 	}
 }
 
-// neutral values are what a place takes that takes hostile ones; the first that
-// is valid is compared with.
+// neutral returns harmless values. The first one that an attribute accepts is the baseline for
+// comparison.
 func neutral() []string { return []string{"plain", "10", "/srv/plain", "https://plain.example"} }
 
-// textAttribute is a place of the schema where users write text, as the tests of
-// package inventory have written it down (go test ./plan/inventory -update).
+// textAttribute is a place in the schema that takes free text. The tests of package inventory
+// generate the list (go test ./plan/inventory -update).
 type textAttribute struct {
-	Path   []string // the blocks around it, outermost first
-	Labels []string // of the last block, which has the attribute with these labels only
+	Path   []string // the enclosing blocks, outermost first
+	Labels []string // the innermost block has the attribute only with these labels
 	Name   string   // "" for the last block's label
 	Shape  string   // "text", "list", "map", "keys" or "settings"
 }
@@ -85,7 +85,7 @@ func literal(s string) string {
 	return string(hclwrite.TokensForValue(cty.StringVal(s)).Bytes())
 }
 
-// needed is what the blocks of the test's inventory cannot do without.
+// needed returns the required attributes of the test inventory's blocks.
 func needed() map[string][]string {
 	return map[string][]string{
 		"cluster":                        {`version = "1.36.3"`},
@@ -126,12 +126,12 @@ func needed() map[string][]string {
 	}
 }
 
-// labels are those of blocks that have one, unless the attribute asks for others.
+// labels returns the default label of each block that needs one.
 func labels() map[string]string {
 	return map[string]string{"cluster": "c", "host": "b", "pool": "p", "network": "routes", "runtime": "containerd", "load_balancer": "nginx", "registry": "registry.example.com", "signer": "cfssl", "oidc": "corp", "webhook": "policy", "stub": "corp.example"}
 }
 
-// settingOf is a setting with text in it.
+// settingOf returns a settings object that contains the value.
 func settingOf(a textAttribute, value string) string {
 	switch a.Path[len(a.Path)-1] {
 	case "addon":
@@ -146,7 +146,7 @@ func settingOf(a textAttribute, value string) string {
 	return ""
 }
 
-// keyOf is a key that a map takes besides.
+// keyOf returns a key that the map attribute accepts.
 func keyOf(a textAttribute) string {
 	for name, key := range map[string]string{"args": "v", "sysctls": "kernel.domainname", "labels": "zone", "sha256": "kubelet", "images": "registry.example.com/app:1"} {
 		if a.Name == name {
@@ -156,12 +156,12 @@ func keyOf(a textAttribute) string {
 	return "plain"
 }
 
-// narrowed says that a pool or host has there what differs from a block for all hosts.
+// narrowed reports whether a path is a pool's or host's override of a cluster-wide block.
 func narrowed(path []string) bool {
 	return len(path) > 1 && (path[0] == "pool" || path[0] == "host") && path[1] != "ssh"
 }
 
-// poolMembership puts the host of other blocks' tests into the pool that is tested.
+// poolMembership returns the line that puts the test's host into the pool under test.
 func poolMembership(a textAttribute, block, value string) string {
 	switch {
 	case block != "host" || a.Path[0] != "pool":
@@ -172,7 +172,7 @@ func poolMembership(a textAttribute, block, value string) string {
 	return fmt.Sprintf("  pool = %q\n", labels()["pool"])
 }
 
-// inventoryWith is an inventory with a value at a place of the schema.
+// inventoryWith returns an inventory that has the value at one place of the schema.
 func inventoryWith(t *testing.T, a textAttribute, value string) string {
 	t.Helper()
 	written := literal(value)
@@ -206,7 +206,7 @@ func inventoryWith(t *testing.T, a textAttribute, value string) string {
 		last := i == len(a.Path)-1
 		switch {
 		case i == 1 && narrowed(a.Path):
-			label = "" // that stands in the block for all hosts
+			label = "" // only the cluster-wide block has the label
 		case last && len(a.Labels) > 0:
 			label = a.Labels[0]
 		}
@@ -241,7 +241,7 @@ func (noAuthorities) Stage(string) resource.Stage                           { re
 func (noAuthorities) Exists(string) bool                                    { return false }
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
-// authority is what a file with authorities has, the same each time.
+// authority returns the content of a CA file, which is the same on every call.
 var authority = sync.OnceValues(func() ([]byte, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -252,7 +252,7 @@ var authority = sync.OnceValues(func() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), err
 })
 
-// rendered loads and compiles; nil values when the inventory is refused.
+// rendered loads and compiles an inventory. The values are nil if it is rejected.
 func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 	t.Helper()
 	inv, lock, diags := inventory.Load("/inventories/inventory.hcl", inventory.Options{HomeDir: "/home/operator", ReadFile: func(path string) ([]byte, error) {
@@ -274,7 +274,7 @@ func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 	for _, path := range plan.OperatorFiles(inv) {
 		files[path] = []byte("content\n")
 	}
-	// These are read, too.
+	// Compile parses these files, so they need valid content.
 	if a := inv.Authentication; a != nil {
 		files[a.ConfigFile] = []byte("apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n")
 		files[a.TokenFile] = []byte("token,user,uid\n")
@@ -314,10 +314,9 @@ func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 
 var digestForm = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// Every place of the schema where text is written, and every hostile value: it is
-// refused with a diagnostic, or everything that is rendered reads back and
-// differs from what a harmless value gives in that one value alone. The places
-// are those of the schema itself, so that a new attribute is not forgotten.
+// For every text attribute and every hostile value, one of two things holds. Either the inventory
+// is rejected with a diagnostic, or all rendered files parse and differ from the harmless baseline
+// only in that value. The attributes come from the schema, so new ones are covered automatically.
 func TestHostileValues(t *testing.T) {
 	content, err := os.ReadFile("inventory/testdata/text-attributes.json")
 	if err != nil {
@@ -333,7 +332,7 @@ func TestHostileValues(t *testing.T) {
 	accepted := map[string]int{}
 	for _, a := range places {
 		if a.Path[0] == "host" && narrowed(a.Path) {
-			continue // as in pools: the same schema, laid over the same settings
+			continue // covered by pools, which have the same schema and override the same settings
 		}
 		name := strings.Join(append(slices.Clone(a.Path), a.Name), ".") + " " + strings.Join(a.Labels, ",") + " " + a.Shape
 		t.Run(name, func(t *testing.T) {
@@ -364,13 +363,13 @@ func TestHostileValues(t *testing.T) {
 					return
 				}
 				if value == "" {
-					continue // for many attributes it says that there is no value
+					continue // for many attributes, "" means unset
 				}
 				compareValues(t, what, value, harmless, got, base)
 			}
 		})
 	}
-	// The comparison must have had something to compare.
+	// Make sure that enough values were accepted for the comparison to mean something.
 	for _, must := range []string{"api_server.args  map", "etcd.args  map", "kubelet.args  map", "kube_proxy.settings  settings", "runtime.settings  settings", "preparation.sysctls  map",
 		"pool.kubelet.args  map", "pool.kubelet.settings  settings", "pool.runtime.settings  settings"} {
 		if accepted[must] < 5 {
@@ -379,7 +378,7 @@ func TestHostileValues(t *testing.T) {
 	}
 }
 
-// checkRefusal holds what is said to what a terminal and its reader can bear.
+// checkRefusal checks that a diagnostic is short and safe to print on a terminal.
 func checkRefusal(t *testing.T, what string, diags hcl.Diagnostics) {
 	t.Helper()
 	var out bytes.Buffer
@@ -393,8 +392,8 @@ func checkRefusal(t *testing.T, what string, diags hcl.Diagnostics) {
 
 func compareValues(t *testing.T, what, value, harmless string, got, base map[string]string) {
 	t.Helper()
-	// Not by a Replacer: what it prepares takes seconds for a value of one letter
-	// 65,536 times.
+	// A strings.Replacer would take seconds to prepare for a value that repeats one letter 65,536
+	// times.
 	back := func(s string) string { return strings.ReplaceAll(s, value, harmless) }
 	for place, v := range got {
 		want, ok := base[back(place)]

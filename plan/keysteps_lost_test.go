@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Two masters may have different keys of one name, as after a mishap with backups: the
-// one that is not beside the authorities is missed, whichever master comes first.
+// Two control-plane nodes may have different keys with the same name, for example after a mistake
+// with backups. The key that is not in the pki directory is reported, whichever node comes first.
 func TestKeysOfOneName(t *testing.T) {
 	key := func(fingerprint string) resource.StorageKey {
 		return resource.StorageKey{Provider: inventory.ProviderSecretbox, Name: "one", Fingerprint: fingerprint}

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// Whatever kind of network, runtime or load balancer an inventory may name has
-// its line, once.
+// Every kind of network, runtime and load balancer that an inventory can name has exactly one table
+// row.
 func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
 	var networks, runtimes, balancers []string
 	for _, n := range networkKinds() {
@@ -57,10 +57,8 @@ func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
 	}
 }
 
-// A step is where its kind's descriptor says; and what carries packets between
-// hosts' pods is the same for one who comes and one who goes: each program that
-// takes over from another network is known as one that leaves, too, and the
-// other way round.
+// Each step has the scope that its kind's descriptor specifies. A daemon that carries pod traffic
+// is recognized both when its network is added and when it is removed.
 func TestStepsAreAsDescribed(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {
@@ -98,8 +96,8 @@ func TestStepsAreAsDescribed(t *testing.T) {
 	}
 }
 
-// Several components of a host may ask for what is of a shared kind, and their
-// edges are joined; anything else added twice is a mistake of the programmer.
+// Several components of a host may add a resource of a shared kind, and their edges are merged.
+// Adding any other resource twice is a bug.
 func TestSharedKinds(t *testing.T) {
 	for _, c := range []struct {
 		r      resource.Resource

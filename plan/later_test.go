@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// simulatedCluster is one of three masters and two workers, as installed.
+// simulatedCluster returns an installed cluster with three control-plane nodes and two workers.
 func simulatedCluster(t *testing.T, rt *rapid.T) (*world, draft) {
 	d := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1, args: map[string]string{}, labels: map[int]string{}}
 	w := newWorld(t, modelAuthority())
@@ -30,12 +30,12 @@ func simulatedCluster(t *testing.T, rt *rapid.T) (*world, draft) {
 	return w, d
 }
 
-// story runs one in which steps are carried out in any order they may be.
+// story runs a scenario whose steps execute in random valid orders.
 func story(t *testing.T, tell func(*rapid.T)) {
 	t.Helper()
 	seeded(t)
 	checks := flag.Lookup("rapid.checks")
-	if checks.Value.String() == checks.DefValue { // else somebody has time for more
+	if checks.Value.String() == checks.DefValue { // keep a count that was set on the command line
 		if err := checks.Value.Set("3"); err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func story(t *testing.T, tell func(*rapid.T)) {
 	rapid.Check(t, tell)
 }
 
-// changedHosts are those that a delta changes something on.
+// changedHosts returns the hosts on which a delta changes something.
 func changedHosts(d *Delta) []string {
 	hosts := map[string]bool{}
 	for _, item := range d.Items {
@@ -55,8 +55,8 @@ func changedHosts(d *Delta) []string {
 	return slices.Sorted(maps.Keys(hosts))
 }
 
-// A worker that is down keeps nobody from anything: all others come to be as
-// planned, and the worker follows when it is back.
+// A worker that is down blocks nothing. All other hosts converge, and the worker catches up when it
+// is back.
 func TestSkipAWorker(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -112,8 +112,8 @@ func TestSkipAWorker(t *testing.T) {
 	})
 }
 
-// While a master is down, nothing is done that the others could not do without
-// it, and what waits for that waits, too. What has nothing to do with it is done.
+// While a control-plane node is down, changes that need it as a healthy peer are postponed, and so
+// are their dependents. Unrelated changes are applied.
 func TestSkipAMaster(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -156,15 +156,15 @@ func TestSkipAMaster(t *testing.T) {
 	})
 }
 
-// What a member is started with counts as done when the member was seen to work
-// with it, and a member that is left for later was not.
+// A member's inputs are recorded only after it passes its health check with them, so those of a
+// postponed member are not recorded.
 func TestSkipRecordsNothingUnseen(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.args = map[string]string{"etcd": "2"}
 		p := compileWith(t, loadDraft(t, d), modelAuthority())
 		for _, s := range p.Steps {
-			// As after a run that was killed between writing the file and starting etcd.
+			// Simulate an apply that was killed between writing the file and starting etcd.
 			if f, ok := s.Resource.(resource.File); ok && s.ID() == "master-0/file:/etc/etcd/etcd.env" {
 				w.write("master-0", f.Path, []byte(f.Content), f.Own())
 			}
@@ -189,13 +189,13 @@ func TestSkipRecordsNothingUnseen(t *testing.T) {
 	})
 }
 
-// A new version waits for all API servers: a kubelet must not be newer than one.
+// An upgrade waits for all API servers, because a kubelet must not be newer than any of them.
 func TestSkipAMasterOfAnotherVersion(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.kubernetes++
 		p := compileWith(t, loadDraft(t, d), modelAuthority())
-		// Only workers and a master are left to be upgraded.
+		// Only the workers and one control-plane node remain to be upgraded.
 		limited := p.Limit([]string{"master-0", "master-2"})
 		for range 3 {
 			r := newSimRun(rt, w, limited.Diff(w.observe(limited)))
@@ -215,7 +215,7 @@ func TestSkipAMasterOfAnotherVersion(t *testing.T) {
 	})
 }
 
-// What leaves may still be of use to a host that can't be asked.
+// Resources are not deleted while an unreachable host may still use them.
 func TestSkipKeepsWhatLeaves(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -236,8 +236,8 @@ func TestSkipKeepsWhatLeaves(t *testing.T) {
 	})
 }
 
-// With other authorities on some hosts only, the one that is left behind would
-// trust nobody any more. What a host alone lost comes back all the same.
+// If only some hosts got a new CA, the skipped host would trust none of them. A CA file that one
+// host has lost is still restored.
 func TestSkipKeepsAuthorities(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -266,9 +266,8 @@ func TestSkipKeepsAuthorities(t *testing.T) {
 	})
 }
 
-// Whichever host is down, and whatever is changed: the others take what they are
-// given, nothing is left to be done on them, and all is as planned when the host
-// is back.
+// For any host that is down and any change, the other hosts converge. The whole cluster converges
+// when the host is back.
 func TestSkipSimulation(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		first := drawDraft(rt)
@@ -280,7 +279,7 @@ func TestSkipSimulation(t *testing.T) {
 		second := first.mutate(rt)
 		p = compileWith(t, loadDraft(t, second), modelAuthority())
 		down := rapid.SampledFrom(p.Hosts()).Draw(rt, "down")
-		w.host(down) // one that joins may be down, too
+		w.host(down) // a new host may be down too
 		w.powerCut(down)
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		if len(delta.Problems) > 0 {
@@ -303,7 +302,7 @@ func TestSkipSimulation(t *testing.T) {
 	})
 }
 
-// Members that come while the only one has no power found no etcd of their own.
+// New members don't bootstrap a second etcd cluster while the only existing member is powered off.
 func TestSkipFoundsNoSecondEtcd(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 1, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7}
@@ -320,8 +319,8 @@ func TestSkipFoundsNoSecondEtcd(t *testing.T) {
 	})
 }
 
-// A first installation goes on without a master that is down, as far as the
-// others are a quorum.
+// A first installation continues without a control-plane node that is down, if the others form a
+// quorum.
 func TestSkipInAFirstInstallation(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1}
@@ -346,7 +345,7 @@ func TestSkipInAFirstInstallation(t *testing.T) {
 
 		w.restorePower()
 		observed := w.observe(p)
-		var members fact.EtcdMembers // as an etcd lists them that was begun with all three
+		var members fact.EtcdMembers // the list of an etcd that was bootstrapped with all three
 		for i, h := range p.Inventory.With(inventory.RoleEtcd) {
 			members.Members = append(members.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{peerURL(*h)}})
 		}
@@ -364,7 +363,7 @@ func TestSkipInAFirstInstallation(t *testing.T) {
 	})
 }
 
-// With the only load balancer away, what needs the API's endpoint waits.
+// While the only load balancer is down, steps that need the API endpoint are postponed.
 func TestSkipTheBalancer(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1}
@@ -385,7 +384,7 @@ func TestSkipTheBalancer(t *testing.T) {
 	})
 }
 
-// Without a quorum, or a majority whose locks keep others out, nothing is begun.
+// Nothing starts without an etcd quorum, or without locks on a majority to keep other applies out.
 func TestSkipTooMany(t *testing.T) {
 	for _, c := range []struct{ down, want string }{
 		{"", ""},
@@ -411,7 +410,7 @@ func TestSkipTooMany(t *testing.T) {
 	}
 }
 
-// Members of etcd on hosts of their own, and masters on theirs.
+// The etcd members and the control-plane nodes are on separate hosts.
 func TestSkipTooManyOfTwoKinds(t *testing.T) {
 	inv := load(t, "split")
 	p := compile(t, inv)

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A listener of the user's leads to the hosts it asks for, also while an API server
-// is left out; and nothing of the API's own part changes with it.
+// A user's listener forwards to the selected hosts, also while an API server is drained. It does
+// not change the API's part of the configuration.
 func TestListeners(t *testing.T) {
 	inv := load(t, "virtual-address")
 	configs := func() (with, without string) {

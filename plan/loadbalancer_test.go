@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// withBalancer is the lab with another load balancer.
+// withBalancer compiles the lab with the given load balancer.
 func withBalancer(t *testing.T, lb inventory.LoadBalancer) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -30,8 +30,8 @@ var (
 	onEachNode    = inventory.LoadBalancer{Kind: inventory.BalancerLocal, Port: 7443}
 )
 
-// From nginx to balancers of the nodes' own: those are seen to work first, then
-// what dials them is changed, and the old one goes in the end.
+// In a switch to node-local balancers, those pass their health checks first. Then their clients are
+// changed, and the old balancer is removed last.
 func TestBalancersFollowEachOther(t *testing.T) {
 	for _, old := range []inventory.LoadBalancer{nginxOnEmei, haproxyOnEmei} {
 		before, next := withBalancer(t, old), withBalancer(t, onEachNode)
@@ -65,8 +65,8 @@ func TestBalancersFollowEachOther(t *testing.T) {
 	}
 }
 
-// At the same port of one host, the new balancer takes the place of the old one
-// while that still listens. Elsewhere nobody is in its way.
+// On the same host and port, the new balancer replaces the old one while that is still listening.
+// In other cases nothing is replaced.
 func TestBalancersReplaceEachOther(t *testing.T) {
 	for _, c := range []struct {
 		old, next inventory.LoadBalancer
@@ -95,7 +95,8 @@ func TestBalancersReplaceEachOther(t *testing.T) {
 	}
 }
 
-// Debian's HAProxy is stopped where it came for the node's own balancer only.
+// The distribution's HAProxy service is stopped only if the package was installed for the
+// node-local balancer.
 func TestIdleBalancerIsStopped(t *testing.T) {
 	next := withBalancer(t, onEachNode)
 	for _, c := range []struct {
@@ -122,8 +123,8 @@ func TestIdleBalancerIsStopped(t *testing.T) {
 	}
 }
 
-// A balancer has asked a server twice before that listens no longer; in a cluster
-// of thousands, servers are not asked more often than they can answer.
+// A balancer checks a terminating server twice before it stops listening. With thousands of nodes,
+// the checks don't overload the servers.
 func TestServersAreAskedInTime(t *testing.T) {
 	for _, nodes := range []int{4, 500, 501, 2000, 5000} {
 		inv := &inventory.Inventory{LoadBalancer: &inventory.LoadBalancer{Kind: inventory.BalancerLocal}, Hosts: make([]inventory.Host, nodes)}
@@ -134,14 +135,14 @@ func TestServersAreAskedInTime(t *testing.T) {
 		if rate := float64(nodes) / every.Seconds(); rate > 1000 {
 			t.Errorf("%d nodes: %.0f questions a second", nodes, rate)
 		}
-		// Up to an interval to the first, 500 ms to the second, and as long again.
+		// Up to one interval until the first check, 500 ms until the second, and 500 ms of margin.
 		if delay := shutdownDelay(inv); delay < every+time.Second || delay > 10*time.Second {
 			t.Errorf("%d nodes: a server that is to end serves on for %s, asked every %s", nodes, delay, every)
 		}
 	}
 }
 
-// Who can't be asked without credentials is left out by its configuration.
+// Without anonymous health checks, an API server is drained through the balancer's configuration.
 func TestBalancersThatCanNotAskAreTold(t *testing.T) {
 	inv := load(t, "lab")
 	lb := haproxyOnEmei
@@ -175,8 +176,8 @@ func TestBalancersThatCanNotAskAreTold(t *testing.T) {
 	}
 }
 
-// Two balancers get another port one after the other: until its turn, each is asked
-// at the one where it listens. Where only one of them is to change, nobody is.
+// Two balancers move to a new port one at a time, and each is checked at its old port until it is
+// updated. If the other balancer has already moved, no old port is used.
 func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
 	a := newAuthority(t)
 	at := func(kind string, port int) *Plan {
@@ -199,7 +200,7 @@ func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
 		}
 		for _, c := range []struct {
 			name string
-			done []string // those that have the new configuration already
+			done []string // hosts that already have the new configuration
 			want map[string]int
 		}{
 			{"none was changed", nil, map[string]int{"emei": 8443, "wudang": 8443}},

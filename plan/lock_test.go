@@ -153,8 +153,8 @@ func TestAllocateSubnets(t *testing.T) {
 	}
 }
 
-// Whatever comes and goes: no two subnets overlap, all lie in the pod network,
-// and who stays keeps what it had.
+// Whichever hosts are added or removed, no two subnets overlap, all are inside the pod network, and
+// remaining hosts keep their subnets.
 func TestAllocatedSubnetsAreStable(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	pods := prefix("10.244.0.0/16")
@@ -204,7 +204,7 @@ func TestProposeLock(t *testing.T) {
 	found := digests(inv)
 	pin, kept := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	inv.Artifacts.SHA256 = map[string]string{"runc": pin}
-	// The operator's own archive: learnt anew, whatever was remembered.
+	// The digest of a local archive is recomputed, regardless of the lock file.
 	inv.Artifacts.Images = map[string]string{"registry.example/app:1": "/images/app.tar"}
 	found["/images/app.tar"] = kept
 	lock := ProposeLock(inv, inventory.Lock{Artifacts: map[string]string{kubelet: kept, runc: kept, "dl.k8s.io/old": kept, "/images/app.tar": pin}}, found)
@@ -220,8 +220,8 @@ func TestProposeLock(t *testing.T) {
 	}
 }
 
-// A digest that the inventory pins does not come back from the lock file once
-// the inventory pins it no more: it may have been wrong.
+// A digest that the inventory pins is not stored in the lock file. It may be wrong, and must not
+// come back when the pin is removed.
 func TestLockFileLeavesOutPins(t *testing.T) {
 	inv := load(t, "lab")
 	wrong := strings.Repeat("0", 64)
@@ -237,7 +237,7 @@ func TestLockFileLeavesOutPins(t *testing.T) {
 	}
 }
 
-// What is proposed can be written, read, and proposed again unchanged.
+// A proposed lock is unchanged after it is written, read and proposed again.
 func TestLockSurvivesItsFile(t *testing.T) {
 	for _, name := range cases(t) {
 		inv := load(t, name)
@@ -270,8 +270,8 @@ func TestLockSurvivesItsFile(t *testing.T) {
 	}
 }
 
-// The address plan of 5,000 hosts, half of them in the lock file: every subnet,
-// and the rows that are shown.
+// BenchmarkAddressPlan allocates the subnets and builds the address plan for 5,000 hosts, half of
+// which are in the lock file.
 func BenchmarkAddressPlan(b *testing.B) {
 	inv := nodes("10.0.0.0/8", 24)
 	lock := inventory.Lock{Subnets: map[string]netip.Prefix{}}
@@ -297,8 +297,8 @@ func BenchmarkAddressPlan(b *testing.B) {
 	}
 }
 
-// Two families, one allocator: what one pins does not move the other, and
-// without a second family its subnets leave the lock file.
+// The two IP families are allocated independently. Without dual-stack, the IPv6 subnets are removed
+// from the lock file.
 func TestAllocateSubnetsV6(t *testing.T) {
 	inv := nodes("10.244.0.0/16", 24, named("a", "b", "c")...)
 	if subnets, err := AllocateSubnetsV6(inv, inventory.Lock{}); err != nil || len(subnets) > 0 {

@@ -121,7 +121,7 @@ func (c *compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 	before := slices.Clone(previous)
 	var inputs []resource.Input
-	for _, name := range s.Packages { // systemd loads a package's unit before the step's files exist, so it is an input
+	for _, name := range s.Packages { // inputs, because systemd loads their units before the step's files exist
 		inputs = append(inputs, resource.Package{Name: name})
 		before = append(before, c.once(host, resource.Package{Name: name}, previous))
 	}
