@@ -14,31 +14,30 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// etcdStory is what is found of etcd, told in a few words.
+// etcdStory describes an observed state of etcd in a compact form.
 type etcdStory struct {
 	name string
-	// roles has the hosts with the role etcd, of shaolin, wudang, emei, huashan.
+	// roles lists the hosts with the etcd role, out of shaolin, wudang, emei and huashan.
 	roles string
-	// list has etcd's own members where it answers: NAME, NAME! for one that
-	// has served, NAME@ADDRESS for another address, "?NAME" for one that was added
-	// at NAME's address and has not started, "*NAME" for a learner. The first that
-	// serves leads.
+	// list is etcd's member list, if etcd answers. A member is written NAME, NAME! if it has served
+	// clients, NAME@ADDRESS if it has another address, ?NAME if it was added at NAME's address and
+	// has not started, and *NAME if it is a learner. The first healthy voter is the leader.
 	list string
-	// ill has the members that do not answer, stray the hosts with the data of a
-	// member that is not listed, foreign those with the data of another etcd, and
-	// runs those whose etcd.service runs.
+	// ill lists the members that don't answer. stray lists the hosts with the data of an unlisted
+	// member, foreign those with the data of another cluster, and runs those whose etcd.service is
+	// running.
 	ill, stray, foreign, runs string
-	// data has the hosts with a member's data; state those that remember its
-	// unit; lived those that remember objects of the API.
+	// data lists the hosts with a member's data, state those whose state file records the unit, and
+	// lived those whose state file records API objects.
 	data, state, lived string
-	// begun has the members in the bootstrap files of the hosts with data;
-	// "": as planned.
+	// begun lists the members in the bootstrap files of the hosts with data. "" means that the
+	// files match the plan.
 	begun string
 	limit string
-	// elsewhere has the hosts that were asked though the plan leaves them out.
+	// elsewhere lists the hosts that were queried although the plan excludes them.
 	elsewhere string
 	want      []string // problems: "HOST: beginning of the summary"
-	steps     []string // changes of the list
+	steps     []string // expected membership changes
 }
 
 const storyCluster = 0xc1
@@ -132,7 +131,7 @@ func (s etcdStory) observe(t *testing.T) (*Plan, Observed) {
 	return p, observed
 }
 
-// tellSteps writes changes of etcd's list in a few words.
+// tellSteps formats membership changes in a compact form.
 func tellSteps(changes []membership.Change) (told []string) {
 	names := func(list resource.EtcdList) string {
 		var all []string
@@ -156,13 +155,12 @@ func tellSteps(changes []membership.Change) (told []string) {
 	return told
 }
 
-// etcd's list of members becomes that of the inventory in an order that keeps a
-// quorum at each moment, or not at all; what was interrupted at any point goes
-// on.
+// The member list changes in an order that always keeps a quorum, or not at all. A change that is
+// interrupted at any point resumes.
 func TestMembers(t *testing.T) {
 	const three = "shaolin wudang emei"
 	for _, s := range []etcdStory{
-		// Nothing is in the way of these.
+		// These need no change and have no problems.
 		{name: "bare machines", roles: three},
 		{name: "killed before the first member started", roles: three, state: "shaolin"},
 		{name: "killed when one waited for a quorum", roles: three, data: "shaolin", state: "shaolin", begun: three},
@@ -176,7 +174,7 @@ func TestMembers(t *testing.T) {
 		{name: "one can't be asked", roles: three, limit: "shaolin wudang", data: three, state: three, lived: three, list: "emei! shaolin! wudang!"},
 		{name: "without a host whose data is gone", roles: three, limit: "huashan", elsewhere: three, data: "shaolin wudang", state: three, lived: three, list: "emei! shaolin! wudang!"},
 
-		// Members join one after the other.
+		// Members join one at a time.
 		{name: "one to three", roles: three, data: "shaolin", state: "shaolin", lived: three, list: "shaolin!", steps: []string{
 			"add wudang (shaolin)", "start wudang (*wudang shaolin)", "promote wudang (*wudang shaolin)",
 			"add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
@@ -202,7 +200,7 @@ func TestMembers(t *testing.T) {
 		{name: "three to four", roles: three + " huashan", data: three, state: three, list: "emei! shaolin! wudang!", steps: []string{
 			"add huashan (emei shaolin wudang)", "start huashan (*huashan emei shaolin wudang)", "promote huashan (*huashan emei shaolin wudang)"}},
 
-		// Members leave, the leader last.
+		// Members are removed, the leader last.
 		{name: "two to one", roles: "shaolin", data: "shaolin wudang", state: three, list: "shaolin! wudang!", steps: []string{"remove wudang in the end (shaolin wudang)"}},
 		{name: "three to one", roles: "shaolin", data: three, state: three, lived: three, list: "emei! shaolin! wudang!", steps: []string{
 			"remove wudang in the end (emei shaolin wudang)", "remove emei in the end (emei shaolin)"}},
@@ -212,14 +210,14 @@ func TestMembers(t *testing.T) {
 			"remove emei (emei shaolin wudang)", "add huashan (shaolin wudang)", "start huashan (*huashan shaolin wudang)", "promote huashan (*huashan shaolin wudang)"}},
 		{name: "a learner leaves before it has joined", roles: "shaolin", data: "shaolin", list: "*?emei shaolin!", steps: []string{"remove https://10.88.0.13:2380 (*https://10.88.0.13:2380 shaolin)"}},
 
-		// A member moves: the new one is there before the old one goes.
+		// A member moves: the new one joins before the old one is removed.
 		{name: "moved", roles: "huashan wudang emei", data: three, state: three, list: "emei! shaolin! wudang!", steps: []string{
 			"add huashan (emei shaolin wudang)", "start huashan (*huashan emei shaolin wudang)", "promote huashan (*huashan emei shaolin wudang)",
 			"remove shaolin in the end (emei huashan shaolin wudang)"}},
 		{name: "the only one moved", roles: "huashan", data: "shaolin", state: "shaolin", list: "shaolin!", steps: []string{
 			"add huashan (shaolin)", "start huashan (*huashan shaolin)", "promote huashan (*huashan shaolin)", "remove shaolin in the end (huashan shaolin)"}},
 
-		// A member without its data is replaced.
+		// A member that has lost its data is replaced.
 		{name: "installed anew", roles: three, data: "shaolin wudang", state: "shaolin wudang", lived: "shaolin wudang", list: "emei! shaolin! wudang!", ill: "emei", steps: []string{
 			"remove emei (emei shaolin wudang)", "add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
 		{name: "its disk was wiped while it ran", roles: three, data: "shaolin wudang", state: three, list: "emei! shaolin! wudang!", runs: three, steps: []string{
@@ -233,7 +231,7 @@ func TestMembers(t *testing.T) {
 		{name: "restored from an old disk", roles: three, data: three, stray: "emei", list: "emei! shaolin! wudang!", ill: "emei", steps: []string{
 			"clear emei (emei shaolin wudang)", "remove emei (emei shaolin wudang)", "add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
 
-		// What would lose the quorum, or is somebody else's, is refused.
+		// Changes that would lose the quorum or affect unknown members are refused.
 		{name: "three to one, limited", roles: "shaolin", limit: "huashan", data: three, state: three, list: "emei! shaolin! wudang!", want: []string{
 			"emei: leaves etcd, and -limit leaves the host out", "wudang: leaves etcd, and -limit leaves the host out"}},
 		{name: "three to one, etcd is down", roles: "shaolin", data: three, state: three, lived: three, begun: three, want: []string{
@@ -293,7 +291,7 @@ func TestMembers(t *testing.T) {
 	}
 }
 
-// The probe asks each host of a plan what the list is judged by.
+// The probe queries each host for the facts that the membership plan needs.
 func TestMembersAreAskedFor(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	asked := func(queries []fact.Query) (names []string) {

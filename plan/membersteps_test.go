@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// withMembers is a plan of the lab with the role `etcd` on some hosts.
+// withMembers compiles the lab with the role `etcd` on the named hosts.
 func withMembers(t *testing.T, a authority, names ...string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -26,8 +26,8 @@ func withMembers(t *testing.T, a authority, names ...string) *Plan {
 	return compileWith(t, inv, a)
 }
 
-// becomes is what is observed of a cluster that is as one plan wants it and is
-// to become as another wants it. All of it serves.
+// becomes returns the observed state of a healthy cluster that matches the plan old, for comparison
+// with the plan next.
 func becomes(t *testing.T, a authority, old, next *Plan) Observed {
 	t.Helper()
 	observed := installed(t, old, a)
@@ -53,7 +53,7 @@ func becomes(t *testing.T, a authority, old, next *Plan) Observed {
 		}
 	}
 	for _, s := range old.Steps {
-		if file, ok := s.Resource.(resource.File); ok && file.Path == bootstrapFile { // as it was begun
+		if file, ok := s.Resource.(resource.File); ok && file.Path == bootstrapFile { // keeps its content from the bootstrap
 			observed.Hosts[s.Host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: bootstrapFile}, fact.File{
 				Exists: true, Type: "file", Mode: file.Own().Mode, Owner: "root", Group: "root", SHA256: file.Digest(), Content: []byte(file.Content), HasContent: true})
 		}
@@ -63,8 +63,8 @@ func becomes(t *testing.T, a authority, old, next *Plan) Observed {
 	return observed
 }
 
-// ordered returns the delta's changing items in an order in which they may be
-// carried out, turns as wholes; it fails where they wait for each other.
+// ordered returns the delta's changes in a valid execution order, keeping each turn together. It
+// fails the test on a cycle.
 func ordered(t *testing.T, d *Delta) []StepID {
 	t.Helper()
 	nodes := d.Graph()
@@ -92,8 +92,7 @@ func ordered(t *testing.T, d *Delta) []StepID {
 	return order
 }
 
-// Steps of a change of members stand in an order that keeps a quorum, and has
-// whoever asks etcd know whom to ask.
+// The order of a membership change keeps a quorum, and etcd's clients always know a working member.
 func TestMembersInOrder(t *testing.T) {
 	a := newAuthority(t)
 	const (
@@ -107,7 +106,7 @@ func TestMembersInOrder(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		old, new []string
-		chains   [][]StepID // each step is done after the one before it
+		chains   [][]StepID // each step waits for the previous one
 	}{
 		{"join", one, three, [][]StepID{
 			{"wudang/artifact:etcd", "(cluster)/etcd-learner:wudang"},
@@ -147,8 +146,7 @@ func TestMembersInOrder(t *testing.T) {
 	}
 }
 
-// Nobody is restarted for a member that joins or leaves, and no file of a
-// member that has its data is written.
+// Adding or removing a member restarts no other member and writes none of its files.
 func TestMembersAreLeftAlone(t *testing.T) {
 	a := newAuthority(t)
 	three := []string{"shaolin", "wudang", "emei"}
@@ -163,7 +161,7 @@ func TestMembersAreLeftAlone(t *testing.T) {
 	}
 }
 
-// A member that joins is started with etcd's list as it is then.
+// A joining member starts with the member list as it is at that point.
 func TestBootstrapOfAJoiner(t *testing.T) {
 	a := newAuthority(t)
 	old, next := withMembers(t, a, "shaolin"), withMembers(t, a, "shaolin", "wudang", "emei")
@@ -191,8 +189,8 @@ func TestBootstrapOfAJoiner(t *testing.T) {
 	}
 }
 
-// While a worker is down a member joins all the same; the one that leaves, and
-// its service, stay until everybody can learn of it.
+// A member joins even while a worker is down. The member to remove, and its service, stay until all
+// hosts can get the new list.
 func TestMembersMoveWithoutAWorker(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)

@@ -14,8 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// What each network has that static routes have not, and the other way round,
-// on one host and in the cluster.
+// The golden files show how each network differs from static routes, on hosts and in the cluster.
 func TestNetworksGolden(t *testing.T) {
 	routed := compile(t, load(t, "lab"))
 	for name, network := range networks() {
@@ -28,8 +27,7 @@ func TestNetworksGolden(t *testing.T) {
 	}
 }
 
-// difference is what one plan has and another has not, and the other way round,
-// on two hosts and in the cluster.
+// difference describes how two plans differ, on two hosts and in the cluster.
 func difference(old, next *Plan) []byte {
 	var b bytes.Buffer
 	for _, host := range []string{"shaolin", "huashan", Cluster} {
@@ -80,8 +78,8 @@ func only(p *Plan, host string, keep func(Step) bool) map[StepID]Step {
 	return steps
 }
 
-// A new host touches nothing of another's where the network says so, but for the hosts'
-// names and for what their firewalls let in.
+// With some networks, a new host changes nothing on other hosts except /etc/hosts and the firewalld
+// zone.
 func TestNetworksAndNewHosts(t *testing.T) {
 	for name, untouched := range map[string]bool{
 		"bird-ospf": true, "flannel-etcd": true, "flannel-kubernetes": true, "bird-bgp": false, "openvswitch": false,

@@ -10,12 +10,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Policies that nobody enforces are a risk of every plan, and in the way of none.
+// Unenforced network policies are a warning in every plan, and never block one.
 func TestIdlePolicies(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		found *fact.NetworkPolicies
-		want  string // how the risk begins, "" for none
+		want  string // prefix of the warning, "" for none
 	}{
 		{"not known", nil, ""},
 		{"none", &fact.NetworkPolicies{}, ""},
@@ -39,8 +39,8 @@ func TestIdlePolicies(t *testing.T) {
 	}
 }
 
-// Rules go when kube-router has, which would set them again; and not from some hosts while
-// it runs on all.
+// Policy rules are removed after kube-router, which would recreate them. A limited plan keeps them,
+// because kube-router still runs on all hosts.
 func TestPolicyRulesGoLast(t *testing.T) {
 	old := withNetwork(t, networks()["routes-policies"])
 	next := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})

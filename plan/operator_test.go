@@ -28,7 +28,8 @@ func warnings(t *testing.T, inv *inventory.Inventory, authorities Authorities) [
 	return details
 }
 
-// An authority that exists keeps its key, and that is said; certificates don't.
+// When the key algorithm changes, an existing CA keeps its key, with a warning. Leaf certificates
+// get new keys.
 func TestAuthorityKeepsItsKey(t *testing.T) {
 	inv := load(t, "lab")
 	authorities := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -51,13 +52,13 @@ func TestAuthorityKeepsItsKey(t *testing.T) {
 	}
 }
 
-// below is a pki directory whose authorities are intermediates.
+// below is a pki directory whose CAs are intermediates.
 type below struct{ endingAuthorities }
 
 func (below) Chain(name string) []byte { return []byte("the chain of " + name) }
 
-// Below an intermediate, hosts verify clients by the intermediate alone, and give
-// pods what leads to the root.
+// With an intermediate CA, hosts verify clients with the intermediate only, and pods get the chain
+// to the root.
 func TestIntermediates(t *testing.T) {
 	p := compileWith(t, load(t, "lab"), below{endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))})
 	parts := map[string]resource.Part{}
@@ -90,7 +91,7 @@ func TestIntermediates(t *testing.T) {
 	}
 }
 
-// hasFlags holds every master's static pod to flags that it must and must not have.
+// hasFlags checks the required and forbidden flags of a static pod on every control-plane node.
 func hasFlags(t *testing.T, p *Plan, pod string, must, mustNot []string) {
 	t.Helper()
 	seen := 0
@@ -116,8 +117,8 @@ func hasFlags(t *testing.T, p *Plan, pod string, must, mustNot []string) {
 	}
 }
 
-// The key of an authority that a signer signs for is nowhere, and what needs it
-// in the cluster is left out, which is said.
+// With an external signer, no host gets the CA's key. Features that need the key are disabled, with
+// a warning.
 func TestAuthoritiesOfASigner(t *testing.T) {
 	inv := load(t, "lab")
 	inv.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{AuthorityKubernetes, AuthorityEtcd}, Place: "lab.hcl:7"}}

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Where a cluster is alive, nobody is sent to the address before it is there and
-// certificates name it; where it is not, or the address is there, nothing waits.
+// On a running cluster, no client switches to a new virtual IP before it is up and in the
+// certificates. Nothing waits in a first installation, or if the address already exists.
 func TestAddressComesFirst(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
@@ -61,7 +61,7 @@ func TestAddressComesFirst(t *testing.T) {
 					t.Errorf("%s waits: %v", id, o[id])
 				}
 			}
-			// Whatever waits, everything can be done.
+			// The added edges must not create a cycle.
 			for i := range d.Items {
 				s := d.Items[i].Step
 				s.After = sortedIDs(slices.Concat(s.After, o[s.ID()]))
@@ -75,8 +75,7 @@ func TestAddressComesFirst(t *testing.T) {
 	}
 }
 
-// An address that is given up stays where it is until everything that dials it
-// dials something else.
+// A removed virtual IP stays up until all its clients have switched to another address.
 func TestAddressGoesLast(t *testing.T) {
 	before := compile(t, load(t, "virtual-address"))
 	for _, c := range []struct {
@@ -112,8 +111,8 @@ func TestAddressGoesLast(t *testing.T) {
 	}
 }
 
-// Where keepalived leaves a host, or with the host the inventory, it goes while the
-// others still listen to it, and after those that are new.
+// When keepalived or its whole host is removed, it stops after new hosts have started and while the
+// others still accept its advertisements.
 func TestKeepalivedLeavesFirst(t *testing.T) {
 	withHosts := func(names ...string) *inventory.Inventory {
 		inv := load(t, "virtual-address")
@@ -142,8 +141,8 @@ func TestKeepalivedLeavesFirst(t *testing.T) {
 			after[item.Step.ID()] = item.Step.After
 			orderly = append(orderly, *item.Step)
 		}
-		inOrder(orderly) // panics at a cycle
-		// One that was killed has left the address where it was.
+		inOrder(orderly) // panics on a cycle
+		// A keepalived that was killed has left the address on its host.
 		o := observed.Hosts["master-1"]
 		o.Facts.Host.Addresses = append(o.Facts.Host.Addresses, vip)
 		observed.Hosts["master-1"] = o

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// forgetting are authorities of which one is to be trusted no longer.
+// forgetting is a pki directory whose etcd CA is in the last stage of a rotation.
 type forgetting struct{ authority }
 
 func (forgetting) Stage(name string) resource.Stage {
@@ -17,8 +17,8 @@ func (forgetting) Stage(name string) resource.Stage {
 	return ""
 }
 
-// The operator's machine forgets the old authority when all hosts have: an apply that is
-// interrupted before can be gone on with.
+// The old CA is removed from the local machine after it is removed from all hosts, so that an
+// interrupted apply can resume.
 func TestAuthorityIsForgottenLast(t *testing.T) {
 	a, other := newAuthority(t), newAuthority(t)
 	inv := load(t, "lab")

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyAuthorities are a directory with keys.
+// keyAuthorities is a pki directory with encryption keys.
 type keyAuthorities struct {
 	authority
 	keys map[string]resource.EncryptionKeyFile
@@ -19,7 +19,7 @@ type keyAuthorities struct {
 
 func (a keyAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return a.keys }
 
-// encrypting is a plan of the lab with a key, "" for none.
+// encrypting compiles the lab with an encryption key, or without encryption if key is "".
 func encrypting(t *testing.T, a keyAuthorities, key string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -33,8 +33,7 @@ func encrypting(t *testing.T, a keyAuthorities, key string) *Plan {
 	return p
 }
 
-// encryptedBy is what is observed of a cluster that is as one plan wants it, and is to
-// become as another one does.
+// encryptedBy is like becomes, and also observes the API servers' manifests and etcd's stored data.
 func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.Stored) Observed {
 	t.Helper()
 	observed := becomes(t, a.authority, old, next)
@@ -59,8 +58,7 @@ func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.St
 	return observed
 }
 
-// The stages of a change of keys stand among the other steps so that nobody meets what
-// it can't read.
+// The stages of a key change are ordered so that no API server encounters data that it can't read.
 func TestKeysInOrder(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	const (
@@ -127,7 +125,7 @@ func TestKeysInOrder(t *testing.T) {
 	})
 }
 
-// A key that is needed and not there is found before anything is changed.
+// A missing key is reported before anything is changed.
 func TestLostKeys(t *testing.T) {
 	both := map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}
 	a := keyAuthorities{newAuthority(t), both}

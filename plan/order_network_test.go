@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// follows is what is observed of the machines of a plan when another plan was
-// applied to them: only what left is told, all else is to be done.
+// follows returns the observed state of hosts to which the plan old was applied. Only the state
+// files are realistic, so orphans are found and every step of next is a change.
 func follows(old, next *Plan) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	for _, h := range next.Inventory.Hosts {
@@ -39,8 +39,8 @@ func withNetwork(t *testing.T, network inventory.Network) *Plan {
 	return compile(t, inv)
 }
 
-// From one network to another: the golden files hold the order, and what each
-// step waits for; then what must hold for any of them.
+// The golden files record the order and dependencies of a switch between two networks. The test
+// then checks the general ordering rules.
 func TestHandOver(t *testing.T) {
 	all := networks()
 	all["routes"] = inventory.Network{Kind: inventory.NetworkRoutes}
@@ -64,7 +64,7 @@ func TestHandOver(t *testing.T) {
 				steps[item.Step.ID()] = *item.Step
 				order = append(order, *item.Step)
 			}
-			order = inOrder(order) // panics at a cycle
+			order = inOrder(order) // panics on a cycle
 			if len(order) != len(delta.Items) {
 				t.Fatalf("%d of %d steps can be ordered", len(order), len(delta.Items))
 			}
@@ -107,7 +107,7 @@ func TestHandOver(t *testing.T) {
 					}
 				}
 			}
-			// Host by host, a gate between.
+			// Hosts change one at a time, with a gate in between.
 			hosts := next.Hosts()
 			for _, ids := range [][]StepID{arrivals, departures} {
 				for _, a := range ids {
@@ -136,7 +136,7 @@ func indexOf(names []string, name string) int {
 	return -1
 }
 
-// waitsFor reports whether a step is done after another, directly or not.
+// waitsFor reports whether a step depends on another, directly or indirectly.
 func waitsFor(steps map[StepID]Step, id, on StepID, seen map[StepID]bool) bool {
 	if id == on {
 		return true
@@ -153,8 +153,8 @@ func waitsFor(steps map[StepID]Step, id, on StepID, seen map[StepID]bool) bool {
 	return false
 }
 
-// Nothing is handed over where only a host comes or goes, on bare machines, or
-// when the network is somebody else's from now on.
+// There is no handover when only a host is added or removed, on fresh machines, or in a switch to
+// an external network.
 func TestNothingHandedOver(t *testing.T) {
 	routes := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	lessRoutes := func() Observed {
@@ -181,9 +181,8 @@ func TestNothingHandedOver(t *testing.T) {
 	}
 }
 
-// A program of the network that is started anew takes its host out for a
-// moment: that happens to one host at a time as well, but not when it is only
-// reloaded or enabled.
+// Restarting a network daemon briefly disconnects its host, so restarts also go one host at a time.
+// Reloading or enabling the daemon does not.
 func TestHandOverOfRestarts(t *testing.T) {
 	p := withNetwork(t, networks()["flannel-etcd"])
 	for action, gates := range map[resource.Action]int{resource.Restart: 6, resource.Reload: 0, resource.Update: 0} {
@@ -201,7 +200,7 @@ func TestHandOverOfRestarts(t *testing.T) {
 	}
 }
 
-// A host that can't be reached would be cut off.
+// A network switch is refused if it would cut off an unreachable host.
 func TestHandOverWithoutAHost(t *testing.T) {
 	all := networks()
 	old, next := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes}), withNetwork(t, all["bird-ospf"])
@@ -217,8 +216,7 @@ func TestHandOverWithoutAHost(t *testing.T) {
 	}
 }
 
-// Flannel that is started anew and goes the same way cuts off nobody who can't be
-// reached.
+// Restarting flannel with the same network does not cut off an unreachable host.
 func TestFlannelGoesOnWithoutAHost(t *testing.T) {
 	first := draft{masters: 1, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"kubernetes\"\n}", balancers: 1}
 	w := living(t, loadDraft(t, first))
@@ -244,9 +242,9 @@ func TestFlannelGoesOnWithoutAHost(t *testing.T) {
 	}
 }
 
-// What all hosts share stays when only some are to be changed: the others may
-// live by it. So does what flannel's DaemonSet would make anew; a flannel of the host's own
-// takes that along.
+// A limited plan keeps cluster-wide resources, because the other hosts may need them. It also keeps
+// the resources that flannel's DaemonSet would recreate. If flannel runs as a unit on the host,
+// those are removed with it.
 func TestLimitKeepsWhatIsShared(t *testing.T) {
 	for store, links := range map[string]int{inventory.StoreKubernetes: 0, inventory.StoreEtcd: 2} {
 		flannel := networks()["flannel-etcd"]
@@ -271,9 +269,9 @@ func TestLimitKeepsWhatIsShared(t *testing.T) {
 	}
 }
 
-// Another version of kinstall had a resource for each route. A host that
-// remembers those keeps every route that is still wanted, forgets that they were
-// resources of their own, and loses those to hosts that are gone.
+// An earlier kinstall version had one resource for each route. A host with such records keeps the
+// routes that are still needed, drops their individual records, and deletes the routes to removed
+// hosts.
 func TestRoutesOfAnotherVersion(t *testing.T) {
 	p := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	observed := follows(p, p)
@@ -321,7 +319,7 @@ func TestRoutesOfAnotherVersion(t *testing.T) {
 		}
 	}
 
-	// To another network, they go as ever.
+	// In a switch to another network, they are deleted as usual.
 	next := withNetwork(t, networks()["flannel-etcd"])
 	for name, o := range follows(p, next).Hosts {
 		o.Facts.Host.State.Resources["route:10.244.99.0/24"] = &fact.Record{Digest: "10.88.0.99"}

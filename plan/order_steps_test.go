@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// precedence tells whether one step of a delta can't begin before another has ended. A cycle
+// precedence returns a function that reports whether one step of a delta waits for another. A cycle
 // fails the test.
 func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 	t.Helper()
@@ -28,7 +28,7 @@ func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 	return func(later, earlier StepID) bool { return edges.reachable(edges[later])[earlier] }
 }
 
-// Steps before and after every phase, all at once, while a cluster changes in other ways.
+// User steps run before and after every phase while the cluster changes in other ways.
 func TestStepsBetweenPhases(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 35, kubernetes: 2, etcd: 7, balancers: 3}
 	w := living(t, loadDraft(t, first))

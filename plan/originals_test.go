@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What a first installation takes over on a host is noted, with what runtimes make by
-// themselves; later ones note what is new alone.
+// A first installation saves everything that it takes over on a host, including the paths that
+// runtimes create. Later applies save only new resources.
 func TestOriginals(t *testing.T) {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}}
@@ -35,7 +35,7 @@ func TestOriginals(t *testing.T) {
 	}
 }
 
-// Where a distribution has another file or package, that is what is noted.
+// If a distribution uses a different file or package, that one is saved.
 func TestOriginalsOfRHEL(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}, Items: []Item{

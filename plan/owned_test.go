@@ -16,8 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// refusedBy loads an inventory with a block in it and returns what is said
-// against it.
+// refusedBy loads an inventory with the given block and returns its diagnostics.
 func refusedBy(t *testing.T, block string) string {
 	t.Helper()
 	text := "cluster \"c\" {\n  version = \"1.36.3\"\n}\nhost \"a\" {\n  address = \"10.1.0.1\"\n  roles = [\"etcd\", \"master\"]\n}\n" + block + "\n"
@@ -34,16 +33,16 @@ func refusedBy(t *testing.T, block string) string {
 	return strings.Join(all, "\n")
 }
 
-// Every flag that kinstall itself sets stays its own, but for those that are
-// meant to be overridden. One that is added later must be in one of the two. All are in
-// the lists by which the user's are judged: a list that lacks one refuses what works.
+// Users can't override a flag that kinstall sets, unless it is listed here as overridable. Every
+// such flag must also be in the lists that validate users' flags, because an incomplete list would
+// reject valid flags.
 func TestOwnFlagsStayKinstalls(t *testing.T) {
 	inv := load(t, "lab")
 	p := compile(t, dual(inv))
 	overridable := map[string][]string{
 		"api_server": {
 			"enable-admission-plugins", "kubelet-preferred-address-types", "shutdown-delay-duration", "shutdown-watch-termination-grace-period",
-			// What hardening sets, the user may see otherwise.
+			// The user may override the hardening flags.
 			"audit-log-maxage", "audit-log-maxbackup", "audit-log-maxsize", "audit-log-path", "audit-policy-file", "authentication-config",
 			"profiling", "service-account-extend-token-expiration", "tls-cipher-suites",
 		},
@@ -104,13 +103,12 @@ func flagsIn(text, before string) []string {
 	return names
 }
 
-// The same of settings: what a generated configuration says is kinstall's, or is
-// listed here as the user's to change.
+// Users can't override a setting in a generated configuration, unless it is listed here.
 func TestOwnSettingsStayKinstalls(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
 		"kubelet.clusterDNS",   // for a cache on each node
-		"kubelet.cgroupDriver", // of two words; the runtime follows it
+		"kubelet.cgroupDriver", // has two valid values, and the runtime follows it
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.runtime_type",

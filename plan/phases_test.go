@@ -11,14 +11,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keepsPhases fails where a change or gate waits for one of a later phase. It is asked
-// of every delta that is simulated, and of those of the golden files. The exceptions are
-// those that the type phase tells of.
+// keepsPhases fails if a change or gate waits for a step of a later phase. It runs on every
+// simulated delta and on those of the golden files. The exceptions are documented on the type
+// phase.
 func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
 	phase := func(i int) int { return slices.Index(d.phases(), d.phaseOf(step(i))) }
-	latest := make([]int, len(nodes)) // that is waited for, by way of what stays as it is; -1: nothing
+	latest := make([]int, len(nodes)) // the dependency with the latest phase, also through unchanged steps; -1 for none
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
 	look = func(i int) int {
@@ -52,8 +52,8 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	}
 }
 
-// Whatever changes on a living cluster, one thing or many at a time, does so in the
-// order of the phases. (TestSimulation has more, at random.)
+// Changes to a running cluster follow the order of the phases, alone or combined. TestSimulation
+// adds random cases.
 func TestPhasesOfChanges(t *testing.T) {
 	const flannel = "\"flannel\" {\n  store = \"etcd\"\n}"
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: flannel, minor: 35, kubernetes: 2, etcd: 7, balancers: 3}
@@ -103,7 +103,7 @@ func TestPhasesOfChanges(t *testing.T) {
 	}
 }
 
-// TestPhasesAreDocumented holds the table in docs/guides/changing.md to the phases.
+// TestPhasesAreDocumented checks the table in docs/guides/changing.md against the phases.
 func TestPhasesAreDocumented(t *testing.T) {
 	number := func(phases []*phase, p *phase) string {
 		if i := slices.Index(phases, p); i >= 0 {
@@ -128,8 +128,8 @@ func TestPhasesAreDocumented(t *testing.T) {
 	documented(t, "../docs/guides/changing.md", "plan/phases.go", table)
 }
 
-// documented holds a table in a page to the one that follows from a source; with
-// -update it is written.
+// documented compares a table in a page with the one generated from a source file. With -update it
+// rewrites the table.
 func documented(t *testing.T, page, source, table string) {
 	t.Helper()
 	begin, end := "<!-- table of "+source+" -->\n", "<!-- end of table -->\n"

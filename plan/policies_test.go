@@ -15,8 +15,8 @@ const (
 	goodWebhook = "apiVersion: v1\nkind: Config\nclusters: [{name: a, cluster: {server: https://audit.example.com}}]\ncontexts: [{name: a, context: {cluster: a, user: a}}]\ncurrent-context: a\nusers: [{name: a, user: {token: hush}}]\n"
 )
 
-// withPolicies compiles one master with blocks, and files of the operator's machine
-// by the name they have in the inventory.
+// withPolicies compiles a single control-plane node with additional blocks. files holds the local
+// files by their name in the inventory.
 func withPolicies(t *testing.T, blocks string, files map[string]string) (*Plan, string) {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/single.hcl")
@@ -35,8 +35,7 @@ func withPolicies(t *testing.T, blocks string, files map[string]string) (*Plan, 
 	return p, ""
 }
 
-// What an API server would refuse is found before anything is changed, with the
-// name of the file.
+// A file that an API server would reject is reported by name before anything is changed.
 func TestPolicyFiles(t *testing.T) {
 	const policy = "audit {\n  policy_file = \"audit.yaml\"\n}\n"
 	const webhook = "audit {\n  webhook_file = \"hook.yaml\"\n}\n"
@@ -84,7 +83,8 @@ func TestPolicyFiles(t *testing.T) {
 	}
 }
 
-// Files reach masters as they are, are mounted, and restart API servers.
+// Policy files are copied unchanged to control-plane nodes and mounted. A change restarts the API
+// servers.
 func TestPoliciesAreDelivered(t *testing.T) {
 	p, problem := withPolicies(t, `
 audit {
@@ -160,7 +160,7 @@ admission {
 	}
 }
 
-// Without the log there is nothing of it.
+// With auditing disabled, no audit flags are set.
 func TestNoAuditLog(t *testing.T) {
 	p, problem := withPolicies(t, "audit {\n  enabled = false\n  policy_file = \"missing.yaml\"\n}\n", nil)
 	if problem != "" {
@@ -172,8 +172,8 @@ func TestNoAuditLog(t *testing.T) {
 	}
 }
 
-// Feature gates reach every program, and those of a component's own flags or settings
-// win, gate by gate.
+// Cluster-wide feature gates reach every component. A component's own flags or settings override
+// individual gates.
 func TestFeatureGates(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// poolsWith is the example of pools with some of its text replaced.
+// poolsWith loads the pools example with some of its text replaced.
 func poolsWith(t *testing.T, replacements ...string) *inventory.Inventory {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/pools.hcl")
@@ -29,8 +29,8 @@ func poolsWith(t *testing.T, replacements ...string) *inventory.Inventory {
 	return loadText(t, strings.NewReplacer(replacements...).Replace(string(text)))
 }
 
-// changedSteps are the steps of the second plan that the first does not have so, by
-// host.
+// changedSteps returns, by host, the steps of the second plan that are new or differ from the
+// first.
 func changedSteps(t *testing.T, before, after *Plan) map[string][]string {
 	t.Helper()
 	found := map[StepID]string{}
@@ -54,7 +54,7 @@ func changedSteps(t *testing.T, before, after *Plan) map[string][]string {
 	return changed
 }
 
-// What is said for a pool or a host touches its hosts and no other.
+// A setting of a pool or host affects only its own hosts.
 func TestPoolsTouchTheirHosts(t *testing.T) {
 	const (
 		kubelet    = "file:" + kubeletConfig
@@ -67,7 +67,7 @@ func TestPoolsTouchTheirHosts(t *testing.T) {
 		name, old, replacement string
 		hosts                  []string
 		steps                  []string
-		nodes                  []string // whose objects change
+		nodes                  []string // nodes whose Node objects change
 	}{
 		{name: "a pool's setting", old: "maxPods        = 32", replacement: "maxPods = 33", hosts: []string{"gpu-0", "gpu-1", "gpu-old"}, steps: []string{kubelet, unit}},
 		{name: "a setting for all, of which one pool has its own", old: "\"nodefs.available\" = \"10%\"", replacement: "\"nodefs.available\" = \"9%\"",
@@ -104,7 +104,7 @@ func TestPoolsTouchTheirHosts(t *testing.T) {
 	}
 }
 
-// Feature gates of all programs, of kubelets, of a pool's and of a host's.
+// Feature gates are merged from the cluster, the kubelet block, the pool and the host.
 func TestFeatureGatesOfPools(t *testing.T) {
 	inv := poolsWith(t, "pod_cidr = \"10.244.0.0/16\"", "feature_gates = { AllAlpha = true, AllBeta = true, ImageVolume = true, NodeSwap = true }",
 		"maxPods      = 110", "featureGates = { AllBeta = false }", "maxPods        = 32", "featureGates = { ImageVolume = false }", "systemReserved = { memory = \"1Gi\" }", "featureGates = { NodeSwap = false }")
@@ -128,8 +128,8 @@ func TestFeatureGatesOfPools(t *testing.T) {
 	}
 }
 
-// The files of the operator's machine that registries of pools and hosts name are
-// read, and reach their hosts only; so do kernel settings that kubelets want.
+// Local files that a pool's or host's registries name are read, and copied only to those hosts. The
+// same goes for the kernel parameters that kubelets need.
 func TestPoolsBringTheirOwn(t *testing.T) {
 	inv := poolsWith(t, "mirrors = [\"https://mirror.rack7.example.com\"]", "username = \"u\"\n password_file = \"password\"\n ca_file = \"ca.pem\"",
 		"systemReserved = { memory = \"1Gi\" }", "protectKernelDefaults = false")

@@ -20,8 +20,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// endingAuthorities is a pki directory whose authority of etcd ends at a time,
-// and the others years later.
+// endingAuthorities is a pki directory whose etcd CA expires at a given time, and the other CAs
+// years later.
 type endingAuthorities struct {
 	certificates map[string][]byte
 }
@@ -33,7 +33,7 @@ func (a endingAuthorities) Exists(string) bool                                  
 func (endingAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 func (a endingAuthorities) Certificate(name string) []byte                      { return a.certificates[name] }
 func (a endingAuthorities) SHA256(name string, part resource.Part) string {
-	if part == resource.PartOwn { // there is no other
+	if part == resource.PartOwn { // no rotation, so there is only one certificate
 		part = resource.PartCertificate
 	}
 	return resource.SHA256([]byte(name + string(part)))
@@ -62,7 +62,7 @@ func endingAt(t *testing.T, end time.Time) endingAuthorities {
 }
 
 func TestPreflightOfAuthorities(t *testing.T) {
-	clock := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // of the hosts
+	clock := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // the hosts' time
 	const day = 24 * time.Hour
 	for _, tt := range []struct {
 		name  string
@@ -99,7 +99,7 @@ func TestPreflightOfAuthorities(t *testing.T) {
 			var got []string
 			for _, problem := range p.Diff(observed).Problems {
 				if problem.Host != Operator {
-					continue // what a skewed clock means otherwise
+					continue // the skewed clock is also reported for each host
 				}
 				got = append(got, problem.Host+": "+problem.Summary)
 				want := "`kinstall rotate " + inv.Path + " etcd` replaces it"
@@ -121,8 +121,7 @@ func TestPreflightOfAuthorities(t *testing.T) {
 	}
 }
 
-// The way out that is named for an authority near its end can be gone, also with a
-// key that is encrypted.
+// The command that the hint gives for an expiring CA also works with an encrypted key.
 func TestKeyToSignWith(t *testing.T) {
 	inv := load(t, "lab")
 	a := resource.Authority{Name: "etcd"}
@@ -145,13 +144,13 @@ func TestKeyToSignWith(t *testing.T) {
 	}
 }
 
-// succeeded are authorities beside which others are trusted.
+// succeeded is a pki directory in the middle of a CA rotation.
 type succeeded struct{ noAuthorities }
 
 func (succeeded) SHA256(_ string, part resource.Part) string { return string(part) }
 
-// While an authority is replaced, its file has two certificates, and the controller
-// manager signs with a file that has one.
+// During a CA rotation, the CA file has two certificates, and the controller manager signs with a
+// file that has one.
 func TestSigningCertificate(t *testing.T) {
 	inv := load(t, "lab")
 	for _, tt := range []struct {
@@ -175,7 +174,7 @@ func TestSigningCertificate(t *testing.T) {
 	}
 }
 
-// followed is an authority beside which the one before is trusted.
+// followed is a new CA whose predecessor is still trusted.
 type followed struct {
 	authority
 	before authority
@@ -183,7 +182,7 @@ type followed struct {
 
 func (f followed) Certificate(string) []byte { return slices.Concat(f.text, f.before.text) }
 
-// Kubelets of workers ask for their certificates; who signs must have the new key then.
+// Worker kubelets request their certificates only after the controller managers have the new key.
 func TestNewKeyBeforeRequests(t *testing.T) {
 	inv := loadDraft(t, upgradable(36, 3))
 	w := living(t, inv)

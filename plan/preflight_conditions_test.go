@@ -24,7 +24,7 @@ func TestConditionsAreDocumented(t *testing.T) {
 	documented(t, "../docs/reference/preflight.md", "plan/preflight_conditions.go", table)
 }
 
-// TestConditionsOfHosts: what the scripts print, and what the plan says of it.
+// TestConditionsOfHosts checks the problems that each script output produces.
 func TestConditionsOfHosts(t *testing.T) {
 	for _, tt := range []struct {
 		condition string
@@ -102,7 +102,8 @@ func TestConditionsOfHosts(t *testing.T) {
 	}
 }
 
-// TestReach: who does not get through to whom, in a cluster of three masters and a worker.
+// TestReach checks the reports of blocked ports in a cluster of three control-plane nodes and a
+// worker.
 func TestReach(t *testing.T) {
 	const networks = "let these networks in: 10.88.0.0/24, 10.244.0.0/16."
 	open := func(string, string, int) bool { return false }
@@ -157,7 +158,7 @@ func TestReach(t *testing.T) {
 	}
 }
 
-// TestConditionScripts: each is understood by the shells that hosts have.
+// TestConditionScripts checks the syntax of each script with the shells that hosts have.
 func TestConditionScripts(t *testing.T) {
 	for _, c := range hostConditions() {
 		for _, shell := range []string{"sh", "dash", "bash", "busybox"} {
@@ -176,8 +177,7 @@ func TestConditionScripts(t *testing.T) {
 	}
 }
 
-// TestForwarding: a chain is in the way that drops what is forwarded and lets nothing
-// through but answers and pings.
+// A chain is reported if it drops forwarded packets and accepts only replies and pings.
 func TestForwarding(t *testing.T) {
 	at := slices.IndexFunc(hostConditions(), func(c hostCondition) bool { return c.name == "forwarding" })
 	for _, tt := range []struct{ chain, policy, rules, want string }{
@@ -207,7 +207,7 @@ func TestForwarding(t *testing.T) {
 	}
 }
 
-// TestEarlierCluster: whose data is in the way is told by what most members have.
+// The cluster ID of most members decides whose data is a leftover.
 func TestEarlierCluster(t *testing.T) {
 	memberHosts := func(clusters ...uint64) []membership.Host {
 		var memberHosts []membership.Host
@@ -224,7 +224,7 @@ func TestEarlierCluster(t *testing.T) {
 		want        []string
 	}{
 		{"one cluster", memberHosts(7, 7, 7), 7, 1, nil},
-		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // for membership.Plan
+		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // membership.Plan reports this
 		{"the earlier one answers", memberHosts(8, 7, 7), 8, 1, []string{"shaolin: its etcd goes on with the data of an earlier cluster; wudang and emei have begun another one together"}},
 		{"it was restored, and lost machines come back", memberHosts(8, 7, 7), 8, RevisionBump + 5000, nil},
 		{"members that are new", memberHosts(8, 0, 0), 8, 1, nil},
@@ -239,7 +239,7 @@ func TestEarlierCluster(t *testing.T) {
 	}
 }
 
-// TestClocks: one clock that differs from all others is the one that is off.
+// If one clock differs from all others, that clock is reported.
 func TestClocks(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -270,13 +270,13 @@ func TestClocks(t *testing.T) {
 	}
 }
 
-// TestEtcdSpace: a full database is told with the way out, which is not itself kept back.
+// A full database is reported with its fix, and a plan that applies the fix is not blocked.
 func TestEtcdSpace(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		full   bool
 		quota  string // in the inventory
-		config string // as found, "" if it is as planned
+		config string // observed content, "" if it matches the plan
 		want   bool
 	}{
 		{name: "well"},

@@ -21,7 +21,7 @@ func TestPreflightOfIdentities(t *testing.T) {
 		machines map[string]machine // of shaolin, wudang, emei, huashan
 		pinned   map[string]string
 		limit    []string
-		// elsewhere has those that were asked though they are left out.
+		// elsewhere lists the hosts that were queried although the plan excludes them.
 		elsewhere []string
 		want      []string
 	}{
@@ -71,7 +71,7 @@ func TestPreflightOfIdentities(t *testing.T) {
 			var got []string
 			for _, problem := range p.Diff(observed).Problems {
 				if strings.HasPrefix(problem.Summary, "does not have the address") {
-					continue // the inventory's address is another matter
+					continue // not the subject of this test
 				}
 				if problem.Hint == "" {
 					t.Errorf("%s: no way out", problem.Summary)

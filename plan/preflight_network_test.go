@@ -14,7 +14,7 @@ var (
 	routes = inventory.Network{Kind: inventory.NetworkRoutes}
 )
 
-// What is wrong is said with what was found and what to do about it.
+// Each problem states what was found and how to fix it.
 func TestPreflightOfTheWire(t *testing.T) {
 	ours := fact.State{Resources: map[string]*fact.Record{"link:flannel.1": {}, "unit:kubelet.service": {}}}
 	via := func(destination, gateway, device string) []fact.HostRoute {
@@ -30,7 +30,7 @@ func TestPreflightOfTheWire(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		network inventory.Network
-		host    fact.Host // huashan, 10.88.0.14, whose pods are to have 10.244.1.0/24
+		host    fact.Host // huashan, 10.88.0.14, with the planned pod subnet 10.244.1.0/24
 		paths   map[string]fact.Path
 		want    []string // summary, hint
 	}{
@@ -114,14 +114,14 @@ func TestPreflightOfTheWire(t *testing.T) {
 	}
 }
 
-// The kernel's parts that something in the inventory is made of.
+// Missing kernel modules are reported if a feature of the inventory needs them.
 func TestPreflightOfTheKernel(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		network inventory.Network
 		mode    string
 		runtime string
-		modules map[string]fact.Value // others are there
+		modules map[string]fact.Value // unlisted modules are loaded
 		want    []string
 	}{
 		{name: "VXLAN", network: vxlan, modules: map[string]fact.Value{"vxlan": {}}, want: []string{
@@ -162,7 +162,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 	}
 }
 
-// Each host asks two others at most, and each is asked by one at least.
+// Each host probes at most two others, and is probed by at least one.
 func TestPathPeers(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Network = routes

@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// A program that has a port and is to have it can't be stopped: its user's configuration
-// has to let go of it.
+// If the balancer's own program holds the port, stopping it does not help. The hint says to remove
+// the port from the user's configuration.
 func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 	for _, tt := range []struct{ process, kind, hint string }{
 		{"haproxy", inventory.BalancerHAProxy, "grep -rnw 8443 /etc/haproxy"},
@@ -26,7 +26,7 @@ func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 	}
 }
 
-// An earlier cluster goes on without its kubelet; the plan has the command that ends it.
+// An earlier cluster keeps running without its kubelet. The hint has the command that stops it.
 func TestPortOfAnEarlierCluster(t *testing.T) {
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
@@ -36,7 +36,8 @@ func TestPortOfAnEarlierCluster(t *testing.T) {
 	}
 }
 
-// An nginx of before kinstall keeps its default site, unless it can't start with it.
+// A preinstalled nginx keeps its default site, which is a problem only if nginx can't start with
+// it.
 func TestNginxSiteInTheWay(t *testing.T) {
 	const site = "server {\n\tlisten 80 default_server;\n\tlisten [::]:80 default_server;\n}\n"
 	for _, tt := range []struct {

@@ -8,8 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// A package with a Docker that cri-dockerd refuses is found before anything is
-// touched.
+// A Docker package that is too old for cri-dockerd is reported before anything is changed.
 func TestPreflightOfDockerPackages(t *testing.T) {
 	for _, tt := range []struct {
 		name, cri, os, version, installed, want string

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What a plan says of distributions that are not known, too old or untried.
+// A plan reports distributions that are unknown, too old or untested.
 func TestPreflightOfDistributions(t *testing.T) {
 	const glibc = "its C library is glibc 2.31, and containerd 2.4.2 needs 2.34 or newer"
 	for _, tt := range []struct {

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// What a pod network needs of the hosts' own.
+// Each pod network is checked against the hosts' links and MTU.
 func TestPreflightOfNetworks(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
@@ -54,7 +54,7 @@ func TestPreflightOfNetworks(t *testing.T) {
 	}
 }
 
-// What a kernel and a host must have for a switch.
+// The kernel and the host are checked for Open vSwitch's requirements.
 func TestPreflightOfOpenVSwitch(t *testing.T) {
 	kernel := inventory.Network{Kind: inventory.NetworkOpenVSwitch, Tunnel: inventory.TunnelGRE, Datapath: inventory.DatapathKernel, Interface: "eth1"}
 	userspace := kernel
@@ -120,7 +120,7 @@ func TestPreflightOfOpenVSwitch(t *testing.T) {
 	}
 }
 
-// With dual-stack the same holds for the second address.
+// With dual-stack, the same checks apply to the IPv6 address.
 func TestPreflightOfDualStack(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
@@ -163,8 +163,8 @@ func TestPreflightOfDualStack(t *testing.T) {
 	}
 }
 
-// Ports that something else has: all of a host's before the first apply, those of
-// load balancers at any time, unless it is the load balancer that has them.
+// All ports are checked before the first apply. A load balancer's ports are always checked, unless
+// the load balancer itself holds them.
 func TestPreflightOfPorts(t *testing.T) {
 	knows := func(units ...string) fact.State {
 		state := fact.State{Resources: map[string]*fact.Record{"x:y": {}}}
@@ -178,7 +178,7 @@ func TestPreflightOfPorts(t *testing.T) {
 		name      string
 		host      string
 		state     fact.State
-		file      bool // the balancer's configuration is there
+		file      bool // the balancer's configuration file exists
 		listening map[int]string
 		want      []string
 	}{

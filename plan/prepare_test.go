@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What the inventory sets replaces a limit's minimum, also by the same or a
-// lower value: then it is exact, and stands in the file that is read last.
+// A value in the inventory replaces a limit's minimum, even if it is equal or lower. It is then
+// exact, and is written to the file that is read last.
 func TestSysctlsOfTheInventoryReplaceMinimums(t *testing.T) {
 	inv := load(t, "single")
 	inv.Preparation.Sysctls = map[string]string{"fs.inotify.max_user_watches": "1048576", "vm.max_map_count": "262144"}

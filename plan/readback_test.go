@@ -22,15 +22,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// readerOf returns what was rendered and who reads it; nil for resources that
-// are no text.
+// readerOf returns a resource's rendered text and a function that parses it. check is nil for
+// resources without text.
 func readerOf(r resource.Resource) (text string, check func() error) {
 	switch r := r.(type) {
 	case resource.File:
 		if r.Sensitive {
 			return r.Path, func() error {
 				if parse(r.Path, []byte(r.Content)) != nil {
-					return fmt.Errorf("its reader would refuse it") // the reader's words may hold what is secret in it
+					return fmt.Errorf("its reader would refuse it") // the parser's error may quote a secret
 				}
 				return nil
 			}
@@ -44,10 +44,9 @@ func readerOf(r resource.Resource) (text string, check func() error) {
 	return "", nil
 }
 
-// ReadBack reads everything the plan renders by a reader of its format and
-// returns the single values: "STEP PLACE" → value, where PLACE is the path of
-// keys in a structured format and the number of line and word in the others.
-// Escapes of the format are undone.
+// ReadBack parses everything that the plan renders and returns the individual values, unescaped.
+// The keys are "STEP PLACE". PLACE is the key path in a structured format, and the line and word
+// number in other formats.
 func (p *Plan) ReadBack() (map[string]string, error) {
 	all := map[string]string{}
 	for _, s := range p.Steps {
@@ -119,12 +118,11 @@ func valuesInto(all map[string]string, at, path string, content []byte) error {
 	return nil
 }
 
-// shellWords are those of a script as a shell splits them, without comments; what it
-// would expand stays as it is.
+// shellWords splits a script into words as a shell does, without comments and without expansion.
 func shellWords(script string) []string {
 	var words []string
 	var word strings.Builder
-	var quote rune // that is open
+	var quote rune // the currently open quote
 	comment, escaped := false, false
 	for _, r := range script + "\n" {
 		switch {
@@ -155,9 +153,9 @@ func shellWords(script string) []string {
 	return words
 }
 
-// undoubled reads a sign that stands for itself when it is doubled. Alone, and
-// before one of the characters in before (before any if there are none), its
-// reader would put something else in its place.
+// undoubled unescapes a character that is escaped by doubling. A single one is shown as
+// "(replaced)" if the real parser would expand it: when it precedes a character in before, or
+// always if before is "".
 func undoubled(s string, sign byte, before string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -178,7 +176,7 @@ func undoubled(s string, sign byte, before string) string {
 	return b.String()
 }
 
-// leavesInto walks a document.
+// leavesInto adds every scalar of a document under its key path.
 func leavesInto(all map[string]string, at string, node any) {
 	switch n := node.(type) {
 	case map[string]any:
@@ -194,8 +192,8 @@ func leavesInto(all map[string]string, at string, node any) {
 	}
 }
 
-// wordsInto cuts lines into words as a shell and systemd do: double quotes keep
-// blanks together, in them a backslash takes the next character as it is.
+// wordsInto splits lines into words as a shell and systemd do. Double quotes group blanks, and
+// inside them a backslash escapes the next character.
 func wordsInto(all map[string]string, at, text string) {
 	for number, line := range strings.Split(text, "\n") {
 		word, quoted, index, any := "", byte(0), 0, false
@@ -235,7 +233,7 @@ func strict[T any](content []byte) error {
 	return yaml.UnmarshalStrict(content, &into)
 }
 
-// oneDocument refuses a second document, which yaml.Unmarshal would pass over.
+// oneDocument rejects a second document, which yaml.Unmarshal would ignore.
 func oneDocument(content []byte) error {
 	for line := range bytes.Lines(content) {
 		if bytes.HasPrefix(line, []byte("---")) || bytes.HasPrefix(line, []byte("...")) {
@@ -263,7 +261,7 @@ func parseKubeconfig(content []byte) error {
 	}](content)
 }
 
-// parse reads a file by its path.
+// parse validates a file with the parser that its path selects.
 func parse(path string, content []byte) error {
 	if !bytes.HasSuffix(content, []byte("\n")) || bytes.Contains(content, []byte("<no value>")) {
 		return fmt.Errorf("not rendered as meant:\n%s", content)
@@ -323,7 +321,7 @@ func parse(path string, content []byte) error {
 	case strings.HasSuffix(path, "/"+EtcdGuardDropIn):
 		return lines(content, `^(\[Service\]|ExecStart(Pre|Post)=-?\+/[a-z/ -]+ "[a-z/.-]+")$`)
 	case strings.HasSuffix(path, "/ca.crt"):
-		return nil // the user's
+		return nil // supplied by the user
 	case path == dockerConfig, strings.HasSuffix(path, "/config.json"):
 		var into map[string]any
 		return json.Unmarshal(content, &into)
@@ -361,12 +359,12 @@ func parse(path string, content []byte) error {
 	case strings.HasSuffix(path, ".service"):
 		return parseUnit(content)
 	case strings.HasSuffix(path, ".sh"):
-		return nil // constants, and words that are quoted one by one
+		return nil // only constants and individually quoted words
 	}
 	return fmt.Errorf("nobody reads this format back")
 }
 
-// parsePolicy reads a file that an API server is started with.
+// parsePolicy validates one of an API server's policy files.
 func parsePolicy(path string, content []byte) error {
 	switch {
 	case path == auditPolicyFile:
@@ -387,7 +385,7 @@ func parsePolicy(path string, content []byte) error {
 	return fmt.Errorf("nobody reads this format back")
 }
 
-// firstProblem is the first of problems as an error, nil if there is none.
+// firstProblem returns the first problem as an error, or nil.
 func firstProblem(all []fileProblem) error {
 	if len(all) == 0 {
 		return nil
@@ -395,7 +393,7 @@ func firstProblem(all []fileProblem) error {
 	return fmt.Errorf("%s", all[0].text)
 }
 
-// lines checks that each line but comments has a form.
+// lines checks that every line except comments matches a pattern.
 func lines(content []byte, form string) error {
 	expression := regexp.MustCompile(form)
 	for line := range strings.Lines(string(content)) {
@@ -407,7 +405,7 @@ func lines(content []byte, form string) error {
 	return nil
 }
 
-// parseUnit reads a systemd unit as systemd.syntax(7) has it.
+// parseUnit validates a systemd unit according to systemd.syntax(7).
 func parseUnit(content []byte) error {
 	sections := map[string]map[string]bool{
 		"Unit": {"Description": true, "Documentation": true, "After": true, "Wants": true, "Before": true, "StartLimitIntervalSec": true, "Requires": true, "PartOf": true},
@@ -467,9 +465,8 @@ func parseNginx(content []byte) error {
 	return nil
 }
 
-// parseHAProxy checks that every line stands in a section that is known, starts
-// with a keyword and has no word that HAProxy would read otherwise: quotes,
-// backslashes, variables and comments have a meaning to it.
+// parseHAProxy checks that every line is in a known section and starts with a keyword. It rejects
+// quotes, backslashes, variables and comments, which HAProxy would interpret.
 func parseHAProxy(content []byte) error {
 	section := regexp.MustCompile(`^(global|defaults kinstall|(frontend|backend) (kinstall-apiserver|listen-[a-z0-9-]+) from kinstall)$`)
 	statement := regexp.MustCompile(`^    [a-z][a-z_-]*( [A-Za-z0-9_./:@+*\[\]-]+)*$`)
@@ -551,7 +548,7 @@ func parsePod(r resource.StaticPod) error {
 	if pod.Name != r.Name || !pod.Spec.HostNetwork || pod.Spec.PriorityClassName != "system-node-critical" || len(pod.Spec.Containers) != 1 {
 		return fmt.Errorf("not the pod that was meant")
 	}
-	// What a flag names must be mounted.
+	// Every file that a flag names must be mounted.
 	container := pod.Spec.Containers[0]
 	for _, word := range container.Command {
 		_, value, _ := strings.Cut(word, "=")
@@ -571,7 +568,7 @@ func parsePod(r resource.StaticPod) error {
 	return nil
 }
 
-// parseConfigMap reads the files in it that have a format of their own, too.
+// parseConfigMap also validates the embedded files that have their own format.
 func parseConfigMap(manifest []byte) error {
 	var m corev1.ConfigMap
 	if err := yaml.UnmarshalStrict(manifest, &m); err != nil {

@@ -48,8 +48,8 @@ func TestReleases(t *testing.T) {
 	}
 }
 
-// Hosts of another architecture get programs and images of their own, under the same
-// names; what others have stays where it was.
+// Hosts with another architecture get their own binaries and images under the same names. The other
+// hosts' releases don't change.
 func TestReleasesOfTwoArchitectures(t *testing.T) {
 	inv := load(t, "lab")
 	for i, h := range inv.Hosts {

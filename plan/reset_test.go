@@ -10,12 +10,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// noted adds what a host noted before kinstall changed it.
+// noted adds the list of originals that a host saved before kinstall changed it.
 func noted(facts fact.Set, list string) {
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.OriginalsPath}, fact.File{Exists: true, Content: []byte(list)})
 }
 
-// resetOf is the delta by which hosts of an inventory leave and are reset.
+// resetOf returns the delta that removes and resets hosts of an inventory.
 func resetOf(t *testing.T, inv *inventory.Inventory, list string, edit func(*Observed), names ...string) *Delta {
 	t.Helper()
 	rest, err := inv.Without(names)
@@ -38,8 +38,8 @@ func resetOf(t *testing.T, inv *inventory.Inventory, list string, edit func(*Obs
 	return next.Diff(observed)
 }
 
-// A host gets back what was there when everything of kinstall's has gone, and before it is
-// forgotten: a run that dies in between is gone on with.
+// A host's originals are restored after all of kinstall's resources are removed and before the host
+// is forgotten, so that an interrupted reset can resume.
 func TestResetComesLast(t *testing.T) {
 	lab := load(t, "lab")
 	for _, c := range []struct {
@@ -74,7 +74,7 @@ func TestResetComesLast(t *testing.T) {
 	}
 }
 
-// What would lose etcd's quorum is refused as for any host that leaves.
+// A reset that would lose etcd's quorum is refused, like any host removal.
 func TestResetKeepsTheQuorum(t *testing.T) {
 	lab := load(t, "lab")
 	delta := resetOf(t, lab, "", func(o *Observed) {
@@ -96,7 +96,7 @@ func TestResetKeepsTheQuorum(t *testing.T) {
 	t.Errorf("problems: %v", delta.Problems)
 }
 
-// A whole cluster goes host by host, without a word from its API.
+// A whole cluster is uninstalled host by host, without using its API.
 func TestDismantle(t *testing.T) {
 	lab := load(t, "lab")
 	p := Dismantle(lab, resource.Reset{})
