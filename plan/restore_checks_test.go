@@ -18,7 +18,7 @@ func withTwoKeys(t *testing.T) keyAuthorities {
 	return keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "of one", Length: 32}, "two": {Fingerprint: "of two", Length: 32}}}
 }
 
-// backupOf is a backup of a plan's cluster, after an edit.
+// backupOf returns a backup of a plan's cluster, with its contents modified by edit.
 func backupOf(p *Plan, a authority, edit func(*resource.SnapshotContents)) resource.Snapshot {
 	s := backup
 	s.Path = "old.backup"

@@ -16,7 +16,7 @@ import (
 
 var backup = resource.Snapshot{SHA256: strings.Repeat("ab", 32), Size: 1 << 20, Revision: 41, Taken: "2027-01-02 03:04 UTC"}
 
-// restored are the IDs of a delta's steps that restore, by host.
+// restored returns a delta's items of one kind, by host.
 func restored(d *Delta, kind resource.Kind) map[string]Item {
 	items := map[string]Item{}
 	for _, item := range d.Items {
@@ -27,13 +27,13 @@ func restored(d *Delta, kind resource.Kind) map[string]Item {
 	return items
 }
 
-// etcdHas puts the data of a cluster onto a host, as a restoration leaves them.
+// etcdHas gives a host the data of an etcd cluster, as a restore would.
 func etcdHas(o Observed, p *Plan, host string, cluster uint64) {
 	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: logDirectory(p.Inventory)}, fact.EtcdData{MemberID: 1, ClusterID: cluster})
 	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: memberDirectory(p.Inventory)}, fact.File{Exists: cluster != 0, Type: "directory"})
 }
 
-// tellRevision has etcd tell its revision, as it does while it serves.
+// tellRevision adds the revision that a running etcd reports.
 func tellRevision(t *testing.T, observed Observed) {
 	t.Helper()
 	found, err := observed.Cluster.EtcdMembers()
@@ -44,8 +44,8 @@ func tellRevision(t *testing.T, observed Observed) {
 	observed.Cluster.Put(fact.EtcdMembersKey, found)
 }
 
-// None stops before all have the data ready, and none starts before all have stopped;
-// one that was interrupted goes on.
+// No member stops before all have the data ready, and none starts before all have stopped. An
+// interrupted restore resumes.
 func TestRestoreALivingCluster(t *testing.T) {
 	a := newAuthority(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
@@ -60,7 +60,7 @@ func TestRestoreALivingCluster(t *testing.T) {
 	if slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == groupEtcd }) {
 		t.Errorf("members take turns: %v", d.Turns)
 	}
-	for _, item := range d.Items { // the API answers now, which says nothing of then
+	for _, item := range d.Items { // the API's current answers don't apply after the restore
 		if item.Change.Action == resource.Deferred && item.Change.Reasons[0].Text != "the cluster will have what the backup has" {
 			t.Errorf("%s is known after apply: %v", item.Step.ID(), item.Change.Reasons)
 		}
@@ -91,7 +91,7 @@ func TestRestoreALivingCluster(t *testing.T) {
 		t.Errorf("it says %s", got)
 	}
 
-	// One has the data, and the run died.
+	// The apply was killed after one member was restored.
 	next := emei.Step.Resource.(resource.EtcdRestore) //nolint:forcetypeassert // by its kind
 	etcdHas(observed, p, "emei", next.ClusterID())
 	for host, item := range restored(p.Diff(observed), resource.KindEtcdRestore) {
@@ -100,7 +100,7 @@ func TestRestoreALivingCluster(t *testing.T) {
 			t.Errorf("%s: %s with the token %s after %s", host, item.Change.Action, other.Token, next.Token)
 		}
 	}
-	// All have it: to ask again is to begin anew.
+	// Once all members are restored, the same command starts a new restore.
 	for _, host := range []string{"shaolin", "wudang"} {
 		etcdHas(observed, p, host, next.ClusterID())
 	}
@@ -111,7 +111,7 @@ func TestRestoreALivingCluster(t *testing.T) {
 	}
 }
 
-// Revisions go on higher than any that a client may have seen, on all members by the same.
+// All members get the same revision bump, which exceeds any revision that a client may have seen.
 func TestRestoredRevisions(t *testing.T) {
 	a := newAuthority(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
@@ -126,7 +126,7 @@ func TestRestoredRevisions(t *testing.T) {
 	seen.Seen = 3_000_000_000
 	for _, test := range []struct {
 		backup resource.Snapshot
-		now    int64 // 0: etcd does not serve
+		now    int64 // 0 if etcd is down
 		want   int64
 	}{
 		{backup, 0, 1_000_000_000},
@@ -148,7 +148,7 @@ func TestRestoredRevisions(t *testing.T) {
 			t.Errorf("%+v (-want +got):\n%s", test, diff)
 		}
 
-		// One has the data, the run died, and etcd does not serve any more.
+		// The apply was killed after one member was restored, and etcd is down.
 		next := restored(old.Restore(test.backup).Diff(observed), resource.KindEtcdRestore)["emei"].Step.Resource.(resource.EtcdRestore) //nolint:forcetypeassert // by its kind
 		etcdHas(observed, old, "emei", next.ClusterID())
 		found.Revision = 0
@@ -159,9 +159,9 @@ func TestRestoredRevisions(t *testing.T) {
 	}
 }
 
-// What keeps objects by their versions starts anew when etcd serves: API servers, then those
-// that ask them, whenever they were started: a restoration just before may have done so.
-// What does not run has nothing to forget.
+// Components that cache objects by version restart once etcd is up: API servers first, then their
+// clients. Their uptime does not matter, because a previous restore may just have started them. A
+// stopped component has no cache.
 func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
@@ -204,7 +204,7 @@ func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	keepsPhases(t, d, d.Graph())
 }
 
-// Without any member that answers, and on machines that have nothing.
+// A restore works when no member answers, and on fresh machines.
 func TestRestoreWithoutAnyMember(t *testing.T) {
 	a := newAuthority(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
@@ -234,7 +234,7 @@ func TestRestoreWithoutAnyMember(t *testing.T) {
 	}
 }
 
-// etcd names clusters like this.
+// The cluster ID is computed as etcd computes it.
 func TestClusterOfARestoration(t *testing.T) {
 	s := resource.EtcdSnapshot{Token: "wuxia-abc", Members: map[string][]string{"emei": {"https://10.0.0.3:2380"}, "wudang": {"https://10.0.0.2:2380"}}}
 	if got := s.ClusterID(); got != 0x2f4f65d686bf7f43 || s.InitialCluster() != "emei=https://10.0.0.3:2380,wudang=https://10.0.0.2:2380" {
@@ -242,7 +242,7 @@ func TestClusterOfARestoration(t *testing.T) {
 	}
 }
 
-// A restoration is an apply: whatever else the inventory changes comes in its order.
+// A restore is an apply, so other inventory changes follow the usual phases.
 func TestRestoreKeepsThePhases(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 36, kubernetes: 2, etcd: 7, balancers: 3}
 	w := living(t, loadDraft(t, first))
@@ -270,7 +270,7 @@ func TestRestoreKeepsThePhases(t *testing.T) {
 	}
 }
 
-// Two of three machines burnt, with their API servers.
+// Two of three machines are lost, with their API servers.
 func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7}
 	w := living(t, loadDraft(t, first))

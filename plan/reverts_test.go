@@ -44,8 +44,7 @@ func TestRevertsItself(t *testing.T) {
 	}
 }
 
-// What would cut the operator off again at the next boot is written when it was
-// seen that it does not.
+// A boot file that could cut off a host is written only after the live change has proved safe.
 func TestBootFilesFollowWhatRevertsItself(t *testing.T) {
 	checked := 0
 	for name, inv := range variants(t) {

@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every mode of kube-proxy compiles, and brings what it needs.
+// Every kube-proxy mode compiles and installs its packages and modules.
 func TestKubeProxyModes(t *testing.T) {
 	for mode, want := range map[string]struct {
 		runs     bool
@@ -91,7 +91,7 @@ func TestPreflightOfRuntime(t *testing.T) {
 	}
 }
 
-// There is one Docker on a host.
+// A host may have only one Docker.
 func TestPreflightOfDockersSource(t *testing.T) {
 	for _, tt := range []struct {
 		name, version string
@@ -128,7 +128,7 @@ func summaries(problems []Problem) []string {
 	return all
 }
 
-// Passwords reach the files they belong to and are never shown.
+// Registry passwords are written to the right files and are never shown.
 func TestRegistryCredentials(t *testing.T) {
 	inv := load(t, "cri-dockerd")
 	files := map[string][]byte{}
@@ -174,7 +174,7 @@ func TestRegistryCredentials(t *testing.T) {
 	}
 }
 
-// A drop-in that leaves is gone before its unit is restarted.
+// An orphaned drop-in is removed before its unit restarts.
 func TestDropInLeavesFirst(t *testing.T) {
 	p := compile(t, load(t, "cri-dockerd"))
 	const dropIn = "file:/etc/systemd/system/docker.service.d/kinstall-proxy.conf"

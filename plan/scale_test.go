@@ -7,9 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Compiling takes for each host what it takes for each of a quarter of them, in
-// bytes: something that is done for each host with what is there of all hosts
-// would show.
+// Compile allocates about the same number of bytes per host for 800 hosts as for 200. Quadratic
+// work would fail this test.
 func TestCompileGrowsWithItsHosts(t *testing.T) {
 	for _, network := range largeNetworks {
 		t.Run(network.name, func(t *testing.T) {
@@ -24,7 +23,7 @@ func TestCompileGrowsWithItsHosts(t *testing.T) {
 				runtime.ReadMemStats(&after)
 				return float64(after.TotalAlloc-before.TotalAlloc) / float64(workers)
 			}
-			bytesPerHost(10) // what is made once in a process
+			bytesPerHost(10) // warm up one-time allocations
 			few, many := bytesPerHost(200), bytesPerHost(800)
 			if many > 1.1*few {
 				t.Errorf("%.0f bytes for each of 800 hosts, %.0f for each of 200", many, few)

@@ -74,8 +74,8 @@ type settingCase struct {
 	limit         []string
 	hosts         func(*world)   // changes the hosts after the installation
 	observe       func(Observed) // adds answers that the simulation lacks
-	// The plan has exactly one problem, which contains refused, or none. Likewise, it has a
-	// disruption that contains named, or none.
+	// refused is a text in the plan's only problem, or "" for no problem. named is a text in one of
+	// its disruptions, or "" for no disruption.
 	refused, named string
 }
 
@@ -112,7 +112,7 @@ func defaultServiceCIDR(ranges ...string) func(Observed) {
 	return func(o Observed) { o.Cluster.Put(fact.Key{Kind: fact.KindServiceCIDRs}, ranges) }
 }
 
-// beforeAPIServer leaves the hosts as a first installation does whose API server never ran.
+// beforeAPIServer simulates a first installation that ended before the API server ran.
 func beforeAPIServer(w *world) {
 	stopped("cp", apiServerPod)(w)
 	for _, h := range w.hosts {
@@ -315,7 +315,7 @@ func TestSettingChanges(t *testing.T) {
 	}
 }
 
-// A rule is worth nothing unless the plan enforces it.
+// The plan must enforce every change rule.
 func TestEveryChangeRuleIsEnforced(t *testing.T) {
 	enforcedBy := map[string]string{
 		"host.name": "checkDepartures", "host.architecture": "checkSystem", "runtime.kind": "checkRuntime",

@@ -11,11 +11,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// simEtcd is etcd's own list of its members, as far as all of them agree.
+// simEtcd is the simulated member list that all members agree on.
 type simEtcd struct {
 	members  []simMember
-	founders string // what the first ones were begun with
-	last     uint64 // ID
+	founders string // the initial cluster of the first members
+	last     uint64 // the last assigned member ID
 }
 
 type simMember struct {
@@ -34,10 +34,10 @@ func (e *simEtcd) add(host, url string, learner bool) uint64 {
 	return e.last
 }
 
-// find returns the place of a member in the list, -1 for none.
+// find returns the index of the first matching member, or -1.
 func (e *simEtcd) find(fits func(simMember) bool) int { return slices.IndexFunc(e.members, fits) }
 
-// initial is the list as a member that joins must have it.
+// initial returns the --initial-cluster value that a joining member must have.
 func (e *simEtcd) initial() string {
 	var all []string
 	for _, m := range e.members {
@@ -47,7 +47,7 @@ func (e *simEtcd) initial() string {
 	return strings.Join(all, ",")
 }
 
-// lists reports whether a host has the data of a member that is listed.
+// lists reports whether a host has the data of a listed member.
 func (w *world) lists(host string) bool {
 	id := w.host(host).member
 	return id != 0 && w.etcd.find(func(m simMember) bool { return m.id == id }) >= 0
@@ -57,7 +57,7 @@ func (w *world) memberRuns(m simMember) bool {
 	return !w.host(m.host).down && w.host(m.host).member == m.id && w.runs(m.host, etcdUnit)
 }
 
-// voters counts the members with a vote, and those that run; one may be left out.
+// voters counts the running voters and all voters, except the member with the ID without.
 func (w *world) voters(without uint64) (up, all int) {
 	for _, m := range w.etcd.members {
 		if m.learner || m.id == without {
@@ -76,8 +76,8 @@ func (w *world) quorum() bool {
 	return all > 0 && up > all/2
 }
 
-// joins is what etcd does when it starts: whether it comes up. A host without
-// data founds an etcd, or joins one whose list is exactly what it was told.
+// joins simulates etcd's start and reports whether it succeeds. A host without data bootstraps a
+// cluster, or joins one whose member list matches its configuration exactly.
 func (w *world) joins(host string) bool {
 	h := w.host(host)
 	if h.member == 0 {
@@ -99,7 +99,7 @@ func (w *world) joins(host string) bool {
 		}
 		i := w.etcd.find(func(m simMember) bool { return m.host == host })
 		if i < 0 || w.etcd.members[i].served {
-			return false // the others know that it was begun once
+			return false // the other members know that it was already bootstrapped
 		}
 		h.member = w.etcd.members[i].id
 		w.put(host, memberPath, fact.File{Exists: true, Type: "directory", Owner: hardening.EtcdUser, Group: hardening.EtcdUser})
@@ -109,7 +109,7 @@ func (w *world) joins(host string) bool {
 
 const memberPath = "/var/lib/etcd/member"
 
-// serveMembers has members tell the others that they have come up.
+// serveMembers marks the running members as started, if there is a quorum.
 func (w *world) serveMembers() {
 	if !w.quorum() {
 		return
@@ -119,8 +119,8 @@ func (w *world) serveMembers() {
 	}
 }
 
-// observeMembers adds etcd's list where a member answers: one that waits for
-// its first quorum does not.
+// observeMembers adds etcd's member list if a member answers. A member that is waiting for its
+// first quorum does not answer.
 func (w *world) observeMembers(observed Observed) {
 	found := fact.EtcdMembers{Quorum: w.quorum(), ClusterID: simClusterID}
 	answers := found.Quorum
@@ -131,7 +131,7 @@ func (w *world) observeMembers(observed Observed) {
 			e.ClientURLs = []string{"https://client"}
 			answers = answers || w.memberRuns(m)
 		} else if w.etcd.founders == "" || !strings.Contains(w.etcd.founders, m.host+"=") {
-			e.Name = "" // it tells it when it starts
+			e.Name = "" // a member reports its name when it starts
 		}
 		if e.Healthy && found.Leader == 0 && !m.learner {
 			found.Leader = m.id
@@ -143,7 +143,7 @@ func (w *world) observeMembers(observed Observed) {
 	}
 }
 
-// wipe takes a member's data away.
+// wipe deletes a member's data.
 func (w *world) wipe(host string) {
 	h := w.host(host)
 	h.member = 0
@@ -153,7 +153,7 @@ func (w *world) wipe(host string) {
 	}
 }
 
-// changesList tells steps that change etcd's list of members.
+// changesList reports whether a step changes etcd's member list.
 func changesList(r resource.Resource) bool {
 	switch r.(type) {
 	case resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
@@ -162,8 +162,8 @@ func changesList(r resource.Resource) bool {
 	return false
 }
 
-// changeList makes a change of the list as etcd and provision do: refused where
-// the list is another one, put off while etcd would refuse it.
+// changeList changes the member list as etcd and package provision do. It fails if the list is not
+// the expected one, and asks for a retry while etcd would reject the change.
 func (r *simRun) changeList(item Item) error {
 	w := r.w
 	observed := Observed{Cluster: fact.NewSet(fact.Host{})}
@@ -224,7 +224,7 @@ func (r *simRun) changeList(item Item) error {
 	})
 }
 
-// candidates are the hosts that may be members of etcd.
+// candidates returns the hosts that can be etcd members.
 func (d draft) candidates() []string {
 	var names []string
 	for i := range d.masters {
@@ -243,8 +243,7 @@ func (d draft) isMember(host string) bool {
 	return slices.Contains(d.members, host)
 }
 
-// holdsEtcd looks whether etcd is as a gate, or a turn of the member on a host,
-// wants it.
+// holdsEtcd evaluates an etcd check, for the whole cluster or for one host's member.
 func (w *world) holdsEtcd(inv *inventory.Inventory, c resource.Check) bool {
 	votes := func(host string) bool {
 		i := w.etcd.find(func(m simMember) bool { return m.host == host && !m.learner })

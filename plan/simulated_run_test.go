@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// What may go wrong at a moment of a run. A moment is a script sent to a host.
+// The faults that can occur at any moment of a run. Each script that is sent to a host is one
+// moment.
 const (
 	crash      = "kinstall dies"
 	lostBefore = "the connection breaks before the script runs"
@@ -22,17 +23,16 @@ const (
 	powerCut   = "the host loses its power"
 )
 
-// crashed is what ends a run in which kinstall died.
+// crashed is the panic value that simulates kinstall being killed.
 type crashed struct{}
 
 var errLost = errors.New("the connection broke")
 
-// simRun carries out a delta as provision's executor does (run.go, turn.go,
-// started.go), but one script after the other, in any order that the executor
-// could have them in.
+// simRun executes a delta like provision's executor (run.go, turn.go, started.go). It runs one
+// script at a time, in any order that the executor could produce.
 type simRun struct {
 	t      *rapid.T
-	sorted bool // everything is done in the order of the plan
+	sorted bool // use the plan's order instead of a random one
 	w      *world
 	inv    *inventory.Inventory
 	delta  *Delta
@@ -40,22 +40,22 @@ type simRun struct {
 	byName map[string]*simNode
 	turns  *rollout.Machine
 
-	queue   []func() // what may be done next, in any order
-	waiting int      // in a row, of what was done and has to wait
+	queue   []func() // the actions that may run next, in any order
+	waiting int      // number of consecutive actions that had to be retried
 	faults  map[int]string
 	moment  int
 
-	states  map[string]fact.State // in kinstall's memory
+	states  map[string]fact.State // the hosts' states in kinstall's memory
 	pending map[StepID]fact.Record
 	started []Item
-	failed  []error // what the exit code would be about
+	failed  []error // errors that would set the exit code
 
-	// What the promises are held to.
-	begin   map[StepID]fact.Record // on the host's disk, of members and parts of turns
-	serving map[string]int         // starts of processes that ran at the beginning
-	seen    map[StepID]bool        // members seen to work by the world's own account
-	proven  map[string]bool        // programs, see programOf
-	broken  map[string]bool        // hosts that were lost at some moment
+	// State for checking the invariants.
+	begin   map[StepID]fact.Record // initial on-disk records of members and their parts
+	serving map[string]int         // start counts of the processes that were running initially
+	seen    map[StepID]bool        // members that were really healthy, according to the simulation
+	proven  map[string]bool        // programs whose canary has passed, see programOf
+	broken  map[string]bool        // hosts that were unreachable at some moment
 }
 
 type simNode struct {
@@ -64,9 +64,9 @@ type simNode struct {
 	waiting int
 	skipped bool
 
-	asked   bool // the others can do without it, unless one of them loses its power now
+	asked   bool // the peer checks passed, which holds unless a peer loses power now
 	changed []Item
-	before  map[resource.Process]string // nil: any process will do
+	before  map[resource.Process]string // processes before the change; nil accepts any process
 }
 
 func (n *simNode) item() Item   { return n.Items[len(n.Items)-1] }
@@ -120,7 +120,7 @@ func newSimRun(t *rapid.T, w *world, delta *Delta) *simRun {
 	return r
 }
 
-// execute runs to the end, or until kinstall dies.
+// execute runs until the end or until a simulated crash.
 func (r *simRun) execute() (died bool) {
 	defer func() {
 		if what := recover(); what != nil {
@@ -161,7 +161,7 @@ func (r *simRun) execute() (died bool) {
 }
 
 func (r *simRun) fatalf(format string, args ...any) {
-	if r.t == nil { // nothing is left to chance
+	if r.t == nil { // a deterministic run
 		r.w.tb.Fatalf(format, args...)
 	}
 	r.t.Fatalf(format, args...)
@@ -173,7 +173,7 @@ func (r *simRun) fail(err error) {
 	}
 }
 
-// script is a moment at which something is done to a host, well or not.
+// script runs one action on a host, and injects the fault that is scheduled for this moment.
 func (r *simRun) script(host string, do func() error) error {
 	r.moment++
 	fault := r.faults[r.moment]
@@ -209,8 +209,8 @@ func (r *simRun) script(host string, do func() error) error {
 	return err
 }
 
-// quiet reports whether no member is between being asked about and being seen:
-// what happens then, nobody could have known when asking.
+// quiet reports whether no member is between its peer checks and its health check. The peer checks
+// can't foresee a power cut during that time.
 func (r *simRun) quiet() bool {
 	for _, h := range r.w.hosts {
 		for _, p := range h.processes {
@@ -231,7 +231,7 @@ func (r *simRun) do(what func()) {
 	r.queue = append(r.queue, func() { r.waiting = 0; what() })
 }
 
-// await has something tried again as long as others are on their way.
+// await retries an action as long as other actions are making progress.
 func (r *simRun) await(try func() error, then func(error)) {
 	var again func()
 	again = func() {
@@ -274,7 +274,7 @@ func (r *simRun) settle(n *simNode, ok bool) {
 	}
 }
 
-// plain carries out what is no member's change.
+// plain executes a step that is not part of a rolling update.
 func (r *simRun) plain(n *simNode) {
 	item := n.item()
 	end := func(err error) {
@@ -302,7 +302,7 @@ func (r *simRun) plain(n *simNode) {
 			end(nil)
 			return
 		case item.Change.Action == resource.Verify:
-			// Looked at when all else is done, as what is started now.
+			// Checked at the end, like the units that this run starts.
 			record := item.Change.Record
 			record.Unproven = true
 			r.started = append(r.started, item)
@@ -342,7 +342,7 @@ func (r *simRun) plain(n *simNode) {
 	})
 }
 
-// perform is what an applier does.
+// perform simulates an applier.
 func (r *simRun) perform(item Item) (fact.Record, error) {
 	host := item.Step.Host
 	digests := map[string]string{}
@@ -374,7 +374,7 @@ func (r *simRun) perform(item Item) (fact.Record, error) {
 // errStale is provision.ErrStale.
 var errStale = errors.New("changed on the host since it was planned")
 
-// unchanged checks what a script that writes a file checks.
+// unchanged makes the staleness check of a script that writes a file.
 func (r *simRun) unchanged(item Item) error {
 	var path string
 	switch f := item.Step.Resource.(type) {
@@ -398,7 +398,7 @@ func (r *simRun) unchanged(item Item) error {
 	return nil
 }
 
-// adopt has the states in memory remember what is there.
+// adopt records a step in the in-memory states.
 func (r *simRun) adopt(step *Step, record fact.Record) {
 	id := string(step.Resource.ID())
 	_, orphan := step.Resource.(resource.Orphan)
@@ -424,7 +424,7 @@ func (r *simRun) adopt(step *Step, record fact.Record) {
 	}
 }
 
-// flush writes a host's state, if it differs.
+// flush writes a host's state if it has changed.
 func (r *simRun) flush(host string) error {
 	state, known := r.states[host]
 	if !known {
@@ -492,7 +492,7 @@ func (r *simRun) decide(e rollout.Event) {
 	}
 }
 
-// untouchedError is that of a change which changed nothing.
+// untouchedError is the error of a change that modified nothing.
 type untouchedError struct{ error }
 
 func (r *simRun) ask(n *simNode) error {
@@ -505,7 +505,7 @@ func (r *simRun) ask(n *simNode) error {
 	return nil
 }
 
-// processes are those that a member's checks look at, as they run now.
+// processes returns the current identity of each process that a member's checks watch.
 func (r *simRun) processes(n *simNode) map[resource.Process]string {
 	found := map[resource.Process]string{}
 	for _, c := range n.item().Step.Rollout.After {
@@ -550,7 +550,7 @@ func (r *simRun) change(n *simNode) error {
 	return nil
 }
 
-// after looks whether a member works, with another process than before.
+// after checks that a member is healthy and runs a different process than before.
 func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[resource.Process]string, error) {
 	host := n.host()
 	if r.w.host(host).down {
@@ -559,7 +559,7 @@ func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[reso
 	}
 	if processName(n.item()) == KubeletUnit {
 		for _, p := range r.w.host(host).processes {
-			if p.pod && p.starting { // it has begun the pods anew, too
+			if p.pod && p.starting { // the kubelet has also restarted the pods
 				p.starting, p.running = false, true
 			}
 		}
@@ -590,8 +590,8 @@ func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[reso
 	return now, nil
 }
 
-// rollBack puts the previous files back, and returns the processes that must
-// not be those that are seen to work then.
+// rollBack restores the previous files. It returns the processes that must have been replaced
+// before the health check can pass.
 func (r *simRun) rollBack(n *simNode) (map[resource.Process]string, error) {
 	host := n.host()
 	before := r.processes(n)
@@ -657,7 +657,7 @@ func (r *simRun) record(n *simNode) error {
 	})
 }
 
-// seeStarted looks at what was started outside of turns.
+// seeStarted checks the services that were started outside a rolling update.
 func (r *simRun) seeStarted() {
 	if len(r.failed) > 0 {
 		return

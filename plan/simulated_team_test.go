@@ -72,9 +72,9 @@ type team struct {
 	masters int
 	dirs    [2]*workstation
 
-	store    *pki.Store                 // of the command that runs
-	restores *resource.SnapshotContents // likewise
-	stored   []resource.StorageKey      // that the Secrets in etcd are encrypted with
+	store    *pki.Store                 // of the running command
+	restores *resource.SnapshotContents // the backup of the running restore
+	stored   []resource.StorageKey      // the keys that the Secrets in etcd are encrypted with
 	backups  []resource.SnapshotContents
 	// current has the keys in use after the last command that succeeded. retired has those
 	// that such a command replaced.
@@ -199,7 +199,7 @@ func (m *team) restore(d *workstation) {
 	m.run("restore", d, m.compile(d, "").Restore(resource.Snapshot{SHA256: "backup", Revision: 1, Contents: m.restores}), true)
 }
 
-// copy gives a directory the other one's inventory or pki/, whether they are newer or not.
+// copy copies the other directory's inventory or pki/, even if it is older.
 func (m *team) copy(to *workstation) {
 	from := m.dirs[1-slices.Index(m.dirs[:], to)]
 	if rapid.Bool().Draw(m.t, "inventory") {
@@ -305,7 +305,7 @@ func (m *team) checkKeysInUse() {
 	m.current, m.rotating = now, false
 }
 
-// carryOut does the steps that concern keys and etcd's data, with the real pki directory.
+// carryOut executes the steps that concern keys and etcd's data, with the real pki directory.
 func (m *team) carryOut(host string, item Item) (fact.Record, bool) {
 	w, record := m.w, item.Change.Record
 	write := func(path string, content []byte, own resource.Ownership) fact.Record {

@@ -18,69 +18,67 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// badLevel is what no program takes for a log level: one that reads it as it starts does
-// not work.
+// badLevel is an invalid log level. A simulated process that reads it at startup fails.
 const badLevel = "no-such-level"
 
-// world is hosts and a cluster as far as plans ask about them: files, processes
-// with what they read when they were started, and what the hosts remember.
-// What it does not know of an invariant, it can't break.
+// world simulates hosts and a cluster as far as plans query them: files, processes with the files
+// that they loaded at startup, and the hosts' state files. It knows nothing about the invariants
+// that the tests check.
 type world struct {
 	tb        testing.TB
 	authority authority
 	clock     time.Time
 	hosts     map[string]*simHost
 	nodes     map[string]fact.Node
-	// registered are the nodes that the API knows.
+	// registered are the nodes that have registered with the API.
 	registered map[string]bool
 	objects    map[string]string // manifests by key
-	keys       map[string]string // etcd's
-	access     fact.EtcdAccess   // its users and roles
-	noQuorum   bool              // etcd says of itself that it has none
-	// deprecated is what API servers say of deprecated APIs, by host; pods are those
-	// of nodes.
+	keys       map[string]string // etcd's keys
+	access     fact.EtcdAccess   // etcd's users and roles
+	noQuorum   bool              // etcd reports that it has no quorum
+	// deprecated holds each API server's report of deprecated APIs, by host. pods holds the pods on
+	// each node.
 	deprecated map[string]fact.Deprecated
 	pods       map[string][]fact.NodePod
-	// started, if not nil, is told of each process that is started anew.
+	// started, if not nil, is called each time a process starts.
 	started func(host, name string, p *simProcess)
 	etcd    simEtcd
-	// intercept, if not nil, may carry out a step in place of the world.
+	// intercept, if not nil, may execute a step instead of the world.
 	intercept func(host string, item Item) (_ fact.Record, done bool)
 }
 
 type simHost struct {
 	files     map[string]fact.File
-	answers   map[fact.Key]any // to questions that are not about files and processes
+	answers   map[fact.Key]any // answers to queries that are not about files or processes
 	routes    resource.StaticRoutes
 	swap      bool
 	docker0   string
 	processes map[string]*simProcess // by unit or pod
-	state     fact.State             // as it is on the host's disk
+	state     fact.State             // the state file on the host's disk
 	kept      map[string]fact.File
-	down      bool   // without power
-	free      int64  // bytes on its disk; 0 stands for plenty
-	member    uint64 // whose data of etcd it has, 0 for none
+	down      bool   // powered off
+	free      int64  // free disk space in bytes; 0 means plenty
+	member    uint64 // the etcd member whose data it has, 0 for none
 }
 
-// simProcess is that of a unit or a static pod.
+// simProcess is the process of a unit or a static pod.
 type simProcess struct {
 	pod   bool
 	reads []string
-	// loaded are the digests of the files it read when it was started last.
+	// loaded are the digests of the files that it read at its last start.
 	loaded    map[string]string
 	starts    int
 	began     time.Time
 	running   bool
 	starting  bool // will run in a moment
 	unhealthy bool // has failed
-	// withKubelet: a pod that its kubelet began anew as it was itself.
+	// withKubelet marks a pod that was restarted by its kubelet's restart.
 	withKubelet bool
-	// version is that of Kubernetes which it read of its binary or manifest; "" for
-	// other programs.
+	// version is the Kubernetes version in its binary or manifest, or "" for other programs.
 	version string
 	// port is where a load balancer listens; 0 for other programs.
 	port int
-	// only, if not nil, is what it works with, whatever others think of its files.
+	// only, if not nil, holds the digests of the only files with which the process can start.
 	only map[string]string
 }
 
@@ -97,7 +95,7 @@ func newWorld(tb testing.TB, a authority) *world {
 	}
 }
 
-// host returns a host, bare if it is new.
+// host returns a host, and creates a fresh one on first use.
 func (w *world) host(name string) *simHost {
 	if w.hosts[name] == nil {
 		w.hosts[name] = &simHost{
@@ -110,7 +108,7 @@ func (w *world) host(name string) *simHost {
 	return w.hosts[name]
 }
 
-// pass lets a second go by.
+// pass advances the clock by a second.
 func (w *world) pass() { w.clock = w.clock.Add(time.Second) }
 
 func (w *world) put(host, path string, file fact.File) {
@@ -126,9 +124,9 @@ func (w *world) write(host, path string, content []byte, own resource.Ownership)
 	return sum
 }
 
-// has reports whether a process that works with these files alone finds them, and has
-// loaded no others. One that is rolled back is told to read what its successor reads;
-// what only its own configuration names lies there all the same.
+// has reports whether a host has all files in only, and the process has loaded no others. A process
+// that was rolled back is told to read its successor's files. The files that only its own
+// configuration names are still on disk.
 func (h *simHost) has(only, loaded map[string]string) bool {
 	for path, sum := range only {
 		if h.files[path].SHA256 != sum {
@@ -143,7 +141,7 @@ func (h *simHost) has(only, loaded map[string]string) bool {
 	return true
 }
 
-// start starts a process anew: whether it works is decided by what it reads.
+// start starts or restarts a process. The files that it reads decide whether it works.
 func (w *world) start(host, name string, pod bool, reads []string) {
 	w.pass()
 	h := w.host(host)
@@ -185,7 +183,7 @@ func (w *world) start(host, name string, pod bool, reads []string) {
 		w.started(host, name, p)
 	}
 	if name == KubeletUnit && was != "" && p.starting && inventory.MinorsBetween(was, p.version) != 0 {
-		// It takes static pods for others than those that its predecessor began.
+		// A kubelet of another minor version restarts the static pods.
 		for _, pod := range slices.Sorted(maps.Keys(h.processes)) {
 			if h.processes[pod].pod {
 				w.start(host, pod, true, h.processes[pod].reads)
@@ -195,11 +193,11 @@ func (w *world) start(host, name string, pod bool, reads []string) {
 	}
 }
 
-// versionMark stands before the version in a binary of this world.
+// versionMark precedes the version in a simulated binary.
 const versionMark = "version v"
 
-// versionIn is the version of Kubernetes that a process learns of a file it is
-// started with: its own binary, or its manifest.
+// versionIn returns the Kubernetes version in a process's own binary or manifest, or "" for any
+// other file.
 func versionIn(process, path string, content []byte) string {
 	switch {
 	case process == KubeletUnit && path == "/usr/local/bin/kubelet", process == kubeProxyUnit && path == "/usr/local/bin/kube-proxy":
@@ -215,7 +213,7 @@ func versionIn(process, path string, content []byte) string {
 
 var imageVersion = regexp.MustCompile(`image: "[^"]*:v([0-9.]+)"`)
 
-// comeUp lets what was started and works run.
+// comeUp moves all starting processes to the running state.
 func (w *world) comeUp() {
 	for _, h := range w.hosts {
 		for _, p := range h.processes {
@@ -235,7 +233,7 @@ func (w *world) powerCut(host string) {
 	}
 }
 
-// powerOn starts a host's processes with what lies on its disk.
+// powerOn starts a host's processes with the files on its disk.
 func (w *world) powerOn(host string) {
 	h := w.host(host)
 	h.down = false
@@ -250,7 +248,7 @@ func (w *world) runs(host, process string) bool {
 	return p != nil && p.running
 }
 
-// up are the hosts of a role on which a process runs.
+// up counts the hosts of a role that run a process, and all hosts of that role.
 func (w *world) up(inv *inventory.Inventory, role, process string) (up, all int) {
 	for _, h := range inv.With(role) {
 		all++
@@ -272,7 +270,7 @@ func (w *world) ready(host string) bool {
 
 var errNot = errors.New("does not hold")
 
-// passes looks once whether a gate's condition holds.
+// passes evaluates a gate once.
 func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 	if len(g.Without) == 0 {
 		return w.holds(inv, g.Check)
@@ -282,7 +280,7 @@ func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 	})
 }
 
-// holds looks once whether a check holds, as provision's checks do.
+// holds evaluates a check once, like the checks in package provision.
 func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 	switch c.Kind {
 	case resource.CheckEtcd:
@@ -326,10 +324,10 @@ func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 	case resource.CheckNode:
 		return w.api(inv) && w.ready(c.Host)
 	}
-	return true // processes are looked at by who asks; packets always arrive
+	return true // the caller checks processes, and packets always arrive
 }
 
-// observe answers a plan's questions.
+// observe answers a plan's queries.
 func (w *world) observe(p *Plan) Observed {
 	w.pass()
 	w.comeUp()
@@ -402,7 +400,7 @@ func (w *world) observe(p *Plan) Observed {
 	return observed
 }
 
-// members is etcd's list of an inventory's members.
+// facts answers the queries to one host.
 func (w *world) facts(h inventory.Host, queries []fact.Query) fact.Set {
 	host := w.host(h.Name)
 	state := host.state
@@ -511,7 +509,7 @@ func (w *world) answer(host *simHost, q fact.Query) any {
 	return fact.Value{}
 }
 
-// read are the files that a process is started with.
+// read returns the paths of the files that a process reads at startup.
 func read(inputs []resource.Input, more ...string) []string {
 	paths := more
 	for _, input := range inputs {
@@ -524,8 +522,8 @@ func read(inputs []resource.Input, more ...string) []string {
 	return paths
 }
 
-// carryOut makes a resource as it should be, as the appliers of provision do.
-// digests are those of its inputs.
+// carryOut brings a resource to its desired state, like the appliers in package provision. digests
+// are the digests of its inputs.
 func (w *world) carryOut(host string, item Item, digests map[string]string) fact.Record {
 	change := item.Change
 	if w.intercept != nil {
@@ -553,7 +551,7 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 		if err != nil {
 			w.tb.Fatal(err)
 		}
-		said := strings.Split(string(content), "\n")[1] // below whose file it is
+		said := strings.Split(string(content), "\n")[1] // the line after the header comment
 		know(fact.KindKeyring, r.Path, fact.Value{Exists: true, Value: said})
 		return fact.Record{Files: map[string]string{r.Path: w.write(host, r.Path, content, r.Own())}}
 	case resource.Directory:
@@ -575,7 +573,7 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 			return change.Record
 		}
 		content := h.files[r.Takes.Path].Content
-		if change.Evidence == "" { // of the kubelet, while it starts
+		if change.Evidence == "" { // the kubelet obtains it while it starts
 			content = w.authority.issue(w.tb, r.Wanted)
 		}
 		return know(fact.KindCertificates, r.Wanted.Path, fact.Certificates{Exists: true, Link: true, PEM: content})
@@ -696,7 +694,7 @@ func (w *world) carryOutOnCluster(item Item) fact.Record {
 	return item.Change.Record
 }
 
-// keep copies what a turn replaces, as provision's script does.
+// keep saves copies of the files that a turn replaces, like provision's script.
 func (w *world) keep(host string, files []KeptFile) error {
 	h := w.host(host)
 	for _, kept := range files {
@@ -713,7 +711,7 @@ func (w *world) keep(host string, files []KeptFile) error {
 	return nil
 }
 
-// restore puts one file back, as provision's script does.
+// restore rolls back one file, like provision's script.
 func (w *world) restore(host string, kept KeptFile) error {
 	h := w.host(host)
 	copied, ok := h.kept[kept.Path]

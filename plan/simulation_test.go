@@ -20,27 +20,27 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// draft is an inventory in the making.
+// draft holds the parameters of a generated inventory.
 type draft struct {
 	masters, workers int
 	runtime, network string
-	minor            int // of Kubernetes; 0 stands for the newest, 36
+	minor            int // Kubernetes minor version; 0 means the newest, 36
 	kubernetes, etcd int // patch levels
 	balancers        int
-	balancer         string // kind; "" is nginx where there are hosts for it
-	port             int    // of the balancers; 0 stands for 8443
-	vip              bool   // two balancers share an address
+	balancer         string // the kind; "" means nginx if there are balancer hosts
+	port             int    // the balancers' port; 0 means 8443
+	vip              bool   // use a virtual IP if there are at least two balancers
 	batch            string
-	args             map[string]string // of a component, one
+	args             map[string]string // one flag value for each component
 	proxy, san       string
-	labels           map[int]string // of workers
+	labels           map[int]string // zone label, by worker index
 	containerd       string
-	certificates     string   // of kubelets
-	bad              string   // the component with a flag that it does not take
-	members          []string // of etcd; nil: the masters
+	certificates     string   // how kubelets get their certificates
+	bad              string   // the component that gets an invalid flag
+	members          []string // etcd members; nil means the control-plane nodes
 }
 
-// components are those that take flags.
+// flagged lists the components that accept flags.
 var flagged = []string{"etcd", "api_server", "controller_manager", "scheduler", "kubelet"}
 
 func (d draft) text() string {
@@ -124,7 +124,7 @@ func (d draft) text() string {
 	return b.String()
 }
 
-// drawDraft makes a small cluster.
+// drawDraft generates a small random cluster.
 func drawDraft(t *rapid.T) draft {
 	d := draft{
 		masters: rapid.SampledFrom([]int{1, 3, 3}).Draw(t, "masters"),
@@ -140,8 +140,8 @@ func drawDraft(t *rapid.T) draft {
 	return d
 }
 
-// drawBalancer draws a load balancer: on some masters, or, as three masters without
-// any have it, on each node.
+// drawBalancer places a load balancer on a random number of control-plane nodes. With none, a
+// cluster of three control-plane nodes gets node-local balancers.
 func (d *draft) drawBalancer(t *rapid.T) {
 	d.balancers = rapid.IntRange(0, min(3, d.masters)).Draw(t, "balancers")
 	if d.balancers > 0 {
@@ -150,8 +150,7 @@ func (d *draft) drawBalancer(t *rapid.T) {
 	}
 }
 
-// mutate makes another inventory of one, for the same hosts or one worker more
-// or less.
+// mutate returns a randomly changed inventory, with the same hosts or one worker more or less.
 func (d draft) mutate(t *rapid.T) draft {
 	d.args, d.labels = maps.Clone(d.args), maps.Clone(d.labels)
 	if d.minor == 35 && rapid.Bool().Draw(t, "an upgrade") {
@@ -215,7 +214,7 @@ func loadDraft(tb testing.TB, d draft) *inventory.Inventory {
 
 var modelAuthority = sync.OnceValue(func() authority { return newAuthority(&testing.T{}) })
 
-// changes names what a delta would change, the operator's own files left out.
+// changes lists a delta's changes, except those on the local machine.
 func changes(d *Delta) []string {
 	var all []string
 	for _, item := range d.Items {
@@ -237,8 +236,8 @@ func (w *world) diff(t *rapid.T, p *Plan) *Delta {
 	return delta
 }
 
-// refused reports whether there are problems while hosts are away: members of
-// etcd can't be changed then.
+// refused reports whether the plan has problems while hosts are down, as it does for a change of
+// etcd's members.
 func (w *world) refused(p *Plan) bool {
 	down := 0
 	for _, h := range w.hosts {
@@ -249,8 +248,7 @@ func (w *world) refused(p *Plan) bool {
 	return down > 0 && len(p.Diff(w.observe(p)).Problems) > 0
 }
 
-// whole reports whether all hosts have power and the API answers: then a host may
-// leave.
+// whole reports whether all hosts are up and the API answers, which removing a host requires.
 func (w *world) whole(inv *inventory.Inventory) bool {
 	for _, h := range w.hosts {
 		if h.down {
@@ -260,14 +258,13 @@ func (w *world) whole(inv *inventory.Inventory) bool {
 	return w.api(inv)
 }
 
-// seeded has chance be the same from run to run, unless -rapid.seed says
-// otherwise, as in "make test-changes", which goes on from there.
+// seeded fixes the random seed unless -rapid.seed is given, as it is by "make test-changes".
 func seeded(t *testing.T) {
 	t.Helper()
 	unlessSaid(t, "rapid.seed", "1")
 }
 
-// unlessSaid sets a flag for a test, unless it was given.
+// unlessSaid sets a flag for one test, unless it was given on the command line.
 func unlessSaid(t *testing.T, name, value string) {
 	t.Helper()
 	given := flag.Lookup(name)
@@ -280,10 +277,9 @@ func unlessSaid(t *testing.T, name, value string) {
 	t.Cleanup(func() { _ = given.Value.Set(given.DefValue) })
 }
 
-// TestSimulation applies pairs of inventories to simulated hosts, has things go
-// wrong at random, and holds what comes of it to what users are promised:
-// quorum is never lost by kinstall's hand, groups keep their batch, nothing is
-// recorded that was not seen, and every run ends converged or rolled back.
+// TestSimulation applies pairs of inventories to simulated hosts, injects random faults, and checks
+// kinstall's guarantees: it never causes a loss of quorum, groups respect their batch size, nothing
+// is recorded without a health check, and every run ends converged or rolled back.
 func TestSimulation(t *testing.T) {
 	seeded(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -316,7 +312,7 @@ func TestSimulation(t *testing.T) {
 		next := compileWith(t, loadDraft(t, second), a)
 		moved := second.members != nil
 		if moved && second.bad == "etcd" {
-			second.bad = "" // a host that joins with it has nothing to be put back
+			second.bad = "" // a joining host would have no previous files to roll back to
 			next = compileWith(t, loadDraft(t, second), a)
 		}
 		w.upset(rt, !moved, second.bad != "etcd")
@@ -335,11 +331,11 @@ func TestSimulation(t *testing.T) {
 	})
 }
 
-// Every example of an inventory is installed by one run, whatever goes first in it,
-// and has nothing left to do. (End-to-end tests show it of real machines.)
+// One run installs every example inventory completely, in any valid step order. End-to-end tests
+// show the same on real machines.
 func TestSimulatedExamples(t *testing.T) {
 	seeded(t)
-	// One order after the other, of many hosts: a few will do from day to day.
+	// Each check tries one order on many hosts, so a few are enough for routine runs.
 	unlessSaid(t, "rapid.checks", "5")
 	a := modelAuthority()
 	for _, pattern := range []string{"../inventories/*.hcl", "../inventories/*/*.hcl"} {
@@ -349,7 +345,7 @@ func TestSimulatedExamples(t *testing.T) {
 		}
 		for _, file := range files {
 			name := strings.TrimSuffix(strings.TrimPrefix(file, "../inventories/"), ".hcl")
-			if strings.HasSuffix(name, ".lock") { // of somebody who has tried it
+			if strings.HasSuffix(name, ".lock") { // left behind by someone who ran the example
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
@@ -367,8 +363,7 @@ func TestSimulatedExamples(t *testing.T) {
 	}
 }
 
-// An installation that was interrupted, wherever that was, is finished by the
-// next run.
+// The next run finishes an installation that was interrupted at any point.
 func TestSimulatedInterruptions(t *testing.T) {
 	seeded(t)
 	a := modelAuthority()
@@ -391,9 +386,9 @@ func TestSimulatedInterruptions(t *testing.T) {
 	}
 }
 
-// upset has a process work with nothing but what it runs with now, a host stay
-// without power, or a member of three lose its data. Who is to move in etcd, or
-// is to be given a bad flag there, must have something to go back to.
+// upset injects random trouble: a process that works only with its current files, a host without
+// power, or one of three etcd members without data. The flags etcd and wipe disable the etcd cases,
+// because a member that moves or gets a bad flag needs a state to roll back to.
 func (w *world) upset(t *rapid.T, etcd, wipe bool) {
 	hosts := slices.Sorted(maps.Keys(w.hosts))
 	if rapid.IntRange(0, 3).Draw(t, "one that does not take it") == 0 {
@@ -420,7 +415,7 @@ func (w *world) restorePower() {
 	}
 }
 
-// calm lets everything work that reads nothing bad.
+// calm removes the injected trouble. Only processes with a bad flag still fail.
 func (w *world) calm() {
 	w.restorePower()
 	for _, h := range w.hosts {
@@ -430,7 +425,7 @@ func (w *world) calm() {
 	}
 }
 
-// dark reports whether a host is without power.
+// dark reports whether any host is powered off.
 func (w *world) dark() bool {
 	for _, h := range w.hosts {
 		if h.down {
@@ -440,7 +435,7 @@ func (w *world) dark() bool {
 	return false
 }
 
-// skew holds what was started last to Kubernetes' version skew policy
+// skew checks the most recently started processes against the Kubernetes version skew policy
 // (https://kubernetes.io/releases/version-skew-policy/).
 func (r *simRun) skew() {
 	oldest, newest, oldestAt := "", "", ""
@@ -457,7 +452,7 @@ func (r *simRun) skew() {
 		}
 	}
 	if oldest == "" {
-		return // the first comes with all others
+		return // a first installation starts all components together
 	}
 	if inventory.MinorsBetween(oldest, newest) > 1 {
 		r.fatalf("there are API servers of %s and of %s", oldest, newest)
@@ -481,7 +476,7 @@ func (r *simRun) skew() {
 	}
 }
 
-// apply is one run, with or without faults; nil where a plan refuses it.
+// apply executes one run, with or without faults. It returns nil if the plan is refused.
 func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	if w.dark() {
 		if problems := p.Diff(w.observe(p)).Problems; len(problems) > 0 {
@@ -499,7 +494,7 @@ func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	}
 	t.Logf("apply: %d changes, %d turns, %d leave, faults %v", len(changes(delta)), len(delta.Turns), len(delta.Leaving), r.faults)
 	if len(delta.Problems) > 0 {
-		return r // nothing is done
+		return r // nothing is applied
 	}
 	died := r.execute()
 	t.Logf("    died: %t; %v", died, r.failed)
@@ -510,8 +505,8 @@ func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	return r
 }
 
-// converge applies until nothing is left to do; with a flag that a component
-// does not take, until its members run with what they had before.
+// converge applies until there are no changes left. If a component has an invalid flag, it checks
+// instead that every run fails and is rolled back.
 func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 	const most = 4
 	for range most {
@@ -535,8 +530,8 @@ func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 	}
 }
 
-// wellAsBefore: everything runs that ran before, but a member that lost its data
-// and leaves etcd: it is deleted when all else is well.
+// wellAsBefore checks that all processes still run. The exception is a removed etcd member that
+// lost its data: its unit is deleted only after everything else has succeeded.
 func (w *world) wellAsBefore(t *rapid.T) {
 	for _, name := range slices.Sorted(maps.Keys(w.hosts)) {
 		for _, process := range slices.Sorted(maps.Keys(w.hosts[name].processes)) {
@@ -548,8 +543,7 @@ func (w *world) wellAsBefore(t *rapid.T) {
 	}
 }
 
-// mayTake is called when a member is about to be started anew: the others must
-// do without it.
+// mayTake checks, just before a member restarts, that all its peers are running.
 func (r *simRun) mayTake(n *simNode) {
 	host := n.host()
 	for _, of := range []struct{ step, process, role, group string }{
@@ -559,7 +553,7 @@ func (r *simRun) mayTake(n *simNode) {
 		id := string(n.item().Step.Resource.ID())
 		if kubelet := r.w.host(host).processes[KubeletUnit]; of.process == apiServerPod && id == string(unitID(KubeletUnit)) &&
 			kubelet != nil && inventory.MinorsBetween(kubelet.version, r.inv.Cluster.Version) != 0 {
-			id = of.step // it begins the pods anew
+			id = of.step // the kubelet upgrade also restarts the pods
 		}
 		if id != of.step || !r.w.runs(host, of.process) {
 			continue
@@ -574,7 +568,7 @@ func (r *simRun) mayTake(n *simNode) {
 	}
 }
 
-// promises are held to at each moment.
+// promises checks the invariants that must hold at every moment.
 func (r *simRun) promises() {
 	r.skew()
 	away := map[string]int{}
@@ -588,13 +582,13 @@ func (r *simRun) promises() {
 		}
 		name := processName(n.item())
 		if p := r.w.host(n.host()).processes[name]; p != nil && p.withKubelet {
-			continue // mayTake has seen to that
+			continue // mayTake has checked this
 		}
 		if _, served := r.serving[n.host()+"/"+name]; served && name != "" && !r.w.host(n.host()).down && !r.w.runs(n.host(), name) {
 			away[n.Turn.Group]++
 		}
 	}
-	unproven := map[string]int{} // away, of programs of which no member was seen yet
+	unproven := map[string]int{} // members that are down, by program without a successful canary
 	for _, g := range Groups(r.inv) {
 		most := max(1, g.AtOnce)
 		if program := programOf(g); !r.proven[program] {
@@ -609,8 +603,7 @@ func (r *simRun) promises() {
 	}
 }
 
-// programOf is what the members of a group have a canary for: those of several
-// groups may run the same.
+// programOf returns the name under which a group shares its canary with other groups.
 func programOf(g rollout.Group) string {
 	if g.Program != "" {
 		return g.Program
@@ -628,30 +621,28 @@ func processName(item Item) string {
 	return ""
 }
 
-// witness holds what was seen to what is there: the process runs with what lies
-// on the disk.
+// witness marks a member as really healthy if its process runs with the files that are on disk.
 func (r *simRun) witness(n *simNode) {
 	h := r.w.host(n.host())
 	name := processName(n.item())
 	if p := h.processes[name]; p != nil {
 		for path, digest := range p.loaded {
 			if h.files[path].SHA256 != digest {
-				return // not with what lies there now
+				return // it runs with outdated files
 			}
 		}
 	}
 	r.seen[n.item().Step.ID()] = true
 }
 
-// ended is told what became of a member.
+// ended checks the outcome of a member's update.
 func (r *simRun) ended(c rollout.Command) {
 	if c.Kind == rollout.Failed && c.Stands == rollout.Unrestored && len(r.broken) == 0 {
 		r.fatalf("%s could not be rolled back: %v", c.Member, c.Err)
 	}
 }
 
-// finished holds a run that came to its end to its promises: what served
-// serves, with what was seen to work or what it had before.
+// finished checks that, after a complete run, every process that ran before still runs.
 func (r *simRun) finished() {
 	for at := range r.serving {
 		host, name, _ := strings.Cut(at, "/")
@@ -662,7 +653,7 @@ func (r *simRun) finished() {
 	}
 }
 
-// A runtime that does not come up with a proxy is rolled back to one without, in all its drop-ins.
+// If a runtime fails to start with a proxy, all its proxy drop-ins are rolled back.
 func TestProxyIsRolledBack(t *testing.T) {
 	seeded(t)
 	unlessSaid(t, "rapid.checks", "2")

@@ -29,8 +29,8 @@ func withSteps(t *testing.T, steps ...*inventory.UserStep) (*Plan, []string) {
 	return p, problems
 }
 
-// A step's files come after its packages, and its unit takes turns over the hosts that it is
-// for. What others may not read is not shown.
+// A step's files are written after its packages, and its unit gets a rolling update across its
+// hosts. A file that is not world-readable is not shown.
 func TestUserSteps(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "exporter", Roles: []string{inventory.RoleWorker}, Packages: []string{"exporter"}, Files: map[string]string{"/etc/exporter/key": "/key"}, Mode: 0o600, Unit: "exporter.service",
@@ -74,7 +74,7 @@ func TestUserSteps(t *testing.T) {
 	}
 }
 
-// What kinstall writes itself is not the user's to write, whatever sort of thing it is.
+// A user step can't manage any kind of resource that kinstall manages.
 func TestUserStepsOfKinstall(t *testing.T) {
 	_, problems := withSteps(t,
 		&inventory.UserStep{Name: "one", Hosts: []string{"master-1"}, Mode: 0o644, Unit: KubeletUnit, Files: map[string]string{
@@ -91,8 +91,8 @@ func TestUserStepsOfKinstall(t *testing.T) {
 	}
 }
 
-// The hosts of a step share a secret, which is made on the operator's machine before it is
-// written, and belongs to the step's user. The unit is restarted when it changes.
+// The hosts of a step share a secret, which is first created on the local machine and is owned by
+// the step's user. The unit restarts when the secret changes.
 func TestSecretOfAStep(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Roles: []string{inventory.RoleWorker}, Packages: []string{"docker-registry"}, Mode: 0o644, User: "docker-registry",
@@ -130,7 +130,7 @@ func TestSecretOfAStep(t *testing.T) {
 	}
 }
 
-// Of what two steps want at one path, the second is named with its place in the inventory.
+// If two steps use the same path, the second one is reported with its position in the inventory.
 func TestSecretsOfTwoSteps(t *testing.T) {
 	_, problems := withSteps(t,
 		&inventory.UserStep{Name: "one", Mode: 0o644, Secret: "/etc/secret", Place: "lab.hcl:12"},
@@ -145,8 +145,8 @@ func TestSecretsOfTwoSteps(t *testing.T) {
 	}
 }
 
-// The certificate of a step is for the host and the names it is given; its key belongs to the
-// step's user, and the unit is restarted with a new one.
+// A step's certificate covers the host and the given names. The step's user owns its key, and a new
+// certificate restarts the unit.
 func TestCertificateOfAStep(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Hosts: []string{"worker-1"}, User: "docker-registry", Certificate: "/etc/docker/registry/tls.crt", CertSANs: []string{"registry.example.com"}, Unit: "docker-registry.service",
@@ -175,7 +175,7 @@ func TestCertificateOfAStep(t *testing.T) {
 	}
 }
 
-// Whoever holds a certificate for the API's name could be the API to its clients.
+// A certificate for the API's name would let its holder impersonate the API server.
 func TestCertificateOfAStepIsNotTheAPIs(t *testing.T) {
 	for _, name := range []string{"kubernetes.default.svc", "*.default.svc", "10.96.0.1"} {
 		_, problems := withSteps(t, &inventory.UserStep{Name: "registry", Certificate: "/etc/tls.crt", CertSANs: []string{name}, Place: "lab.hcl:12"})

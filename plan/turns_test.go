@@ -12,15 +12,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// After a first installation that was not finished, what runs is no member
-// that others could do without: there would be a wait for nodes and an API
-// server which are still to come. One that was seen to work makes a group of
-// the others.
+// After an unfinished first installation, running services get no rolling update, which would wait
+// for nodes and an API server that don't exist yet. Once one member has passed its health check,
+// the whole group gets a rolling update.
 func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		record *fact.Record // of shaolin's runtime; those of the others are unproven
-		want   int          // runtimes of masters that are changed in turns
+		record *fact.Record // shaolin's runtime record; those of the other hosts are unproven
+		want   int          // number of control-plane runtimes in the rolling update
 	}{
 		{"none is known", nil, 0},
 		{"none was seen", &fact.Record{Inputs: map[string]string{"file:/x": "1"}, Unproven: true}, 0},
@@ -52,8 +51,8 @@ func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
 	}
 }
 
-// A certificate that is due on a host without an API server is a file for it
-// to start with: nobody serves it, and the one that does waits for it.
+// On a host without a running API server, the serving certificate is renewed as an ordinary file.
+// Only the host whose API server is running gets a rolling update for it.
 func TestTurnsOfAServingCertificate(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
@@ -81,9 +80,8 @@ func TestTurnsOfAServingCertificate(t *testing.T) {
 	}
 }
 
-// What a run wrote that ended before the member was seen to work with it belongs
-// to the member's turn, though there is nothing left to write: it is recorded
-// when the member was seen, and taken back when it does not work.
+// A file that an interrupted run wrote is part of the member's turn, although nothing is left to
+// write. It is recorded if the health check passes, and rolled back if it fails.
 func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
 	inv, a := load(t, "lab"), newAuthority(t)
 	p := compileWith(t, inv, a)
@@ -118,8 +116,8 @@ func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
 	t.Error("the kubelet has no turn")
 }
 
-// A static pod that crashed, with the manifest that served last, is only looked at: there is
-// nothing to put back. One that a run wrote which died has something.
+// A crashed static pod with the last healthy manifest is only checked, because there is nothing to
+// roll back. A manifest that an interrupted run wrote can be rolled back.
 func TestTurnsOfWhatIsOnlyLookedAt(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
@@ -141,7 +139,7 @@ func TestTurnsOfWhatIsOnlyLookedAt(t *testing.T) {
 	}
 }
 
-// Copies of what is secret are not kept for longer than they may be needed.
+// Saved copies of secrets are deleted as soon as no rollback needs them.
 func TestTurnsKeepSecretsApart(t *testing.T) {
 	for part, want := range map[resource.Part]bool{
 		resource.PartPrivateKey: true, resource.PartVRRPPassword: true,
@@ -156,7 +154,7 @@ func TestTurnsKeepSecretsApart(t *testing.T) {
 	}
 }
 
-// What is put back is what was replaced, also where a distribution has it elsewhere.
+// A rollback restores the file that was replaced, even if the distribution uses another path.
 func TestTurnsKeepFilesWhereTheyAre(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: "/etc/there"}, fact.File{Exists: true, Type: "file", SHA256: "1"})
@@ -170,13 +168,13 @@ func TestTurnsKeepFilesWhereTheyAre(t *testing.T) {
 	}
 }
 
-// Members with a certificate that has ended serve nobody: none waits until the others
-// are well, which they can't be.
+// Members with an expired certificate count as down. They don't wait for healthy peers, because
+// there can't be any.
 func TestTurnsAfterCertificatesEnded(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	unit := resource.Unit{Name: KubeletUnit}
 	for _, c := range []struct {
-		end  time.Duration // of the kubelets' own certificates, from now
+		end  time.Duration // time until the kubelets' certificates expire
 		down bool
 	}{{-time.Hour, true}, {time.Hour, false}} {
 		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}

@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// install applies a plan to simulated hosts, everything in the order of the plan.
+// install applies a plan to simulated hosts, in the plan's order.
 func (w *world) install(p *Plan) {
 	w.tb.Helper()
 	delta := p.Diff(w.observe(p))
@@ -30,7 +30,7 @@ func (w *world) install(p *Plan) {
 	w.comeUp()
 }
 
-// living is a cluster of simulated hosts that a plan was applied to.
+// living returns a running simulated cluster that was installed from an inventory.
 func living(t *testing.T, inv *inventory.Inventory) *world {
 	t.Helper()
 	w := newWorld(t, modelAuthority())
@@ -38,15 +38,15 @@ func living(t *testing.T, inv *inventory.Inventory) *world {
 	return w
 }
 
-// upgradable is a cluster of three masters and two workers.
+// upgradable returns a draft with three control-plane nodes and two workers.
 func upgradable(minor, patch int) draft {
 	return draft{
 		minor: minor, kubernetes: patch, etcd: 8, masters: 3, workers: 2, runtime: "containerd", network: `"routes" {}`, balancers: 1, batch: "2",
 	}
 }
 
-// The order in which processes get their new version, one run of many: which of
-// them wait for which is seen in TestUpgradeKeepsTheSkewPolicy.
+// The golden file shows one of many valid orders in which processes are upgraded. TestUpgradeEdges
+// checks the dependencies.
 func TestUpgradeOrder(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	var got strings.Builder
@@ -72,9 +72,9 @@ func TestUpgradeOrder(t *testing.T) {
 	}
 }
 
-// What waits for what while Kubernetes changes its minor version, for every
-// inventory with Kubernetes: no new process may ever be newer than an API
-// server it may talk to, and all images are there before the first turn.
+// The dependencies of a minor upgrade hold for every inventory with Kubernetes. No process may be
+// newer than an API server that it uses, and all images are imported before the first API server
+// changes.
 func TestUpgradeEdges(t *testing.T) {
 	for name, inv := range variants(t) {
 		if !inv.Kubernetes() || inv.Network.Kind == inventory.NetworkExternal {
@@ -147,7 +147,7 @@ func TestUpgradeEdges(t *testing.T) {
 	}
 }
 
-// cycle returns steps of nodes that could never begin.
+// cycle returns the steps of the nodes that a dependency cycle blocks.
 func cycle(nodes []Node) []StepID {
 	waiting := make([]int, len(nodes))
 	next := make([][]int, len(nodes))
@@ -180,7 +180,7 @@ func cycle(nodes []Node) []StepID {
 	return left
 }
 
-// reaches reports whether a node waits for another, however far.
+// reaches reports whether a node depends on another, directly or indirectly.
 func reaches(nodes []Node, from, to int) bool {
 	seen := map[int]bool{}
 	var visit func(i int) bool
@@ -197,8 +197,8 @@ func reaches(nodes []Node, from, to int) bool {
 	return visit(from)
 }
 
-// Which changes of versions are refused, with what advice, and what is said of
-// those that are not.
+// The golden file shows the refused version changes with their hints, and the warnings for the
+// accepted ones.
 func TestUpgradeProblems(t *testing.T) {
 	kubelet := func(host, version string) func(*world) {
 		return func(w *world) { w.host(host).processes[KubeletUnit].version = version }
@@ -234,7 +234,7 @@ func TestUpgradeProblems(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		from, to draft
-		found    func(*world) // what is otherwise than a whole cluster of from
+		found    func(*world) // modifies the installed cluster
 		limit    []string
 	}{
 		{name: "one minor", from: upgradable(35, 4), to: upgradable(36, 3)},
@@ -304,7 +304,7 @@ func TestUpgradeProblems(t *testing.T) {
 	golden(t, "testdata/upgrade/problems.txt", []byte(got.String()))
 }
 
-// versions are those that run, "HOST PROCESS" to version.
+// versions maps "HOST PROCESS" to the running version.
 func (w *world) versions() map[string]string {
 	found := map[string]string{}
 	for host, h := range w.hosts {
@@ -317,13 +317,13 @@ func (w *world) versions() map[string]string {
 	return found
 }
 
-// A new version that does not start on the first host is taken back there, its
-// binary or manifest with it, and goes to no other.
+// If the new version does not start on the first host, its binary or manifest is rolled back and no
+// other host is upgraded.
 func TestUpgradeTakenBack(t *testing.T) {
 	for _, c := range []struct {
 		process string
 		file    string
-		is      []string // what has the new version all the same
+		is      []string // components that are upgraded before the failure
 	}{
 		{apiServerPod, manifestPath(apiServerPod), nil},
 		{controllerPod, manifestPath(controllerPod), []string{apiServerPod}},
@@ -352,7 +352,7 @@ func TestUpgradeTakenBack(t *testing.T) {
 				if slices.Contains(c.is, process) {
 					want = "1.36.3"
 				}
-				// Of one group: which of them comes first is nothing to hold on to.
+				// These two are in one group, so their order is not defined.
 				if c.process == controllerPod && process == schedulerPod {
 					continue
 				}
@@ -364,8 +364,8 @@ func TestUpgradeTakenBack(t *testing.T) {
 	}
 }
 
-// An upgrade that is killed, wherever that is and however often, is brought to
-// its end by the runs after, and keeps the skew policy at each moment.
+// Later runs finish an upgrade that is killed at any point, any number of times. The skew policy
+// holds at every moment.
 func TestUpgradeInterrupted(t *testing.T) {
 	seeded(t)
 	from, to := upgradable(35, 4), upgradable(36, 3)
@@ -389,9 +389,9 @@ func TestUpgradeInterrupted(t *testing.T) {
 	})
 }
 
-// Between minors that may run side by side, nothing differs but the versions,
-// that of AuthenticationConfiguration among them: API servers of both are given
-// the same arguments, and so are kubelets.
+// Adjacent minor versions, which may run side by side, differ only in version numbers, including
+// the apiVersion of AuthenticationConfiguration. Their API servers and kubelets get the same
+// arguments.
 func TestMinorsSideBySide(t *testing.T) {
 	minors := inventory.SupportedMinors()
 	for i := range minors[1:] {
@@ -409,7 +409,7 @@ func TestMinorsSideBySide(t *testing.T) {
 				default:
 					continue
 				}
-				if s.Host != Operator { // the lock file names what is fetched
+				if s.Host != Operator { // the lock file lists the downloads
 					text = strings.ReplaceAll(text, "apiVersion: "+authenticationVersion(inv.Cluster.Version)+"\nkind: Auth", "apiVersion: VERSION\nkind: Auth")
 					found[s.ID()] = strings.ReplaceAll(text, inv.Cluster.Version, "VERSION")
 				}
@@ -422,8 +422,7 @@ func TestMinorsSideBySide(t *testing.T) {
 	}
 }
 
-// How kubelets are changed that get another version: a golden, for one cluster
-// and a minor version, and a patch.
+// The golden file shows the kubelet rollouts of a minor upgrade and of a patch upgrade.
 func TestUpgradeOfKubelets(t *testing.T) {
 	var got strings.Builder
 	for _, from := range []draft{upgradable(35, 4), upgradable(36, 1)} {
@@ -448,9 +447,9 @@ func TestUpgradeOfKubelets(t *testing.T) {
 	golden(t, "testdata/upgrade/kubelets.txt", []byte(got.String()))
 }
 
-// An apply that died in an API server's turn left that out of its balancers. It
-// is seen to serve before it gets clients again, and only then the next one's turn
-// comes, of which balancers can be told.
+// An apply that was killed during an API server's update left that server drained. It must pass its
+// health check before the balancers add it back. Only then can the next server be drained and
+// updated.
 func TestUpgradeMendsBalancers(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
@@ -463,7 +462,7 @@ func TestUpgradeMendsBalancers(t *testing.T) {
 		}
 	}
 	for _, s := range p.Steps {
-		if manifest, ok := s.Resource.(resource.StaticPod); ok && s.Host == "master-1" && s.Resource.ID() == pod { // written, and not seen
+		if manifest, ok := s.Resource.(resource.StaticPod); ok && s.Host == "master-1" && s.Resource.ID() == pod { // written, but not checked yet
 			h, _ := p.Inventory.Host(s.Host)
 			text, _ := manifest.Render(w.facts(h, p.Queries(s.Host)))
 			w.write(s.Host, manifest.Path, []byte(text), manifest.Own())

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// seenCluster is a cluster of which all pods can be used.
+// seenCluster returns the observed state of a cluster in which pods work.
 func seenCluster(p *Plan) Observed {
 	o := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	var check []fact.ClusterPod
@@ -66,7 +66,7 @@ func TestUnusable(t *testing.T) {
 		inventory func(*inventory.Inventory)
 		found     func(Observed)
 		want      string // "" for nothing
-		hint      string // a part of it
+		hint      string // part of the hint
 	}{
 		{name: "all is well", found: func(Observed) {}},
 		{name: "no API answers", found: func(o Observed) { o.Cluster = fact.NewSet(fact.Host{}) }},
@@ -128,7 +128,7 @@ func TestUnusable(t *testing.T) {
 	}
 }
 
-// What does not work is drift that nothing written could mend, and is waited for.
+// A failure is reported as drift that no write can fix, and the apply waits for it to clear.
 func TestUnusableInAPlan(t *testing.T) {
 	p := compile(t, load(t, "three-masters"))
 	name := p.Inventory.Nodes()[0].Name

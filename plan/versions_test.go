@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What tells the version of a program, and what does not.
+// A component's version is read only from sources that reliably show it.
 func TestVersionsFound(t *testing.T) {
 	manifest := func(content string) func(Observed) {
 		return func(o Observed) {

@@ -16,7 +16,7 @@ import (
 
 const vip = "192.168.10.40"
 
-// keepalivedConfigs are the configurations by host.
+// keepalivedConfigs returns the keepalived configurations by host.
 func keepalivedConfigs(t *testing.T, p *Plan) map[string]string {
 	t.Helper()
 	configs := map[string]string{}
@@ -28,8 +28,8 @@ func keepalivedConfigs(t *testing.T, p *Plan) map[string]string {
 	return configs
 }
 
-// The hosts of a load balancer name each other, agree on what they share, and
-// have each another priority, the first one the highest.
+// The load balancer's hosts list each other as peers and agree on the shared settings. Each has a
+// different priority, and the first has the highest.
 func TestVirtualAddressIsShared(t *testing.T) {
 	inv := load(t, "virtual-address")
 	inv.LoadBalancer.Hosts = []string{"balancer-2", "balancer-1", "master-1"}
@@ -69,7 +69,7 @@ func TestVirtualAddressIsShared(t *testing.T) {
 	}
 }
 
-// Hosts of IPv6 share an address by version 3 of VRRP, which knows no password.
+// IPv6 hosts use VRRP version 3, which has no password.
 func TestVirtualAddressOfIPv6(t *testing.T) {
 	inv := load(t, "virtual-address")
 	text := strings.NewReplacer("192.168.10.", "fd00:10::").Replace
@@ -98,7 +98,7 @@ func TestPreflightOfTheVirtualAddress(t *testing.T) {
 		networks    []string
 		mac         string
 		holder      string
-		shared      bool // by the holder, until now
+		shared      bool // the holder has run keepalived until now
 		unreachable string
 		want        string
 	}{
@@ -151,7 +151,7 @@ func TestPreflightOfTheVirtualAddress(t *testing.T) {
 	}
 }
 
-// Who has the address is changed after all that have it not.
+// The holder of the virtual IP is changed after all other hosts.
 func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
@@ -185,7 +185,7 @@ func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 	}
 }
 
-// One host alone could give the address to nobody, and the next apply would refuse it.
+// A single host could not fail the virtual IP over, and the next apply would reject that inventory.
 func TestVirtualAddressStaysShared(t *testing.T) {
 	_, err := load(t, "virtual-address").Without([]string{"balancer-2"})
 	if err == nil || err.Error() != "only balancer-1 would be left to have "+vip+" without balancer-2" {

@@ -13,8 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Steps are written as "HOST/NAME after HOST/NAME …", those that stay as they are
-// with a "-" before.
+// Steps are written as "HOST/NAME after HOST/NAME …". A leading "-" marks an unchanged step.
 func TestWaits(t *testing.T) {
 	for _, c := range []struct {
 		name        string
@@ -48,7 +47,7 @@ func TestWaits(t *testing.T) {
 	}
 }
 
-// What all of a host's changes lead to takes no time of its own for each pair.
+// A step that depends on all of a host's changes does not take quadratic time.
 func TestWaitsOfMany(t *testing.T) {
 	const many = 3000
 	var steps []string
@@ -92,7 +91,7 @@ func waitsOf(steps ...string) map[StepID][]StepID {
 	return d.Waits()
 }
 
-// What is waited for in the first installation of large clusters.
+// BenchmarkWaits measures Waits for the first installation of large clusters.
 func BenchmarkWaits(b *testing.B) {
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
 		p := compileWith(b, inv, noAuthorities{})

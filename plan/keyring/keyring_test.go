@@ -21,7 +21,7 @@ func storageKey(name string) resource.StorageKey {
 	return resource.StorageKey{Provider: "secretbox", Name: name, Fingerprint: "of " + name}
 }
 
-// ringOf reads "new,old": keys of secrets, "-" for none.
+// ringOf parses a list of keys for secrets, such as "new,old". "-" means no keys.
 func ringOf(text string) resource.Keyring {
 	if text == "" {
 		return nil
@@ -47,8 +47,9 @@ func ringText(ring resource.Keyring) string {
 	return strings.Join(words, ",")
 }
 
-// holderOf reads "a new,old": with "+" in front it runs with the file, with "?" it was
-// not seen to have read it; one without keys has no file, "a new" has no API server.
+// holderOf parses a holder such as "a new,old". The prefix "+" means that the API server runs with
+// the file, "?" that it is not known to have loaded the file, and "*" that the host has no API
+// server. A holder without keys has no file.
 func holderOf(text string) Holder {
 	name, keys, _ := strings.Cut(text, " ")
 	h := Holder{Host: strings.TrimLeft(name, "+?*"), Living: !strings.Contains(name, "*"), Runs: strings.Contains(name, "+"), Exists: keys != "", Ring: ringOf(keys)}
@@ -64,7 +65,7 @@ func storedAs(first, last string) storedIn {
 
 func unknownStored(string) (fact.Stored, bool) { return fact.Stored{}, false }
 
-// What is left to do follows from what is found, wherever an apply was killed.
+// The remaining stages follow from the observed state, wherever an apply was killed.
 func TestKeyStages(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -131,14 +132,14 @@ func TestKeyStages(t *testing.T) {
 	}
 }
 
-// keyWorld is API servers with one etcd.
+// keyWorld simulates API servers that share one etcd.
 type keyWorld struct {
 	servers []*keyServer
-	objects map[string][]resource.StorageKey // by resource, with what each was written
+	objects map[string][]resource.StorageKey // by resource, the key that each object was written with
 	wanted  resource.Keyring
 }
 
-// keyServer is an API server: what its file holds, and what it has read.
+// keyServer is an API server with the keys in its file and the keys that it has loaded.
 type keyServer struct {
 	Holder
 	loaded resource.Keyring
@@ -155,8 +156,8 @@ func (w *keyWorld) stored(name string) (fact.Stored, bool) {
 	return fact.Stored{Count: int64(len(prefixes)), First: slices.Min(prefixes), Last: slices.Max(prefixes)}, true
 }
 
-// live is what happens all the time: API servers write, start anew, and read their
-// files anew.
+// live simulates background activity: API servers write objects and reload their files. It then
+// checks that every server can read every object.
 func (w *keyWorld) live(rt *rapid.T) {
 	s := rapid.SampledFrom(w.servers).Draw(rt, "server")
 	switch rapid.IntRange(0, 3).Draw(rt, "event") {
@@ -183,8 +184,8 @@ func (w *keyWorld) reload(s *keyServer) {
 	}
 }
 
-// apply does what a plan says, in the order of Delta.encrypt, and dies where it is
-// told to. It reports whether it came to its end.
+// apply executes a plan in the order of Delta.encrypt, and is killed at step number dies. It
+// reports whether it finished.
 func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 	on := len(w.wanted) > 0
 	var holders []Holder
@@ -203,7 +204,7 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 		return step != dies
 	}
 	crossed := false
-	cross := func() bool { // API servers are started with the file, or without
+	cross := func() bool { // restarts the API servers with or without the file
 		crossed = true
 		for _, s := range w.servers {
 			if s.Runs != on {
@@ -254,17 +255,17 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 			s.Ring, s.Exists, s.Seen = nil, false, false
 			continue
 		}
-		s.Ring, s.Exists = w.wanted, true // where nothing changed in stages
+		s.Ring, s.Exists = w.wanted, true // needed if there were no stages
 		w.reload(s)
 		s.Seen = true
 	}
 	return true
 }
 
-// Whatever is wanted, and wherever applies die: each API server can read all that lies
-// in etcd, always, and in the end all of it lies as wanted.
+// For any desired keys and any interruption, every API server can always read all data in etcd. In
+// the end, all data uses the desired keys.
 func TestKeysAreNeverMissed(t *testing.T) {
-	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // make test-changes gives another
+	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // make test-changes sets another seed
 		if err := seed.Value.Set("1"); err != nil {
 			t.Fatal(err)
 		}

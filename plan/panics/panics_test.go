@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A panic in one of several goroutines is the error of whoever recovers around
-// the wait, with the stack of where it happened; the others end first.
+// A panic in one of a group's goroutines becomes the error of the Recover around Wait, with the
+// original stack. The other goroutines finish first.
 func TestGroupRaisesAPanicAgain(t *testing.T) {
 	others := 0
 	err := Recover(func() error {
@@ -58,7 +58,7 @@ func TestEach(t *testing.T) {
 	}
 }
 
-// A goroutine that nobody waits for has its handler told.
+// The handler receives the panic of a goroutine that nobody waits for.
 func TestHandler(t *testing.T) {
 	told := make(chan *Error, 1)
 	h := Handler(func(e *Error) { told <- e })

@@ -8,8 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world is what a Machine's commands do to members, as far as its promises
-// are about it.
+// world models the effect of a Machine's commands on members, as far as its guarantees need.
 type world struct {
 	t       *rapid.T
 	m       *Machine
@@ -17,7 +16,7 @@ type world struct {
 	groups  map[string]Group
 
 	outstanding []Command
-	failed      map[string]bool // programs of which a member has failed or is being rolled back
+	failed      map[string]bool // programs with a member that has failed or is being rolled back
 	proven      map[string]bool
 	stopped     bool
 }
@@ -29,8 +28,7 @@ type modelled struct {
 	recorded                   bool
 }
 
-// TestPromises lets things go wrong at random and holds the machine to what
-// the package comment says.
+// TestPromises injects random failures and checks the guarantees in the package comment.
 func TestPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{t: t, members: map[string]*modelled{}, groups: map[string]Group{}, failed: map[string]bool{}, proven: map[string]bool{}}
@@ -81,7 +79,7 @@ func TestPromises(t *testing.T) {
 			case !one.ended:
 				t.Fatalf("%s was told to have no end", name)
 			case one.touched && !one.recorded && !one.back:
-				// A failure to record leaves what was seen to work.
+				// If only the recording failed, the healthy change stays.
 				if !one.seen {
 					t.Fatalf("%s was touched, and neither seen nor rolled back", name)
 				}
@@ -90,7 +88,7 @@ func TestPromises(t *testing.T) {
 	})
 }
 
-// program is what a member shares a canary with.
+// program returns the name under which a member shares its canary.
 func (w *world) program(one *modelled) string {
 	if p := w.groups[one.Group].Program; p != "" {
 		return p
@@ -98,7 +96,7 @@ func (w *world) program(one *modelled) string {
 	return one.Group
 }
 
-// answer carries out one of the commands, well or not.
+// answer executes one outstanding command, with a random outcome.
 func (w *world) answer() {
 	i := rapid.IntRange(0, len(w.outstanding)-1).Draw(w.t, "command")
 	c := w.outstanding[i]
@@ -131,7 +129,7 @@ func (w *world) answer() {
 	w.take(w.m.Step(e))
 }
 
-// take checks commands against what they promise and keeps those to answer.
+// take checks commands against the guarantees, and queues those that need an answer.
 func (w *world) take(commands []Command) {
 	for _, c := range commands {
 		one := w.members[c.Member]
@@ -180,7 +178,7 @@ func (w *world) take(commands []Command) {
 	w.batches()
 }
 
-// begins checks that a member's turn may begin.
+// begins checks that a member is allowed to start.
 func (w *world) begins(one *modelled) {
 	switch {
 	case !one.ready:
@@ -200,7 +198,7 @@ func (w *world) begins(one *modelled) {
 	}
 }
 
-// batches checks how many members that serve are under way.
+// batches checks how many running members are in progress.
 func (w *world) batches() {
 	under, canaries := map[string]int{}, map[string]int{}
 	for _, c := range w.outstanding {

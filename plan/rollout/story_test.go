@@ -9,14 +9,13 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestStories drives a Machine as told in testdata/stories. A story begins with
+// TestStories drives a Machine with the scenarios in testdata/stories. A story begins with
 //
 //	members
 //	GROUP [at-once=N] [program=NAME]: MEMBER[=down|=unchanged|=inconclusive] …
 //
-// and goes on with one event a block: KIND MEMBER… or KIND MEMBER: ERROR
-// ("untouched" behind a member says Event.Untouched). What the machine wants
-// done is what is expected.
+// and continues with one event per block: KIND MEMBER… or KIND MEMBER: ERROR. "untouched" after a
+// member sets Event.Untouched. The expected output is the machine's commands.
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
 		var m *Machine
