@@ -14,8 +14,9 @@ import (
 //	members
 //	GROUP [at-once=N] [program=NAME]: MEMBER[=down|=unchanged|=inconclusive] …
 //
-// and continues with one event per block: KIND MEMBER… or KIND MEMBER: ERROR. "untouched" after a
-// member sets Event.Untouched. The expected output is the machine's commands.
+// and continues with one event per block: KIND MEMBER… or KIND MEMBER=ERROR, with "_" for spaces.
+// The prefix "untouched:_" in ERROR sets Event.Untouched. The expected output is the machine's
+// commands.
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
 		var m *Machine
