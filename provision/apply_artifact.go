@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// verifyScript refuses and removes an upload whose digest is wrong, and
-// removes it in any case when the script ends. OpenSSL uses the processor's instructions
-// for SHA-256, which the sha256sum of Debian 12 does not.
+// verifyScript fails if the upload has the wrong digest, and always removes the upload when the
+// script exits. It prefers OpenSSL, which uses the CPU's SHA-256 instructions; sha256sum on Debian
+// 12 does not.
 func verifyScript(remote, sha256 string) string {
 	return fmt.Sprintf(`upload=%[1]s
 trap 'if [ -e "$upload" ]; then rm -f -- "$upload"; fi; leave' EXIT
@@ -25,15 +25,15 @@ if [ "$got" != %[2]s ]; then echo "the upload has SHA-256 $got, expected "%[2]s"
 `, shell.Quote(remote), shell.Quote(sha256))
 }
 
-// stageArtifact brings an artifact's file to the host, beside its place.
+// stageArtifact transfers an artifact to a staging directory on the host.
 func (t *task) stageArtifact(ctx context.Context, a resource.Artifact) (remote string, err error) {
 	ctx, cancel := t.limited(ctx)
 	defer cancel()
 	return t.bring(ctx, need{a.Location, a.SHA256})
 }
 
-// bringFunction has a file take its place with the next rename. It is moved, as a rule
-// within one file system, and not copied: a binary may have a hundred megabytes.
+// bringFunction defines a shell function that queues a file for the next rename. The file is moved,
+// usually within one file system, because a binary can be 100 MB.
 const bringFunction = `bring() { # FILE PLACE
 	directory "${2%/*}"
 	temporary "${2%/*}"
@@ -58,13 +58,12 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 		for _, m := range a.Members {
 			members = append(members, m.From)
 		}
-		// Unpacked beside the upload, so that a full disk leaves nothing half
-		// in place.
+		// Unpack next to the upload, so that a full disk leaves no partial installation.
 		b.WriteString("tmp=$(mktemp -d \"${upload%/*}/unpack.XXXXXXXX\")\n")
 		fmt.Fprintf(&b, "tar -xf \"$upload\" -C \"$tmp\" --no-same-owner -- %s\nrm -f -- \"$upload\"\ncd \"$tmp\"\n", shell.Join(members...))
 	}
 	var paths, moves []string
-	modes := map[string][]string{} // files, by the mode they get
+	modes := map[string][]string{} // file paths by mode
 	for _, m := range a.Members {
 		source, mode := `"$upload"`, fmt.Sprintf("%04o", m.Own().Mode)
 		if m.From != "" {

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// readTimeout bounds how long an API server is given to read its file: it looks
-	// once a minute.
+	// readTimeout limits the wait for an API server to reload its encryption configuration. The
+	// server polls the file once a minute.
 	readTimeout = 3 * time.Minute
-	// readInterval lies between two looks at whether it has.
+	// readInterval is the time between two checks for that reload.
 	readInterval = 2 * time.Second
-	// rewrites is how often objects are rewritten before somebody else is to look why
-	// they don't lie in etcd as they should.
+	// rewrites is how many times objects are rewritten before the step fails because etcd still
+	// stores some of them under another key.
 	rewrites = 3
 )
 
@@ -27,7 +27,8 @@ func applyEncryptionConfig(ctx context.Context, t *task, c resource.EncryptionCo
 	return t.encryptionFile(ctx, c)
 }
 
-// applyEncryptionStage records the file in its own name: the stage is none that lasts.
+// applyEncryptionStage records the file under the ID of its EncryptionConfig, because the stage is
+// temporary.
 func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionStage) (fact.Record, error) {
 	record, err := t.encryptionFile(ctx, s.EncryptionConfig)
 	if err == nil {
@@ -37,8 +38,8 @@ func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionSta
 	return fact.Record{}, err
 }
 
-// encryptionFile writes the file and sees that the API server has read it, where one
-// runs with it. One that does not take it gets the former file back.
+// encryptionFile writes the encryption configuration. If an API server is using the file, it waits
+// for the reload, and restores the previous file if the server does not load the new one.
 func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) (fact.Record, error) {
 	secrets := t.executor.Fleet.Authorities.EncryptionKey
 	content, err := c.Keyring.Render(secrets)
@@ -77,8 +78,8 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 	return fact.Record{}, fmt.Errorf("%w; the former file was put back", failure)
 }
 
-// expected is the digest of a file that holds what it is to hold just before, or
-// already what it will.
+// expected returns the current digest of the file. It returns ErrStale unless the file holds the
+// previous or the desired keyring.
 func (t *task) expected(ctx context.Context, c resource.EncryptionConfig) (string, error) {
 	facts, _, err := t.machine.Ask(ctx, c.Queries())
 	if err != nil {
@@ -130,8 +131,8 @@ func (e clusterChecks) hasRead(ctx context.Context, host, digest string, since t
 	return instance.HasRead(ctx, digest, since)
 }
 
-// applyRewrite goes on until etcd holds all objects as they are to lie there: what was
-// written on the way by a request that an API server had begun before is seen then.
+// applyRewrite repeats until etcd stores all objects under the desired key. Repeating catches
+// objects that were written by requests already in flight.
 func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()

@@ -22,9 +22,9 @@ func applyCertificate(ctx context.Context, t *task, c resource.Certificate) (fac
 	if err != nil {
 		return fact.Record{}, err
 	}
-	// The key goes first: a crash in between leaves a certificate that does not
-	// fit its key, which the host's record (still without this certificate)
-	// gives away, never a new certificate taken for whole.
+	// Write the key first. A crash between the two writes then leaves a mismatched pair that the
+	// next plan detects, because the host's state has no record of this certificate. It never
+	// leaves a new certificate that looks complete.
 	err = t.machine.WriteFiles(ctx, t.label(),
 		fleet.FileWrite{Path: c.KeyPath, Content: key, Own: c.KeyOwn(), AnyBefore: true},
 		fleet.FileWrite{Path: c.Path, Content: certificate, Own: c.Own(), Before: t.item.Change.Evidence})

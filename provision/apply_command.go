@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// applyCommand checks the condition before the command, since earlier steps may have met
-// it, and after it, since the command would otherwise be in every plan.
+// applyCommand checks the Unless condition twice. Before the command, earlier steps may already
+// have met it. After the command it must hold, or every later plan would repeat the command.
 func applyCommand(ctx context.Context, t *task, c resource.Command) (fact.Record, error) {
 	script := "sh -ec " + shell.Quote(c.Script) + " >&2\n"
 	if c.Unless != "" {

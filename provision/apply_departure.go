@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// applyDrain cordons and drains the node of a host that leaves. Given up, the node
-// takes pods again, as it did before.
+// applyDrain cordons and drains the node of a host that is being removed. If the drain fails, it
+// removes its own cordon.
 func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, error) {
 	nodes := t.executor.nodes
 	own, err := nodes.cordon(ctx, d.Node, resource.CordonForDeparture)
@@ -27,8 +27,8 @@ func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, er
 	return fact.Record{}, err
 }
 
-// removeHost has the host itself forget what belonged to no single host, as far
-// as it was asked. Control plane hosts forget the host as they do any orphan.
+// removeHost deletes the cluster-wide records from the state of a removed host, if that host was
+// observed. Control-plane nodes drop their record of the host like that of any other orphan.
 func removeHost(ctx context.Context, t *task, o resource.Orphan) error {
 	if !slices.Contains(t.executor.delta.Hosts(), o.Was.Name()) {
 		return nil
@@ -45,8 +45,8 @@ func removeHost(ctx context.Context, t *task, o resource.Orphan) error {
 	return m.Flush(ctx)
 }
 
-// The containers that a kubelet had its runtime run, the last of them after
-// 30 s by force; then what was mounted for them.
+// These scripts stop the kubelet's containers, with SIGKILL after 30 s, and then unmount the pods'
+// volumes.
 const (
 	stopContainerdPods = `running() { ctr -n k8s.io tasks ls | awk '$3 == "RUNNING" { print $1 }'; }
 for signal in TERM KILL; do
@@ -67,7 +67,7 @@ awk '$2 ~ "^/var/lib/kubelet/pods/" { print $2 }' /proc/mounts | while read -r a
 `
 )
 
-// Containers that have ended still hold their runtime's processes, files and names.
+// These scripts remove stopped containers, which still hold runtime processes, files and names.
 const (
 	removeContainerd = `for space in $(ctr namespaces ls -q); do
 	case $space in k8s.io) ;; *) %s || continue ;; esac

@@ -19,11 +19,10 @@ func applyDirectory(ctx context.Context, t *task, d resource.Directory) (fact.Re
 	return t.item.Change.Record, t.machine.Script(ctx, t.label(), script)
 }
 
-// handOverScript gives a program's directory, with all that is in it, to the user
-// that the program runs as. One that runs as another user is stopped: it would go
-// on making files of its own. The directory itself comes last, so that one which
-// belongs to the user is known to do so with all that is in it. A number is that of a
-// user who is no more, to whom it goes back.
+// handOverScript recursively changes the owner of a service's directory to the service's user. It
+// first stops a service that runs as another user, which would keep creating files. The top
+// directory changes last, so its owner shows that the change is complete. A numeric user or group
+// no longer exists and is not created.
 func handOverScript(d resource.Directory) string {
 	own := d.Own()
 	return fmt.Sprintf(`dir=%[1]s user=%[2]s group=%[3]s unit=%[4]s
@@ -42,8 +41,8 @@ chmod -- %04[5]o "$dir"
 `, shell.Quote(d.Path), shell.Quote(own.Owner), shell.Quote(own.Group), shell.Quote(d.Unit), own.Mode, labelScript(d))
 }
 
-// labelScript gives a program's data the SELinux context that its policy wants. For a
-// directory that the policy does not know, it is told which one it is like.
+// labelScript sets the SELinux context of a data directory. If the policy does not know the
+// directory, the script declares it equivalent to d.Like.
 func labelScript(d resource.Directory) string {
 	if d.Like == "" || d.Like == d.Path {
 		return "relabel -R \"$dir\"\n"

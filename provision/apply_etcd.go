@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// applyEtcdKeys writes what the plan showed. Where etcd was not there to be
-// compared with, keys that are not wanted stay: nobody was told of them.
+// applyEtcdKeys writes the planned keys. If the step was deferred because etcd was unavailable,
+// unwanted keys are kept: the plan did not show their deletion.
 func applyEtcdKeys(ctx context.Context, t *task, e resource.EtcdKeys) (fact.Record, error) {
 	members, config, err := t.executor.etcd(ctx)
 	if err != nil {
@@ -31,7 +31,7 @@ func applyEtcdKeys(ctx context.Context, t *task, e resource.EtcdKeys) (fact.Reco
 
 func removeEtcdKeys(ctx context.Context, t *task, o resource.Orphan) error {
 	names := t.executor.Fleet.HostsWith(inventory.RoleEtcd)
-	if len(names) == 0 { // etcd itself leaves, after its keys: it may come again, with its data
+	if len(names) == 0 { // etcd is being removed too, but its data may be reused later
 		for _, host := range t.executor.Fleet.Inventory.Hosts {
 			if t.executor.facts(host.Name).Host.State.Resources[plan.EtcdUnit] != nil {
 				names = append(names, host.Name)

@@ -8,9 +8,8 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// applyEtcdAccess makes etcd's users and roles as the plan showed. Where etcd was
-// not there to be compared with, those that are not wanted stay: nobody was told
-// of them.
+// applyEtcdAccess writes the planned etcd users and roles. If the step was deferred because etcd
+// was unavailable, unwanted users and roles are kept: the plan did not show their deletion.
 func applyEtcdAccess(ctx context.Context, t *task, a resource.EtcdAccess) (fact.Record, error) {
 	members, config, err := t.executor.etcd(ctx)
 	if err != nil {

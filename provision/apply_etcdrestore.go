@@ -14,11 +14,11 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Snapshots returns the snapshot that a delta restores, from its beginning.
+// Snapshots opens the snapshot that a delta restores. Each call reads from the start.
 type Snapshots func() (io.ReadCloser, error)
 
-// applyEtcdSnapshot sends the snapshot to the host and has etcd's own tool make a
-// member's data of it. What a run before has left there goes first.
+// applyEtcdSnapshot uploads the snapshot and builds a member's data directory from it with etcdutl.
+// It first removes leftovers of an earlier run.
 func applyEtcdSnapshot(ctx context.Context, t *task, s resource.EtcdSnapshot) (fact.Record, error) {
 	remote := t.staged
 	if remote == "" {
@@ -53,8 +53,8 @@ func (t *task) sendSnapshot(ctx context.Context, s resource.Snapshot) (remote st
 	return t.sendFrom(ctx, content, s.Size, "etcd-snapshot.db")
 }
 
-// applyEtcdRestore swaps the data. Killed between the two renames, the next run finds a
-// member without data, and makes them ready again.
+// applyEtcdRestore swaps in the restored data. If it is killed between the two renames, the next
+// run finds a member without data and prepares the data again.
 func applyEtcdRestore(ctx context.Context, t *task, r resource.EtcdRestore) (fact.Record, error) {
 	unit := shell.Quote(resource.ID(plan.EtcdUnit).Name())
 	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" is not there any more" >&2; exit %[5]d; fi

@@ -17,8 +17,8 @@ func applyFile(ctx context.Context, t *task, f resource.File) (fact.Record, erro
 	})
 }
 
-// brought reports whether one of these packages was not there when the plan was made: it
-// may have come with a file of its own by now.
+// brought reports whether any of the packages was missing at plan time. Such a package may since
+// have installed its own version of the file.
 func (t *task) brought(packages []string) bool {
 	return slices.ContainsFunc(packages, func(name string) bool {
 		found, err := t.facts().Package(name)

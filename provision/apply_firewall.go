@@ -11,8 +11,8 @@ import (
 
 func applyFirewallRule(ctx context.Context, t *task, r resource.FirewallRule) (fact.Record, error) {
 	rule := shell.Join(r.Rule...)
-	// A chain of somebody's own (Docker's DOCKER-USER) may not be there yet;
-	// whose it is takes it as it finds it.
+	// Another program's chain, such as DOCKER-USER, may not exist yet. Its owner accepts an
+	// existing chain.
 	return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"%[4]s -w -t %[1]s -n -L %[2]s >/dev/null 2>&1 || %[4]s -w -t %[1]s -N %[2]s\n"+
 			"%[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null || %[4]s -w -t %[1]s -I %[2]s 1 %[3]s\n",
@@ -30,15 +30,14 @@ func removeFirewallRule(ctx context.Context, t *task, o resource.Orphan) error {
 		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
 }
 
-// removePolicyRules deletes them when kube-router has ended, which takes Kubernetes some
-// seconds. If one runs on, it is the user's own, with the same rules.
+// removePolicyRules deletes kube-router's rules after kube-router has exited, which takes a few
+// seconds. A kube-router that keeps running belongs to the user, so its rules are kept.
 func removePolicyRules(ctx context.Context, t *task, _ resource.Orphan) error {
 	return t.machine.Script(ctx, t.label(), policyRulesScript)
 }
 
-// policyRulesScript empties and deletes kube-router's chains, and with them the rules that
-// lead there, all at once. Sets of addresses that nobody refers to do no harm: where ipset
-// is not installed they stay until the next boot.
+// policyRulesScript atomically deletes kube-router's chains and the rules that jump to them. If
+// ipset is not installed, the unused IP sets remain until the next boot, which is harmless.
 const policyRulesScript = `tries=60
 while pgrep -x kube-router >/dev/null; do
 	tries=$((tries - 1))

@@ -12,14 +12,15 @@ import (
 const (
 	firewalldZone   = "/etc/firewalld/zones/" + resource.FirewalldName + ".xml"
 	firewalldPolicy = "/etc/firewalld/policies/" + resource.FirewalldPolicyName + ".xml"
-	// firewalldOldPolicy is an older kinstall's, with the name of the zone.
+	// firewalldOldPolicy was written by older versions of kinstall, which named the policy after
+	// the zone.
 	firewalldOldPolicy = "/etc/firewalld/policies/" + resource.FirewalldName + ".xml"
 )
 
-// firewalldReload has firewalld read its files. Older versions then remove the rules of all
-// other programs as well, those of kube-proxy and of pods among them: they come back at once
-// (https://github.com/firewalld/firewalld/issues/863).
-// A table that has got rules meanwhile is its owner's, and kinstall's repair sees to the rest.
+// firewalldReload reloads firewalld. Older versions then flush the rules of all other programs,
+// including those of kube-proxy and pods (https://github.com/firewalld/firewalld/issues/863), so
+// the script restores them at once. If another program has already added rules again, the script
+// restores nothing and leaves the rest to kinstall's periodic repair.
 const firewalldReload = `rules4=$(iptables-save 2>/dev/null) || rules4=
 rules6=$(ip6tables-save 2>/dev/null) || rules6=
 firewall-cmd --reload >/dev/null
@@ -31,8 +32,8 @@ for program in iptables ip6tables; do
 done
 `
 
-// applyFirewalldZone writes the two files and has firewalld read them. With files that it
-// does not take it would not start again: they go at once.
+// applyFirewalldZone writes the zone and policy files and reloads firewalld. It removes files that
+// firewalld rejects, because they would prevent its next start.
 func applyFirewalldZone(ctx context.Context, t *task, z resource.FirewalldZone) (fact.Record, error) {
 	zone, policy := z.On(t.facts()).Files()
 	own := resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}

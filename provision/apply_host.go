@@ -23,14 +23,14 @@ func applyHostname(ctx context.Context, t *task, h resource.Hostname) (fact.Reco
 }
 
 func applySysctl(ctx context.Context, t *task, s resource.Sysctl) (fact.Record, error) {
-	// Not sysctl(8): written directly, the kernel's refusal is the error.
+	// Write directly, without sysctl(8), so that the kernel's error is reported.
 	file, err := probe.SysctlPath(s.Key)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	write := fmt.Sprintf("printf '%%s\\n' %s > %s\n", shell.Quote(s.Value), shell.Quote("/proc/sys/"+file))
 	if s.AtLeast {
-		// Raised since it was observed, by somebody who needs more.
+		// Another program may have raised the value since it was observed.
 		write = fmt.Sprintf("[ \"$(cat %s)\" -ge %s ] 2>/dev/null || %s", shell.Quote("/proc/sys/"+file), shell.Quote(s.Value), write)
 	}
 	return t.item.Change.Record, t.machine.Script(ctx, t.label(), write)

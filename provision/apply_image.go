@@ -36,8 +36,8 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	return t.imported(ctx, importScript(i, remote, names))
 }
 
-// importScript imports an image from an uploaded archive, which has these names for
-// it, and prints what the wanted name stands for then.
+// importScript imports an image from an uploaded archive and prints the digest of i.Reference.
+// names are the image's tags in the archive.
 func importScript(i resource.Image, remote string, names []string) string {
 	var b strings.Builder
 	b.WriteString(verifyScript(remote, i.SHA256))
@@ -56,15 +56,15 @@ func importScript(i resource.Image, remote string, names []string) string {
 	if renamed {
 		b.WriteString(ctr + "tag --force " + shell.Join(names[0], i.Reference) + " >/dev/null\n")
 	}
-	// Pinned: the kubelet's garbage collection must not remove what a host
-	// without a registry can't fetch again.
+	// Pin the image: a host without a registry can't pull it again after the kubelet's garbage
+	// collection.
 	b.WriteString(ctr + "label " + shell.Quote(i.Reference) + " io.cri-containerd.pinned=pinned >/dev/null\n")
 	b.WriteString(ctr + "ls | awk -v name=" + shell.Quote(i.Reference) + " '$1 == name { print $3 }'\n")
 	return b.String()
 }
 
-// imported runs a script that imports an image and prints what its name stands
-// for then, and returns what is to be remembered of it.
+// imported runs an import script and returns a state record with the digest that the script
+// printed.
 func (t *task) imported(ctx context.Context, script string) (fact.Record, error) {
 	record := t.item.Change.Record
 	printed, err := t.machine.Output(ctx, t.label(), script)
@@ -76,7 +76,7 @@ func (t *task) imported(ctx context.Context, script string) (fact.Record, error)
 }
 
 func removeImage(ctx context.Context, t *task, o resource.Orphan) error {
-	// Only the name goes: containers that still run keep the content.
+	// Remove only the tag. Running containers keep the content.
 	if t.executor.Fleet.Inventory.Runtime.Kind == inventory.RuntimeDocker {
 		name := shell.Quote(o.Was.Name())
 		return t.machine.Script(ctx, t.label(), fmt.Sprintf(

@@ -15,8 +15,8 @@ func removeLink(ctx context.Context, t *task, o resource.Orphan) error {
 		"if ip link show dev %[1]s >/dev/null 2>&1; then ip link del dev %[1]s; fi\n", name))
 }
 
-// applyPodMTU sets the MTU of a bridge, of its ports, and of the interfaces at
-// their other ends, in the pods. Kernels keep TCP connections to the new size.
+// applyPodMTU sets the MTU of a bridge, its ports and their peer interfaces in the pods. The kernel
+// adapts existing TCP connections to the new size.
 func applyPodMTU(ctx context.Context, t *task, m resource.PodMTU) (fact.Record, error) {
 	return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(`bridge=%s mtu=%d
 # "12: veth1@if2: <...": the port's number and name.

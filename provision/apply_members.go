@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// etcdSeats are the hosts on which a member of etcd runs or is to run, those of
-// members that leave included.
+// etcdSeats returns the hosts that run or will run an etcd member, including members that are being
+// removed.
 func (e *Executor) etcdSeats() []string {
 	names := e.Fleet.HostsWith(inventory.RoleEtcd)
 	for _, host := range e.Fleet.Inventory.Hosts {
@@ -33,9 +33,8 @@ func (e *Executor) etcdSeats() []string {
 	return names
 }
 
-// listChange makes one change of etcd's list of members, bounded as a gate is:
-// package cluster looks at the list before, and again for as long as etcd
-// refuses it for the moment.
+// listChange makes one change to etcd's member list, within gateTimeout. Package cluster verifies
+// the list first, and retries while etcd temporarily rejects the change.
 func (t *task) listChange(ctx context.Context, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
 	members, config, err := t.executor.Fleet.Etcd(ctx, t.executor.etcdSeats())
 	if err != nil {
@@ -52,8 +51,8 @@ func applyEtcdLearner(ctx context.Context, t *task, l resource.EtcdLearner) (fac
 	})
 }
 
-// applyEtcdVoter waits until the learner has caught up, or its process can't be
-// waited for any longer.
+// applyEtcdVoter promotes a learner once it has caught up. It fails early if the learner is in a
+// crash loop.
 func applyEtcdVoter(ctx context.Context, t *task, v resource.EtcdVoter) (fact.Record, error) {
 	return t.listChange(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		ctx, end := context.WithCancelCause(ctx)
@@ -63,7 +62,7 @@ func applyEtcdVoter(ctx context.Context, t *task, v resource.EtcdVoter) (fact.Re
 	})
 }
 
-// endOnCrashLoop ends a context when the etcd on a host fails for good.
+// endOnCrashLoop calls end when etcd on the host fails permanently.
 func (t *task) endOnCrashLoop(ctx context.Context, end context.CancelCauseFunc, host string) {
 	if _, ok := t.executor.Fleet.Machines[host]; !ok {
 		return
@@ -90,8 +89,8 @@ func applyEtcdRemoval(ctx context.Context, t *task, r resource.EtcdRemoval) (fac
 	})
 }
 
-// applyEtcdData stops the unit, and moves the data aside. What was moved there
-// before goes first: killed between, the next run finds the data where it was.
+// applyEtcdData stops the unit and moves the data directory aside. The previous copy is deleted
+// first, so an interrupted run leaves the data in its original place.
 func applyEtcdData(ctx context.Context, t *task, d resource.EtcdData) (fact.Record, error) {
 	unit, from, to := shell.Quote(d.Unit), shell.Quote(d.Directory), shell.Quote(d.Aside())
 	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if systemctl cat -- %[1]s >/dev/null 2>&1; then

@@ -17,13 +17,13 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// packageManager is the one of a host's distribution. It does one thing at a time.
+// packageManager serializes the calls to a host's apt or dnf.
 type packageManager struct {
 	busy       sync.Mutex
-	repository string // where that of a bundle lies on the host, "" if it does not; under busy
+	repository string // path of the bundle's repository on the host, or ""; guarded by busy
 }
 
-// wantedPackage is a step's part of a call of the package manager.
+// wantedPackage is one step's share of a package manager call.
 type wantedPackage struct {
 	resource.Package
 	task *task
@@ -32,7 +32,8 @@ type wantedPackage struct {
 
 func (p *wantedPackage) names() []string { return p.Names(p.task.facts()) }
 
-// installation is one call, which takes seconds whatever it installs.
+// installation is one package manager call. A call takes seconds regardless of what it installs, so
+// steps share it.
 type installation []*wantedPackage
 
 func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record, error) {
@@ -41,7 +42,7 @@ func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record
 	return t.item.Change.Record, cmp.Or(err, wanted.err)
 }
 
-// install installs packages, and tells each that could not be why.
+// install installs the packages and sets err on each package that failed.
 func (m *packageManager) install(ctx context.Context, wanted []*wantedPackage) error {
 	m.busy.Lock()
 	defer m.busy.Unlock()
@@ -61,8 +62,8 @@ func (m *packageManager) install(ctx context.Context, wanted []*wantedPackage) e
 	return nil
 }
 
-// run installs the packages. While another program has a lock of the package manager, it
-// waits, and says for whom.
+// run installs the packages. While another program holds a package manager lock, run waits and
+// reports the holder.
 func (i installation) run(ctx context.Context) error {
 	t := i[0].task
 	var names, links []string
@@ -92,10 +93,10 @@ func (i installation) run(ctx context.Context) error {
 	}
 }
 
-// locksAsked is how often it is looked who has the package manager's locks.
+// locksAsked is the polling interval for the package manager's locks.
 const locksAsked = time.Second
 
-// awaitLocks returns when nobody has a lock of the package manager.
+// awaitLocks waits until no process holds a package manager lock.
 func (i installation) awaitLocks(ctx context.Context) error {
 	machine, label := i[0].task.machine, i[0].task.label()
 	holder := "another program that installs packages"
@@ -118,9 +119,9 @@ func (i installation) awaitLocks(ctx context.Context) error {
 	}
 }
 
-// heldBack are the services that a package would start as it is installed, and that are
-// started by a step of the plan when their configuration is there. With one that runs
-// already, its package does as it likes.
+// heldBack returns the services that must not start when their package is installed, because a
+// later step starts them once they are configured. A service that is already running is left to its
+// package.
 func (t *task) heldBack() []string {
 	var units []string
 	for _, item := range t.executor.delta.Items {
@@ -137,7 +138,7 @@ func (t *task) heldBack() []string {
 	return units
 }
 
-// busyError says that the package manager was in use for all of a step's time.
+// busyError reports that the package manager was locked until the step timed out.
 type busyError struct {
 	holder string
 	after  time.Duration
@@ -150,7 +151,7 @@ func (e *busyError) Error() string {
 
 func (e *busyError) Unwrap() error { return e.err }
 
-// Hint is advice for the user.
+// Hint tells the user what to do.
 func (e *busyError) Hint() string {
 	return "apply again when it has ended, or give it longer with -step-timeout; if it hangs, end it on the host"
 }

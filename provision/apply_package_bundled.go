@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// findRepositories looks in the source for the packages of each host that gets some.
+// findRepositories looks up the bundled package repository of each host that installs packages.
 func (e *Executor) findRepositories(ctx context.Context) error {
 	e.repositories = map[string]need{}
 	for _, item := range e.delta.Items {
@@ -32,8 +32,8 @@ func (e *Executor) findRepositories(ctx context.Context) error {
 	return nil
 }
 
-// fromBundle has a script of apt or dnf install from a bundle's repository and no other, if
-// there is one for the host. The host's own sources and lists stay as they are.
+// fromBundle wraps an apt or dnf script so that it installs only from the bundled repository, if
+// the host has one. The host's own sources and package lists are not changed.
 func (t *task) fromBundle(ctx context.Context, install string) (script string, err error) {
 	n, bundled := t.executor.repositories[t.item.Step.Host]
 	if !bundled {

@@ -12,9 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// applyReset brings back what the host noted before kinstall changed it. Each part of the
-// script can be run again, and the notes go last, so that the next run can finish what one
-// that died began.
+// applyReset restores the originals that were saved before kinstall changed the host. The script is
+// idempotent and deletes the originals last, so the next run can finish an interrupted reset.
 func applyReset(ctx context.Context, t *task, r resource.Reset) (fact.Record, error) {
 	originals, err := r.Originals(t.facts())
 	if err != nil {
@@ -31,13 +30,12 @@ func applyReset(ctx context.Context, t *task, r resource.Reset) (fact.Record, er
 	if err := t.machine.Write(ctx, fleet.Command(t.label(), fleet.ScriptHeader+script)); err != nil {
 		return fact.Record{}, err
 	}
-	t.machine.State.Load(fact.State{Version: fact.StateVersion}) // its file has gone
+	t.machine.State.Load(fact.State{Version: fact.StateVersion}) // the script deleted the state file
 	return fact.Record{}, nil
 }
 
-// resetScript calls a function of resetFunctions for each thing, in an order in which
-// nothing is missed by what still needs it. Packages stay if uninstall, the name of their
-// function, is "".
+// resetScript calls one of resetFunctions for each original, in an order that removes nothing that
+// is still needed. uninstall names the shell function that removes packages; "" keeps them.
 func resetScript(originals []fact.Original, uninstall string) string {
 	var b strings.Builder
 	b.WriteString(resetFunctions)
@@ -50,7 +48,7 @@ func resetScript(originals []fact.Original, uninstall string) string {
 	}
 	absent := fact.Original.Absent
 	present := func(o fact.Original) bool { return !o.Absent() }
-	each(fact.OriginalUnit, absent, "stop") // those of an installation that died early are in no state
+	each(fact.OriginalUnit, absent, "stop") // units of an interrupted installation are missing from the state
 	b.WriteString("rules\n")
 	each(fact.OriginalLink, absent, "unlink_interface")
 	if uninstall != "" {
@@ -69,7 +67,7 @@ func resetScript(originals []fact.Original, uninstall string) string {
 	each(fact.OriginalDirectory, func(o fact.Original) bool { return o.Absent() || o.WasEmpty() }, "clear")
 	each(fact.OriginalDirectory, present, "own")
 	parents := slices.Clone(originals)
-	slices.SortFunc(parents, func(a, b fact.Original) int { return strings.Compare(b.Name, a.Name) }) // the innermost first
+	slices.SortFunc(parents, func(a, b fact.Original) int { return strings.Compare(b.Name, a.Name) }) // deepest first
 	for _, o := range parents {
 		if o.Absent() && (o.Kind == fact.OriginalParent || o.Kind == fact.OriginalDirectory) {
 			fmt.Fprintf(&b, "rmdir -- %s 2>/dev/null || true\n", shell.Quote(o.Name))
@@ -86,10 +84,10 @@ func resetScript(originals []fact.Original, uninstall string) string {
 	return b.String()
 }
 
-// resetFunctions each take a thing's name and what its value was.
+// resetFunctions defines shell functions that take the name and the saved value of an original.
 //
-// Nothing is deleted below a directory while something is mounted there: volumes of pods
-// are not the host's.
+// They never clear a directory that contains a mount point, because pod volumes do not belong to
+// the host.
 const resetFunctions = `originals=/var/lib/kinstall/originals
 has() { command -v "$1" >/dev/null 2>&1; }
 stop() {

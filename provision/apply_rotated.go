@@ -13,28 +13,28 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// currentPair ends the name of the link to a kubelet's certificate and key; the
-// files that it leads to differ in what stands instead of "current".
+// currentPair is the suffix of the symlink to a kubelet's certificate and key. The names of its
+// targets have another word in place of "current".
 const currentPair = "current.pem"
 
-// firstPair is the file beside the link that kinstall writes; kubelets name theirs
-// by the time.
+// firstPair returns the symlink target that kinstall writes. Kubelets name their targets by
+// timestamp.
 func firstPair(link string) string { return strings.TrimSuffix(link, currentPair) + "first.pem" }
 
-// applyRotatedCertificate brings the first certificate, or another one when the
-// kubelet failed to renew its own.
+// applyRotatedCertificate provides a kubelet's first certificate, or a replacement if the kubelet
+// failed to renew it.
 func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCertificate) (fact.Record, error) {
 	link, file := c.Wanted.Path, firstPair(c.Wanted.Path)
 	write := fleet.FileWrite{Label: t.label(), Path: file, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true, Then: leadTo(link, file)}
 	change, restart := t.item.Change, ""
-	if len(change.Reasons) > 0 { // else it has never run, or takes its turn
+	if len(change.Reasons) > 0 { // otherwise the kubelet has never run, or its rolling update restarts it
 		restart = fmt.Sprintf("if systemctl is-active --quiet -- %[1]s; then systemctl restart -- %[1]s; fi\n", shell.Quote(c.Unit))
 	}
 	if change.Action == resource.Create && change.Evidence != "" {
 		return change.Record, t.machine.Write(ctx, fleet.Command(write.Label, fleet.ScriptHeader+takeOver(write, c.Takes, change.Evidence)))
 	}
 	switch {
-	case c.Requested && change.Action == resource.Deferred: // the kubelet asks when it runs, after its turn
+	case c.Requested && change.Action == resource.Deferred: // the kubelet requests it after its rolling update
 		return change.Record, nil
 	case c.Requested:
 		return change.Record, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(c.Wanted.Path)+"\n"+restart)
@@ -51,30 +51,30 @@ func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCer
 	return change.Record, t.machine.WriteFile(ctx, write)
 }
 
-// takeOver is a script that makes the pair of the certificate and key that the
-// node has already: the key does not leave the host.
+// takeOver returns a script that combines the node's existing certificate and key into one file.
+// The key never leaves the host.
 func takeOver(write fleet.FileWrite, taken resource.Pair, evidence string) string {
 	return fleet.GuardScript(taken.Path, evidence) + fmt.Sprintf("temporary %[1]s; tmp=$made\ncat -- %[2]s > \"$tmp\"\nsync -- \"$tmp\"; mv -fT -- \"$tmp\" %[3]s; relabel %[3]s\ntmp=\n",
 		shell.Quote(fleet.StagingDirectory(write.Path)), shell.Join(taken.Path, taken.KeyPath), shell.Quote(write.Path)) + write.Then
 }
 
-// leadTo sets a link anew, at once.
+// leadTo returns a script that atomically points link at file.
 func leadTo(link, file string) string {
 	return fmt.Sprintf("ln -sfn -- %[1]s %[2]s\nmv -fT -- %[2]s %[3]s\nrelabel %[3]s\nsync -- %[4]s\n",
 		shell.Quote(file), shell.Quote(link+".kinstall"), shell.Quote(link), shell.Quote(path.Dir(link)))
 }
 
-// removeRotatedCertificate removes the link and whatever it has led to: kubelets
-// keep what they had before.
+// removeRotatedCertificate removes the symlink and all its past targets, because kubelets never
+// delete old certificates.
 func removeRotatedCertificate(ctx context.Context, t *task, o resource.Orphan) error {
 	link := o.Was.Name()
 	return t.machine.Script(ctx, t.label(), fmt.Sprintf("rm -f -- %s %s[0-9]*.pem\n", shell.Join(link, firstPair(link)), shell.Quote(strings.TrimSuffix(link, currentPair))))
 }
 
-// joinTimeout is how long a kubelet that was started may take to get a certificate.
+// joinTimeout limits the wait for a started kubelet to get its certificate.
 const joinTimeout = 5 * time.Minute
 
-// applyJoined waits for the certificate and takes the token away.
+// applyJoined waits for the certificate and removes the bootstrap token from the host.
 func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, error) {
 	if t.item.Change.Action != resource.Update {
 		t.report("waiting for the kubelet to get its certificate")
@@ -85,14 +85,14 @@ func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, 
 	return fact.Record{}, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(j.File)+"\n")
 }
 
-// issuedBy is a certificate that an authority has issued by now: on a first
-// installation that is younger than the plan.
+// issuedBy returns c with the current CA certificate as its issuer. On a first installation, the CA
+// is created after the plan.
 func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertificate {
 	c.Wanted.Issuer = t.executor.Fleet.Authorities.Certificate(c.Wanted.Authority)
 	return c
 }
 
-// awaitCertificate waits until a kubelet has a certificate that is as it must be.
+// awaitCertificate waits for a kubelet's certificate and checks that it matches c.
 func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertificate) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, fmt.Errorf("the kubelet got no certificate within %s; its log says why: journalctl -u %s", joinTimeout, c.Unit))
 	defer cancel()

@@ -24,21 +24,20 @@ func removeRoute(ctx context.Context, t *task, o resource.Orphan) error {
 	return t.machine.Script(ctx, t.label(), deleteRoute(o.Was.Name()))
 }
 
-// deleteRoute deletes the route of kinstall's metric to a destination, if there
-// is one.
+// deleteRoute returns a script that deletes the route with kinstall's metric to a destination, if
+// it exists.
 func deleteRoute(destination string) string {
 	return fmt.Sprintf("if [ -n \"$(%[1]s route show exact %[2]s metric %[3]s)\" ]; then %[1]s route del %[2]s metric %[3]s; fi\n", ipFor(destination), shell.Quote(destination), routeMetric)
 }
 
-// applyStaticRoutes sets all routes at once, those that are right already
-// included, which changes nothing about them. Routes that are no longer wanted
-// go when the others are there.
+// applyStaticRoutes sets all routes in one batch; replacing a correct route has no effect. It
+// deletes obsolete routes afterwards.
 func applyStaticRoutes(ctx context.Context, t *task, r resource.StaticRoutes) (fact.Record, error) {
 	script := staticRoutesScript(t.item.Change.Removes)
 	return t.item.Change.Record, t.machine.Write(ctx, ssh.Command{Label: t.label(), Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
 }
 
-// staticRoutesScript sets the routes that are sent with it and deletes others.
+// staticRoutesScript sets the routes on its standard input and deletes the routes to removes.
 func staticRoutesScript(removes []string) string {
 	var b strings.Builder
 	b.WriteString(fleet.ScriptHeader + setRoutes)
@@ -54,8 +53,8 @@ func applyInterimRoutes(ctx context.Context, t *task, r resource.InterimRoutes) 
 
 const setRoutes = "sent | ip -batch -\n"
 
-// routeBatch is what `ip -batch` reads to set routes: a line each, which tells
-// the family by its addresses.
+// routeBatch returns the input for `ip -batch`, one route per line. The addresses determine the IP
+// family.
 func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 	var b bytes.Buffer
 	for _, route := range r.Routes() {
@@ -64,8 +63,8 @@ func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 	return b.Bytes()
 }
 
-// removeStaticRoutes removes what leads, by way of other hosts, to where the
-// record has it that kinstall's routes led.
+// removeStaticRoutes deletes kinstall's routes through other hosts to the ranges in the state
+// record.
 func removeStaticRoutes(ctx context.Context, t *task, o resource.Orphan) error {
 	return t.machine.Script(ctx, t.label(), removeRoutesScript(o.Record.Ranges))
 }
@@ -83,10 +82,10 @@ func removeDynamicRoutes(ctx context.Context, t *task, o resource.Orphan) error 
 	return t.machine.Script(ctx, t.label(), removeDynamicScript(o.Was.Name()))
 }
 
-// removeDynamicScript deletes the routes to a network's hosts. Its tunnel is deleted at the
-// same time, and takes them along.
+// removeDynamicScript deletes the routes to a network's hosts. It tolerates routes that disappear
+// because the network's tunnel is deleted concurrently.
 func removeDynamicScript(network string) string {
-	// In IPv4, those with a metric are another network's; in IPv6 all have one. A
+	// In IPv4, routes with a metric belong to another network. In IPv6, every route has a metric. A
 	// bridge's own route has no next hop.
 	others := "*' metric '*"
 	if prefix, err := netip.ParsePrefix(network); err == nil && prefix.Addr().Is6() {
@@ -103,8 +102,8 @@ done
 
 var routeMetric = strconv.Itoa(resource.RouteMetric)
 
-// ipFor begins a command about a destination. The family is said outright:
-// "ip route show" takes IPv4 for granted.
+// ipFor returns the ip command for a destination's IP family. The family must be explicit, because
+// "ip route show" assumes IPv4.
 func ipFor(destination string) string {
 	if prefix, err := netip.ParsePrefix(destination); err == nil && prefix.Addr().Is6() {
 		return "ip -6"

@@ -11,12 +11,12 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// servingTimeout is how long a kubelet that runs may take to ask for the
-// certificate that it serves with and get it. It asks again later and later.
+// servingTimeout limits the wait for a running kubelet to request and receive its serving
+// certificate. The kubelet retries with increasing delays.
 const servingTimeout = 5 * time.Minute
 
-// applyServingCertificate decides on requests of the node until it has its
-// certificate. Those of others are left to their own steps.
+// applyServingCertificate reviews the node's kubelet serving CSRs until the node has its
+// certificate. CSRs of other nodes are left to their own steps.
 func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCertificate) (fact.Record, error) {
 	api, err := t.executor.kubernetes(ctx)
 	if err != nil {
@@ -56,7 +56,7 @@ func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCer
 		if change, err := s.Diff(facts); err != nil || change.Action == resource.NoOp {
 			return fact.Record{}, err
 		}
-		select { // the kubelet is to replace it
+		select { // wait for the kubelet to replace the certificate
 		case <-ctx.Done():
 		case <-time.After(time.Second):
 		}

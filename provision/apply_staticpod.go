@@ -11,29 +11,27 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// A kubelet starts a static pod's successor once the pod before it is gone. It
-// looks when the new manifest appears, when the old pod still ends, and then
-// again 10 to 15 s later (backOffPeriod and its jitter, in the kubelet's
-// pod_workers.go); no setting changes that. The API server would be away all that
-// time for a stop and a start that take 2 and 4 s.
+// A kubelet starts a static pod's replacement only after the old pod is gone. It checks when the
+// new manifest appears, while the old pod is still terminating, and again 10 to 15 s later
+// (backOffPeriod plus jitter in the kubelet's pod_workers.go; not configurable). The API server
+// would be down all that time, although it stops in 2 s and starts in 4 s.
 //
-// A manifest that goes and comes is looked at once more. So the script that
-// replaces one waits until the old pod's cgroup, the last of it, is gone, and
-// then takes the new manifest out of the directory and puts it back.
+// Removing a manifest and adding it again triggers another check. The script therefore waits until
+// the old pod's cgroup, which is removed last, is gone. It then moves the new manifest out of the
+// directory and back.
 //
-// If any of this fails (another layout of cgroups, a pod that takes longer than
-// oldPodTimeout), the kubelet's own second look remains.
+// If this fails (an unknown cgroup layout, or a pod that outlasts oldPodTimeout), the kubelet's own
+// second check still starts the pod.
 
-// oldPodTimeout bounds the wait for the old pod, in seconds: its grace period is
-// 30 s.
+// oldPodTimeout limits the wait for the old pod, in seconds. The pod's grace period is 30 s.
 const oldPodTimeout = 40
 
-// oldPod and renewPod go before and after what replaces the manifest of a static
-// pod whose program is called as the pod is. system is the root directory.
+// oldPod returns a script that finds the cgroup of a running static pod. It runs before the
+// manifest is replaced, and renewPod runs after. The process must have the same name as the pod.
+// system is the root directory.
 //
-// The program is looked for among those of the pods of this host's own kubelet,
-// which keeps their logs in directories named for them: a machine may carry
-// others that have kubelets of their own.
+// Only pods with a log directory of this host's kubelet are considered, because a machine may
+// contain other hosts with their own kubelets.
 func oldPod(p resource.StaticPod, system string) string {
 	return fmt.Sprintf(`# The cgroup of the pod that runs now: the parent of its container's.
 pod=
@@ -54,8 +52,8 @@ done
 }
 
 func renewPod(p resource.StaticPod) string {
-	// Called as temporary (see fleet.ScriptHeader) calls its files, so that the next run
-	// removes it if the host loses its power between the two renames.
+	// Use the naming scheme of temporary (see fleet.ScriptHeader), so that the next run removes the
+	// file if the host loses power between the two renames.
 	aside := shell.Quote(fleet.StagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
 	return fmt.Sprintf(`if [ -n "$pod" ]; then
 	place
@@ -71,13 +69,13 @@ fi
 `, oldPodTimeout*10, shell.Quote(p.Path), aside)
 }
 
-// killOldPod ends the processes of the pod that oldPod has found. An API server without etcd
-// does not exit on SIGTERM, and would keep its port.
+// killOldPod kills the processes of the pod that oldPod found. An API server without etcd does not
+// exit on SIGTERM, and would keep its port.
 const killOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
 `
 
-// restartPod ends a process of a static pod whose manifest stays as it is: the kubelet starts
-// another. If it has ended by itself since it was looked at, there is another already.
+// restartPod stops a static pod's process without changing the manifest, and the kubelet starts a
+// new one. It does nothing if the process has exited since it was observed.
 func restartPod(p resource.StaticPod, pid string) string {
 	return fmt.Sprintf(`case " $(pidof %[1]s || true) " in
 *' %[2]s '*)

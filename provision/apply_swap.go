@@ -16,7 +16,7 @@ func applySwapOff(ctx context.Context, t *task, _ resource.SwapOff) (fact.Record
 		script = fmt.Sprintf("systemctl disable --now --quiet -- %s\n", shell.Join(services...)) + script
 	}
 	if len(t.facts().Host.SwapUnits) > 0 {
-		script = "systemctl daemon-reload\n" + script // resource.SwapDropIn holds from then on
+		script = "systemctl daemon-reload\n" + script // activates resource.SwapDropIn
 	}
 	if err := t.machine.Script(ctx, t.label(), script); err != nil {
 		return fact.Record{}, err

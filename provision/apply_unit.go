@@ -20,16 +20,16 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		return fact.Record{}, err
 	}
 	digests = u.Recorded(digests)
-	verb := "restart" // starts what does not run, and reads changed units either way
+	verb := "restart" // also starts a stopped unit; both cases pick up changed unit files
 	switch t.item.Change.Action {
 	case resource.Reload:
 		verb = "reload-or-restart"
-	case resource.Update: // runs as it should; only not enabled
+	case resource.Update: // the unit is running and only needs to be enabled
 		verb = ""
 	}
 	read := readUnits
-	// One that came with a package was read before its drop-ins were written, and some
-	// versions of systemd don't notice (https://github.com/systemd/systemd/issues/31752).
+	// systemd loads a packaged unit before its drop-ins are written, and some versions don't notice
+	// them (https://github.com/systemd/systemd/issues/31752).
 	packaged := slices.ContainsFunc(u.Inputs, func(i resource.Input) bool { _, is := i.(resource.Package); return is })
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
 		read = readNewUnit(u.Name)
@@ -54,8 +54,8 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 	return record, t.startAndRecord(ctx, allowScript(u.Allowed)+script, record)
 }
 
-// allowScript has SELinux let a program do what is expected of it. Each change of the
-// policy takes seconds: what is allowed already is left alone.
+// allowScript sets the SELinux booleans and port labels that a service needs. It skips those
+// already set, because each policy change takes seconds.
 func allowScript(a resource.Allowed) string {
 	if len(a.Booleans)+len(a.Ports) == 0 {
 		return ""
@@ -75,18 +75,17 @@ func allowScript(a resource.Allowed) string {
 	return b.String()
 }
 
-// readUnits makes systemd read the files of all units anew. What it says of its own
-// knowledge (NeedDaemonReload) is no reason not to: a file that was put back with its
-// time of before does not count as changed.
+// readUnits reloads all systemd unit files. NeedDaemonReload is not reliable enough to skip this:
+// it misses a file that was restored with its old modification time.
 const readUnits = "systemctl daemon-reload || exit\n"
 
-// readNewUnit does it for a unit that there was not when the host was observed. What
-// systemd knows of that one is what its files say, and reading those of all units
-// with a dozen generators would be as much work as the rest of its start.
+// readNewUnit is readUnits for a unit that did not exist when the host was observed. It skips
+// daemon-reload if systemd has already loaded the unit's current files, because a reload with a
+// dozen generators costs as much as starting the unit.
 func readNewUnit(unit string) string {
 	started := ""
 	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
-		// A timer is refused while systemd remembers that there was no such service.
+		// systemd refuses to start a timer while it has the timer's service cached as not found.
 		started = fmt.Sprintf("[ \"$(systemctl show --property=LoadState --value -- %s)\" = loaded ] || %s", shell.Quote(name+".service"), readUnits)
 	}
 	return started + fmt.Sprintf(`known=0
@@ -96,9 +95,9 @@ done
 [ "$known" = 3 ] || %s`, shell.Quote(unit), readUnits)
 }
 
-// restartScript enables a unit, makes systemd read its files by a script, and does
-// the verb to it: restart, reload-or-restart, or nothing if that is empty. It says
-// itself when it ends: as a condition, a shell would go on after a failure.
+// restartScript enables a unit, runs the script read to reload unit files, and runs verb on the
+// unit: "restart", "reload-or-restart", or "" for nothing. It exits explicitly on errors, because
+// set -e has no effect when the script is used as a condition.
 func restartScript(unit, verb string, noBlock bool, read string) string {
 	name, block := shell.Quote(unit), ""
 	if noBlock {
@@ -107,25 +106,25 @@ func restartScript(unit, verb string, noBlock bool, read string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "systemctl enable --no-reload --quiet -- %s || exit\n%s", name, read)
 	if verb != "" {
-		if read == readUnits { // there may have been one that failed often, and may be started again
+		if read == readUnits { // an existing unit may have hit its start limit
 			fmt.Fprintf(&b, "systemctl reset-failed -- %s 2>/dev/null || true\n", name)
 		}
 		fmt.Fprintf(&b, "if ! systemctl %s %s -- %s; then\n", block, verb, name)
-		// What systemd knows of the failure, for a person who can't log in now.
+		// Include systemd's diagnosis, since the user may be unable to log in.
 		fmt.Fprintf(&b, "\tsystemctl --no-pager --lines=0 status -- %s >&2 || true\n", name)
 		fmt.Fprintf(&b, "\tjournalctl --no-pager --lines=20 --output=cat --unit=%s >&2 || true\n\texit 1\nfi\n", name)
 	}
 	return b.String()
 }
 
-// idleScript sees to it that a unit does not run.
+// idleScript stops and disables a unit.
 func idleScript(unit string) string {
 	return fmt.Sprintf("systemctl disable --now --quiet -- %s || exit\n", shell.Quote(unit))
 }
 
-// replaceScript starts a unit beside one that listens at the same port, which
-// listens no longer from then on. Where the other one doesn't let anybody listen
-// beside it, it has to go first; it comes back if the unit does not start even then.
+// replaceScript starts a unit next to an old unit that listens on the same port, then signals the
+// old unit to stop listening. If the old unit does not share the port, it is signaled first. If the
+// new unit still fails to start, the old unit is restarted.
 func replaceScript(start, unit string, old resource.Replaced) string {
 	return fmt.Sprintf(`start() {
 %[1]s}
@@ -145,10 +144,9 @@ fi
 `, start, shell.Quote(old.Unit), shell.Quote(old.Quit), shell.Quote(unit))
 }
 
-// What a restart of Docker with its containers does around the restart itself.
-// Which containers were stopped stands in a file, so that they are started
-// also when the restart fails and another one follows. Those that remove
-// themselves when they end can't be started again.
+// These scripts stop and start Docker's containers around a restart of Docker. The stopped
+// containers are listed in a file, so that a later restart can start them if this one fails.
+// Containers that remove themselves on exit can't be started again.
 const (
 	stopContainers = `for container in $(docker ps --quiet --no-trunc); do running="$container ${running-}"; done # oldest first
 if [ -n "${running-}" ]; then
@@ -165,7 +163,7 @@ fi
 	rm -f /run/kinstall-stopped-containers
 fi
 `
-	// bridgeCheck holds the daemon to what it was told.
+	// bridgeCheck verifies that Docker's bridge has the configured address.
 	bridgeCheck = `case "$(ip -o -4 addr show dev %[1]s) " in
 *" "%[2]s" "*) ;;
 *) echo "%[1]s has not got the address "%[2]s >&2; exit 1 ;;
@@ -175,14 +173,15 @@ esac
 
 func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 	name := shell.Quote(o.Was.Name())
-	// How it ended matters no more: a failure would be listed for ever.
+	// reset-failed keeps systemd from listing the removed unit as failed forever.
 	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"if [ \"$(systemctl show -p LoadState --value -- %[1]s)\" != not-found ]; then systemctl disable --now --quiet -- %[1]s; systemctl reset-failed -- %[1]s 2>/dev/null || true; fi\n", name))
 }
 
-// readDropIn has systemd read a drop-in that no unit is restarted for, if the unit runs:
-// it would be said to be out of date until somebody did. For other files it is "".
-// systemd has a link for each unit that runs, which takes no process to find out.
+// readDropIn returns a script that reloads systemd after writing a drop-in that restarts no unit.
+// Without the reload, systemd would report a running unit as out of date. The script tests
+// systemd's invocation symlink to see whether the unit runs, which saves a process. For other
+// files, readDropIn returns "".
 func readDropIn(file string) string {
 	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn}, path.Base(file)) {
 		return ""
@@ -191,9 +190,9 @@ func readDropIn(file string) string {
 	return fmt.Sprintf("if [ -L /run/systemd/units/invocation:%s ]; then place; systemctl daemon-reload; fi\n", unit)
 }
 
-// startAndRecord runs a script that starts a program, and has the same script record that in
-// the host's state. It does not in a member's turn, which is recorded when the member was seen
-// to work, nor where the host may undo the step.
+// startAndRecord runs a script that starts a service, and updates the host's state in the same
+// script. It does not update the state in a rolling update, which is recorded after the health
+// check, or for a step that the host may roll back.
 func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
 	if t.batch == nil || t.item.RevertsItself() {
 		return t.machine.Script(ctx, t.label(), script)

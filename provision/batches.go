@@ -4,27 +4,27 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// batchKind says which steps of a host are carried out together: by one script, one upload,
-// one call of the package manager.
+// batchKind groups the steps of a host that share one script, upload or package manager call.
 type batchKind int
 
-// A host's next batch is of the first of these kinds that has steps ready, and begins when the
-// one before has ended. Binaries take long: only programs and images wait for them.
+// Batch kinds in priority order. When a batch ends, the host starts the first kind that has ready
+// steps. Binaries are slow to transfer, so only programs and images wait for them.
 const (
-	unbatched batchKind = iota // a step by itself, at any time
+	unbatched batchKind = iota // runs alone, at any time
 	batchDirectories
 	batchBinaries
 	batchPackages
-	batchRevertible // the host is reached over a new connection once for all of them
+	batchRevertible // one new connection confirms all of these steps
 	batchFiles
 	batchPrograms // units, and new static pods
 	batchImages
 )
 
-// uploadsPerBatch bounds how many large files lie on a host unused, see checkRoom.
+// uploadsPerBatch limits how many large files wait unused on a host. See checkRoom.
 const uploadsPerBatch = 8
 
-// beside reports whether a batch of this kind may begin while one of the other runs on its host.
+// beside reports whether a batch of kind k may start while a batch of kind other runs on the same
+// host.
 func (k batchKind) beside(other batchKind) bool {
 	if k == batchBinaries {
 		return other > batchBinaries && other < batchPrograms
@@ -32,7 +32,8 @@ func (k batchKind) beside(other batchKind) bool {
 	return other == batchBinaries && k < batchPrograms
 }
 
-// batchKindOf is the kind of a node's batch. Turns have none: their rollout orders them.
+// batchKindOf returns a node's batch kind. Rolling updates are unbatched, because package rollout
+// orders them.
 func batchKindOf(n *graphNode) batchKind {
 	item := n.item()
 	switch {
@@ -43,7 +44,7 @@ func batchKindOf(n *graphNode) batchKind {
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Directory:
-		if r.Unit == "" || item.Change.Action == resource.Create { // else its program is stopped, and all its files get an owner
+		if r.Unit == "" || item.Change.Action == resource.Create { // otherwise the step stops a service and changes owners recursively
 			return batchDirectories
 		}
 	case resource.Module:
@@ -55,13 +56,13 @@ func batchKindOf(n *graphNode) batchKind {
 	case resource.File, resource.AuthorityFile, resource.Certificate, resource.Block:
 		return batchFiles
 	case resource.RotatedCertificate:
-		if r.Join == nil && len(item.Change.Reasons) == 0 { // else it waits for a token, or restarts its kubelet
+		if r.Join == nil && len(item.Change.Reasons) == 0 { // otherwise the step waits for a token or restarts the kubelet
 			return batchFiles
 		}
 	case resource.Unit:
 		return batchPrograms
 	case resource.StaticPod:
-		if item.Change.Action == resource.Create { // else the pod before is waited for
+		if item.Change.Action == resource.Create { // otherwise the step waits for the old pod
 			return batchPrograms
 		}
 	case resource.Image:
@@ -70,8 +71,8 @@ func batchKindOf(n *graphNode) batchKind {
 	return unbatched
 }
 
-// repeatable reports whether the script of a node in a batch is quick, prints nothing that is
-// read, and may be run twice.
+// repeatable reports whether a batched node's script is quick, is safe to run twice, and has no
+// output that the caller reads.
 func repeatable(n *graphNode) bool {
 	switch n.item().Step.Resource.(type) {
 	case resource.Sysctl, resource.FirewallRule, resource.Route, resource.StaticRoutes:

@@ -13,8 +13,7 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// tryEndpoint asks the API through the cluster's endpoint, or through the load
-// balancer of a host.
+// tryEndpoint probes the API through the cluster endpoint, or through the load balancer on c.Host.
 func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error {
 	endpoint, err := e.instance(e.endpoint())
 	if err != nil {
@@ -44,8 +43,8 @@ func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error 
 	return errors.Join(failed...)
 }
 
-// endpoint is the cluster's endpoint, dialled as any client would from a host
-// that is not the load balancer's own, as far as one can be reached.
+// endpoint returns the cluster endpoint, dialed from a reachable host. It prefers a control-plane
+// node that runs no load balancer, to take the same path as other clients.
 func (e clusterChecks) endpoint() cluster.Server {
 	inv := e.Fleet.Inventory
 	hosts := slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return e.delta.Unreachable[h.Name] != nil })
@@ -65,7 +64,7 @@ func (e clusterChecks) endpoint() cluster.Server {
 	}
 }
 
-// throughBalancer has the endpoint dialled at one of its balancers.
+// throughBalancer returns the endpoint, dialed at the load balancer on one host.
 func (e clusterChecks) throughBalancer(endpoint cluster.Instance, host string, port int) (cluster.Instance, error) {
 	inv := e.Fleet.Inventory
 	h, ok := inv.Host(host)

@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// tryEtcd asks the members for their health.
+// tryEtcd checks the health of the etcd members.
 func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 	health, err := e.etcdHealth(ctx)
 	switch {
@@ -23,7 +23,7 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 			return etcdUnwell(health)
 		}
 	case c.Host == "" && !health.Healthy():
-		if health.OnlyFull() { // the plan saw to it that the quota is raised
+		if health.OnlyFull() { // the plan has already raised the quota
 			return errors.Join(etcdUnwell(health), e.disarmFull(ctx))
 		}
 		return etcdUnwell(health)
@@ -33,7 +33,7 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 	return nil
 }
 
-// disarmFull ends etcd's alarm of a full database, through the first member.
+// disarmFull disarms etcd's NOSPACE alarm through the first member.
 func (e clusterChecks) disarmFull(ctx context.Context) error {
 	config, err := e.Fleet.ClientTLS(plan.AuthorityEtcd)
 	if err != nil {
@@ -42,7 +42,7 @@ func (e clusterChecks) disarmFull(ctx context.Context) error {
 	return cluster.DisarmFull(ctx, e.Fleet.EtcdMember(e.etcdSeats()[0]), config)
 }
 
-// etcdHealth asks all members that can be reached; one that can't counts as ill.
+// etcdHealth queries all members. An unreachable member counts as unhealthy.
 func (e clusterChecks) etcdHealth(ctx context.Context) (cluster.Health, error) {
 	config, err := e.Fleet.ClientTLS(plan.AuthorityEtcd)
 	if err != nil {
@@ -61,10 +61,9 @@ func etcdUnwell(health cluster.Health) error {
 	return fmt.Errorf("%s: %s", health, strings.Join(health.Problems(), "; "))
 }
 
-// canDoWithout reports whether a member may be taken down: all others are
-// healthy under one leader. It may be ill itself; to change it may be what
-// heals it. The only member there is can always be taken down, since nothing
-// is gained by leaving it.
+// canDoWithout reports whether a member may be stopped: all others are healthy and agree on a
+// leader. The member itself may be unhealthy, since the change may fix it. The member of a
+// single-member cluster may always be stopped.
 func canDoWithout(health cluster.Health, host string) bool {
 	others := 0
 	for _, m := range health.Members {
@@ -78,8 +77,8 @@ func canDoWithout(health cluster.Health, host string) bool {
 	return others == 0 || health.Leader != "" && !health.Damaged()
 }
 
-// serves reports whether all members but those on the given hosts are healthy
-// under one leader, and are a quorum.
+// serves reports whether all members except those in without are healthy, agree on a leader and
+// form a quorum.
 func serves(health cluster.Health, without []string) bool {
 	healthy := 0
 	for _, m := range health.Members {
@@ -93,8 +92,8 @@ func serves(health cluster.Health, without []string) bool {
 	return 2*healthy > len(health.Members) && health.Leader != "" && !health.Damaged()
 }
 
-// worksAgain reports whether a member is healthy under a leader, however the
-// others are: they may be waiting for their turn, or for somebody.
+// worksAgain reports whether a member is healthy and has a leader. It ignores the other members,
+// which may still need their own update or a manual repair.
 func worksAgain(health cluster.Health, host string) bool {
 	return slices.ContainsFunc(health.Members, func(m cluster.MemberHealth) bool { return m.Name == host && m.Problem == "" })
 }

@@ -18,29 +18,28 @@ import (
 )
 
 const (
-	// externalTimeout bounds how long is waited for a load balancer of the user's to
-	// have found all API servers: most look every few seconds.
+	// externalTimeout limits the wait for an external load balancer to discover all API servers.
+	// Most run their health checks every few seconds.
 	externalTimeout = 2 * time.Minute
-	// externalTries is how many connections are made for each API server before one
-	// that none of them reached counts as left out. Of three that are chosen at
-	// random, a particular one is missed by 24 connections once in 17,000.
+	// externalTries is the number of connections per API server before an unreached server counts
+	// as missing. With three randomly chosen servers, 24 connections miss a given server once in
+	// 17,000 times.
 	externalTries = 8
-	// externalAsk bounds one of these connections: what is sent to a server behind a
-	// firewall is never answered, and has to leave time for the others.
+	// externalAsk limits one connection. A server behind a firewall never answers, and must not use
+	// up the time for the others.
 	externalAsk = 3 * time.Second
 )
 
-// UnreachedError says which API servers a load balancer of the user's leads
-// nobody to.
+// UnreachedError lists the API servers to which an external load balancer sent no connection.
 type UnreachedError struct {
 	Endpoint    string
 	Masters     []string
 	Connections int
-	From        int   // hosts
-	Failed      int   // of the connections
-	Last        error // of those that failed
+	From        int   // number of hosts that connected
+	Failed      int   // number of failed connections
+	Last        error // error of the last failed connection
 
-	reached []string // masters, by attempts of before
+	reached []string // control-plane nodes reached so far, across attempts
 }
 
 func (e *UnreachedError) Error() string {
@@ -53,23 +52,22 @@ func (e *UnreachedError) Error() string {
 
 func (e *UnreachedError) Unwrap() error { return e.Last }
 
-// Hint is the advice that goes with the error.
+// Hint tells the user what to do.
 func (e *UnreachedError) Hint() string {
 	return "look in the load balancer whether it has these servers, at port 6443, and takes them for healthy; if it sends each client to one server by design, remove the block load_balancer \"external\": without it, kinstall asks only whether the endpoint answers"
 }
 
-// external reports whether the endpoint is a load balancer of the user's that is
-// to be looked at.
+// external reports whether the inventory declares an external load balancer.
 func external(inv *inventory.Inventory) bool {
 	return inv.LoadBalancer != nil && inv.LoadBalancer.Kind == inventory.BalancerExternal
 }
 
-// tryExternal asks the endpoint again and again, from one host after the other,
-// until each API server has answered: every one has a certificate of its own. Where
-// no master can be reached, that somebody answers has to do.
+// tryExternal probes the endpoint from each host in rotation until every API server has answered.
+// It identifies a server by its certificate. If no control-plane node is reachable over SSH, any
+// answer is enough.
 func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instance) error {
 	inv := e.Fleet.Inventory
-	waiting := map[string]string{} // master by the digest of its certificate
+	waiting := map[string]string{} // control-plane node by certificate digest
 	var from []string
 	if e.reached == nil {
 		e.reached = &UnreachedError{}
@@ -105,9 +103,8 @@ func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instanc
 	})
 }
 
-// reachAll asks from one host after the other until each of those that are waited
-// for has answered, by the digest of its certificate. What it found counts for the
-// next attempt, too: one whose time is over goes on where it was.
+// reachAll calls ask from each host in rotation until it has seen every certificate digest in
+// waiting. It keeps its progress in e, so the next attempt resumes after a timeout.
 func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting map[string]string, from []string, ask func(ctx context.Context, host string) (digest string, err error)) error {
 	e.Endpoint, e.From = endpoint, len(from)
 	for tries := e.Connections + externalTries*len(waiting); e.Connections < tries && len(waiting) > 0; {
@@ -122,7 +119,7 @@ func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting 
 			e.reached = append(e.reached, master)
 			delete(waiting, answered)
 		}
-		if ctx.Err() != nil { // the time is up: who has not answered by now is missing
+		if ctx.Err() != nil { // timed out: report the remaining servers as missing
 			break
 		}
 	}
@@ -134,8 +131,8 @@ func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting 
 	return &missing
 }
 
-// servedDigest is that of the certificate which an API server serves: the one
-// that was written to its host last, or else what it shows when it is asked itself.
+// servedDigest returns the digest of an API server's serving certificate. It uses the certificate
+// last written to the host, or else queries the server directly.
 func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, error) {
 	if known := e.latest(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]; known != "" {
 		return known, nil
@@ -152,9 +149,9 @@ func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, e
 	return digest, err
 }
 
-// digestOf is the digest of the file on a host that an API server serves: its
-// certificate with the chain that its authority had when it was written. A master
-// whose turn is yet to come serves the one of before.
+// digestOf returns the digest of the host file that holds a served certificate chain. The file
+// contains the CA chain from the time it was written. A node that is not updated yet serves its old
+// chain.
 func digestOf(served []*x509.Certificate) string {
 	var file []byte
 	for _, certificate := range served {

@@ -17,40 +17,37 @@ import (
 )
 
 const (
-	// reachableTimeout bounds how long the pods of a host are waited for: routing
-	// programs learn of each other within some seconds.
+	// reachableTimeout limits the wait for a host's pods to become reachable. Routing daemons
+	// discover each other within seconds.
 	reachableTimeout = time.Minute
 	reachableAgain   = 500 * time.Millisecond
-	// headers of IPv4 and ICMP, which an echo request of the size of an MTU has
-	// beside its payload.
+	// pingHeaders is the size of the IPv4 and ICMP headers in an echo request.
 	pingHeaders = 28
 )
 
-// reach is what comes through from the pods of one host to those of another.
+// reach is the level of connectivity between the pods of two hosts.
 type reach int
 
 const (
 	reachNothing reach = iota
-	reachSmall         // small packets
-	reachFull          // packets of the size that pods are to send
+	reachSmall         // only small packets
+	reachFull          // packets as large as the pod MTU
 )
 
-// reachWords are the script's words for them.
+// reachWords maps the ping script's output to reach values.
 var reachWords = map[string]reach{"nothing": reachNothing, "small": reachSmall, "full": reachFull}
 
-// podPaths is what came through between hosts before the network was changed,
-// from either end: what a change must not break. Hosts that had nothing to say
-// to each other are not in it.
+// podPaths records the pod connectivity between hosts before a network change, in both directions.
+// The change must preserve it. Pairs without connectivity are omitted.
 //
-// What stands for the pods of a host is the bridge they are on: it is there as
-// soon as there is one, has an address of their subnet, and answers the same
-// way.
+// A host's bridge represents its pods: the bridge exists once the host has a pod, has an address in
+// the pod subnet, and is reached by the same route.
 type podPaths struct {
 	mu     sync.Mutex
 	before map[string]map[string]reach
 }
 
-// of returns what came through between a host and others.
+// of returns the recorded connectivity between a host and its peers.
 func (p *podPaths) of(host string) map[string]reach {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,10 +66,9 @@ func (p *podPaths) put(a, b string, found reach) {
 	}
 }
 
-// waitReachable waits until the pods of a host and those of the others reach
-// each other as they did before the change; without the previous network, also
-// with packets as large as pods are to send. Without a host it finds out how it
-// is.
+// waitReachable waits until the pods of g.Host reach their peers as well as before the change. Once
+// the previous network is removed, packets as large as the pod MTU must pass too. If g.Host is
+// empty, it records the current connectivity.
 func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, report func(string)) error {
 	if g.Host == "" {
 		return e.survey(ctx, report)
@@ -113,12 +109,11 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 	return err
 }
 
-// timeLimit is how long hosts are waited for that don't reach each other.
+// timeLimit returns how long to wait for connectivity between hosts.
 func (e clusterChecks) timeLimit() time.Duration { return cmp.Or(e.patience, reachableTimeout) }
 
-// untilNone asks again and again which hosts are missing, until none is. When
-// the time is over, it returns those of the last answer; there is one at least,
-// or an error.
+// untilNone calls ask until no host is missing. On timeout, it returns the missing hosts from the
+// last answer, an error, or both.
 func (e clusterChecks) untilNone(ctx context.Context, ask func() ([]string, error), report func(string)) (missing []string, err error) {
 	over := time.After(e.timeLimit())
 	for {
@@ -140,8 +135,8 @@ func (e clusterChecks) untilNone(ctx context.Context, ask func() ([]string, erro
 	}
 }
 
-// rows are the address plan's lines of the hosts that are being changed and
-// have a part of the pod network.
+// rows returns the address plan's rows for the reachable hosts that are being changed and have a
+// pod subnet.
 func (e clusterChecks) rows() []plan.AddressRow {
 	changing := e.delta.Plan.Hosts()
 	return slices.DeleteFunc(slices.Clone(e.delta.Plan.Addresses), func(row plan.AddressRow) bool {
@@ -149,7 +144,7 @@ func (e clusterChecks) rows() []plan.AddressRow {
 	})
 }
 
-// survey fills in podPaths, asking once for each pair of hosts.
+// survey fills in podPaths, with one probe for each pair of hosts.
 func (e clusterChecks) survey(ctx context.Context, report func(string)) error {
 	var hosts []string
 	for _, row := range e.rows() {
@@ -174,7 +169,7 @@ func (e clusterChecks) survey(ctx context.Context, report func(string)) error {
 	return err
 }
 
-// reaches asks the bridges of other hosts for an answer, from the bridge of one.
+// reaches pings the bridges of peers from the bridge of host.
 func (e clusterChecks) reaches(ctx context.Context, host string, peers []string) (map[string]reach, error) {
 	if len(peers) == 0 {
 		return nil, nil
@@ -217,8 +212,8 @@ func (e clusterChecks) reaches(ctx context.Context, host string, peers []string)
 	return found, nil
 }
 
-// waitLearnt waits until the network's own program has set a route to each
-// other host's subnet, on every host.
+// waitLearnt waits until the network's routing daemon on every host has set a route to each other
+// host's subnet.
 func (e clusterChecks) waitLearnt(ctx context.Context, report func(string)) error {
 	metric, learnt := plan.LearntRouteMetric(e.delta.Plan.Inventory)
 	if !learnt {
@@ -247,7 +242,7 @@ func (e clusterChecks) waitLearnt(ctx context.Context, report func(string)) erro
 	return group.Wait()
 }
 
-// notLearnt are the hosts to whose subnet a host has no route of that metric.
+// notLearnt returns the hosts to whose pod subnet of.Host has no route with the given metric.
 func (e clusterChecks) notLearnt(ctx context.Context, of plan.AddressRow, rows []plan.AddressRow, metric int) ([]string, error) {
 	m, err := e.Fleet.Connect(ctx, of.Host)
 	if err != nil {

@@ -13,15 +13,13 @@ import (
 )
 
 const (
-	// reloadTimeout bounds how long a program that goes on running is given to
-	// take up what it was told to: it has nothing to start.
+	// reloadTimeout limits the wait for a reload. It is short because no process has to start.
 	reloadTimeout = 30 * time.Second
-	// beforeTimeout bounds how long is waited for others to be well. What is
-	// not well by then needs somebody's attention first.
+	// beforeTimeout limits the wait for the other members to be healthy. A member that is still
+	// unhealthy then needs manual repair.
 	beforeTimeout = time.Minute
-	// settling is how long a process must have run before it counts as working:
-	// programs that refuse their configuration end within two seconds, and systemd
-	// starts them again after as many.
+	// settling is how long a process must run before it counts as healthy. A daemon that rejects
+	// its configuration exits within two seconds, and systemd restarts it two seconds later.
 	settling = 3 * time.Second
 )
 
@@ -104,7 +102,7 @@ func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before process
 			}
 		}
 		for _, s := range statuses {
-			if s.age < settling || s.trouble != "" { // it crashed a moment ago
+			if s.age < settling || s.trouble != "" { // it may have just crashed
 				return errSettling
 			}
 		}

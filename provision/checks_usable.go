@@ -18,14 +18,13 @@ import (
 )
 
 const (
-	// unusableTimeout is how long something is waited for of which the cause is known,
-	// and does not change.
+	// unusableTimeout limits the wait for a problem whose cause is known and does not change.
 	unusableTimeout = time.Minute
-	// usableInterval lies between two looks at all pods and nodes.
+	// usableInterval is the polling interval for pods and nodes.
 	usableInterval = time.Second
 )
 
-// UnusableError says what keeps pods from being used.
+// UnusableError lists the problems that make pods unusable.
 type UnusableError struct{ All []plan.Unusable }
 
 func (e *UnusableError) Error() string {
@@ -40,7 +39,7 @@ func (e *UnusableError) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-// Hint is that of the first that has one.
+// Hint returns the first hint among the problems.
 func (e *UnusableError) Hint() string {
 	for _, u := range e.All {
 		if u.Hint != "" {
@@ -50,10 +49,10 @@ func (e *UnusableError) Hint() string {
 	return ""
 }
 
-// waitUsable waits until pods can be used on all nodes. What has a known cause, and
-// has it still after a while, is not waited for any longer.
+// waitUsable waits until pods are usable on all nodes. It fails early if the same known cause
+// persists for unusableTimeout.
 func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) error {
-	views := map[string]plan.Observation{} // of hosts whose pods see all that they should
+	views := map[string]plan.Observation{} // hosts whose pod connectivity has passed
 	var last error
 	hint, since := "", time.Now()
 	for {
@@ -80,7 +79,8 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 	}
 }
 
-// tryUsable asks the API first, and hosts only once all pods run that they look from.
+// tryUsable queries the API first. It probes hosts only when the pods that it probes from are all
+// running.
 func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Observation) error {
 	p := e.delta.Plan
 	client, err := e.kubernetes(ctx)

@@ -15,16 +15,15 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// peer is a host of the load balancer, and what it says of the virtual address.
+// peer is the virtual IP (VIP) status of one load balancer host.
 type peer struct {
 	host  string
-	has   bool  // the address
-	could bool  // have it: keepalived runs
-	err   error // it can't be asked
+	has   bool  // holds the VIP
+	could bool  // could hold the VIP: keepalived is running
+	err   error // why the host could not be queried
 }
 
-// peers asks all hosts of the load balancer that can be reached, in the order of
-// its block.
+// peers queries all reachable load balancer hosts, in inventory order.
 func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 	script := fmt.Sprintf("if [ -n \"$(ip -o addr show to %s)\" ]; then echo has; fi\nif systemctl is-active --quiet -- %s; then echo could; fi\n",
 		shell.Quote(vip.String()), shell.Quote(plan.KeepalivedUnit))
@@ -46,7 +45,7 @@ func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 	return found
 }
 
-// holder returns the one host that has the virtual address.
+// holder returns the only host that holds the VIP.
 func holder(peers []peer, vip netip.Addr) (string, error) {
 	var holders []string
 	var unknown []error
@@ -60,7 +59,7 @@ func holder(peers []peer, vip netip.Addr) (string, error) {
 	case len(holders) > 1:
 		return "", fmt.Errorf("%s have %s, all of them", strings.Join(holders, " and "), vip)
 	case len(holders) == 1:
-		return holders[0], errors.Join(unknown...) // who can't be asked may have it, too
+		return holders[0], errors.Join(unknown...) // a host that can't be queried may hold the VIP too
 	}
 	if err := errors.Join(unknown...); err != nil {
 		return "", err
@@ -68,8 +67,8 @@ func holder(peers []peer, vip netip.Addr) (string, error) {
 	return "", fmt.Errorf("no host has %s", vip)
 }
 
-// tryVirtualAddress looks whether a host has the virtual address, and no other one
-// where it is to have it alone, and asks the API there, from a host that has it not.
+// tryVirtualAddress checks that a host holds the VIP and, if alone is set, that no other host does.
+// It then probes the API at the VIP, preferably from another host.
 func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error {
 	inv := e.Fleet.Inventory
 	vip := inv.VirtualAddress()
@@ -99,22 +98,21 @@ func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error 
 	if err != nil {
 		return err
 	}
-	// A name that every API server's certificate has: that all have the address, too,
-	// may be still to come.
+	// Use a name that is in every API server's certificate. Some certificates may not include the
+	// VIP yet.
 	instance.TLS = instance.TLS.Clone()
 	instance.TLS.ServerName = "kubernetes"
 	return instance.Ready(ctx, nil)
 }
 
-// tryVirtualAddressWithout looks whether another host could take the virtual
-// address from one that has it.
+// tryVirtualAddressWithout checks that another host could take over the VIP from host.
 func (e clusterChecks) tryVirtualAddressWithout(ctx context.Context, host string) error {
 	vip := e.Fleet.Inventory.VirtualAddress()
 	var others []string
 	for _, s := range e.peers(ctx, vip) {
 		switch {
 		case s.host == host && s.err == nil && !s.has:
-			return nil // nothing is taken from anybody
+			return nil // the host does not hold the VIP
 		case s.host != host && s.could:
 			return nil
 		case s.host != host:

@@ -11,9 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// crashLoop returns why processes won't come up any more, nil while they may: systemd
-// has given one up, or it has reached its number of crashes. Pods from before the change
-// don't count.
+// crashLoop returns an error if a process has failed permanently: systemd has stopped restarting
+// it, or it has reached its crash limit. Pods from before the change are ignored.
 func crashLoop(found map[resource.Process]status, before processes, crashes func(resource.Process) int) error {
 	for _, p := range sortedProcesses(found) {
 		s := found[p]
@@ -27,14 +26,14 @@ func crashLoop(found map[resource.Process]status, before processes, crashes func
 	return nil
 }
 
-// turnCrashes is the number of crashes at which a member is given up in its turn. The
-// first may be due to another program that starts at the same moment. (A kubelet waits
-// longer after each crash before it starts a container again, see backOff.)
+// turnCrashes is the crash limit during a member's rolling update. One crash is tolerated, because
+// another process that starts at the same time may cause it. The kubelet delays each further
+// restart; see backOff.
 func turnCrashes(resource.Process) int { return 2 }
 
-// seenCrashes is that number for members that are only looked at. Earlier crashes don't
-// count: what was missing may be there by now, such as an API server that was restarted.
-// One more crash does; a member that waits to be started again may have two, see backOff.
+// seenCrashes returns the crash limit for members that are checked but not changed. Earlier crashes
+// don't count, because their cause, such as a restarting API server, may be gone. The limit is one
+// more crash, or two for a member that is waiting to be restarted; see backOff.
 func seenCrashes(first map[resource.Process]status) func(resource.Process) int {
 	return func(p resource.Process) int {
 		s, more := first[p], 1
@@ -45,19 +44,17 @@ func seenCrashes(first map[resource.Process]status) func(resource.Process) int {
 	}
 }
 
-// backOff tells which static pods wait to be started again after two crashes.
-// The kubelet starts a container that crashed again at once, and from the second
-// crash on after 10, 20, 40 … seconds, also if the same manifest crashed a while
-// ago; meanwhile the member is away. One that was started again and is
-// seen not to run for as long as a start may take has crashed twice.
+// backOff detects static pods that are in restart back-off after a second crash. The kubelet
+// restarts a container at once after the first crash, and then waits 10, 20, 40 … seconds.
+// Earlier crashes of the same manifest count too. A restarted pod that stays down for longer than a
+// start takes has therefore crashed again.
 type backOff map[resource.Process]struct {
 	since    time.Time
 	pod      string
 	restarts int
 }
 
-// counts returns the statuses with the crash that is not in the number of
-// restarts yet.
+// counts returns the statuses, adding the crash that the restart count does not include yet.
 func (b backOff) counts(found map[resource.Process]status, now time.Time) map[resource.Process]status {
 	counted := map[resource.Process]status{}
 	for p, s := range found {
@@ -77,33 +74,33 @@ func (b backOff) counts(found map[resource.Process]status, now time.Time) map[re
 }
 
 const (
-	// gateCrashes is how often a program may crash while a gate is waited for:
-	// what comes up at the same time, and it needs, may be the cause.
+	// gateCrashes is the crash limit while a gate waits. A process may crash because one of its
+	// dependencies is still starting.
 	gateCrashes = 5
-	// watchInterval lies between two looks at the programs a gate watches.
+	// watchInterval is the polling interval for the processes that a gate watches.
 	watchInterval = 3 * time.Second
 )
 
-// watch looks now and then whether programs that a wait depends on can still come up.
+// watch polls the processes that a wait depends on, to detect crash loops early.
 type watch struct {
 	checks    clusterChecks
 	byHost    map[string][]resource.Process
-	first     map[resource.Process]int // crashes when first looked at
-	next      time.Time                // of the next look
-	trouble   *ProcessError            // of a program that did not run when last looked at
+	first     map[resource.Process]int // crash count at the first poll
+	next      time.Time                // time of the next poll
+	trouble   *ProcessError            // a process that was down at the last poll
 	tolerated map[resource.Process]bool
 }
 
-// toleratingChanged has the watch never give up programs that this run changes. It still
-// reports how they are.
+// toleratingChanged exempts the processes that this run changes from the crash limit. The watch
+// still reports their status.
 func (w *watch) toleratingChanged() *watch {
-	if len(w.byHost) > 0 { // changed goes through the whole delta
+	if len(w.byHost) > 0 { // changed scans the whole delta
 		w.tolerated = w.checks.changed()
 	}
 	return w
 }
 
-// look returns why it can't, nil while it can and between two looks.
+// look returns an error if a watched process has failed permanently. Between polls it returns nil.
 func (w *watch) look(ctx context.Context) error {
 	if time.Now().Before(w.next) || ctx.Err() != nil {
 		return nil
@@ -115,18 +112,18 @@ func (w *watch) look(ctx context.Context) error {
 	w.trouble = nil
 	for _, host := range slices.Sorted(maps.Keys(w.byHost)) {
 		found, err := w.checks.look(ctx, host, w.byHost[host])
-		if ctx.Err() != nil { // there was no time for an answer: the last one holds
+		if ctx.Err() != nil { // timed out: keep the previous result
 			w.trouble = cmp.Or(w.trouble, before)
 			return nil
 		}
 		if err != nil {
-			continue // a host that can't be asked says nothing of its programs
+			continue // an unreachable host is no evidence of a crash
 		}
 		for _, p := range sortedProcesses(found) {
 			s := found[p]
 			if _, known := w.first[p]; !known {
-				// A pod counts since its manifest was written, a unit since it
-				// was started: both by this very run, as a rule.
+				// A pod's count starts when its manifest is written, and a unit's count when it is
+				// started. Usually this run did both.
 				w.first[p] = 0
 				if s.crashes >= gateCrashes {
 					w.first[p] = s.crashes - 1
@@ -152,7 +149,7 @@ func newWatch(e clusterChecks, watched []resource.Process) *watch {
 	return w
 }
 
-// changed are the programs that this run changes, which may be what makes them work.
+// changed returns the processes that this run changes. The change may fix them.
 func (e clusterChecks) changed() map[resource.Process]bool {
 	changed := map[resource.Process]bool{}
 	if e.delta == nil {
@@ -166,7 +163,7 @@ func (e clusterChecks) changed() map[resource.Process]bool {
 	return changed
 }
 
-// kubeletsOf are those that have static pods to start: a dead one begins none.
+// kubeletsOf returns the kubelets that must be running to start the given static pods.
 func kubeletsOf(byHost map[string][]resource.Process) []resource.Process {
 	var kubelets []resource.Process
 	for host, processes := range byHost {

@@ -7,12 +7,12 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// stepsPerHost is how many steps or batches run on one host at a time: below the eight
-// sessions a connection may have, so that state, gates and the lock find room.
+// stepsPerHost limits the concurrent steps or batches on one host. It is below a connection's limit
+// of eight sessions, which leaves sessions for state writes, gates and the lock.
 const stepsPerHost = 5
 
-// dispatch starts what is ready, as far as there are slots: what most waits
-// for comes first.
+// dispatch starts ready nodes while slots are free. Nodes with the longest chain of dependents
+// start first.
 func (r *run) dispatch() {
 	for r.ctx.Err() != nil && len(r.queue) > 0 {
 		n := r.queue[0]
@@ -30,7 +30,7 @@ func (r *run) dispatch() {
 	}
 	r.queue = slices.DeleteFunc(r.queue, func(n *graphNode) (started bool) {
 		switch {
-		case n.batch != nil: // with the first of its batch
+		case n.batch != nil: // already started with its batch
 		case n.batchKind != unbatched && !r.isNext(n.hostBatch(), ready), !r.take(n):
 			return false
 		case n.staging:
@@ -44,7 +44,7 @@ func (r *run) dispatch() {
 	})
 }
 
-// hostBatch is the batches of one kind on one host.
+// hostBatch identifies the batches of one kind on one host.
 type hostBatch struct {
 	host string
 	kind batchKind
@@ -52,7 +52,7 @@ type hostBatch struct {
 
 func (n *graphNode) hostBatch() hostBatch { return hostBatch{n.host(), n.batchKind} }
 
-// isNext reports whether a batch may begin on its host, see batchKind.
+// isNext reports whether a batch may start on its host. See batchKind.
 func (r *run) isNext(b hostBatch, ready map[hostBatch][]*graphNode) bool {
 	for kind := batchDirectories; kind <= batchImages; kind++ {
 		other := hostBatch{b.host, kind}
@@ -63,7 +63,7 @@ func (r *run) isNext(b hostBatch, ready map[hostBatch][]*graphNode) bool {
 	return true
 }
 
-// startBatch starts steps of one host and kind. They share the slot that the first has taken.
+// startBatch starts steps of one host and kind. They share the first step's slot.
 func (r *run) startBatch(steps []*graphNode) {
 	key := steps[0].hostBatch()
 	if key.kind == batchBinaries || key.kind == batchImages {
@@ -79,17 +79,17 @@ func (r *run) startBatch(steps []*graphNode) {
 	}
 }
 
-// take takes a slot for a step, if there is one.
+// take reserves a slot for a step and reports whether the step may start.
 //
-// Turns take none: rollouts bound them, and a turn may wait for a step that needs a slot
-// itself. Nor do gates, which only wait.
+// Gates need no slot, because they only wait. Rolling updates take none either: package rollout
+// limits them, and they may wait for a step that needs a slot.
 func (r *run) take(n *graphNode) bool {
 	if n.gate() {
 		return true
 	}
 	place, parallelism := n.host(), r.executor.Fleet.Options.Parallelism
 	if _, isHost := r.executor.Fleet.Machines[place]; !isHost {
-		// Many nodes may have to be waited for at a time.
+		// Steps for many nodes may need to wait at the same time.
 		if r.busy[place] >= max(parallelism, stepsPerHost) {
 			return false
 		}
@@ -104,7 +104,7 @@ func (r *run) take(n *graphNode) bool {
 	return true
 }
 
-// release gives a step's slot back; that of a batch with its last step.
+// release frees a step's slot. A batch's slot is freed by its last step.
 func (r *run) release(n *graphNode) {
 	if !n.slot {
 		return

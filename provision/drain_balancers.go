@@ -11,19 +11,17 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// drainable are the balancers that can be told to send a member nothing new: those
-// of which the configuration is as planned, and not still to be changed by this
-// very run.
+// drainable returns the load balancers from which the member can be drained: those whose
+// configuration has no change pending in this run.
 func (r *run) drainable(member plan.Item) []plan.Drain {
 	return slices.DeleteFunc(slices.Clone(member.Step.Rollout.Drains), func(d plan.Drain) bool {
 		return r.changes[plan.NewStepID(d.Host, d.File.ID())]
 	})
 }
 
-// drain has the balancers send a member nothing new during its turn. One that
-// can't be told (its configuration is another one now; its host is not locked)
-// sends it clients as ever: they find another server while this one is away, as in
-// a failure.
+// drain removes a member from the load balancers during its rolling update. Errors, such as a
+// changed configuration or an unlocked host, are ignored: clients then fail over to another server,
+// as they do in an outage.
 func (r *run) drain(t *turn) {
 	member := t.member()
 	for _, d := range t.drains {
@@ -34,8 +32,8 @@ func (r *run) drain(t *turn) {
 	}
 }
 
-// undrain has the balancers send the member clients again. One that can't be
-// told is mended by the next plan, which finds its configuration changed.
+// undrain adds the member to the load balancers again. If that fails, the next plan finds the
+// changed configuration and fixes it.
 func (r *run) undrain(t *turn) {
 	for _, d := range t.drained {
 		if err := r.executor.balance(r.work, d, d.Without, []byte(d.File.Content)); err != nil {
@@ -45,7 +43,7 @@ func (r *run) undrain(t *turn) {
 	t.drained = nil
 }
 
-// balance replaces a balancer's configuration and has it read anew.
+// balance replaces a load balancer's configuration and reloads it.
 func (e *Executor) balance(ctx context.Context, d plan.Drain, from, to []byte) error {
 	m, err := e.Fleet.Connect(ctx, d.Host)
 	if err != nil {
@@ -57,12 +55,13 @@ func (e *Executor) balance(ctx context.Context, d plan.Drain, from, to []byte) e
 	})
 }
 
-// reloadScript reloads a balancer, and waits until its processes of before take no
-// more clients: they do so for a moment after the reload has returned, and would
-// send them to the member that is about to go. nginx says so in their names. They
-// live on for the connections that they have; who does not stop to take clients
-// within 5 s is not waited for any longer. HAProxy has its old process listen until
-// the new one does, which is a matter of milliseconds and can't be seen from outside.
+// reloadScript reloads a load balancer and waits until its old processes stop accepting
+// connections. They keep accepting briefly after the reload, and would send clients to the member
+// that is about to stop.
+//
+// An old nginx worker shows "shutting down" in its process title; the script waits up to 5 s for
+// that. The old HAProxy process listens until the new one does. That takes milliseconds and can't
+// be observed, so the script sleeps.
 func reloadScript(unit string) string {
 	return fmt.Sprintf(`main=$(systemctl show -p MainPID -- %[1]s | sed -n 's/^MainPID=//p')
 before=

@@ -11,24 +11,24 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// nodes are those of the cluster, as far as pods are kept or taken from them. The
-// reasons are those of package resource (CordonFor…).
+// nodes cordons, drains and deletes Kubernetes nodes. why is one of the resource.CordonFor…
+// constants.
 type nodes interface {
-	// cordon keeps new pods from a node. own says that the cordon is one for this
-	// reason, and not an older one for another.
+	// cordon marks a node unschedulable. own is false if the node was already cordoned for another
+	// reason.
 	cordon(ctx context.Context, node, why string) (own bool, err error)
-	// uncordon lifts the cordon for that reason, and no other.
+	// uncordon removes a cordon only if it was set for the same reason.
 	uncordon(ctx context.Context, node, why string) error
-	// drain waits until the pods of a cordoned node have gone.
+	// drain evicts the pods of a cordoned node and waits until they are gone.
 	drain(ctx context.Context, node string, report func(string)) error
-	// remove deletes a node's object.
+	// remove deletes a Node object.
 	remove(ctx context.Context, node string) error
 }
 
-// clusterNodes are the real ones.
+// clusterNodes implements nodes with the Kubernetes API.
 type clusterNodes struct{ *Executor }
 
-// drainTimeout is how long a drain may take where the inventory does not say.
+// drainTimeout is the default for the inventory's drain_timeout.
 const drainTimeout = 5 * time.Minute
 
 func (e clusterNodes) cordon(ctx context.Context, node, why string) (own bool, err error) {
@@ -55,11 +55,11 @@ func (e clusterNodes) remove(ctx context.Context, node string) error {
 	return e.patch(ctx, func(ctx context.Context, client *cluster.Client) error { return client.DeleteNode(ctx, node) })
 }
 
-// errStopped is why what waits gives up when the run is told to stop.
+// errStopped is the cause of a wait that was canceled because the run is stopping.
 var errStopped = errors.New("interrupted")
 
-// drain evicts the pods of a cordoned node and waits until they have ended: for
-// the inventory's drain_timeout, and no longer than until the run is told to stop.
+// drain evicts the pods of a cordoned node and waits until they have terminated. It fails after
+// drain_timeout, or when the run is stopped.
 func (e *Executor) drain(ctx context.Context, node string, report func(string)) error {
 	limit := cmp.Or(e.Fleet.Inventory.Rollout.DrainTimeout, drainTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("given up after %s (drain_timeout)", limit))
@@ -71,8 +71,8 @@ func (e *Executor) drain(ctx context.Context, node string, report func(string)) 
 	return e.nodes.drain(ctx, node, report)
 }
 
-// drainNode cordons and drains the node of a member before its turn. If that is
-// given up, the node takes pods again, as it did before.
+// drainNode cordons and drains a member's node before its rolling update. If the drain fails, it
+// uncordons the node.
 func (r *run) drainNode(t *turn) error {
 	member := t.member()
 	node := member.Step.Rollout.Evacuate
@@ -93,8 +93,8 @@ func (r *run) drainNode(t *turn) error {
 	return nil
 }
 
-// uncordon has the node of a member take pods again. A cordon that can't be
-// lifted bears kinstall's mark: the next plan lifts it.
+// uncordon makes a member's node schedulable again. If that fails, the next plan recognizes the
+// cordon as kinstall's and removes it.
 func (r *run) uncordon(t *turn) {
 	if !t.cordoned {
 		return

@@ -8,34 +8,34 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// graphNode is an item, or a member's turn with its parts.
+// graphNode is a single item, or all items of one member's rolling update.
 type graphNode struct {
-	index    int // in the delta's graph
+	index    int // position in the delta's graph
 	items    []plan.Item
-	turnPlan *plan.Turn             // nil for an item that is no member's change
-	turn     *turn                  // while turnPlan is carried out
-	staging  bool                   // its large files are being brought to the host
-	stages   bool                   // they are still to be
-	staged   map[plan.StepID]string // where they lie there
-	stageErr error                  // why they don't
+	turnPlan *plan.Turn             // nil outside a rolling update
+	turn     *turn                  // execution state of turnPlan
+	staging  bool                   // large files are being transferred to the host
+	stages   bool                   // large files still need to be transferred
+	staged   map[plan.StepID]string // paths of the transferred files on the host
+	stageErr error                  // why the transfer failed
 	begun    time.Time
 
-	waiting int // predecessors not settled
+	waiting int // number of unsettled predecessors
 	next    []*graphNode
 	skipped bool
 
-	height   int // changes in the longest chain that waits for it, itself included
+	height   int // number of changes in the longest chain of dependents, including this node
 	measured bool
-	slot     bool // it has taken one
+	slot     bool // the node holds a slot
 
 	batchKind batchKind
-	batch     *batch.Step // once its batch has begun
+	batch     *batch.Step // set when the node's batch starts
 }
 
-// item is the node's own: of a turn, its member.
+// item returns the node's main item. For a rolling update, that is the member.
 func (n *graphNode) item() plan.Item { return n.items[len(n.items)-1] }
 
-// name is what the machine that decides on turns calls it.
+// name identifies the node in the rollout state machine.
 func (n *graphNode) name() string { return string(n.item().Step.ID()) }
 
 func (n *graphNode) gate() bool {
@@ -45,15 +45,15 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// needs reports whether a step can't do without another. An object of the cluster waits
-// for images only so that its pods find them on their hosts: one that can't have an
-// image keeps the object from no other.
+// needs reports whether n must be skipped if before fails. A Kubernetes object waits for images
+// only so that its pods find them. An image that fails on one host must not block the object on all
+// others.
 func (n *graphNode) needs(before *graphNode) bool {
 	return n.item().Step.Resource.ID().Kind() != resource.KindObject || before.item().Step.Resource.ID().Kind() != resource.KindImage
 }
 
-// measure computes the heights of a node and of all that wait for it. A cycle
-// ends it; nothing on one is ever ready.
+// measure computes the height of a node and of its dependents. It stops at a cycle, whose nodes
+// never become ready.
 func (n *graphNode) measure() int {
 	if n.measured {
 		return n.height
@@ -68,8 +68,8 @@ func (n *graphNode) measure() int {
 	return n.height
 }
 
-// buildGraph links the delta's nodes. One that waits for what is not in the
-// delta (steps of unreachable hosts) is skipped: that won't happen.
+// buildGraph links the delta's nodes. A node is skipped if it depends on a step outside the delta,
+// such as a step on an unreachable host.
 func buildGraph(delta *plan.Delta) []*graphNode {
 	planned := delta.Graph()
 	nodes := make([]*graphNode, len(planned))

@@ -16,18 +16,18 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// tokens are made and deleted in the cluster.
+// tokens creates and deletes bootstrap tokens.
 type tokens interface {
 	create(ctx context.Context, lifetime time.Duration) (cluster.Token, error)
 	remove(ctx context.Context, token cluster.Token) error
 }
 
-// clusterTokens are the real ones.
+// clusterTokens implements tokens with the Kubernetes API.
 type clusterTokens struct{ *Executor }
 
 func (e clusterTokens) create(ctx context.Context, lifetime time.Duration) (token cluster.Token, err error) {
 	err = e.patch(ctx, func(ctx context.Context, client *cluster.Client) (err error) {
-		// A kubelet whose request nobody signs for some seconds backs off for twenty more.
+		// A kubelet whose CSR is not signed within a few seconds backs off for twenty more.
 		waiting, cancel := context.WithTimeout(ctx, patchTimeout/2)
 		defer cancel()
 		client.AwaitControllers(waiting)
@@ -42,23 +42,22 @@ func (e clusterTokens) remove(ctx context.Context, token cluster.Token) error {
 }
 
 const (
-	// tokenLifetime is how long a token is good for if the apply that made it dies.
+	// tokenLifetime is how long a token stays valid if the apply that created it is killed.
 	tokenLifetime = 15 * time.Minute
-	// tokenUse is how long a token is given to further nodes: each has the rest of
-	// its life to ask and be answered.
+	// tokenUse is how long a token is handed out to more nodes. Each node has the rest of the
+	// token's lifetime to get its certificate.
 	tokenUse = 5 * time.Minute
 )
 
-// joining is what one apply has nodes join with. The tokens are nowhere else but
-// in the cluster and, until they have their certificates, on the nodes.
+// joining holds the bootstrap tokens of one apply. The tokens are stored only in the cluster, and
+// on each node until it has its certificate.
 type joining struct {
 	mu     sync.Mutex
-	tokens []cluster.Token // those made, the newest last
-	made   time.Time       // when the newest was
+	tokens []cluster.Token // newest last
+	made   time.Time       // creation time of the newest token
 }
 
-// token returns a token that is good for a while: one for all nodes that join at
-// about the same time.
+// token returns a recent bootstrap token. Nodes that join at about the same time share one.
 func (j *joining) token(ctx context.Context, e *Executor) (cluster.Token, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -73,7 +72,7 @@ func (j *joining) token(ctx context.Context, e *Executor) (cluster.Token, error)
 	return token, nil
 }
 
-// forget deletes the tokens. One that can't be deleted ends by itself.
+// forget deletes the tokens. A token that can't be deleted expires.
 func (j *joining) forget(ctx context.Context, e *Executor) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -85,7 +84,7 @@ func (j *joining) forget(ctx context.Context, e *Executor) {
 	j.tokens = nil
 }
 
-// bootstrapConfig is the kubeconfig of a kubelet that has nothing but a token.
+// bootstrapConfig returns a kubelet's bootstrap kubeconfig.
 func bootstrapConfig(join resource.Join, token cluster.Token) ([]byte, error) {
 	const name = "bootstrap"
 	return yaml.Marshal(clientcmdv1.Config{
@@ -98,8 +97,8 @@ func bootstrapConfig(join resource.Join, token cluster.Token) ([]byte, error) {
 	})
 }
 
-// letJoin gives a kubelet a token to ask for its certificate with. It would use any
-// that it finds, and what is there is of no use.
+// letJoin gives a kubelet a bootstrap token to request its certificate. It deletes the existing
+// certificates, which are unusable but which the kubelet would prefer to the token.
 func letJoin(ctx context.Context, t *task, c resource.RotatedCertificate, restart string) error {
 	token, err := t.executor.joining.token(ctx, t.executor)
 	if err != nil {

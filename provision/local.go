@@ -20,11 +20,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// fetches is how many releases are fetched at a time before the first step.
+// fetches is the number of releases fetched concurrently before the first step.
 const fetches = 4
 
-// LocalError says what on the operator's machine, or of a release's size, keeps
-// apply from beginning. No host was changed.
+// LocalError reports why apply can't start: a problem on the local machine, or too little disk
+// space for the releases. No host was changed.
 type LocalError struct {
 	Err  error
 	hint string
@@ -33,7 +33,7 @@ type LocalError struct {
 func (e *LocalError) Error() string { return "nothing was changed: " + e.Err.Error() }
 func (e *LocalError) Unwrap() error { return e.Err }
 
-// Hint is advice for the user, "" for none.
+// Hint tells the user what to do. It may be empty.
 func (e *LocalError) Hint() string {
 	var adviser interface{ Hint() string }
 	if e.hint == "" && errors.As(e.Err, &adviser) {
@@ -42,10 +42,9 @@ func (e *LocalError) Hint() string {
 	return e.hint
 }
 
-// checkLocal finds what would stop a run half-way although it could have been
-// known before: directories that can't be written to, releases that can't be had
-// or have another digest, disks that are too small for them. Releases are in the
-// cache afterwards.
+// checkLocal detects predictable failures before the run starts: unwritable directories, releases
+// that are unavailable or have the wrong digest, and insufficient disk space. It leaves the
+// releases in the cache.
 func (e *Executor) checkLocal(ctx context.Context) error {
 	if err := e.checkWritable(); err != nil {
 		return err
@@ -63,9 +62,9 @@ func (e *Executor) checkLocal(ctx context.Context) error {
 	return e.checkRoom(sizes)
 }
 
-// checkWritable tries to write where steps of the operator's machine will.
+// checkWritable checks the local directories that steps will write to.
 func (e *Executor) checkWritable() error {
-	dirs := map[string]string{} // what for, by directory
+	dirs := map[string]string{} // purpose by directory
 	for _, item := range e.delta.Items {
 		if !item.Change.Changes() {
 			continue
@@ -88,9 +87,9 @@ func (e *Executor) checkWritable() error {
 	return nil
 }
 
-// checkSigners asks external signers for kinstall's own client certificates, which it
-// needs anyway: one that does not work is found before a host is changed. The front
-// proxy's authority is left out, since only API servers are its clients.
+// checkSigners requests kinstall's own client certificates from external signers, to detect a
+// broken signer before any host is changed. The run needs these certificates anyway. The
+// front-proxy CA is skipped, because only API servers are its clients.
 func (e *Executor) checkSigners() error {
 	if e.delta.Plan.Dismantles() || !slices.ContainsFunc(e.delta.Items, func(item plan.Item) bool { return item.Change.Action != resource.NoOp }) {
 		return nil
@@ -108,9 +107,8 @@ func (e *Executor) checkSigners() error {
 	return nil
 }
 
-// mayWrite reports why no file can be made in a directory, or, where that is not
-// there yet, in the nearest one above it that is. It asks and makes none, which one
-// that is killed in between would leave behind.
+// mayWrite returns an error if no file can be created in dir, or in its nearest existing ancestor.
+// It uses access(2), because a killed process would leave a test file behind.
 func mayWrite(dir string) error {
 	for above := filepath.Dir(dir); above != dir; above = filepath.Dir(dir) {
 		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -127,11 +125,11 @@ func mayWrite(dir string) error {
 	return nil
 }
 
-// need is a release that steps bring to hosts.
+// need identifies a release that steps transfer to hosts.
 type need struct{ location, sha256 string }
 
-// needOf is the release that an item brings to its host. An image that is known after apply
-// counts if the host never had it.
+// needOf returns the release that an item transfers to its host. A deferred image counts only if
+// the host never had it.
 func (e *Executor) needOf(item plan.Item) (need, bool) {
 	if !item.Change.Changes() {
 		return need{}, false
@@ -151,8 +149,8 @@ func (e *Executor) needOf(item plan.Item) (need, bool) {
 	return need{}, false
 }
 
-// fetchReleases gets every release that will be sent to a host, and returns
-// their sizes. All that fail are named.
+// fetchReleases fetches every release that a host needs and returns the sizes. The error lists all
+// failures.
 func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
 	var wanted []plan.Item // one for each release
 	seen := map[need]bool{}
@@ -189,10 +187,10 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
 	return sizes, nil
 }
 
-// fetch gets one release and returns its size. What lies in the cache is no
-// news; a download is told of as a step of the operator's machine.
+// fetch fetches one release and returns its size. A download is reported as a local step; a cache
+// hit is not reported.
 func (e *Executor) fetch(ctx context.Context, item plan.Item, n need) (int64, error) {
-	step := *item.Step // the delta's own stays
+	step := *item.Step // copy, to leave the delta unchanged
 	step.Host = plan.Operator
 	item.Step = &step
 	begin, told := time.Now(), false
@@ -222,16 +220,16 @@ func (e *Executor) fetch(ctx context.Context, item plan.Item, n need) (int64, er
 }
 
 const (
-	// roomFactor is how much of a disk a release takes for each of its bytes, at
-	// most: as uploaded, as kept by the runtime, and unpacked.
+	// roomFactor is the maximum disk usage of a release as a multiple of its size: the upload, the
+	// runtime's copy and the unpacked files.
 	roomFactor = 3
-	// uploadFactor is how much of it lies where uploads do: as uploaded, and
-	// unpacked beside that.
+	// uploadFactor is the same multiple for the upload directory: the upload and the unpacked
+	// files.
 	uploadFactor = 2
 )
 
-// checkRoom compares what is sent to each host with what was free there: where it
-// is kept, and where uploads lie, which are removed as soon as they were used.
+// checkRoom checks that each host has enough disk space for its releases, both at their destination
+// and in the upload directory. Uploads are deleted right after use.
 func (e *Executor) checkRoom(sizes map[need]int64) error {
 	sent := map[string]map[need]int64{}
 	for _, item := range e.delta.Items {
@@ -254,7 +252,7 @@ func (e *Executor) checkRoom(sizes map[need]int64) error {
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
-		var all, atOnce int64 // the room for that is enough for uploadsPerBatch, which are unpacked one at a time
+		var all, atOnce int64 // the space for atOnce also covers uploadsPerBatch files, which are unpacked one at a time
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {
 				atOnce += size

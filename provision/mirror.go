@@ -22,27 +22,27 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mirror is a host that gets each release once and serves it to others, for as long as an
-// apply runs. Nothing is installed on it for that.
+// mirror is a host that receives each release once and serves it to other hosts during an apply. No
+// software is installed for this.
 type mirror struct {
 	host inventory.Host
-	// serving ends with the apply, or with the reason why the server has.
+	// serving is canceled when the apply ends or the server fails. Its cause is the server's error.
 	serving context.Context
 	stop    context.CancelCauseFunc
 
 	filling     sync.Mutex
-	has         sync.Map // by digest
+	has         sync.Map // digests of the releases on the mirror
 	credentials []byte   // nil until the server is started
 
-	sending sync.Mutex // the server takes one connection at a time
-	failed  sync.Map   // hosts that it was of no use to
+	sending sync.Mutex // the server accepts one connection at a time
+	failed  sync.Map   // hosts whose download from this mirror failed
 }
 
-// mirrorTimeout bounds one download from a mirror, for which its other hosts wait.
+// mirrorTimeout limits one download from a mirror, because other hosts wait for it.
 const mirrorTimeout = 2 * time.Minute
 
-// assignMirrors shares the hosts out among the mirror hosts that were reached. These serve
-// until ctx ends.
+// assignMirrors distributes the hosts among the reachable mirror hosts. The mirrors serve until ctx
+// is canceled.
 func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	var all []*mirror
 	byHost := map[string]*mirror{}
@@ -61,8 +61,8 @@ func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	return byHost
 }
 
-// pass has a task's host download a release from the mirror. After a failure, which the user
-// is told of, that host does without the mirror.
+// pass downloads a release from the mirror to the task's host. After a failure it logs a warning,
+// and that host no longer uses the mirror.
 func (m *mirror) pass(ctx context.Context, t *task, n need, name string) (remote string, ok bool) {
 	host := t.machine.Host.Name
 	failed := func() bool { _, is := m.failed.Load(host); return is }
@@ -95,8 +95,8 @@ func (m *mirror) address() string {
 	return netip.AddrPortFrom(m.host.Address, inventory.MirrorPort).String()
 }
 
-// fill brings a release to the mirror, unless it is there, and starts the server with the
-// first. The task is a copy, for its reports of progress.
+// fill transfers a release to the mirror if it is missing, and starts the server after the first
+// transfer. It takes a copy of the task to report progress.
 func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
 	settled := func() bool { _, has := m.has.Load(n.sha256); return has || m.serving.Err() != nil }
 	if !settled() {
@@ -107,7 +107,7 @@ func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
 		return context.Cause(m.serving)
 	}
 	defer func() {
-		if err != nil { // else every host would have it tried again
+		if err != nil { // stop the mirror, or every host would retry the transfer
 			m.stop(err)
 		}
 	}()
@@ -131,8 +131,8 @@ func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
 	return nil
 }
 
-// serveScript serves a directory to clients that have the credentials of its input. It ends
-// when nobody reads what it prints: also when kinstall was killed.
+// serveScript serves a directory to clients that present the credentials from its standard input.
+// It exits when its output is closed, which also happens if kinstall is killed.
 func serveScript(dir, address string) string {
 	return fmt.Sprintf(`umask 077
 cd %s && cat >mirror.pem || exit
@@ -144,8 +144,8 @@ exit 1
 `, shell.Quote(dir), shell.Quote(address))
 }
 
-// mirrorCredentials makes a self-signed certificate and its key, in PEM, for one apply. The
-// cluster's authorities may not exist yet, or have their keys elsewhere.
+// mirrorCredentials returns a self-signed certificate and its key in PEM, for one apply. The
+// cluster's CAs may not exist yet, or may use an external signer.
 func mirrorCredentials(address netip.Addr) ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

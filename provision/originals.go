@@ -12,9 +12,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// noteOriginals has a host note what the things are like that this run takes over there,
-// before it changes any: see plan.Delta.Originals. It does so once; who comes
-// meanwhile waits for it.
+// noteOriginals saves the original state of everything that this run takes over on a host, before
+// the first change. See plan.Delta.Originals. It runs once per host, and concurrent callers wait
+// for it.
 func (e *Executor) noteOriginals(ctx context.Context, m *fleet.Machine) error {
 	w := e.work(m.Host.Name)
 	w.noting.Lock()
@@ -39,14 +39,14 @@ func (e *Executor) noteOriginals(ctx context.Context, m *fleet.Machine) error {
 	return err
 }
 
-// dnf reports whether that installs a host's packages.
+// dnf reports whether a host uses dnf.
 func (e *Executor) dnf(host string) bool {
 	facts := e.facts(host)
 	release, _ := distribution.Of(&facts.Host)
 	return release.Installs(distribution.DNF)
 }
 
-// packagesScript is a function that prints what is installed, a name a line.
+// packagesScript defines a shell function that prints the installed packages, one per line.
 func (e *Executor) packagesScript(host string) string {
 	if e.dnf(host) {
 		return "packages() { rpm -qa --qf '%{NAME}\\n'; }\n"
@@ -54,9 +54,9 @@ func (e *Executor) packagesScript(host string) string {
 	return "packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\\n' | sed -n 's/^installed //p'; }\n"
 }
 
-// noteScript is sent a line KIND NAME for each thing and adds those that are not in the list
-// yet to it, with what is there. The list is replaced at once when all copies are made: a
-// run that dies before has changed nothing, and the next one notes the same.
+// noteScript reads lines of the form KIND NAME and adds each new entry, with its current value, to
+// the list of originals. It replaces the list atomically after all files are copied, so the next
+// run repeats an interrupted one.
 const noteScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
 how_units_are() { # a line for each
 	systemctl show --property=ActiveState,UnitFileState -- "$@" | awk -v RS= '

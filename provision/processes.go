@@ -14,22 +14,22 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// processes are the identities of processes, "" for one that does not run.
+// processes identifies the processes of a member at one point in time. The identity of a stopped
+// process is "".
 type processes struct {
 	identity map[resource.Process]string
-	// pod is which pod a static pod's process is of, whether it runs or not:
-	// each manifest has another.
+	// pod is the UID of each static pod, whether it is running or not. Each version of a manifest
+	// has a different UID.
 	pod map[resource.Process]string
-	// held are the other checks of the rollout that held, nil for not having
-	// looked.
+	// held records which of the rollout's checks passed. It is nil if they were not run.
 	held     map[resource.Check]bool
-	any      bool // whichever run will do
-	reloaded bool // they go on running
+	any      bool // any running process is acceptable
+	reloaded bool // the processes are reloaded, not restarted
 	// restarted is true if only the container of a static pod is replaced, and not the pod.
 	restarted bool
 }
 
-// started is what the state of a host remembers of a unit's process.
+// started returns the identity of a unit's process, for the host's state.
 func (p processes) started(step plan.Step) string {
 	if unit, ok := step.Resource.(resource.Unit); ok {
 		return p.identity[resource.Process{Host: step.Host, Unit: unit.Name}]
@@ -37,14 +37,13 @@ func (p processes) started(step plan.Step) string {
 	return ""
 }
 
-// isNew reports whether a process may be taken for the one that is waited for.
+// isNew reports whether identity can belong to the process that the change started.
 func (p processes) isNew(process resource.Process, identity string) bool {
 	return p.any || p.reloaded || p.identity[process] == "" || p.identity[process] != identity
 }
 
-// rollback is the rollout of a member that gets its previous bytes back: what
-// held with them must hold again. Its checks may ask for what only the new
-// version has, as at another port; and what was broken before stays so.
+// rollback returns r with only the checks that passed before the change. Other checks may require
+// the new version, for example a new port, or may test something that was already broken.
 func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	if p.held == nil {
 		return r
@@ -55,29 +54,29 @@ func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	return r
 }
 
-// previous reports whether what a host says of a static pod is about the one
-// that was there before. The kubelet takes up another manifest in its own time.
+// previous reports whether s describes the static pod from before the change. The kubelet picks up
+// a new manifest after a delay.
 func (p processes) previous(process resource.Process, s status) bool {
 	return !p.any && !p.restarted && s.pod != "" && s.pod == p.pod[process]
 }
 
-// anyProcesses stands for not having looked.
+// anyProcesses is used when no earlier processes were recorded.
 var anyProcesses = processes{any: true}
 
-// status is what a host says of one process.
+// status is the state of one process on a host.
 type status struct {
-	identity string        // "" while it does not run
-	pod      string        // of a static pod, see processes
-	since    time.Time     // by the clock of the host
-	age      time.Duration // of the process, when it was looked at
-	crashes  int           // since somebody started it
+	identity string        // "" while the process is not running
+	pod      string        // UID of a static pod
+	since    time.Time     // start time, by the host's clock
+	age      time.Duration // age of the process when it was observed
+	crashes  int           // since the last explicit start
 	trouble  string
-	failed   bool // it won't be tried again
+	failed   bool // systemd no longer restarts the process
 	log      string
 	hint     string // the next step, if it depends on the state of the cluster
 }
 
-// look asks a host how processes on it are.
+// look queries a host for the status of processes.
 func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.Process) (map[resource.Process]status, error) {
 	found := map[resource.Process]status{}
 	if len(wanted) == 0 {
@@ -126,12 +125,11 @@ func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.
 	return found, nil
 }
 
-// ProcessError says why a process can't be waited for any longer, in the words
-// of its host.
+// ProcessError reports a failed process, with the diagnosis from its host.
 type ProcessError struct {
 	Process resource.Process
 	Trouble string // "crashes: exit code 1, restarted 3 times"
-	Log     string // its last lines
+	Log     string // last lines of the process's log
 	hint    string // replaces the hint that follows from the log alone
 }
 
@@ -144,7 +142,7 @@ func (e *ProcessError) Error() string {
 	return text
 }
 
-// Hint is what is known of such failures.
+// Hint returns advice for known failures.
 func (e *ProcessError) Hint() string { return cmp.Or(e.hint, fact.Hint(e.Trouble+"\n"+e.Log)) }
 
 func sortedProcesses(found map[resource.Process]status) []resource.Process {
@@ -153,7 +151,7 @@ func sortedProcesses(found map[resource.Process]status) []resource.Process {
 	})
 }
 
-// processesOf lists those that checks look at, by host.
+// processesOf returns the processes that the checks refer to, by host.
 func processesOf(checks []resource.Check) map[string][]resource.Process {
 	byHost := map[string][]resource.Process{}
 	for _, c := range checks {
@@ -164,7 +162,7 @@ func processesOf(checks []resource.Check) map[string][]resource.Process {
 	return byHost
 }
 
-// processOf is the process of a unit or static pod; ok is false of what has none.
+// processOf returns the process of a unit or static pod. ok is false for other resources.
 func processOf(item plan.Item) (p resource.Process, ok bool) {
 	switch r := item.Step.Resource.(type) {
 	case resource.Unit:

@@ -20,18 +20,18 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// Rehearsal tells what is run on hosts to carry out a delta, without any host: the
-// appliers themselves work, on machines that write down what they are given to run.
-// No secret is in it, nor is any there: keys and certificates are not made.
+// Rehearsal shows the scripts that a delta would run, without contacting any host. It runs the real
+// appliers against machines that only record commands. It generates no keys or certificates, so the
+// result contains no secrets.
 type Rehearsal struct{ delta *plan.Delta }
 
 // Rehearse returns the rehearsal of a delta.
 func Rehearse(d *plan.Delta) Rehearsal { return Rehearsal{d} }
 
-// uploaded stands for where an upload lies on the host.
+// uploaded is the placeholder for the path of an upload on the host.
 const uploaded = "UPLOAD"
 
-// Scripts are what is run on the host of an item.
+// Scripts returns the scripts that an item runs on its host.
 func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	result := render.Scripts{Scripts: []render.Script{}}
 	switch {
@@ -61,7 +61,7 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 		}
 	}
 	host, _ := r.delta.Plan.Inventory.Host(item.Step.Host)
-	host.Name = item.Step.Host // one that leaves is not in the inventory
+	host.Name = item.Step.Host // a removed host is not in the inventory
 	authorities := &rehearsedAuthorities{}
 	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, authorities, host)
 	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, delta: r.delta, joining: &joining{}, pending: map[plan.StepID]fact.Record{}}
@@ -84,11 +84,11 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	return result
 }
 
-// digests are those of contents. One of a secret may be short enough to be guessed, and
-// that of what is yet to be made is not known.
+// digests matches SHA-256 digests, which are masked in private scripts. A short secret could be
+// guessed from its digest, and the digest of generated content is not known yet.
 var digests = regexp.MustCompile(`\b[0-9a-f]{64}\b`)
 
-// mostInput bounds how much is shown of what a script reads, in bytes.
+// mostInput limits how many bytes of a script's standard input are shown.
 const mostInput = 4096
 
 func shownScript(item plan.Item, command ssh.Command, private bool) render.Script {
@@ -106,8 +106,8 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	return s
 }
 
-// placeholders gives digests to those inputs of a program that are yet to be made, and
-// reports whether there are any.
+// placeholders sets placeholder digests for a service's inputs that do not exist yet, and reports
+// whether there were any.
 func (t *task) placeholders() bool {
 	unknown := false
 	for _, input := range resource.InputsOf(t.item.Step.Resource) {
@@ -120,7 +120,7 @@ func (t *task) placeholders() bool {
 	return unknown
 }
 
-// noReleases has no file.
+// noReleases implements Releases without any files.
 type noReleases struct{}
 
 func (noReleases) Packages(context.Context, string) (string, error) { return "", nil }
@@ -131,8 +131,8 @@ func (noReleases) Fetch(context.Context, string, string, func(done, total int64)
 	return "", fleet.ErrAnswer
 }
 
-// rehearsedAuthorities stand for authorities of which nothing is known, and remember that they
-// were asked for what is no part of a plan.
+// rehearsedAuthorities is a placeholder for the CAs. It records whether an applier requested
+// content that is not part of the plan, such as a key.
 type rehearsedAuthorities struct{ asked bool }
 
 var _ fleet.Authorities = (*rehearsedAuthorities)(nil)

@@ -11,46 +11,44 @@ import (
 // EventKind says what happened to a step.
 type EventKind string
 
-// The kinds of events, in the order in which a step may have them.
+// The kinds of events, in the order in which they can occur.
 const (
 	Started  EventKind = "started"
-	Progress EventKind = "progress" // of a transfer or a wait; Text says more
+	Progress EventKind = "progress" // of a transfer or a wait; see Event.Text
 	Finished EventKind = "finished"
 	Failed   EventKind = "failed"
-	// RolledBack: it was carried out, its member did not work with it, and it was
-	// taken back.
+	// RolledBack means that the step was applied, but was rolled back because its member failed.
 	RolledBack EventKind = "rolled-back"
-	Skipped    EventKind = "skipped" // because something before it failed, or the run was interrupted
+	Skipped    EventKind = "skipped" // an earlier step failed, or the run was interrupted
 )
 
-// Event is one line of what apply tells while it works. Events of one step
-// come in order; events of different steps interleave.
+// Event is one progress message of an apply. Events of one step arrive in order; events of
+// different steps interleave.
 type Event struct {
 	Kind    EventKind
 	Item    plan.Item
 	Text    string // "uploading 12.1 of 35.0 MB", "2 of 3 members healthy"
-	Err     error  // of Failed; of Skipped where a member before it failed
+	Err     error  // set for Failed, and for Skipped after an earlier member failed
 	Elapsed time.Duration
-	// Done and Total count the host's steps that change something; those that are
-	// skipped are never done.
+	// Done and Total count the host's steps that make a change. Skipped steps never count as done.
 	Done, Total int
 }
 
-// Result is what became of one step that changed something.
+// Result is the outcome of one step that makes a change.
 type Result struct {
 	Item    plan.Item
 	Kind    EventKind // Finished, Failed, RolledBack or Skipped
-	Err     error     // of Failed; of Skipped where a member before it failed
+	Err     error     // set for Failed, and for Skipped after an earlier member failed
 	Elapsed time.Duration
-	Turn    plan.StepID // the member in whose turn it was carried out; "" for none
+	Turn    plan.StepID // the member whose rolling update included the step, or ""
 }
 
-// Report is what apply did.
+// Report is the result of an apply.
 type Report struct {
 	Results     []Result // in the order of completion
 	Elapsed     time.Duration
 	Interrupted bool
-	// Connections and Execs made over SSH, observation included.
+	// Connections and Execs count SSH connections and commands, including those for observation.
 	Connections, Execs int
 }
 
@@ -65,7 +63,7 @@ func (r *Report) Count(kind EventKind) int {
 	return n
 }
 
-// FailedError says that steps failed; the Report has each with its cause.
+// FailedError reports that steps failed. The Report lists each step with its error.
 type FailedError struct {
 	Failed, Skipped int
 	First           error
@@ -86,13 +84,13 @@ func (e *FailedError) Error() string {
 
 func (e *FailedError) Unwrap() error { return e.First }
 
-// ErrInterrupted is returned when the context ended before all steps had begun.
+// ErrInterrupted is returned if the context was canceled before all steps had started.
 var ErrInterrupted = errors.New("interrupted; the steps under way were finished, the rest was not begun")
 
-// hostProgress counts a host's steps that change something.
+// hostProgress counts a host's steps that make a change.
 type hostProgress struct{ done, total int }
 
-// tell passes an event on, one at a time.
+// tell updates the host's progress and calls Notify. Calls are serialized.
 func (e *Executor) tell(event Event) {
 	e.notify.Lock()
 	defer e.notify.Unlock()

@@ -16,22 +16,22 @@ import (
 	"github.com/kinstall/kinstall/provision/probe"
 )
 
-// putBackShown is how many of the things a host put back an error names.
+// putBackShown limits how many rolled-back changes an error lists.
 const putBackShown = 8
 
-// UndoneError says that a host put back what revertible steps had changed, because it
-// was not reached over a new connection in time.
+// UndoneError reports that a host rolled back revertible steps, because kinstall could not open a
+// new connection to it in time.
 type UndoneError struct {
 	Host string
-	// Within is the time it had.
+	// Within is the confirmation timeout.
 	Within time.Duration
-	// Last is why the last new connection failed; nil if none did, as when the
-	// step itself hung until the host was there again.
+	// Last is the error of the last new connection. It is nil if none failed, for example because
+	// the step hung until the rollback.
 	Last error
-	// PutBack is what the host says that it did, a line each.
+	// PutBack lists the rollback actions that the host reported.
 	PutBack []string
-	// Unseen is set when the host could not be reached even after it should have
-	// put the change back; PutBack is then empty.
+	// Unseen is set if the host was still unreachable after the rollback was due. PutBack is then
+	// empty.
 	Unseen bool
 }
 
@@ -53,7 +53,7 @@ func (e *UndoneError) Error() string {
 	return text + "; the host undid it by itself: " + strings.Join(done, "; ")
 }
 
-// Hint is the advice that goes with the error.
+// Hint tells the user what to do.
 func (e *UndoneError) Hint() string {
 	if e.Unseen {
 		return fmt.Sprintf("look at it from its console: %s has what is put back; a reboot puts back the files", confirm.Directory)
@@ -63,25 +63,25 @@ func (e *UndoneError) Hint() string {
 
 func (e *UndoneError) Unwrap() error { return e.Last }
 
-// reverts are the sessions of one execution, one at a time on each host.
+// reverts manages the automatic rollback sessions of one run. A host has one session at a time.
 type reverts struct {
 	timeout time.Duration
-	touched map[string]*confirm.Touched // by host: all that its revertible steps may change
-	// inputs are the items that write files of revertible units, by the unit's step;
-	// writes has the files by the steps that write them.
+	touched map[string]*confirm.Touched // everything that revertible steps may change, by host
+	// inputs maps the step of a revertible unit to the items that write its files. writes maps the
+	// step of each such item to the file's path.
 	inputs map[plan.StepID][]plan.Item
 	writes map[plan.StepID]string
-	// settles are all files of revertible units, changed by this run or by one that came
-	// to no end, by the unit's step.
+	// settles maps the step of a revertible unit to all its files, because an interrupted run may
+	// also have changed them.
 	settles map[plan.StepID][]string
 
-	run string // what the tokens of its sessions begin with
+	run string // prefix of this run's session tokens
 
 	mu    sync.Mutex
 	hosts map[string]*revertHost
 }
 
-// newReverts finds out what the revertible steps of a delta may change.
+// newReverts collects everything that the revertible steps of a delta may change.
 func newReverts(delta *plan.Delta, timeout time.Duration) *reverts {
 	r := &reverts{
 		timeout: timeout, run: rand.Text()[:12], touched: map[string]*confirm.Touched{}, hosts: map[string]*revertHost{},
@@ -127,7 +127,7 @@ func newReverts(delta *plan.Delta, timeout time.Duration) *reverts {
 	return r
 }
 
-// touch adds what one step may change.
+// touch adds everything that one step may change to t.
 func touch(t *confirm.Touched, item plan.Item) {
 	id := item.Step.Resource.ID()
 	switch r := item.Step.Resource.(type) {
@@ -135,7 +135,7 @@ func touch(t *confirm.Touched, item plan.Item) {
 		t.Hostname = true
 		t.Files = append(t.Files, "/etc/hostname")
 	case resource.Sysctl:
-		if path, err := probe.SysctlPath(r.Key); err == nil { // else the step says so
+		if path, err := probe.SysctlPath(r.Key); err == nil { // otherwise the step reports the error
 			t.Sysctls = append(t.Sysctls, path)
 		}
 	case resource.FirewallRule:
@@ -152,14 +152,14 @@ func touch(t *confirm.Touched, item plan.Item) {
 		case resource.KindUnit:
 			t.Units = append(t.Units, confirm.Unit{Name: id.Name()})
 		case resource.KindFirewallRule:
-			if rule, err := resource.ParseFirewallRule(id); err == nil { // else the step says so
+			if rule, err := resource.ParseFirewallRule(id); err == nil { // otherwise the step reports the error
 				t.Rules = append(t.Rules, confirm.Rule{Program: rule.Program(), Table: rule.Table, Chain: rule.Chain, Words: rule.Rule})
 			}
 		}
 	}
 }
 
-// host returns a host's part.
+// host returns the session state of a host.
 func (r *reverts) host(name string) *revertHost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -169,20 +169,19 @@ func (r *reverts) host(name string) *revertHost {
 	return r.hosts[name]
 }
 
-// revertible carries out a step. If that may cut the operator off, the host undoes it
-// by itself unless it is reached again over a new connection, and the step is not
-// done before: the error is then an *UndoneError.
+// revertible runs a step. If the step may break SSH access, it completes only after kinstall
+// confirms it over a new connection. Without confirmation, the host rolls the step back and the
+// error is an *UndoneError.
 //
-// Steps that run at the same time on a host share a session: the first one begins it,
-// the last one to end confirms. A step that fails by itself fails with its own
-// error, and what it has done until then is confirmed if the host can be reached:
-// that it is not as desired is for the next plan to see.
+// Concurrent steps on a host share a session: the first step begins it, and the last one to finish
+// confirms it. A step that fails returns its own error. Its partial changes are confirmed if the
+// host is reachable, and the next plan detects them.
 func (t *task) revertible(ctx context.Context, do func(context.Context) error) error {
 	r := t.executor.reverts
 	switch {
 	case t.machine == nil || r == nil:
 		return do(ctx)
-	case r.writes[t.item.Step.ID()] != "": // the unit comes later, and is put back with it
+	case r.writes[t.item.Step.ID()] != "": // the unit's step comes later; its rollback restores this file too
 		return do(fleet.WithOpening(ctx, "set -e\n"+confirm.Keep([]string{r.writes[t.item.Step.ID()]})))
 	case !t.item.RevertsItself():
 		return do(ctx)
@@ -192,8 +191,7 @@ func (t *task) revertible(ctx context.Context, do func(context.Context) error) e
 	if err != nil {
 		return err
 	}
-	// What arrives late, because its connection was lost, must not begin when the host
-	// waits for nobody any more.
+	// A script that is delayed by a lost connection must not start after the session has ended.
 	err = do(fleet.WithOpening(ctx, s.Guard()))
 	return h.leave(ctx, t, r, s, err)
 }

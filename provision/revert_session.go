@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	// revertTimeout bounds how long a host is waited for that puts a change back:
-	// it may have to restart units.
+	// revertTimeout limits the wait for a host that is rolling back a change, which may restart
+	// units.
 	revertTimeout = 3 * time.Minute
 	confirmAgain  = 500 * time.Millisecond
 )
 
-// revertHost is one host's part of it.
+// revertHost holds the rollback session of one host.
 type revertHost struct {
 	mu      sync.Mutex
-	session *revertSession // under way, nil for none
+	session *revertSession // nil if no session is active
 }
 
-// join takes part in the session under way, or begins a new one.
+// join adds a step to the active session, or begins a new session.
 func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSession, error) {
 	for {
 		h.mu.Lock()
@@ -65,8 +65,8 @@ func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSess
 	}
 }
 
-// leave ends a step's part. The last one to leave confirms; the others wait for
-// it. It returns what became of the step.
+// leave removes a step from its session and returns the step's result. The last step to leave
+// confirms the session, and the others wait for that.
 func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSession, err error) error {
 	h.mu.Lock()
 	s.steps--
@@ -74,7 +74,7 @@ func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSe
 	s.ending = s.ending || last
 	h.mu.Unlock()
 	if last {
-		// From now on only a new connection counts.
+		// Stop extending the timer: only a new connection may prevent the rollback now.
 		s.working()
 		t.report("reaching the host over a new connection")
 		s.result = t.confirm(ctx, r, s)
@@ -96,17 +96,17 @@ func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSe
 // revertSession is shared by the revertible steps that run at the same time.
 type revertSession struct {
 	confirm.Session
-	steps   int           // that run
-	items   []plan.Item   // all that took part
-	ready   chan struct{} // closed when it has begun, or can't
-	refused error         // why it could not begin
+	steps   int           // number of running steps
+	items   []plan.Item   // all steps that joined
+	ready   chan struct{} // closed when the session has begun or failed to begin
+	refused error         // why the session failed to begin
 	ending  bool
-	working context.CancelFunc // ends the postponing
-	ended   chan struct{}      // closed when result is there
+	working context.CancelFunc // stops postpone
+	ended   chan struct{}      // closed when result is set
 	result  error
 }
 
-// beginSession has a host take down how it is and start its timer.
+// beginSession saves the host's current state and starts its rollback timer.
 func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touched confirm.Touched) error {
 	err := m.Script(ctx, "prepare to revert", s.Begin(touched))
 	var exit *ssh.ExitError
@@ -119,9 +119,8 @@ func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touc
 	return fmt.Errorf("not begun, because it may cut the host off and could not be prepared to undo it: %w", err)
 }
 
-// postpone puts a session off while its steps run, which may take longer than
-// its time. That needs the connection there is: a host that is cut off from it
-// does not wait.
+// postpone extends the rollback timer while the session's steps run, since they may outlast the
+// timeout. It uses the existing connection, so a host that loses that connection still rolls back.
 func postpone(ctx context.Context, m *fleet.Machine, s confirm.Session) {
 	ticker := time.NewTicker(s.Timeout / 3)
 	defer ticker.Stop()
@@ -130,7 +129,7 @@ func postpone(ctx context.Context, m *fleet.Machine, s confirm.Session) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			// The host's own clock ends the session; a failure makes no difference.
+			// Errors can be ignored: the host's own timer ends the session.
 			ctx, cancel := context.WithTimeout(ctx, s.Timeout/3)
 			_ = m.Script(ctx, "put off", s.Postpone())
 			cancel()
@@ -138,8 +137,8 @@ func postpone(ctx context.Context, m *fleet.Machine, s confirm.Session) {
 	}
 }
 
-// confirm tells the host over a new connection that it was reached. If there is
-// none in time it waits until the host has undone the change.
+// confirm confirms the session over a new connection. If it can't connect in time, it waits until
+// the host has rolled back the change.
 func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error {
 	begin := time.Now()
 	var settled []string
@@ -173,8 +172,7 @@ func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error 
 	}
 }
 
-// recordUndone makes the state say of the files of units that were put back what
-// it said before.
+// recordUndone restores the previous state records of the rolled-back unit files.
 func (t *task) recordUndone(ctx context.Context, r *reverts, s *revertSession) {
 	for _, item := range s.items {
 		for _, input := range r.inputs[item.Step.ID()] {
@@ -186,6 +184,6 @@ func (t *task) recordUndone(ctx context.Context, r *reverts, s *revertSession) {
 			}
 		}
 	}
-	// The connection may not have survived; the run's end writes what is left.
+	// The connection may have been lost. The end of the run writes any remaining state.
 	_, _ = t.executor.Fleet.Connect(ctx, t.item.Step.Host)
 }

@@ -13,13 +13,12 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// backupPath is where a host keeps what turns replaced, each file below it at
-// its own path: one generation, the last that is known to have served.
+// backupPath is where a host keeps the files that rolling updates replaced, each under its full
+// path. Only the last known good version is kept.
 const backupPath = "/var/lib/kinstall/backup"
 
-// keepFiles copies the files a turn is about to replace to their places below
-// backupPath, with owner, mode and times, after all of them have been found to
-// be as planned for; else the error is ErrStale and nothing was changed.
+// keepFiles backs up the files that a rolling update will replace, with their owner, mode and
+// times. If any file has changed since the plan, it returns ErrStale and changes nothing.
 func keepFiles(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
 	if len(files) == 0 {
 		return nil
@@ -27,7 +26,7 @@ func keepFiles(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) err
 	var b strings.Builder
 	b.WriteString(fleet.ScriptHeader)
 	for _, file := range files {
-		if !isBinary(file) { // to hash those takes a while, and their digests were trusted before
+		if !isBinary(file) { // hashing binaries is slow, and the plan already trusted their recorded digests
 			b.WriteString(fleet.GuardScript(file.Path, file.Found))
 		}
 	}
@@ -37,7 +36,8 @@ func keepFiles(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) err
 	return m.Write(ctx, fleet.Command("keep what is replaced", b.String()))
 }
 
-// putBack puts a turn's files back, between two further scripts.
+// putBack restores the files of a rolling update. It runs the script first before that, and the
+// script then afterwards.
 func putBack(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
 	var b strings.Builder
 	b.WriteString(first)
@@ -47,7 +47,7 @@ func putBack(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first
 	return m.Script(ctx, "put back "+pathsOf(files), b.String()+then)
 }
 
-// forgetKept removes the copies of secrets that are not needed any more.
+// forgetKept removes the backups of secret files once they are no longer needed.
 func forgetKept(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
 	var secrets []string
 	for _, file := range files {
@@ -61,14 +61,15 @@ func forgetKept(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) er
 	return m.Script(ctx, "remove the copies of previous keys", "rm -f -- "+shell.Join(secrets...)+"\n")
 }
 
-// isBinary tells what is large, and replaced by a rename only.
+// isBinary reports whether a file is an artifact. Artifacts are large and are only ever replaced by
+// a rename.
 func isBinary(file plan.KeptFile) bool {
 	return file.Step.Kind() == resource.KindArtifact
 }
 
-// pathsOf names the files in an error.
+// pathsOf lists the files for an error message.
 func pathsOf(files []plan.KeptFile) string {
-	if len(files) == 0 { // it was started anew with those it had
+	if len(files) == 0 { // the member was restarted with unchanged files
 		return "what was there before"
 	}
 	var paths []string
@@ -83,13 +84,13 @@ func pathsOf(files []plan.KeptFile) string {
 	return strings.Join(paths, ", ")
 }
 
-// keepScript copies one file, unless there is a copy that served, and the file
-// has not: it was written by a run that ended before it was seen to work.
+// keepScript backs up one file, unless the existing backup is the last known good version. In that
+// case the current file may come from a run that ended before its health check.
 func keepScript(file plan.KeptFile) string {
 	copied := backupPath + file.Path
 	how := "cp -fp -- " + shell.Quote(file.Path) + ` "$copied.new"`
 	if isBinary(file) {
-		// Another name for the same file costs nothing where both lie on one file system.
+		// A hard link is free if both paths are on one file system.
 		how = "rm -f -- \"$copied.new\"; ln -- " + shell.Quote(file.Path) + ` "$copied.new" 2>/dev/null || ` + how
 	}
 	return fmt.Sprintf(`copied=%[1]s kept=
@@ -104,8 +105,8 @@ fi
 `, shell.Quote(copied), shell.Quote(file.Path), shell.Quote(file.Served), shell.Quote(backupPath), shell.Quote(path.Dir(copied)), how)
 }
 
-// restoreScript puts a file back as it served last, or else as the turn found
-// it; if it was not there, it goes again.
+// restoreScript restores the last known good version of a file, or else the version from before the
+// rolling update. It deletes a file that did not exist before.
 func restoreScript(file plan.KeptFile) string {
 	return fmt.Sprintf(`copied=%[1]s kept=
 if [ -e "$copied" ]; then kept=$(sha256sum < "$copied"); kept=${kept%%%% *}; fi
@@ -128,9 +129,8 @@ fi
 		shell.Quote(fleet.StagingDirectory(file.Path)), shell.Quote(file.Path), shell.Quote(path.Dir(file.Path)))
 }
 
-// aroundRollback is what goes before and after the files of a member that are
-// put back, so that it starts anew with them; nothing for a certificate, which
-// is read anew.
+// aroundRollback returns the scripts that run before and after a member's files are restored, to
+// restart the member. Both are empty for a certificate, which is reloaded automatically.
 func aroundRollback(item plan.Item) (first, then string) {
 	if pod, ok := item.Step.Resource.(resource.StaticPod); ok {
 		return oldPod(pod, ""), renewPod(pod)

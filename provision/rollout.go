@@ -11,8 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// decide takes an event of a member to the rollouts' decisions, and carries out
-// what they say.
+// decide passes an event to the rollout state machine and executes the resulting commands.
 func (r *run) decide(e rollout.Event) {
 	for _, c := range r.machine.Step(e) {
 		r.carryOutCommand(c)
@@ -39,7 +38,7 @@ func (r *run) carryOutCommand(c rollout.Command) {
 			r.endTurn(n, c)
 			return
 		}
-		// Somebody else's failure, or an interrupt, came after its node was drained.
+		// Another member failed, or the run was interrupted, after this node was drained.
 		r.running++
 		r.executor.Fleet.Options.OnPanic.Go(func() {
 			r.uncordon(n.turn)
@@ -48,8 +47,7 @@ func (r *run) carryOutCommand(c rollout.Command) {
 	}
 }
 
-// answer does a part of a turn in a goroutine of its own, and has the answer
-// taken in by the run.
+// answer runs one stage of a rolling update in a goroutine and sends the result to r.done.
 func (r *run) answer(n *graphNode, kind rollout.EventKind, do func(*turn) error) {
 	r.running++
 	go func() {
@@ -63,7 +61,7 @@ func (r *run) answer(n *graphNode, kind rollout.EventKind, do func(*turn) error)
 	}()
 }
 
-// endTurn settles a member's node, and tells what became of each of its items.
+// endTurn settles a member's node and reports the result of each of its items.
 func (r *run) endTurn(n *graphNode, c rollout.Command) {
 	member := n.turn.member()
 	kind, err := Finished, c.Err
@@ -102,7 +100,7 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 		if item.Step.ID() == member.Step.ID() {
 			result.Kind, result.Err = kind, err
 		} else if item.Change.Action == resource.NoOp {
-			continue // it was written by a run before this one
+			continue // an earlier run wrote it
 		}
 		r.report.Results = append(r.report.Results, result)
 		r.executor.tell(Event{Kind: result.Kind, Item: item, Err: result.Err, Elapsed: elapsed})
@@ -111,7 +109,7 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 	r.settle(n, kind == Finished)
 }
 
-// groupStops remembers whose failure it was that stopped a group.
+// groupStops records the first member whose failure stopped a group.
 func (r *run) groupStops(n *graphNode) {
 	program := plan.ProgramTitle(n.turnPlan.Group)
 	if r.stoppedBy[program] == "" {
@@ -119,13 +117,12 @@ func (r *run) groupStops(n *graphNode) {
 	}
 }
 
-// untouchedError is that of a change which changed nothing.
+// untouchedError marks a failure that left the host unchanged.
 type untouchedError struct{ error }
 
 func (e untouchedError) Unwrap() error { return e.error }
 
-// GroupStoppedError says why a member was not begun: a change of another one
-// of its group failed.
+// GroupStoppedError reports that a member was skipped because another member of its group failed.
 type GroupStoppedError struct {
 	Group string
 	By    plan.StepID // the member whose change failed
@@ -138,8 +135,8 @@ func (e *GroupStoppedError) Error() string {
 
 func (e *GroupStoppedError) Unwrap() error { return e.cause }
 
-// RolledBackError says that a change did not work and was taken back: what
-// was there before works again.
+// RolledBackError reports that a change failed and was rolled back, and that the previous version
+// is healthy.
 type RolledBackError struct{ Cause error }
 
 func (e *RolledBackError) Error() string {

@@ -15,40 +15,40 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// run is one execution of a delta's graph. Its fields belong to the goroutine
-// of execute; steps run in goroutines of their own and hand over an outcome.
+// run is one execution of a delta's graph. Only the goroutine of execute uses its fields. Steps run
+// in their own goroutines and send back an outcome.
 type run struct {
 	executor *Executor
-	ctx      context.Context // no step begins once it has ended
-	work     context.Context // of steps under way; it does not end
+	ctx      context.Context // no step starts after it is canceled
+	work     context.Context // for running steps; never canceled
 
 	nodes   []*graphNode
-	machine *rollout.Machine // decides on turns
+	machine *rollout.Machine // decides the order of rolling updates
 	members map[string]*graphNode
-	// stoppedBy is the member whose failure stopped the groups of a program.
+	// stoppedBy maps a component to the member whose failure stopped its groups.
 	stoppedBy map[string]plan.StepID
-	changes   map[plan.StepID]bool // steps that this run is still to change
-	queue     []*graphNode         // ready to start, as soon as there is a slot
-	busy      map[string]int       // slots taken, by place
-	batches   map[hostBatch]int    // steps under way
-	total     int                  // slots taken on all hosts
+	changes   map[plan.StepID]bool // steps with a pending change
+	queue     []*graphNode         // ready nodes that wait for a slot
+	busy      map[string]int       // slots in use, by host
+	batches   map[hostBatch]int    // number of running steps
+	total     int                  // slots in use on all hosts
 
-	unstaged   int  // of stageFirst, turns whose large files are not on their hosts yet
-	incomplete bool // some can't be brought there
+	unstaged   int  // number of stageFirst transfers that have not ended
+	incomplete bool // a stageFirst transfer failed or was skipped
 
 	started  startedItems
 	done     chan outcome
 	running  int
-	left     int // nodes not settled
+	left     int // number of unsettled nodes
 	report   *Report
 	firstErr error
 }
 
-// outcome is how a step, or a part of a turn, ended.
+// outcome is the result of a step, or of one stage of a rolling update.
 type outcome struct {
 	node    *graphNode
-	event   *rollout.Event   // of a turn; the rest is then empty
-	end     *rollout.Command // of a turn that has taken back what it had begun; the rest is then empty
+	event   *rollout.Event   // result of a rolling update stage; excludes the fields below
+	end     *rollout.Command // ends a rolling update after its node was uncordoned; excludes the fields below
 	kind    EventKind        // Finished, Failed or Skipped
 	err     error
 	elapsed time.Duration
@@ -111,7 +111,7 @@ func (r *run) execute() (*Report, error) {
 		select {
 		case o := <-r.done:
 			r.running--
-			if interrupt != nil && r.ctx.Err() != nil { // perhaps it ended because of that
+			if interrupt != nil && r.ctx.Err() != nil { // the interrupt may have caused this outcome
 				interrupt = nil
 				r.decide(rollout.Event{Kind: rollout.Stop})
 			}
@@ -131,7 +131,7 @@ func (r *run) execute() (*Report, error) {
 	return r.report, r.verdict()
 }
 
-// verdict is the error that says how the run went.
+// verdict returns the overall error of the run.
 func (r *run) verdict() error {
 	skipped := r.report.Count(Skipped)
 	var failed error
@@ -161,7 +161,7 @@ func (r *run) verdict() error {
 	return nil
 }
 
-// ready takes a node whose predecessors are all settled a step further.
+// ready advances a node whose predecessors are all settled.
 func (r *run) ready(n *graphNode) {
 	switch {
 	case n.turn == nil && n.item().Change.Action == resource.NoOp:
@@ -181,8 +181,7 @@ func (r *run) ready(n *graphNode) {
 	}
 }
 
-// settle is called when a node is done with, and moves on what waited only
-// for it.
+// settle marks a node as done and advances the nodes that waited only for it.
 func (r *run) settle(n *graphNode, ok bool) {
 	r.left--
 	if ok {
@@ -198,7 +197,7 @@ func (r *run) settle(n *graphNode, ok bool) {
 	}
 }
 
-// skip ends a node that was not begun.
+// skip ends a node that was never started.
 func (r *run) skip(n *graphNode) {
 	if n.turn != nil {
 		r.decide(rollout.Event{Kind: rollout.Blocked, Member: n.name()})
@@ -209,7 +208,7 @@ func (r *run) skip(n *graphNode) {
 	r.settle(n, false)
 }
 
-// start runs a step's work in a goroutine of its own.
+// start runs work in a new goroutine and sends the outcome to r.done.
 func (r *run) start(n *graphNode, work func(*graphNode) error) {
 	r.running++
 	go func() {
@@ -223,7 +222,7 @@ func (r *run) start(n *graphNode, work func(*graphNode) error) {
 	}()
 }
 
-// finish takes in how a step, or a part of a turn, ended.
+// finish processes an outcome.
 func (r *run) finish(o outcome) {
 	n := o.node
 	switch {

@@ -5,9 +5,8 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// stageFirst has the large files of all turns brought to their hosts before the
-// first turn: with new versions, a host that lacks room or a source that fails is
-// found out before anything is touched.
+// stageFirst transfers the large files of all rolling updates before the first update starts. An
+// upgrade thus detects a full disk or a failing source before it changes anything.
 func (r *run) stageFirst() {
 	for _, n := range r.nodes {
 		if n.stages && !n.skipped {
@@ -26,8 +25,8 @@ func (r *run) stageFirst() {
 	}
 }
 
-// allStaged lets turns begin that waited for nothing else; none may if files are
-// missing on some host.
+// allStaged releases the rolling updates that waited for stageFirst. Unless complete is set, all of
+// them are skipped.
 func (r *run) allStaged(complete bool) {
 	for _, n := range r.nodes {
 		if n.turn == nil {
@@ -40,7 +39,7 @@ func (r *run) allStaged(complete bool) {
 	}
 }
 
-// staged takes a turn whose large files lie on the host a step further.
+// staged advances a rolling update after the transfer of its large files has ended.
 func (r *run) staged(n *graphNode, o outcome) {
 	n.staging, n.stages = false, false
 	if r.unstaged > 0 {
@@ -59,7 +58,7 @@ func (r *run) staged(n *graphNode, o outcome) {
 	r.decide(rollout.Event{Kind: rollout.Blocked, Member: n.name()})
 }
 
-// stage brings the large files of a turn to the host before its turn comes.
+// stage transfers the large files of a rolling update to the host in advance.
 func (r *run) stage(n *graphNode) error {
 	for _, item := range n.items {
 		artifact, ok := item.Step.Resource.(resource.Artifact)
@@ -80,7 +79,7 @@ func (r *run) stage(n *graphNode) error {
 	return nil
 }
 
-// stages reports whether a turn has something to bring to its host beforehand.
+// stages reports whether a rolling update has files to transfer in advance.
 func stages(n *graphNode) bool {
 	for _, item := range n.items {
 		if _, ok := item.Step.Resource.(resource.Artifact); ok && item.Change.Changes() {

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// startedItems are the processes that a run has started outside turns, by
-// host: on a first installation all of them.
+// startedItems lists, by host, the processes that a run started outside rolling updates. On a first
+// installation, that is every process.
 type startedItems struct {
 	mu     sync.Mutex
 	byHost map[string][]plan.Item
@@ -26,10 +26,9 @@ func (s *startedItems) add(item plan.Item) {
 	s.byHost[item.Step.Host] = append(s.byHost[item.Step.Host], item)
 }
 
-// seeStarted looks, when all else is done, whether what was started works and
-// goes on working, and records that. Where something failed or the run was
-// interrupted, nothing is waited for: the next run looks. That pods can't be used is
-// seen when all that was started is there.
+// seeStarted runs last. It checks that the started processes are healthy and stay up, and records
+// that. After a failure or an interrupt, the check is left to the next run. An UnusableError is an
+// exception, because it only occurs after all processes have started.
 func (r *run) seeStarted() {
 	if r.firstErr != nil && !errors.As(r.firstErr, new(*UnusableError)) || r.ctx.Err() != nil {
 		return
@@ -53,8 +52,8 @@ func (r *run) seeStarted() {
 	_ = group.Wait()
 }
 
-// seeHost sees all that was started on a host; if something does not work, it
-// returns which item that is.
+// seeHost checks the processes that were started on one host. On failure, it returns the
+// responsible item.
 func (r *run) seeHost(items []plan.Item) (failed plan.Item, err error) {
 	var all plan.Rollout
 	for _, item := range items {
@@ -88,7 +87,7 @@ func (r *run) seeHost(items []plan.Item) (failed plan.Item, err error) {
 	return plan.Item{}, nil
 }
 
-// fail turns what went well before into a failure.
+// fail changes the result of a finished step to Failed.
 func (r *run) fail(item plan.Item, err error) {
 	if r.firstErr == nil {
 		r.firstErr = err

@@ -15,19 +15,19 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// task is one item being carried out.
+// task is the execution of one item.
 type task struct {
 	executor *Executor
-	machine  *fleet.Machine // nil for steps of the operator and of the cluster's API
+	machine  *fleet.Machine // nil for local steps and Kubernetes API steps
 	item     plan.Item
-	report   func(text string) // tells the user how far it is
-	staged   string            // where an artifact's file lies on the host already; "" if it does not
-	batch    *batch.Step       // nil for a step by itself, or in a member's turn
-	recorded bool              // the host's state has what is to be remembered of it
-	started  bool              // a process was started that is not seen to work yet
+	report   func(text string) // reports progress to the user
+	staged   string            // path of the already transferred artifact on the host, or ""
+	batch    *batch.Step       // nil for an unbatched step or a rolling update
+	recorded bool              // the step's script has already updated the host's state
+	started  bool              // a process was started and still needs its health check
 }
 
-// facts are those that the plan was made of, of the task's host.
+// facts returns the facts of the task's host at plan time.
 func (t *task) facts() fact.Set { return t.executor.facts(t.item.Step.Host) }
 
 // label names a task in errors and on the screen: "create file:/etc/etcd.env".
@@ -37,7 +37,7 @@ func label(item plan.Item) string {
 	return fmt.Sprintf("%s %s", item.Change.Action, item.Step.Resource.ID())
 }
 
-// wanted returns the task's resource as the type that its kind has.
+// wanted returns the task's resource as its concrete type.
 func wanted[R resource.Resource](t *task) (R, error) {
 	r, ok := t.item.Step.Resource.(R)
 	if !ok {
@@ -63,8 +63,7 @@ func (e *Executor) begin(ctx context.Context, item plan.Item) (*task, error) {
 	return t, err
 }
 
-// perform makes the task's resource as it should be, and returns what the
-// state of its host is to remember of that.
+// perform applies the task's resource and returns the record for the host's state.
 func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	r := t.item.Step.Resource
 	kind := r.ID().Kind()
@@ -80,7 +79,7 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 		ctx, cancel := t.limited(ctx)
 		defer cancel()
 		record, err = apply(batch.With(ctx, t.batch), t)
-		if t.item.RevertsItself() { // it waits for the others to confirm, so they must not wait for it
+		if t.item.RevertsItself() { // this step waits for the others to confirm the session, so they must not wait for it
 			t.batch.Leave()
 		}
 		return err
@@ -88,10 +87,10 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	return record, err
 }
 
-// carryOut makes the task's resource as it should be and records that.
+// carryOut applies the task's resource and records it in the host's state.
 func (t *task) carryOut(ctx context.Context) error {
 	if t.item.Change.Action == resource.Verify && t.item.Step.Rollout == nil {
-		return nil // the gate that waits for it sees to that
+		return nil // the gate that depends on this step verifies it
 	}
 	r := t.item.Step.Resource
 	kind := r.ID().Kind()
@@ -123,11 +122,11 @@ func (t *task) carryOut(ctx context.Context) error {
 	return nil
 }
 
-// start performs a step that has no turn. What it starts is marked as not seen
-// to work yet: the end of the run looks, or the next run does.
+// start performs a step outside a rolling update. It marks a started process as unproven; the end
+// of this run, or the next run, checks its health.
 func (t *task) start(ctx context.Context) (fact.Record, error) {
 	if t.item.Change.Action == resource.Verify {
-		// Not now: how it works may depend on what is still to come.
+		// Verify later: its health may depend on steps that have not run yet.
 		record := t.item.Change.Record
 		t.started, record.Unproven = true, true
 		return record, nil
@@ -139,15 +138,15 @@ func (t *task) start(ctx context.Context) (fact.Record, error) {
 	return record, err
 }
 
-// diffAgain observes a deferred resource now that what it waited for is
-// there, and reports whether anything is to be done.
+// diffAgain observes a deferred resource after its dependencies have run, and reports whether it
+// needs a change.
 func (t *task) diffAgain(ctx context.Context) (bool, error) {
 	r := t.item.Step.Resource
 	facts, _, err := t.machine.Ask(ctx, r.Queries())
 	if err != nil {
 		return false, err
 	}
-	// Records made since the plan count as well.
+	// Include the records written since the plan.
 	facts.Host.State = t.machine.State.Snapshot()
 	change, err := r.Diff(facts)
 	if err != nil {
@@ -161,8 +160,8 @@ func (t *task) diffAgain(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// inputDigests returns the digest each input has now that all of them are as
-// desired: known from the start, or recorded when it was applied.
+// inputDigests returns the current digest of each input, either from the plan or from the record of
+// its step. All inputs must have been applied.
 func (t *task) inputDigests(inputs []resource.Input) (map[string]string, error) {
 	digests := map[string]string{}
 	var missing []error
@@ -182,8 +181,8 @@ func (t *task) inputDigests(inputs []resource.Input) (map[string]string, error) 
 	return digests, errors.Join(missing...)
 }
 
-// stepError says where an error occurred and in which step, once: what comes
-// from package ssh names the host, and often the step, itself.
+// stepError prefixes an error with its host and step. It avoids repeating them, since errors from
+// package ssh already name the host and often the step.
 type stepError struct {
 	host, label string
 	err         error
@@ -203,14 +202,14 @@ func failedStep(item plan.Item, err error) error {
 	return &stepError{item.Step.Host, label(item), err}
 }
 
-// limited bounds a task on its host.
+// limited applies the step timeout to ctx.
 func (t *task) limited(ctx context.Context) (context.Context, context.CancelFunc) {
 	if t.machine == nil {
-		return context.WithCancel(ctx) // the cluster's API and the operator's machine have times of their own
+		return context.WithCancel(ctx) // local steps and API steps have their own timeouts
 	}
 	limit := t.executor.Fleet.Options.Deadlines.OfStep(t.item.Step.Resource.ID().Kind())
 	if kind := t.item.Step.Resource.ID().Kind(); kind == resource.KindArtifact || kind == resource.KindImage {
-		limit *= time.Duration(t.batch.Size()) // its file may be the last of one upload
+		limit *= time.Duration(t.batch.Size()) // this file may be the last one in a shared upload
 	}
 	return ssh.WithTimeout(ctx, t.machine.Host.Name, t.label(), limit)
 }

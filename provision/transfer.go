@@ -15,18 +15,18 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// Releases is where binaries and image archives come from.
+// Releases provides binaries and image archives.
 type Releases interface {
-	// Fetch returns a local file with the given digest, verified.
+	// Fetch returns the path of a local file that was verified against the digest.
 	Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (path string, err error)
-	// URL is where hosts can download a file themselves, "" if they can't.
+	// URL returns the URL from which hosts can download a file, or "".
 	URL(location string) string
-	// Packages returns the digest of the repository that a bundle has for a system, "" for none.
+	// Packages returns the digest of a bundle's package repository for a system, or "".
 	Packages(ctx context.Context, system string) (sha256 string, err error)
 }
 
-// bring puts a release into a private directory of the host, and returns where it lies
-// there. The script that uses it verifies it, see verifyScript.
+// bring transfers a release to a private directory on the host and returns its path. The script
+// that uses the file must verify it; see verifyScript.
 func (t *task) bring(ctx context.Context, n need) (remote string, err error) {
 	// Two steps of one host may need the same file; each has its own copy.
 	name := resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(n.location)
@@ -38,8 +38,8 @@ func (t *task) bring(ctx context.Context, n need) (remote string, err error) {
 	return t.bringDirectly(ctx, n, name)
 }
 
-// bringDirectly has the host download a release where the inventory says so, and else, or
-// if that fails, uploads it.
+// bringDirectly uploads a release. If the inventory enables downloads on hosts, it tries a download
+// first.
 func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote string, err error) {
 	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.Inventory.Artifacts.HostsDownload {
 		t.report("the host downloads it")
@@ -54,7 +54,7 @@ func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote s
 	}
 	for attempt := 1; ; attempt++ {
 		remote, err = t.send(ctx, local, name)
-		// Where all files did not come through at once, some may by themselves.
+		// If a shared upload failed, this file may still succeed alone.
 		shared := err != nil && ctx.Err() == nil && batch.Of(ctx).Size() > 1
 		if shared {
 			batch.Of(ctx).Leave()
@@ -62,15 +62,15 @@ func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote s
 		if !shared && !ssh.IsConnectionLost(err) || attempt == fleet.Attempts {
 			return remote, err
 		}
-		// What has arrived of it is in nobody's way then, and takes no space.
+		// Remove the partial upload to free its name and disk space.
 		if again := t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
 			return "", fmt.Errorf("%w; again: %w", err, again)
 		}
 	}
 }
 
-// download has the host itself bring a file to a private directory. Credentials are those
-// of a mirror host, nil for any other server.
+// download downloads a file on the host into a private directory. credentials are those of a mirror
+// host, or nil for any other server.
 func (t *task) download(ctx context.Context, url, sha256, name string, credentials []byte) (remote string, err error) {
 	client := t.machine.SSH()
 	staging, err := client.StagingDir(ctx)
@@ -83,9 +83,9 @@ func (t *task) download(ctx context.Context, url, sha256, name string, credentia
 	return remote, err
 }
 
-// downloadScript downloads a file, and leaves nothing unless it has that digest. Its input,
-// if there is any, is a certificate and its key, which both ends show. Such a server is
-// another host: no proxy leads to it, and it may be starting.
+// downloadScript downloads a file and deletes it unless the digest matches. Its optional standard
+// input is the certificate and key for mutual TLS with a mirror host. In that case it bypasses
+// proxies and retries, because the mirror may still be starting.
 func downloadScript(file, url, sha256 string) string {
 	return fmt.Sprintf(`umask 077
 file=%s url=%s pem=
@@ -123,7 +123,7 @@ func (t *task) send(ctx context.Context, local, name string) (remote string, err
 	return t.sendFrom(ctx, file, info.Size(), name)
 }
 
-// sendFrom uploads so many bytes to a private directory of the host, as a file of that name.
+// sendFrom uploads size bytes to a named file in a private directory on the host.
 func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name string) (remote string, err error) {
 	client := t.machine.SSH()
 	staging, err := client.StagingDir(ctx)
@@ -138,8 +138,7 @@ func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name
 	})
 }
 
-// transfersPerHost leaves sessions of a connection free for what can't wait, such as putting
-// off a revert.
+// transfersPerHost keeps SSH sessions free for urgent commands, such as extending a rollback timer.
 const transfersPerHost = 3
 
 // transferSlot waits until the host may begin another upload or download.
@@ -149,12 +148,12 @@ func (t *task) transferSlot() (release func()) {
 	return func() { <-slots }
 }
 
-// transferInterval lies between two reports of how far a transfer is: they come
-// with every few kilobytes, and people read more slowly.
+// transferInterval is the minimum time between progress reports. Transfers report every few
+// kilobytes, which is too fast to read.
 const transferInterval = 200 * time.Millisecond
 
-// transfer returns a function that reports how far a transfer is, now and then
-// and at its end. It must not be called concurrently.
+// transfer returns a function that reports a transfer's progress periodically and at the end. The
+// function is not safe for concurrent use.
 func (t *task) transfer(doing string) func(done, total int64) {
 	var last time.Time
 	return func(done, total int64) {

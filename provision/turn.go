@@ -11,21 +11,20 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// turn is the change of one member while it is carried out: what package
-// rollout decides, done. Its methods are called one after the other.
+// turn is the execution state of one member's rolling update. Package rollout decides the stages,
+// which never run concurrently.
 type turn struct {
 	node *graphNode
-	// changed are the items that were carried out so far, with what the host's
-	// state is to remember of them once the member has been seen to work.
+	// changed lists the items applied so far. Their records are written after the member passes its
+	// health check.
 	changed []changedItem
-	started bool         // the member itself was come to
-	before  processes    // those that ran before the change
-	drains  []plan.Drain // balancers that can be told of its turn
-	drained []plan.Drain // balancers that send the member nothing for now
-	// cordoned says that its node was cordoned for the turn, and is to take pods
-	// again.
+	started bool         // the member's own step was reached
+	before  processes    // the processes before the change
+	drains  []plan.Drain // load balancers from which the member can be drained
+	drained []plan.Drain // load balancers from which the member is currently drained
+	// cordoned means that this update cordoned the node and must uncordon it.
 	cordoned bool
-	now      processes // those that were seen to work
+	now      processes // the processes that passed the health check
 }
 
 type changedItem struct {
@@ -40,8 +39,8 @@ func (r *run) reporter(item plan.Item) func(string) {
 	return func(text string) { r.executor.tell(Event{Kind: Progress, Item: item, Text: text}) }
 }
 
-// goesOn reports whether a change leaves its member's process running: it is
-// reloaded, or only enabled at boot.
+// goesOn reports whether a change keeps the member's process running: the unit is only reloaded or
+// enabled.
 func goesOn(member plan.Item) bool {
 	_, unit := member.Step.Resource.(resource.Unit)
 	return unit && (member.Change.Action == resource.Reload || member.Change.Action == resource.Update)
@@ -53,8 +52,8 @@ func keepsPod(member plan.Item) bool {
 	return pod && member.Change.Action == resource.Restart
 }
 
-// ask waits until the others can do without the member, and its pods have gone
-// to other nodes where its rollout wants that.
+// ask waits until the other members can tolerate the member's downtime. It then drains the node if
+// the rollout requires that.
 func (r *run) ask(t *turn) error {
 	item := t.member()
 	r.executor.tell(Event{Kind: Started, Item: item})
@@ -62,13 +61,13 @@ func (r *run) ask(t *turn) error {
 	if err == nil && r.ctx.Err() == nil {
 		why, err = "not touched", r.drainNode(t)
 	}
-	if err != nil && r.ctx.Err() == nil { // else it is the stop, of which the machine knows
+	if err != nil && r.ctx.Err() == nil { // otherwise the run is stopping, which the state machine already knows
 		return fmt.Errorf("%s: %w", why, err)
 	}
 	return nil
 }
 
-// changeMember brings the member's new bytes to their places, and starts it.
+// changeMember installs the member's new files and restarts it.
 func (r *run) changeMember(t *turn) error {
 	e, member := r.executor, t.member()
 	if t.node.begun.IsZero() {
@@ -118,10 +117,10 @@ func (r *run) changeMember(t *turn) error {
 	return nil
 }
 
-// see waits until the member is seen to work, and to go on working.
+// see waits until the member passes its health check and stays up.
 func (r *run) see(t *turn) error {
 	member := t.member()
-	if t.node.begun.IsZero() { // nothing was changed; it is only looked at
+	if t.node.begun.IsZero() { // the member was not changed and is only verified
 		t.node.begun = time.Now()
 		r.executor.tell(Event{Kind: Started, Item: member})
 		t.before, t.started = anyProcesses, true
@@ -140,10 +139,9 @@ func (r *run) see(t *turn) error {
 	return err
 }
 
-// rollBack puts the previous bytes back, starts the member with them and sees
-// it work.
+// rollBack restores the previous files, restarts the member and waits for its health check.
 func (r *run) rollBack(t *turn) error {
-	defer r.undrain(t) // however it goes: a balancer leaves a server that does not answer out by itself
+	defer r.undrain(t) // even after a failure: a load balancer skips an unresponsive server by itself
 	e, member := r.executor, t.member()
 	report := r.reporter(member)
 	files := t.node.turnPlan.Kept
@@ -157,8 +155,7 @@ func (r *run) rollBack(t *turn) error {
 	before.reloaded = goesOn(member)
 	first, then := "", ""
 	if len(files) == 0 || !t.started || keepsPod(member) {
-		// Nothing that it was started with is changed: what is to be seen is that
-		// it works.
+		// The member is not restarted, so any healthy process is acceptable.
 		before = anyProcesses
 	} else {
 		first, then = aroundRollback(member)
@@ -180,7 +177,7 @@ func (r *run) rollBack(t *turn) error {
 	return nil
 }
 
-// record writes down what was seen to work.
+// record writes the records of a healthy member to the host's state.
 func (r *run) record(t *turn) error {
 	m, err := r.executor.Fleet.Connect(r.work, t.member().Step.Host)
 	if err != nil {
