@@ -1,13 +1,13 @@
-// Package archive writes and reads backups of clusters: a snapshot of etcd together with
-// the files of the operator's machine without which it can't be put back.
+// Package archive writes and reads cluster backups. A backup contains an etcd snapshot and the
+// local files that a restore needs.
 //
-// An archive is a tar file, compressed with gzip and, unless its passphrase is "",
-// encrypted with age (https://age-encryption.org/v1), so that other tools open it, too:
+// An archive is a gzip-compressed tar file. Unless the passphrase is "", it is encrypted with age
+// (https://age-encryption.org/v1). Standard tools can open it:
 //
 //	age --decrypt lab.backup | tar -xz
 //
-// It begins with a Header and ends with SHA256SUMS, which has the digest of every other
-// file. Snapshots as etcd's own tools and hosts keep them are read as well.
+// The first entry is the Header. The last entry is SHA256SUMS, with the digest of every other file.
+// The package also reads plain snapshots, as etcd's tools and the hosts write them.
 package archive
 
 import (
@@ -30,19 +30,19 @@ import (
 	"filippo.io/age"
 )
 
-// Header says what an archive is of.
+// Header describes an archive.
 type Header struct {
 	Format      int       `json:"kinstall_backup"` // 1
 	Cluster     string    `json:"cluster"`
 	Taken       time.Time `json:"taken"`
 	Revision    int64     `json:"revision"`
 	EtcdVersion string    `json:"etcd_version"`
-	// Seen is a revision that clients may have met since, 0 if none is known: whoever
-	// restores it goes on higher than that.
+	// Seen is a later revision that clients may have seen, or 0 if none is known. A restore must
+	// continue above it.
 	Seen int64 `json:"seen,omitempty"`
 }
 
-// The names of what each archive has.
+// Names of the entries that every archive has.
 const (
 	headerName   = "backup.json"
 	snapshotName = "etcd.db"
@@ -51,15 +51,14 @@ const (
 
 const format = 1
 
-// maxText bounds the header and the digests, in bytes.
+// maxText limits the size of the header and of the digest list, in bytes.
 const maxText = 1 << 20
 
-// File is one of the operator's machine: where it lies, and what it is called in the
-// archive.
+// File is a local file and its name in the archive.
 type File struct{ Path, Name string }
 
-// Name is what a file is called in an archive: by its path from the inventory's
-// directory, or by the whole of it where it lies elsewhere.
+// Name returns a file's name in an archive. The name is based on the path relative to the
+// inventory's directory, or on the full path for a file outside that directory.
 func Name(dir, path string) string {
 	if rel, err := filepath.Rel(dir, path); err == nil && filepath.IsLocal(rel) {
 		return "inventory/" + filepath.ToSlash(rel)
@@ -72,7 +71,7 @@ func Write(w io.Writer, passphrase string, h Header, snapshot io.Reader, size in
 	return write(w, passphrase, 0, h, snapshot, size, files)
 }
 
-// write stretches the passphrase as hard as workFactor says; 0: as age does.
+// write is Write with a scrypt work factor. 0 selects age's default.
 func write(w io.Writer, passphrase string, workFactor int, h Header, snapshot io.Reader, size int64, files []File) error {
 	encrypted := io.WriteCloser(nopCloser{w})
 	if passphrase != "" {
@@ -150,30 +149,30 @@ func (a *writer) add(name string, r io.Reader, size int64) error {
 	return nil
 }
 
-// Error says why a file can't be restored from.
+// Error reports why a file can't be used for a restore.
 type Error struct {
 	Path, Problem, hint string
 }
 
 func (e *Error) Error() string { return e.Path + " " + e.Problem }
 
-// Hint says what the user can do about it.
+// Hint tells the user what to do.
 func (e *Error) Hint() string { return cmp.Or(e.hint, "take another backup; nothing was changed") }
 
-// Archive is a backup that was read to its end, and whose digests hold.
+// Archive is a backup whose digests have all been verified.
 type Archive struct {
 	Path string
 	Header
 	SHA256 string // of the snapshot, checksum included
 	Size   int64  // in bytes
 
-	plain    bool // it is a snapshot and nothing else
+	plain    bool // the file is a plain snapshot
 	identity age.Identity
 	public   map[string][]byte // CA certificates and the public service account key, by name
 }
 
-// Open reads a file and judges all of it. The passphrase is asked for when the file is
-// encrypted. What is wrong with the file is an *Error.
+// Open reads and verifies a whole backup. It calls passphrase if the file is encrypted. An invalid
+// file results in an *Error.
 func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 	a := &Archive{Path: path, public: map[string][]byte{}}
 	start := make([]byte, 32)
@@ -206,8 +205,8 @@ func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 	return a, a.verify()
 }
 
-// remembering stretches a passphrase once, which takes a second and 256 MB: the archive
-// is read again for each host.
+// remembering caches the key derived from the passphrase. Deriving it takes a second and 256 MB,
+// and the archive is read once for each host.
 type remembering struct {
 	age.Identity
 	mu  sync.Mutex
@@ -230,7 +229,7 @@ func (r *remembering) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 
 func (a *Archive) problem(text, hint string) error { return &Error{a.Path, text, hint} }
 
-// damage says what an error in the middle of an archive means.
+// damage converts a read error into an explanation for the user.
 func (a *Archive) damage(err error) error {
 	var other *age.NoIdentityMatchError
 	switch {
@@ -244,7 +243,7 @@ func (a *Archive) damage(err error) error {
 	return a.problem(fmt.Sprintf("is not as it was written, but cut off or altered: %v", err), "")
 }
 
-// verify reads all of it.
+// verify reads the whole archive and checks its digests.
 func (a *Archive) verify() error {
 	if a.plain {
 		return a.verifySnapshot()
@@ -314,8 +313,8 @@ func (a *Archive) verify() error {
 	}
 }
 
-// verifySnapshot judges one that stands alone. Its name may say when it was taken, and at
-// which revision, as backup.sh names it.
+// verifySnapshot verifies a plain snapshot. If backup.sh named the file, the name provides the time
+// and the revision.
 func (a *Archive) verifySnapshot() error {
 	file, err := os.Open(a.Path)
 	if err != nil {
@@ -339,12 +338,12 @@ func (a *Archive) verifySnapshot() error {
 	date, revision, _ := strings.Cut(strings.TrimPrefix(filepath.Base(a.Path), "etcd-"), "-r")
 	if taken, err := time.Parse("20060102T150405Z", date); err == nil {
 		a.Taken = taken
-		_, _ = fmt.Sscanf(revision, "%d.db", &a.Revision) // else it is not known
+		_, _ = fmt.Sscanf(revision, "%d.db", &a.Revision) // on error, the revision stays unknown
 	}
 	return nil
 }
 
-// checked reads a snapshot to its end, and holds it against the SHA-256 that it ends with.
+// checked reads a whole snapshot and verifies its trailing SHA-256 checksum.
 func checked(snapshot io.Reader, size int64) (fits bool, err error) {
 	sum := sha256.New()
 	if _, err := io.CopyN(sum, snapshot, size-sha256.Size); err != nil {
@@ -354,7 +353,7 @@ func checked(snapshot io.Reader, size int64) (fits bool, err error) {
 	return bytes.Equal(last, sum.Sum(nil)), err
 }
 
-// entries begins to read an archive, and returns what its files are read from.
+// entries opens the archive. It returns a tar reader and the underlying stream.
 func (a *Archive) entries() (*tar.Reader, io.ReadCloser, error) {
 	file, err := os.Open(a.Path)
 	if err != nil {
@@ -379,7 +378,7 @@ type stream struct {
 	io.Closer
 }
 
-// Snapshot returns the snapshot, of Size bytes.
+// Snapshot opens the snapshot, which has Size bytes.
 func (a *Archive) Snapshot() (io.ReadCloser, error) {
 	if a.plain {
 		return os.Open(a.Path)
@@ -400,12 +399,12 @@ func (a *Archive) Snapshot() (io.ReadCloser, error) {
 	}
 }
 
-// Unpack writes all files into a directory, readable by nobody else.
+// Unpack extracts all files into a directory. Only the owner can read them.
 func (a *Archive) Unpack(dir string) error {
 	if a.plain {
 		return a.problem("is a snapshot of etcd alone, without other files", "")
 	}
-	root, err := os.OpenRoot(dir) // whatever an archive's names say, nothing is written elsewhere
+	root, err := os.OpenRoot(dir) // keeps entry names from escaping dir
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ var publicFiles = map[string]string{
 	"service-account.pub": plan.AuthorityServiceAccount,
 }
 
-// The etcd keys that tell the CAs and the version of a cluster.
+// The etcd keys that reveal the CAs and the version of a cluster.
 const (
 	registry        = "/registry/"
 	rootCAKey       = registry + "configmaps/kube-system/kube-root-ca.crt"
@@ -47,9 +47,9 @@ const (
 	nodes           = registry + "minions/"
 )
 
-// Contents reads the snapshot and returns what its data depends on. Every encrypted object
-// is decrypted in memory, to prove that the key of its name is the right one. The result is
-// nil if the database has an unknown format. A damaged database is an *Error.
+// Contents reads the snapshot and returns the keys, CAs and versions that its data depends on. It
+// decrypts every encrypted object in memory to verify the key. The result is nil if the database
+// has an unknown format. A damaged database is an *Error.
 func (a *Archive) Contents(keys Keys) (*resource.SnapshotContents, error) {
 	s := scanner{keys: keys, objects: map[string]object{}}
 	err := (&boltReader{open: a.Snapshot, size: a.Size, visit: s.visit}).read()
@@ -80,7 +80,7 @@ type scanner struct {
 	etcdVersion string
 }
 
-// object is what one revision of an object tells.
+// object summarizes one revision of a stored object.
 type object struct {
 	revision string // big-endian, so it sorts as text
 	deleted  bool
@@ -153,8 +153,7 @@ func detailOf(key string, value []byte) string {
 	return ""
 }
 
-// decode returns a stored Kubernetes object. An object that can't be decoded is returned
-// empty, and what it would have told stays unknown.
+// decode decodes a stored Kubernetes object. It returns an empty object if decoding fails.
 func decode[T any, P interface {
 	*T
 	Unmarshal([]byte) error

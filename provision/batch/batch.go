@@ -1,6 +1,6 @@
-// Package batch lets steps that begin together, each in a goroutine of its own, share one
-// script, upload or call. Their code is written for one step: where it calls Together, they
-// wait for each other.
+// Package batch lets concurrent steps share one script, upload or call. Each step runs in its own
+// goroutine and is written as if it ran alone. The steps wait for each other when they call
+// Together.
 package batch
 
 import (
@@ -12,11 +12,11 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// batch has from each step what it waits for, or nil when it leaves.
+// batch receives a request from each waiting step, or nil from a step that leaves.
 type batch chan *request
 
-// New begins a batch of so many steps, each of which must leave it in the end. Their jobs are
-// done in this order.
+// New starts a batch of size steps. Every step must eventually call Leave. Jobs run in the order of
+// the returned steps.
 func New(size int) []*Step {
 	b, steps := make(batch, size), make([]*Step, size)
 	for i := range steps {
@@ -26,23 +26,24 @@ func New(size int) []*Step {
 	return steps
 }
 
-// Step is one step's part in a batch.
+// Step is one step's handle on a batch.
 type Step struct {
 	batch batch
 	index int
 	left  atomic.Bool
-	// Repeatable says that its script is quick, prints nothing that is read, and may be run twice.
+	// Repeatable means that the step's script is quick, is safe to run twice, and has no output
+	// that the caller reads.
 	Repeatable bool
 }
 
-// Leave has a step go on by itself: the others do not wait for it any more. It may be nil.
+// Leave removes a step from its batch, so that the others stop waiting for it. s may be nil.
 func (s *Step) Leave() {
 	if s != nil && !s.left.Swap(true) {
 		s.batch <- nil
 	}
 }
 
-// Size is how many steps the batch began with, 1 for nil.
+// Size returns the initial number of steps in the batch, or 1 if s is nil.
 func (s *Step) Size() int {
 	if s == nil {
 		return 1
@@ -50,15 +51,15 @@ func (s *Step) Size() int {
 	return cap(s.batch)
 }
 
-// batchKey is the key of a *Step in the context of its applier.
+// batchKey is the context key of a *Step.
 type batchKey struct{}
 
-// With returns the context of a step; with nil, one for work that waits for no other step.
+// With returns a context that carries s. With a nil step, work in that context is not batched.
 func With(ctx context.Context, s *Step) context.Context {
 	return context.WithValue(ctx, batchKey{}, s)
 }
 
-// Of returns the step of a context, nil outside a batch or once it has left.
+// Of returns the step in ctx. It returns nil outside a batch, or after the step has left.
 func Of(ctx context.Context) *Step {
 	if s, _ := ctx.Value(batchKey{}).(*Step); s != nil && !s.left.Load() {
 		return s
@@ -66,18 +67,18 @@ func Of(ctx context.Context) *Step {
 	return nil
 }
 
-// request is a call of Together that waits.
+// request is a pending call of Together.
 type request struct {
 	index int
 	job   any
-	// serve carries out those of the requests that have a job of the same type, and returns the rest.
+	// serve runs the requests whose jobs have the same type as this one, and returns the rest.
 	serve func([]*request) []*request
 	done  chan error
 }
 
-// Together waits until every step of the batch has a job or has left, and then has one call
-// of do carry out all jobs of this type, with the context of the first. Outside a batch, do
-// gets this job alone. An error of do is that of all its jobs.
+// Together waits until every step of the batch has submitted a job or left. It then calls do once
+// with all jobs of type J, using the first job's context. All these jobs get the error of do.
+// Outside a batch, do is called with this job alone.
 func Together[J any](ctx context.Context, job J, do func(context.Context, []J) error) error {
 	s := Of(ctx)
 	if s == nil {
@@ -104,7 +105,7 @@ func Together[J any](ctx context.Context, job J, do func(context.Context, []J) e
 	return <-own.done
 }
 
-// serve answers the requests of so many steps, until all have left.
+// serve answers requests until all steps have left.
 func (b batch) serve(steps int) {
 	for steps > 0 {
 		var waiting []*request

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/release"
 )
 
-// Pack writes the files of a directory into a tar archive, but for those that the directory
-// earlier has with the same content; that may be "". It returns the names of those it wrote.
+// Pack writes the files in dir to a tar archive and returns their names. If earlier is not "", it
+// omits files that have the same content in that directory.
 func Pack(ctx context.Context, store *release.Store, dir, earlier, archive string) (packed []string, err error) {
 	err = localfile.ReplaceBy(archive, 0o644, func(file io.Writer) error {
 		w := tar.NewWriter(file)
@@ -26,7 +26,7 @@ func Pack(ctx context.Context, store *release.Store, dir, earlier, archive strin
 				return err
 			}
 			if earlier != "" {
-				before, _ := store.HashFile(ctx, filepath.Join(earlier, name)) // "" where there is none
+				before, _ := store.HashFile(ctx, filepath.Join(earlier, name)) // "" if the file is missing
 				if now, err := store.HashFile(ctx, filepath.Join(dir, name)); err != nil || now == before {
 					return err
 				}
@@ -55,8 +55,8 @@ func packFile(w *tar.Writer, dir, name string) error {
 	return err
 }
 
-// Unpack returns a directory with the files of bundles, later ones winning: a bundle that
-// is a directory itself, or one in the cache, into which archives are unpacked once.
+// Unpack returns a directory with the files of all bundles; later bundles override earlier ones. A
+// single bundle that is a directory is used as it is. Archives are unpacked into the cache, once.
 func Unpack(ctx context.Context, store *release.Store, bundles []string) (string, error) {
 	var digests []string
 	for _, path := range bundles {
@@ -90,7 +90,7 @@ func Unpack(ctx context.Context, store *release.Store, bundles []string) (string
 			return "", fmt.Errorf("unpack %s: %w", path, err)
 		}
 	}
-	if err := os.Rename(partial, dir); err != nil && !errors.Is(err, fs.ErrExist) { // another kinstall was quicker
+	if err := os.Rename(partial, dir); err != nil && !errors.Is(err, fs.ErrExist) { // another kinstall may have unpacked it first
 		return "", err
 	}
 	return dir, nil

@@ -1,5 +1,5 @@
-// Package bundle makes what a site without internet needs beside the files that package
-// release copies: a repository of a distribution's packages, and one archive of it all.
+// Package bundle prepares an air-gapped installation. It builds a repository of distribution
+// packages, and packs it into one archive with the files that package release copies.
 package bundle
 
 import (
@@ -23,18 +23,18 @@ import (
 //go:embed packages.sh
 var packagesScript string
 
-// Machine has the distribution of some hosts, and reaches its repositories. Its own package
-// manager resolves dependencies and checks signatures.
+// Machine is a machine that runs the hosts' distribution and can reach its repositories. Its
+// package manager resolves dependencies and checks signatures.
 type Machine struct {
 	System  string // see distribution.System
 	command string
 	release distribution.Release
 }
 
-var systemForm = regexp.MustCompile(`^[a-z0-9._-]+$`) // of os-release(5); it becomes a file's name
+var systemForm = regexp.MustCompile(`^[a-z0-9._-]+$`) // as in os-release(5); used as a file name
 
-// Open finds out what a machine runs. command is the user's, for a shell, and runs the
-// command that follows it there: "ssh build-host".
+// Open detects a machine's distribution. command is a shell command from the user that runs its
+// arguments on the machine, such as "ssh build-host".
 func Open(ctx context.Context, command string) (*Machine, error) {
 	m := &Machine{command: command}
 	var said bytes.Buffer
@@ -56,20 +56,20 @@ func Open(ctx context.Context, command string) (*Machine, error) {
 	return m, nil
 }
 
-// Download writes a tar archive of a repository with packages, which are named as Debian
-// does, and all that they depend on. The same packages give the same bytes.
+// Download writes a tar archive of a repository with the packages and all their dependencies.
+// Packages have their Debian names. The output is reproducible.
 func (m *Machine) Download(ctx context.Context, packages []string, archive io.Writer) error {
 	var names []string
 	for _, name := range packages {
 		names = append(names, m.release.Packages(name)...)
 	}
-	// Parts of the kernel must be those of the one that a host runs.
+	// Kernel packages must match the kernel that each host runs.
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, "kernel-") })
 	slices.Sort(names)
 	return m.run(ctx, fmt.Sprintf("%srepository %s %s </dev/null", packagesScript, m.release.Family.Manager, shell.Join(slices.Compact(names)...)), archive)
 }
 
-// lastLines is how many lines of a failure are shown.
+// lastLines is the number of output lines shown after a failure.
 const lastLines = 8
 
 func (m *Machine) run(ctx context.Context, script string, out io.Writer) error {

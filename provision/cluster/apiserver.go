@@ -12,19 +12,17 @@ import (
 	"strings"
 )
 
-// Instance is one very API server, or what stands before several of them.
+// Instance is one specific API server, or a load balancer in front of several.
 type Instance struct {
 	Server
-	// TLS holds the authorities and, if any, a client certificate. The
-	// certificate served must be valid for ServerName, or for the host in
-	// Address if that is empty.
+	// TLS holds the CAs and an optional client certificate. The server's certificate must be valid
+	// for ServerName or, if that is empty, for the host in Address.
 	TLS *tls.Config
 }
 
-// Ready reports whether an API server says on /readyz that it is ready, and
-// check (may be nil) finds nothing wrong with the certificates it serves, its own
-// first: nil, or what is still missing. Every call makes a connection of its own, so that the
-// certificate is the one a new client would see.
+// Ready returns nil if /readyz succeeds and check accepts the served certificate chain, leaf first.
+// check may be nil. Every call opens a new connection, to see the certificate that a new client
+// would get.
 func (i Instance) Ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	if err := i.ready(ctx, check); err != nil {
 		return fmt.Errorf("API server %s is not ready: %w", i.Name, err)
@@ -55,7 +53,7 @@ func (i Instance) get(ctx context.Context, path string) (*http.Response, error) 
 	}
 	response, err := client.Do(request)
 	if err != nil {
-		// Without the URL that http.Client puts before it.
+		// Drop the URL prefix that http.Client adds.
 		if cause := errors.Unwrap(err); cause != nil {
 			return nil, cause
 		}
@@ -64,7 +62,7 @@ func (i Instance) get(ctx context.Context, path string) (*http.Response, error) 
 	return response, nil
 }
 
-// ready returns nil, or what is still missing.
+// ready is Ready without the server's name in the error.
 func (i Instance) ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	response, err := i.get(ctx, "/readyz")
 	if err != nil {
@@ -91,7 +89,7 @@ func (i Instance) ready(ctx context.Context, check func(context.Context, []*x509
 // failedChecks lists the checks of /readyz that did not pass, as in
 // "[-]poststarthook/rbac/bootstrap-roles failed: reason withheld".
 func failedChecks(body io.Reader) string {
-	text, _ := io.ReadAll(io.LimitReader(body, 64<<10)) // what did not come is not missed
+	text, _ := io.ReadAll(io.LimitReader(body, 64<<10)) // a partial list is good enough
 	var names []string
 	for line := range strings.Lines(string(text)) {
 		if rest, ok := strings.CutPrefix(line, "[-]"); ok {
@@ -102,9 +100,9 @@ func failedChecks(body io.Reader) string {
 	return few(names, ", ")
 }
 
-// Healthz asks a program at a URL whether it is well, from its own host. Who it
-// is is not asked: such programs make their certificates themselves, and no
-// secret is told.
+// Healthz probes a component's health endpoint from the component's own host. It does not verify
+// the certificate: these components use self-signed certificates, and the request contains no
+// secret.
 func Healthz(ctx context.Context, dial DialFunc, url string) error {
 	client := &http.Client{Transport: &http.Transport{
 		DialContext: dial,

@@ -24,15 +24,15 @@ import (
 )
 
 const (
-	// registry is where API servers keep their objects in etcd.
+	// registry is the etcd key prefix of Kubernetes objects.
 	registry = "/registry/"
 	// rewritePage is how many objects are listed at a time.
 	rewritePage = 500
-	// parallelRewrites bounds how many of them are stored anew at a time.
+	// parallelRewrites limits how many objects are rewritten concurrently.
 	parallelRewrites = 8
 )
 
-// StoredObjects tells which keys the objects of a resource are encrypted with.
+// StoredObjects reports which keys the objects of a resource are encrypted with.
 func StoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, name string) (fact.Stored, error) {
 	return VerifyStoredObjects(ctx, members, tlsConfig, name, func(string) ([]byte, error) { return nil, resource.ErrNoSecret })
 }
@@ -100,7 +100,7 @@ func (p *storedPage) advance(ctx context.Context, kv pb.KVClient, end []byte) er
 	return nil
 }
 
-// beginning is how a value begins, see fact.Stored.
+// beginning returns the prefix of a stored value. See fact.Stored.
 func beginning(value []byte) string {
 	if len(value) > 0 && value[0] == '{' {
 		return "{"
@@ -120,9 +120,9 @@ func beginning(value []byte) string {
 	return string(value[:end])
 }
 
-// Rewrite has all objects of a resource of the core's API stored anew, as API servers
-// write them now: a patch that changes nothing, which they leave out for what is
-// stored as they would. Contents stay in the cluster.
+// Rewrite stores all objects of a core API resource again, with the current encryption key. It
+// sends an empty patch, for which the API server skips objects that are already up to date. The
+// objects' contents never leave the cluster.
 func (c *Client) Rewrite(ctx context.Context, resource string, report func(string)) error {
 	all := c.metadata.Resource(schema.GroupVersionResource{Version: "v1", Resource: resource})
 	from, done := "", 0
@@ -133,7 +133,7 @@ func (c *Client) Rewrite(ctx context.Context, resource string, report func(strin
 			return err
 		})
 		if apierrors.IsResourceExpired(err) && from != "" {
-			from, done = "", 0 // what was rewritten is not again
+			from, done = "", 0 // start over; the API server skips objects that are already rewritten
 			continue
 		}
 		if err != nil {
@@ -173,19 +173,19 @@ func rewritePageOf(ctx context.Context, all metadata.Getter, resource string, pa
 	return group.Wait()
 }
 
-// The metrics by which an API server tells which file it has read. Those of before 1.34
-// don't have the first.
+// Metrics that show which encryption configuration an API server has loaded. metricRead exists
+// since Kubernetes 1.34.
 const (
 	metricRead    = "apiserver_encryption_config_controller_last_config_info"
 	metricReloads = "apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds"
 	metricStart   = "process_start_time_seconds"
 )
 
-// ErrNotRead says that an API server has not read its file as it is, yet.
+// ErrNotRead means that an API server has not loaded its current encryption configuration yet.
 var ErrNotRead = errors.New("the API server has not read it yet")
 
-// HasRead reports whether an API server encrypts by a file of the given digest, which
-// was put there at the given time of its host's clock: nil, or what is in the way.
+// HasRead returns nil if an API server has loaded the encryption configuration with the given
+// digest. since is when the file was written, by the host's clock.
 func (i Instance) HasRead(ctx context.Context, digest string, since time.Time) error {
 	metrics, err := i.metrics(ctx, metricRead, metricReloads, metricStart)
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// ownCordon is why kinstall has cordoned a node, "" where it has not. The mark
-// alone does not tell: somebody may have lifted that cordon and set another one
-// since. The API server knows who wrote the field last
+// ownCordon returns the reason for kinstall's cordon on a node, or "" if there is none. The
+// annotation is not enough, because someone may have replaced the cordon since. The managed fields
+// show who wrote the field last
 // (https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management).
 func ownCordon(node *corev1.Node) string {
 	why := node.Annotations[resource.CordonAnnotation]
@@ -38,8 +38,7 @@ func ownCordon(node *corev1.Node) string {
 	return why
 }
 
-// cordon adds to a patch what keeps new pods from a node, and the mark that says
-// why, unless somebody else has cordoned it.
+// cordon adds a cordon and its annotation to a patch, unless someone else has cordoned the node.
 func cordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	if node.Spec.Unschedulable && ownCordon(node) == "" {
 		return
@@ -52,8 +51,8 @@ func cordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// uncordon adds to a patch what lifts the cordon that kinstall has set for that
-// reason, and takes away a mark without a cordon of kinstall's.
+// uncordon adds to a patch the removal of kinstall's cordon for the given reason. It also removes
+// an annotation that has outlived its cordon.
 func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	own := ownCordon(node)
 	if own != "" && own != why {
@@ -67,10 +66,9 @@ func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// Cordon keeps new pods from a node and marks it with why (resource.CordonFor…).
-// One that is cordoned already stays as it is: own says whether the cordon is one
-// for this very reason, from now or from a run that ended before it lifted it.
-// A node that is not there takes no pods anyway.
+// Cordon marks a node unschedulable and annotates it with why (resource.CordonFor…). An existing
+// cordon is not changed. own reports whether the cordon has this reason, either from this call or
+// from an interrupted run. A missing node is not an error.
 func (c *Client) Cordon(ctx context.Context, name, why string) (own bool, err error) {
 	err = c.patchNode(ctx, "cordon node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
 		spec, annotations := map[string]any{}, map[string]any{}
@@ -83,8 +81,8 @@ func (c *Client) Cordon(ctx context.Context, name, why string) (own bool, err er
 	return own, err
 }
 
-// Uncordon lets new pods come to a node again that Cordon has cordoned for that
-// reason. Any other cordon stays. A node that is not there is as it should be.
+// Uncordon removes a cordon that Cordon set for the same reason, and no other. A missing node is
+// not an error.
 func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	return c.patchNode(ctx, "uncordon node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
 		spec, annotations := map[string]any{}, map[string]any{}
@@ -93,8 +91,8 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	})
 }
 
-// patchNode patches a node as it is found; a change of it in between has that
-// done again. missing is the error for one that is not there.
+// patchNode reads a node and patches it, retrying on a conflict. It returns missing if the node
+// does not exist.
 func (c *Client) patchNode(ctx context.Context, what, name string, missing error, patch func(*corev1.Node) ([]byte, error)) error {
 	return retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
 		var data []byte
@@ -112,8 +110,8 @@ func (c *Client) patchNode(ctx context.Context, what, name string, missing error
 	})
 }
 
-// DeleteNode deletes a node's object, with what the cluster knows of the pods on
-// it. One that is not there is as it should be.
+// DeleteNode deletes a Node object, and with it the node's Pod objects. A missing node is not an
+// error.
 func (c *Client) DeleteNode(ctx context.Context, name string) error {
 	return retry(ctx, "delete node "+name, apierrors.IsForbidden, func(ctx context.Context) error {
 		err := c.nodes.Delete(ctx, name, metav1.DeleteOptions{})

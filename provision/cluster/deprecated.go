@@ -9,12 +9,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// deprecatedMetric counts nothing: it is 1 for each deprecated API that somebody
-// asked for since the API server was started.
+// deprecatedMetric is a gauge that is 1 for each deprecated API requested since the API server
+// started.
 const deprecatedMetric = "apiserver_requested_deprecated_apis"
 
-// Deprecated lists the deprecated APIs that somebody asked this API server for
-// since it was started, sorted.
+// Deprecated returns the sorted list of deprecated APIs that were requested from this API server
+// since it started.
 func (i Instance) Deprecated(ctx context.Context) ([]fact.DeprecatedAPI, error) {
 	metrics, err := i.metrics(ctx, deprecatedMetric)
 	var found []fact.DeprecatedAPI

@@ -23,22 +23,21 @@ import (
 )
 
 const (
-	// drainInterval lies between two looks at a node that is drained.
+	// drainInterval is the polling interval during a drain.
 	drainInterval = time.Second
-	// parallelEvictions bounds how many pods are evicted at a time.
+	// parallelEvictions limits how many pods are evicted concurrently.
 	parallelEvictions = 8
-	// evictTimeout bounds one request to evict a pod.
+	// evictTimeout limits one eviction request.
 	evictTimeout = 30 * time.Second
 )
 
-// DrainError says that a drain did not come to its end, and what it still waited
-// for.
+// DrainError reports an unfinished drain and the pods that it was waiting for.
 type DrainError struct {
 	Node string
-	// Waiting names each pod that was still there, and why:
-	// "default/web-1: the disruption budget web needs 2 healthy pods and has 2 currently".
+	// Waiting lists each remaining pod with the reason, for example "default/web-1: the disruption
+	// budget web needs 2 healthy pods and has 2 currently".
 	Waiting []string
-	Err     error // why it was given up
+	Err     error // why the drain was abandoned
 }
 
 func (e *DrainError) Error() string {
@@ -51,7 +50,7 @@ func (e *DrainError) Error() string {
 
 func (e *DrainError) Unwrap() error { return e.Err }
 
-// Hint is advice for the user.
+// Hint tells the user what to do.
 func (e *DrainError) Hint() string {
 	for _, text := range e.Waiting {
 		if strings.Contains(text, "budget") {
@@ -61,7 +60,7 @@ func (e *DrainError) Hint() string {
 	return ""
 }
 
-// few joins the first of many texts.
+// few joins the first five texts and counts the rest.
 func few(texts []string, separator string) string {
 	const most = 5
 	if len(texts) > most {
@@ -70,9 +69,8 @@ func few(texts []string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// evictable reports whether a drain evicts a pod. Mirrors of static pods go with
-// the files of these; a DaemonSet would put its pods on a cordoned node again;
-// those that have ended run no more.
+// evictable reports whether a drain evicts a pod. It skips mirror pods, which follow their
+// manifests; DaemonSet pods, which would be recreated on the cordoned node; and terminated pods.
 func evictable(pod *corev1.Pod) bool {
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
@@ -80,8 +78,8 @@ func evictable(pod *corev1.Pod) bool {
 	return !mirror && !ended && (owner == nil || owner.Kind != "DaemonSet")
 }
 
-// returns reports whether a pod may be put on a cordoned node: evicting it from
-// there would only bring another one.
+// returns reports whether a pod tolerates a cordon. If it is evicted, its replacement may be
+// scheduled on the same node.
 func returns(pod *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
 	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
@@ -89,7 +87,7 @@ func returns(pod *corev1.Pod) bool {
 	})
 }
 
-// podFact reduces a pod to what a plan looks at.
+// podFact extracts the fields of a pod that a plan needs.
 func podFact(pod *corev1.Pod) fact.NodePod {
 	return fact.NodePod{
 		Namespace: pod.Namespace, Name: pod.Name,
@@ -111,8 +109,8 @@ func (c *Client) podsOn(ctx context.Context, node string) ([]corev1.Pod, error) 
 	return pods, nil
 }
 
-// evictedPods are those that a drain of a node would evict, but for those that end
-// already. On one that is cordoned, pods that come in spite of that don't count.
+// evictedPods returns the pods that a drain would evict, except those already terminating. On a
+// cordoned node, it also omits pods that tolerate the cordon.
 func (c *Client) evictedPods(ctx context.Context, node string, cordoned bool) ([]fact.NodePod, error) {
 	pods, err := c.podsOn(ctx, node)
 	var found []fact.NodePod
@@ -127,7 +125,7 @@ func (c *Client) evictedPods(ctx context.Context, node string, cordoned bool) ([
 	return found, c.findBudgets(ctx, pods, found)
 }
 
-// findBudgets notes of pods which disruption budget forbids to evict them now.
+// findBudgets sets Budget on each pod whose eviction a PodDisruptionBudget currently forbids.
 func (c *Client) findBudgets(ctx context.Context, pods []corev1.Pod, found []fact.NodePod) error {
 	list, err := c.dynamic.Resource(policyv1.SchemeGroupVersion.WithResource("poddisruptionbudgets")).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -152,8 +150,7 @@ func (c *Client) findBudgets(ctx context.Context, pods []corev1.Pod, found []fac
 	return nil
 }
 
-// BarePodsError says that a node has pods that no controller would make again
-// elsewhere.
+// BarePodsError reports pods that no controller would recreate on another node.
 type BarePodsError struct {
 	Node string
 	Pods []string // "default/web"
@@ -163,16 +160,16 @@ func (e *BarePodsError) Error() string {
 	return fmt.Sprintf("node %s can't be drained: no controller would make these pods again elsewhere: %s", e.Node, few(e.Pods, "; "))
 }
 
-// Hint is advice for the user.
+// Hint tells the user what to do.
 func (e *BarePodsError) Hint() string {
 	return "run them from a Deployment, StatefulSet or Job. Or delete them with kubectl delete pod; nothing recreates them, and their emptyDir data is lost"
 }
 
-// Drain evicts the pods of a cordoned node and waits until they have ended. Pods
-// that no controller would make again are left, and so are all others then: a
-// *BarePodsError. Where a disruption budget forbids an eviction, it is tried again
-// until ctx ends; report is told what is waited for. If it does not come to its
-// end, the error is a *DrainError.
+// Drain evicts the pods of a cordoned node and waits until they have terminated. It retries
+// evictions that a disruption budget forbids until ctx is done, and passes its progress to report.
+//
+// If the node has pods without a controller, Drain evicts nothing and returns a *BarePodsError. Any
+// other failure is a *DrainError.
 func (c *Client) Drain(ctx context.Context, node string, report func(string)) error {
 	d := drain{client: c, node: node, report: report}
 	for {
@@ -195,13 +192,13 @@ func (c *Client) Drain(ctx context.Context, node string, report func(string)) er
 	}
 }
 
-// drain is a drain under way.
+// drain is the state of a running drain.
 type drain struct {
 	client  *Client
 	node    string
 	report  func(string)
-	first   map[types.UID]bool // the pods that were there at the first look; nil before it
-	waiting []string           // what the last whole look waited for
+	first   map[types.UID]bool // pods present at the first poll; nil before it
+	waiting []string           // remaining pods at the last complete poll
 }
 
 func (d *drain) failed(err error) error {
@@ -211,7 +208,7 @@ func (d *drain) failed(err error) error {
 	return &DrainError{Node: d.node, Waiting: d.waiting, Err: err}
 }
 
-// look evicts the pods that are there, and reports whether none is left.
+// look evicts the node's pods and reports whether none is left.
 func (d *drain) look(ctx context.Context) (done bool, err error) {
 	pods, err := d.client.podsOn(ctx, d.node)
 	if err != nil {
@@ -251,7 +248,7 @@ func (d *drain) look(ctx context.Context) (done bool, err error) {
 	}
 	err = group.Wait()
 	if ctx.Err() != nil {
-		return false, ctx.Err() // of what was cut short, the look before knows more
+		return false, ctx.Err() // keep the result of the last complete poll
 	}
 	d.waiting = nil
 	for i, pod := range pods {
@@ -265,11 +262,10 @@ func (d *drain) look(ctx context.Context) (done bool, err error) {
 	return false, err
 }
 
-// ending is a pod that has been told to end.
+// ending is the wait reason for a terminating pod.
 const ending = "it is ending"
 
-// evict has a pod end as its disruption budgets allow, and says what it is
-// waited for.
+// evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
 func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, evictTimeout)
 	defer cancel()
@@ -277,24 +273,24 @@ func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))},
 	}
-	// As EvictV1 does, but for its trying again by itself, which says nothing of
-	// the budget meanwhile.
+	// Like EvictV1, but without its automatic retries, which would hide the disruption budget's
+	// message.
 	err = c.core.Post().Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").MaxRetries(0).Body(eviction).Do(ctx).Error()
 	switch {
 	case err == nil:
 		return ending, nil
-	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // it is gone, or another one has its name
+	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // the pod is gone, or a new pod has its name
 		return "", nil
 	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
 		return "its namespace is being deleted", nil
-	case apierrors.IsTooManyRequests(err), apierrors.IsForbidden(err): // a budget that can't be reckoned with forbids it
+	case apierrors.IsTooManyRequests(err), apierrors.IsForbidden(err): // Forbidden: the disruption budget can't be evaluated
 		return refusal(err), nil
 	}
 	return err.Error(), fmt.Errorf("evict %s/%s: %w", pod.Namespace, pod.Name, err)
 }
 
-// refusal is why an eviction is refused, in the API server's words: those about
-// the budget stand in the details.
+// refusal returns the API server's reason for refusing an eviction. The disruption budget's message
+// is in the status details.
 func refusal(err error) string {
 	if cause, ok := apierrors.StatusCause(err, policyv1.DisruptionBudgetCause); ok && cause.Message != "" {
 		return lowerFirst(cause.Message)

@@ -24,43 +24,40 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// reach is how many raft entries, or revisions, a member may be behind the
-// others and still count as one that has caught up.
+// reach is the largest lag, in raft entries or revisions, at which a member counts as caught up.
 const reach = 1000
 
-// Member is an etcd member as the plan has it.
+// Member is an etcd member from the plan.
 type Member struct {
 	Name      string // as in --name
 	ClientURL string // "https://10.27.53.32:2379"
 	Dial      DialFunc
-	// Moves says that it joins or leaves meanwhile: it may be listed or not, and
-	// have a vote or none. Where it is not listed, or is a learner that has not
-	// started, nobody relies on it, and it is left out of a Health.
+	// Moves means that the member is being added or removed, so it may be unlisted, a learner or a
+	// voter. Health omits it while it is unlisted or is a learner that has not started.
 	Moves bool
 }
 
-// MemberHealth is what one member says.
+// MemberHealth is the health of one member.
 type MemberHealth struct {
 	Name string
-	// Problem is what is wrong, "" if nothing is.
+	// Problem is empty if the member is healthy.
 	Problem string
 }
 
-// Health is what all members say. Only a cluster that is healthy throughout may
-// lose one: one member is never taken down while another is.
+// Health is the health of all members. A member may be stopped only if the whole cluster is
+// healthy, so two members are never down at once.
 type Health struct {
-	Members []MemberHealth // in the order asked
-	Leader  string         // the one all healthy members follow; "" if they don't agree
+	Members []MemberHealth // in the order of the request
+	Leader  string         // the leader of all healthy members; "" if they disagree
 	Alarms  []string       // "NOSPACE on wudang"; sorted
 }
 
-// Healthy reports whether every member is, under one leader, without an alarm.
+// Healthy reports whether all members are healthy, agree on a leader and have no alarm.
 func (h Health) Healthy() bool {
 	return h.count() == len(h.Members) && len(h.Members) > 0 && h.Leader != "" && len(h.Alarms) == 0
 }
 
-// Damaged reports whether there is an alarm of another kind than that of a full
-// database, which a larger quota heals.
+// Damaged reports whether there is an alarm other than NOSPACE, which a larger quota fixes.
 func (h Health) Damaged() bool {
 	return slices.ContainsFunc(h.Alarms, func(alarm string) bool { return !ofFullDatabase(alarm) })
 }
@@ -69,15 +66,15 @@ func ofFullDatabase(alarm string) bool {
 	return strings.HasPrefix(alarm, pb.AlarmType_NOSPACE.String())
 }
 
-// OnlyFull reports whether nothing is wrong but that a database had reached its quota.
+// OnlyFull reports whether a NOSPACE alarm is the only problem.
 func (h Health) OnlyFull() bool {
 	full := len(h.Alarms) > 0 && !h.Damaged()
 	h.Alarms = nil
 	return full && h.Healthy()
 }
 
-// DisarmFull ends the alarm of a full database. Where there is still no room, etcd
-// raises it again with the next write.
+// DisarmFull disarms all NOSPACE alarms. If the database is still over its quota, the next write
+// raises the alarm again.
 func DisarmFull(ctx context.Context, m Member, tlsConfig *tls.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
@@ -109,7 +106,7 @@ func (h Health) count() int {
 	return n
 }
 
-// String is one line for people: "2 of 3 members healthy, leader shaolin".
+// String returns a summary such as "2 of 3 members healthy, leader shaolin".
 func (h Health) String() string {
 	s := fmt.Sprintf("%d of %d members healthy", h.count(), len(h.Members))
 	if h.Leader != "" {
@@ -123,7 +120,7 @@ func (h Health) String() string {
 	return s
 }
 
-// Problems lists what is wrong: "wudang: connection refused".
+// Problems lists all problems, such as "wudang: connection refused".
 func (h Health) Problems() []string {
 	var problems []string
 	for _, m := range h.Members {
@@ -137,17 +134,16 @@ func (h Health) Problems() []string {
 	return problems
 }
 
-// view is what one member answered.
+// view is one member's response.
 type view struct {
 	name   string
 	err    error
 	status *pb.StatusResponse
-	// members are those that it knows: without a leader, as it knew them last.
-	// Learners don't tell.
+	// members is the member list; without a leader it may be stale. Learners don't return one.
 	members []fact.EtcdMember
 }
 
-// askAll asks all members at once, each through its own connection: any of them may hang.
+// askAll queries all members concurrently over separate connections, because any of them may hang.
 func askAll(ctx context.Context, members []Member, tlsConfig *tls.Config) []view {
 	views := make([]view, len(members))
 	panics.Each(len(members), func(i int) {
@@ -157,10 +153,9 @@ func askAll(ctx context.Context, members []Member, tlsConfig *tls.Config) []view
 	return views
 }
 
-// EtcdHealth asks every member for its own state and for its list of members, which
-// it has from a quorum if it has a leader. A member that can't be asked is
-// part of the answer; the error is for a question that can't be put at all.
-// tlsConfig may be nil for URLs with the scheme http.
+// EtcdHealth queries every member for its status and its member list. The list is linearizable if
+// the member has a leader. An unreachable member is reported in the result; the error is set only
+// if the check could not run. tlsConfig may be nil for http URLs.
 func EtcdHealth(ctx context.Context, members []Member, tlsConfig *tls.Config) (Health, error) {
 	if len(members) == 0 {
 		return Health{}, errors.New("etcd health: no members")
@@ -172,9 +167,8 @@ func EtcdHealth(ctx context.Context, members []Member, tlsConfig *tls.Config) (H
 	return judge(members, views), nil
 }
 
-// connect returns a connection to a member, which is dialled on first use. It
-// is for the plain gRPC interface, not etcd's client: that one tries again by
-// itself until the time is up, and then does not say why.
+// connect returns a gRPC connection to a member, dialed on first use. It avoids etcd's client,
+// which retries until the deadline and then hides the cause.
 func connect(m Member, tlsConfig *tls.Config) (*grpc.ClientConn, error) {
 	address, err := url.Parse(m.ClientURL)
 	if err != nil {
@@ -193,7 +187,7 @@ func connect(m Member, tlsConfig *tls.Config) (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return m.Dial(ctx, "tcp", addr) }))
 }
 
-// ask puts the questions to one member, once: whoever waits asks again.
+// ask queries one member once. Callers that wait must retry.
 func ask(ctx context.Context, m Member, tlsConfig *tls.Config) view {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
@@ -225,14 +219,14 @@ func ask(ctx context.Context, m Member, tlsConfig *tls.Config) view {
 	return v
 }
 
-// alarmText is an alarm as a member's status has it, which costs no request of its own.
+// alarmText matches an alarm in a member's status, which saves a separate request.
 var alarmText = regexp.MustCompile(`memberID:(\d+)\s+alarm:(\w+)`)
 
-// alarms are those in a member's status: "NOSPACE on wudang", sorted.
+// alarms returns the sorted alarms in a member's status, such as "NOSPACE on wudang".
 func (v view) alarms(names map[uint64]string) []string {
 	var alarms []string
 	for _, text := range v.status.Errors {
-		if match := alarmText.FindStringSubmatch(text); match != nil { // else "etcdserver: no leader"
+		if match := alarmText.FindStringSubmatch(text); match != nil { // skips "etcdserver: no leader"
 			id, _ := strconv.ParseUint(match[1], 10, 64)
 			alarms = append(alarms, match[2]+" on "+nameOf(names, id))
 		}
@@ -241,7 +235,7 @@ func (v view) alarms(names map[uint64]string) []string {
 	return alarms
 }
 
-// reason takes the wrapping off an error of gRPC.
+// reason returns the message of a gRPC error without its transport prefixes.
 func reason(err error) string {
 	message := status.Convert(err).Message()
 	if inner, ok := strings.CutPrefix(message, `connection error: desc = "`); ok {
@@ -251,7 +245,7 @@ func reason(err error) string {
 	return strings.TrimPrefix(message, "Error while dialing: ")
 }
 
-// judge compares what the members say.
+// judge compares the members' responses.
 func judge(members []Member, views []view) Health {
 	names := map[uint64]string{} // by member ID
 	var index uint64
@@ -272,7 +266,7 @@ func judge(members []Member, views []view) Health {
 			}
 		}
 	}
-	leader := uint64(0) // the one with most followers
+	leader := uint64(0) // the leader with the most followers
 	for id, n := range followers {
 		if n > followers[leader] || n == followers[leader] && id > leader {
 			leader = id
@@ -297,8 +291,8 @@ func judge(members []Member, views []view) Health {
 	return health
 }
 
-// listOf is the list of members as the leader has it, or else somebody who
-// follows it; nil if nobody told.
+// listOf returns the leader's member list, or else a follower's. It returns nil if there is
+// neither.
 func listOf(views []view, leader uint64) (list []fact.EtcdMember) {
 	for _, v := range views {
 		if leader != 0 && v.members != nil && v.status.Leader == leader && (list == nil || v.status.Header.MemberId == leader) {
@@ -308,8 +302,7 @@ func listOf(views []view, leader uint64) (list []fact.EtcdMember) {
 	return list
 }
 
-// reliedOn reports whether a member that joins or leaves is listed, and either
-// has a vote or has started.
+// reliedOn reports whether a joining or leaving member is listed, and is a voter or has started.
 func reliedOn(list []fact.EtcdMember, m Member, v view) bool {
 	return slices.ContainsFunc(list, func(e fact.EtcdMember) bool {
 		if v.status != nil {
@@ -319,7 +312,7 @@ func reliedOn(list []fact.EtcdMember, m Member, v view) bool {
 	})
 }
 
-// problem says what is wrong with one member, "" if nothing is.
+// problem describes one member's problem. It returns "" for a healthy member.
 func problem(v view, members []Member, leader uint64, names map[uint64]string, index uint64, revision int64) string {
 	switch {
 	case v.err != nil:
@@ -336,7 +329,7 @@ func problem(v view, members []Member, leader uint64, names map[uint64]string, i
 		return fmt.Sprintf("is %d revisions behind", revision-v.status.Header.Revision)
 	}
 	if v.status.IsLearner {
-		return "" // it is not asked for the list
+		return "" // a learner returns no member list
 	}
 	want := map[string]bool{}
 	for _, m := range members {
@@ -364,7 +357,7 @@ func problem(v view, members []Member, leader uint64, names map[uint64]string, i
 	return ""
 }
 
-// moves reports whether a member joins or leaves.
+// moves reports whether a member is being added or removed.
 func moves(members []Member, name string) bool {
 	return slices.ContainsFunc(members, func(m Member) bool { return m.Name == name && m.Moves })
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// EtcdAccess reads etcd's users and roles, through the first member that answers.
-// Where etcd looks at them, whoever asks needs the root role. The error matches
-// ErrNoEtcd when no member listens.
+// EtcdAccess reads etcd's users and roles through the first member that answers. If authentication
+// is enabled, the client needs the root role. The error matches ErrNoEtcd if no member is
+// listening.
 func EtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Config) (fact.EtcdAccess, error) {
 	var found fact.EtcdAccess
 	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
@@ -62,7 +62,7 @@ func accessOf(ctx context.Context, auth pb.AuthClient) (fact.EtcdAccess, error) 
 		}
 		found.Roles[name] = nil
 		if name == resource.EtcdRootRole {
-			continue // etcd makes up a permission for it
+			continue // etcd reports a synthetic permission for root
 		}
 		for _, p := range role.Perm {
 			grant := fact.EtcdGrant{Mode: strings.ToLower(p.PermType.String()), Key: string(p.Key), End: string(p.RangeEnd)}
@@ -72,10 +72,9 @@ func accessOf(ctx context.Context, auth pb.AuthClient) (fact.EtcdAccess, error) 
 	return found, nil
 }
 
-// WriteEtcdAccess makes etcd's users and roles as wanted, from whatever they are
-// now; those that are not wanted are deleted if deletes says so. What a run before
-// it has done already is done. Etcd is told to look at users only when it has told
-// that this will not lock its own client out.
+// WriteEtcdAccess reconciles etcd's users and roles with wanted. It removes unwanted ones only if
+// deletes is set. It is idempotent. Before it enables authentication, it verifies that kinstall's
+// own client will keep its access.
 func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, wanted resource.EtcdAccess, deletes bool) error {
 	left := func() ([]resource.EtcdAccessStep, error) {
 		found, err := EtcdAccess(ctx, members, tlsConfig)
@@ -118,7 +117,7 @@ func takesAway(s resource.EtcdAccessStep) bool {
 	return false
 }
 
-// describeAccess is a request as an error has it: "etcd UserGrantRole flannel flannel".
+// describeAccess formats a request for an error message: "etcd UserGrantRole flannel flannel".
 func describeAccess(s resource.EtcdAccessStep) string {
 	words := []string{"etcd", string(s.Action), s.User, s.Role}
 	if s.Grant.Mode != "" {
@@ -167,7 +166,8 @@ func writeAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, s
 	})
 }
 
-// isMade reports whether a request was made before: its answer was lost.
+// isMade reports whether err means that the request had already succeeded and its response was
+// lost.
 func isMade(err error) bool {
 	message := status.Convert(err).Message()
 	return slices.ContainsFunc([]error{

@@ -16,19 +16,18 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// ErrNoEtcd is returned when no member of etcd listens: it does not exist yet.
+// ErrNoEtcd means that no etcd member is listening, because etcd does not exist yet.
 var ErrNoEtcd = errors.New("no etcd member answers")
 
 const (
-	// pageSize is how many keys are asked for at a time, and writesAtOnce how
-	// many are changed in one transaction, well below etcd's limits (1.5 MiB a
-	// message, 128 operations a transaction).
+	// pageSize is the number of keys per read, and writesAtOnce the number per transaction. Both
+	// stay well below etcd's limits of 1.5 MiB per message and 128 operations per transaction.
 	pageSize     = 1000
 	writesAtOnce = 100
 )
 
-// EtcdKeys reads all keys below a prefix, through the first member that
-// answers. The error matches ErrNoEtcd when none listens.
+// EtcdKeys reads all keys with a prefix through the first member that answers. The error matches
+// ErrNoEtcd if no member is listening.
 func EtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, prefix string) (fact.Etcd, error) {
 	found := fact.Etcd{Keys: map[string]string{}}
 	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -47,7 +46,7 @@ func EtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, pref
 			if !page.More {
 				return nil
 			}
-			revision = page.Header.Revision // all pages are of one moment
+			revision = page.Header.Revision // read all pages at the same revision
 		}
 	})
 	if err != nil {
@@ -56,8 +55,8 @@ func EtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, pref
 	return found, nil
 }
 
-// WriteEtcdKeys writes and deletes keys, as far as they are still as Before
-// says; a key that has changed since makes the transaction it is in fail.
+// WriteEtcdKeys writes and deletes keys. A transaction fails if one of its keys no longer has the
+// value in Before.
 func WriteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, writes []resource.EtcdWrite) error {
 	for len(writes) > 0 {
 		n := min(len(writes), writesAtOnce)
@@ -99,7 +98,7 @@ func writeOnce(ctx context.Context, members []Member, tlsConfig *tls.Config, wri
 	return nil
 }
 
-// DeleteEtcdKeys deletes all keys below a prefix.
+// DeleteEtcdKeys deletes all keys with a prefix.
 func DeleteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, prefix string) error {
 	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: endOf(prefix)})
@@ -111,8 +110,8 @@ func DeleteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config
 	return nil
 }
 
-// throughOne does something through the first member that answers. What a
-// member says is final: requests are the same through each of them.
+// throughOne calls do on the first member that answers. An error from that member is final, because
+// every member would give the same answer.
 func throughOne(ctx context.Context, members []Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) error {
 	failure, absent := ErrNoEtcd, true
 	for _, m := range members {
@@ -141,5 +140,5 @@ func through(ctx context.Context, m Member, tlsConfig *tls.Config, do func(conte
 	return do(ctx, conn)
 }
 
-// endOf is the key behind all keys with a prefix.
+// endOf returns the range end for a key prefix.
 func endOf(prefix string) []byte { return []byte(fact.EtcdPrefixEnd(prefix)) }

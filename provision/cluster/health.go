@@ -107,7 +107,7 @@ func listAs[T any](ctx context.Context, c *Client, resource schema.GroupVersionR
 	return items, nil
 }
 
-// errNotAuthorized is the answer of an API server that does not accept kinstall's certificate.
+// errNotAuthorized means that an API server rejected kinstall's certificate.
 var errNotAuthorized = errors.New("kinstall is not authorized")
 
 // Inconclusive reports whether an error of Instance.Ready leaves the server's health

@@ -246,7 +246,7 @@ func (h *healthCheck) createTestPod(ctx context.Context, probe podProbe) error {
 	return err
 }
 
-// missingBackend says why a Service can't answer, or returns "" if it may.
+// missingBackend returns why a Service has no backend, or "" if it may have one.
 func (c *Client) missingBackend(ctx context.Context, namespace, name string) (string, error) {
 	service, err := c.service(ctx, namespace, name)
 	switch {

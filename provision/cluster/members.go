@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// EtcdMembers reads etcd's own list of members. A list that a quorum stands behind is
-// preferred to what one member knew last. The error matches ErrNoEtcd when none listens.
+// EtcdMembers reads etcd's member list. It prefers a list confirmed by a quorum to a member's stale
+// copy. The error matches ErrNoEtcd if no member is listening.
 func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (fact.EtcdMembers, error) {
 	var best view
 	var errs []error
@@ -61,8 +61,8 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 	}, nil
 }
 
-// later reports whether the first of two members should be believed: it has a leader, or
-// knows of more. Where both lead clusters of their own, that is the one which was restored.
+// later reports whether a is more current than b: only a has a leader, or a has the higher
+// revision. If they lead separate clusters, this selects the restored one.
 func later(a, b *pb.StatusResponse) bool {
 	if (a.Leader != 0) != (b.Leader != 0) {
 		return a.Leader != 0

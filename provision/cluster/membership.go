@@ -19,13 +19,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A change of etcd's list of members is made through the member that leads, and
-// only while the list is the one that the plan saw: else the error matches
-// ErrMoved, and nothing was changed. One that is made already, by a run that was
-// interrupted or in an attempt whose answer was lost, is done. What etcd refuses
-// for the moment is tried again until the context ends; report is told of it.
+// Membership changes go through the leader, and only if the member list is the one that the plan
+// saw. Otherwise nothing is changed and the error matches ErrMoved. A change that was already made,
+// by an interrupted run or by an attempt whose response was lost, counts as success. Temporary
+// rejections are passed to report and retried until the context is done.
 
-// AddLearner adds a member to etcd's list, without a vote.
+// AddLearner adds a non-voting member.
 func AddLearner(ctx context.Context, members []Member, tlsConfig *tls.Config, l resource.EtcdLearner, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("add %s to etcd as a learner", l.Entry), list: l.List, done: l.Done,
@@ -36,14 +35,14 @@ func AddLearner(ctx context.Context, members []Member, tlsConfig *tls.Config, l 
 	}, report)
 }
 
-// Promote gives a learner its vote when it has caught up with the leader.
+// Promote makes a learner a voting member once it has caught up with the leader.
 func Promote(ctx context.Context, members []Member, tlsConfig *tls.Config, v resource.EtcdVoter, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("promote etcd's learner %s", v.Entry), list: v.List, done: v.Done,
 		make: func(ctx context.Context, s survey) error {
 			i := slices.IndexFunc(s.list, v.Entry.IsOf)
 			if i < 0 {
-				return errors.New("it is not listed") // no list that is as expected lacks it
+				return errors.New("it is not listed") // unreachable: the expected list contains the learner
 			}
 			id := s.list[i].ID
 			if behind, err := s.behind(id); err != nil || behind > reach {
@@ -55,8 +54,7 @@ func Promote(ctx context.Context, members []Member, tlsConfig *tls.Config, v res
 	}, report)
 }
 
-// Remove takes a member off etcd's list. One that leads hands the lead over
-// first, so that the others need no election.
+// Remove removes a member. A leader first transfers its leadership, to avoid an election.
 func Remove(ctx context.Context, members []Member, tlsConfig *tls.Config, r resource.EtcdRemoval, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("remove %s from etcd's members", r.Entry), list: r.List, done: r.Done,
@@ -77,10 +75,10 @@ func Remove(ctx context.Context, members []Member, tlsConfig *tls.Config, r reso
 	}, report)
 }
 
-// listChange is one change of the list.
+// listChange is one change to the member list.
 type listChange struct {
 	what string
-	list resource.EtcdList // as the plan expects it
+	list resource.EtcdList // the list that the plan expects
 	done func([]fact.EtcdMember) bool
 	make func(context.Context, survey) error
 }
@@ -112,7 +110,7 @@ func changeList(ctx context.Context, members []Member, tlsConfig *tls.Config, c 
 	}
 }
 
-// passes reports whether what etcd refuses now may go well in a moment.
+// passes reports whether err is temporary.
 func passes(err error) bool {
 	var later notYetError
 	switch {
@@ -126,8 +124,8 @@ func passes(err error) bool {
 	})
 }
 
-// attempt looks at the list and makes the change, once. It names the member that
-// it went through, "" for none.
+// attempt verifies the member list and tries the change once. It returns the name of the member
+// that it used, or "".
 func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tls.Config) (through string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
@@ -145,13 +143,13 @@ func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tl
 	return s.through, c.make(ctx, s)
 }
 
-// survey is etcd as it is just before a change, asked of all members.
+// survey is the status of all members just before a change.
 type survey struct {
-	through     string // the name of the one that leads
+	through     string // name of the leader
 	leader      uint64
 	list        []fact.EtcdMember
-	status      map[uint64]*pb.StatusResponse // of those that answer
-	conn        *grpc.ClientConn              // to the one that leads
+	status      map[uint64]*pb.StatusResponse // of the members that answered
+	conn        *grpc.ClientConn              // connection to the leader
 	cluster     pb.ClusterClient
 	maintenance pb.MaintenanceClient
 }
@@ -184,7 +182,7 @@ func surveyOf(ctx context.Context, members []Member, tlsConfig *tls.Config) (sur
 	return s, nil
 }
 
-// behind is how many raft entries a member lacks.
+// behind returns how many raft entries a member lags behind the leader.
 func (s survey) behind(id uint64) (uint64, error) {
 	own, answers := s.status[id]
 	if !answers {
@@ -196,8 +194,8 @@ func (s survey) behind(id uint64) (uint64, error) {
 	return s.status[s.leader].RaftIndex - min(own.RaftIndex, s.status[s.leader].RaftIndex), nil
 }
 
-// without returns who of the members with a vote is healthy but for one, those
-// furthest on first, and how many there are of them.
+// without considers the voting members other than id. It returns the healthy ones, most up to date
+// first, and the total number.
 func (s survey) without(id uint64) (healthy []uint64, of int) {
 	for _, m := range s.list {
 		if m.ID == id || m.Learner {

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// maxMetrics is how much of an API server's metrics is read. A large cluster's
-	// has some ten megabytes.
+	// maxMetrics limits how many bytes of an API server's metrics are read. A large cluster has
+	// about 10 MB.
 	maxMetrics = 64 << 20
-	// metricsTimeout bounds the reading of them.
+	// metricsTimeout limits the request for metrics.
 	metricsTimeout = 30 * time.Second
 )
 
-// metric is one of those that API servers have
+// metric is one sample of an API server metric
 // (https://kubernetes.io/docs/reference/instrumentation/metrics/).
 type metric struct {
 	name   string
@@ -29,7 +29,7 @@ type metric struct {
 	value  float64
 }
 
-// metrics asks an API server for those of the given names.
+// metrics queries an API server for the named metrics.
 func (i Instance) metrics(ctx context.Context, names ...string) ([]metric, error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()

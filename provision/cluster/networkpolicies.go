@@ -13,15 +13,15 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// policyControllers enforce NetworkPolicies, whatever network pods have. These words are
-// in the names that their own manifests and charts give to their DaemonSets.
+// policyControllers identifies the controllers that enforce NetworkPolicies on any pod network.
+// Their upstream manifests and charts use these words in their DaemonSet names.
 var policyControllers = []string{"network-policies", "kube-router", "calico", "canal", "cilium", "antrea", "weave-net"}
 
-// policyLabel is what users give to the DaemonSet of another such program.
+// policyLabel lets users mark the DaemonSet of any other network policy controller.
 const policyLabel = "kinstall.io/enforces-network-policies"
 
-// networkPolicies tells where there are any, and whether a program beside the network
-// enforces them. Without any, that is not asked.
+// networkPolicies finds the namespaces that have NetworkPolicies. If there are any, it also checks
+// whether a separate controller enforces them.
 func (c *Client) networkPolicies(ctx context.Context) (fact.NetworkPolicies, error) {
 	var found fact.NetworkPolicies
 	policies, err := c.metadata.Resource(networkingv1.SchemeGroupVersion.WithResource("networkpolicies")).List(ctx, metav1.ListOptions{})

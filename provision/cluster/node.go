@@ -25,7 +25,7 @@ import (
 // (https://kubernetes.io/docs/reference/node/node-status/#condition).
 var pressures = []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure, corev1.NodeNetworkUnavailable}
 
-// nodeFact reduces a node to what a plan looks at.
+// nodeFact extracts the fields of a node that a plan needs.
 func nodeFact(node *corev1.Node) fact.Node {
 	found := fact.Node{
 		Exists:      true,
@@ -58,13 +58,13 @@ func podCIDRs(node *corev1.Node) []string {
 	return node.Spec.PodCIDRs
 }
 
-// leases are those by which kubelets say that they are there
+// leases is the resource that holds kubelet heartbeats
 // (https://kubernetes.io/docs/concepts/architecture/leases/#node-heart-beats).
 var leases = schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"}
 
-// Node returns what the API says of one node now, with the heartbeat of its
-// lease: that comes every few seconds, while a status that stays the same is
-// written every few minutes. Without a lease the status counts.
+// Node returns a node's current state. It takes the heartbeat from the node's Lease, which is
+// renewed every few seconds, while an unchanged status is written only every few minutes. Without a
+// Lease, it uses the status.
 func (c *Client) Node(ctx context.Context, name string) (fact.Node, error) {
 	node, err := c.nodes.Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -88,18 +88,17 @@ func (c *Client) Node(ctx context.Context, name string) (fact.Node, error) {
 	return found, nil
 }
 
-// ApplyNode makes a node's labels, taints, pod network and cordon as wanted, in
-// one patch; those kinstall never set stay. It waits for the kubelet to register
-// the node, and patches nothing when nothing differs.
+// ApplyNode sets a node's labels, taints, pod CIDRs and cordon in one patch. It keeps values that
+// kinstall never set. It waits for the kubelet to register the node, and sends no patch if nothing
+// differs.
 func (c *Client) ApplyNode(ctx context.Context, want resource.Node) error {
 	return c.patchNode(ctx, "node "+want.Name, want.Name, errNotRegistered, func(node *corev1.Node) ([]byte, error) { return nodePatch(node, want) })
 }
 
 var errNotRegistered = notYetError{errors.New("the kubelet has not registered")}
 
-// nodePatch returns a JSON merge patch (RFC 7396), nil if nothing differs. It
-// carries the version it was made for, because a merge patch replaces the list
-// of taints as a whole.
+// nodePatch returns a JSON merge patch (RFC 7396), or nil if nothing differs. The patch includes
+// the resource version, because it replaces the whole list of taints.
 func nodePatch(node *corev1.Node, want resource.Node) ([]byte, error) {
 	staleLabels, staleTaints := want.Stale(nodeFact(node))
 	labels := map[string]any{}
@@ -142,7 +141,7 @@ func nodePatch(node *corev1.Node, want resource.Node) ([]byte, error) {
 	return mergePatch(node, spec, labels, annotations)
 }
 
-// mergePatch is the patch that makes these changes, nil for none.
+// mergePatch builds the patch for the given changes, or returns nil if there are none.
 func mergePatch(node *corev1.Node, spec, labels, annotations map[string]any) ([]byte, error) {
 	metadata := map[string]any{}
 	if len(labels) > 0 {
@@ -163,9 +162,8 @@ func mergePatch(node *corev1.Node, spec, labels, annotations map[string]any) ([]
 	return json.Marshal(patch)
 }
 
-// mergeTaints returns what a node's taints should be: those found, without the
-// stale ones and without those that are replaced (key and effect identify a
-// taint), then those wanted that are not there.
+// mergeTaints returns a node's desired taints: the existing ones that are neither stale nor
+// replaced, followed by the missing ones. Key and effect identify a taint.
 func mergeTaints(found []corev1.Taint, want []fact.Taint, stale []string) []corev1.Taint {
 	merged := []corev1.Taint{}
 	have := map[fact.Taint]bool{}
@@ -198,9 +196,9 @@ func sameTaints(a, b []corev1.Taint) bool {
 	})
 }
 
-// NodeReadySince reports whether a node is Ready, and its kubelet has said so
-// since the given moment of the node's own clock (zero: at any time): nil, or
-// why not, in the kubelet's words.
+// NodeReadySince returns nil if a node is Ready and its kubelet has reported at or after since, by
+// the node's clock. A zero time accepts any report. Otherwise the error includes the kubelet's
+// message.
 func (c *Client) NodeReadySince(ctx context.Context, name string, since time.Time) error {
 	node, err := c.nodes.Get(ctx, name, metav1.GetOptions{})
 	switch {

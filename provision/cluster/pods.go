@@ -19,21 +19,21 @@ import (
 )
 
 const (
-	// crashLines are how many of a crashed container's last lines are read, crashLogs of
-	// how many pods: those of one workload crash for one reason.
+	// crashLines is how many log lines are read from a crashed container. crashLogs is how many
+	// pods' logs are read; pods of one workload crash for the same reason.
 	crashLines = 20
 	crashLogs  = 2
-	// settling is how long a pod must have run before it counts as ready: what refuses
-	// its configuration may say that it is ready before it ends.
+	// settling is how long a pod must run before it counts as ready. A pod that rejects its
+	// configuration may become ready before it exits.
 	settling = 5 * time.Second
 )
 
-// sandboxID stands in what a runtime says of a pod that does not start, behind what
-// says nothing, and is another one each time.
+// sandboxID matches the uninformative start of a runtime's sandbox error, up to the sandbox ID,
+// which changes with every attempt.
 var sandboxID = regexp.MustCompile(`^.*"[0-9a-f]{64}"[^:]*: `)
 
-// Pods returns the pods of a workload ("NAMESPACE/APP", see fact.KindPods), sorted by
-// node. Events and logs are asked for only where a pod is in trouble.
+// Pods returns the pods of a workload ("NAMESPACE/APP", see fact.KindPods), sorted by node. It
+// reads events and logs only for pods that are not ready.
 func (c *Client) Pods(ctx context.Context, workload string) ([]fact.ClusterPod, error) {
 	namespace, app, _ := strings.Cut(workload, "/")
 	return c.podsWith(ctx, namespace, labels.Set{"k8s-app": app})
@@ -51,10 +51,10 @@ func (c *Client) podsWith(ctx context.Context, namespace string, selector labels
 	for i := range list.Items {
 		pod := &list.Items[i]
 		if pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
-			continue // another one takes its place
+			continue // the pod will be replaced
 		}
 		p := fact.ClusterPod{Name: pod.Name, Node: pod.Spec.NodeName, Address: pod.Status.PodIP}
-		if p.Node == "" { // a DaemonSet's pod is meant for its node before it is bound there
+		if p.Node == "" { // a DaemonSet pod has a target node before it is bound
 			p.Node = meantFor(pod)
 		}
 		for _, condition := range pod.Status.Conditions {
@@ -91,8 +91,8 @@ func crashed(pod *corev1.Pod) bool {
 	})
 }
 
-// ReplaceCrashed deletes the pods of a workload that have crashed and don't run: others
-// take their places at once, where a kubelet would start them again after minutes.
+// ReplaceCrashed deletes a workload's pods that have crashed and are not running. Their
+// replacements start at once, whereas the kubelet's back-off can take minutes.
 func (c *Client) ReplaceCrashed(ctx context.Context, workload string) error {
 	namespace, app, _ := strings.Cut(workload, "/")
 	list, err := c.pods.Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: labels.Set{"k8s-app": app}.String()})
@@ -119,7 +119,7 @@ func justStarted(pod *corev1.Pod) bool {
 	})
 }
 
-// meantFor is the node that a DaemonSet's controller made a pod for.
+// meantFor returns the node for which the DaemonSet controller created a pod.
 func meantFor(pod *corev1.Pod) string {
 	if pod.Spec.Affinity == nil || pod.Spec.Affinity.NodeAffinity == nil || pod.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return ""
@@ -134,7 +134,7 @@ func meantFor(pod *corev1.Pod) string {
 	return ""
 }
 
-// warnings are the last that events say of the pods of a namespace, by pod.
+// warnings returns the latest warning event of each pod in a namespace.
 func (c *Client) warnings(ctx context.Context, namespace string) (map[string]string, error) {
 	list, err := c.events.Events(namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.Set{"involvedObject.kind": "Pod", "type": corev1.EventTypeWarning}.String(),
@@ -155,8 +155,8 @@ func (c *Client) warnings(ctx context.Context, namespace string) (map[string]str
 	return said, nil
 }
 
-// lastWords are what the crashed container of a pod complained of last; "" where its
-// node does not say. While another one runs in its place, the log is the previous one.
+// lastWords returns the last error that a pod's crashed container logged, or "" if the log is
+// unavailable. If the container has restarted, it reads the previous log.
 func (c *Client) lastWords(ctx context.Context, pod *corev1.Pod) string {
 	lines := int64(crashLines)
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
@@ -164,7 +164,7 @@ func (c *Client) lastWords(ctx context.Context, pod *corev1.Pod) string {
 	running := slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
 	log, err := c.pods.Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Previous: running, TailLines: &lines}).DoRaw(ctx)
 	text := strings.TrimSpace(string(log))
-	if err != nil || text == "" || strings.HasPrefix(text, "unable to retrieve container logs") { // the kubelet's own words
+	if err != nil || text == "" || strings.HasPrefix(text, "unable to retrieve container logs") { // the kubelet's own error message
 		return ""
 	}
 	complaints := fact.Complaints(strings.Split(text, "\n"))

@@ -14,15 +14,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// decided reports whether somebody has said yes or no to a request.
+// decided reports whether a CSR has been approved or denied.
 func decided(csr *certificatesv1.CertificateSigningRequest) bool {
 	return slices.ContainsFunc(csr.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {
 		return c.Type == certificatesv1.CertificateApproved || c.Type == certificatesv1.CertificateDenied
 	})
 }
 
-// ServingRequests are the requests of kubelets for certificates to serve with that
-// nobody has decided on, by name.
+// ServingRequests returns the pending kubelet serving CSRs, sorted by name.
 func (c *Client) ServingRequests(ctx context.Context) ([]resource.CertificateRequest, error) {
 	var requests []resource.CertificateRequest
 	err := retry(ctx, "list certificate requests", apierrors.IsForbidden, func(ctx context.Context) error {
@@ -47,10 +46,9 @@ func (c *Client) ServingRequests(ctx context.Context) ([]resource.CertificateReq
 	return requests, err
 }
 
-// Decide approves of a request, or denies it for what does not fit. What a request
-// says never changes (the API sees to that): it is what was judged. One that is
-// gone, or that somebody decided on meanwhile, is left alone, and so is another one
-// that has its name by now: done is then false.
+// Decide approves a CSR, or denies it if there are misfits. A CSR's spec is immutable, so it still
+// matches what the caller checked. done is false if the CSR was deleted, decided by someone else,
+// or replaced by another of the same name.
 func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misfits []string) (done bool, err error) {
 	condition := certificatesv1.CertificateSigningRequestCondition{
 		Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue, Reason: "FitsInventory", Message: "user, groups, names and addresses are as in kinstall's inventory",
@@ -67,14 +65,14 @@ func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misf
 			return err
 		case string(csr.UID) != r.UID:
 			return nil
-		case decided(csr): // by this very call, if an answer got lost
+		case decided(csr): // possibly by an earlier attempt whose response was lost
 			done = slices.ContainsFunc(csr.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {
 				return c.Type == condition.Type && c.Reason == condition.Reason
 			})
 			return nil
 		}
-		// The object has the UID and version that were read: one that is put in its
-		// place now is a conflict.
+		// The update carries the UID and resource version, so it conflicts if the CSR is replaced
+		// now.
 		csr.Status.Conditions = append(csr.Status.Conditions, condition)
 		_, err = c.requests.UpdateApproval(ctx, r.Name, csr, metav1.UpdateOptions{FieldManager: FieldManager})
 		done = err == nil

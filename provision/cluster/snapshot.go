@@ -14,24 +14,23 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Snapshot is all that etcd stores, as one member has it: its database, with the SHA-256
-// of that behind it. It is read as it arrives; the last read fails if the two don't fit.
-// Close ends it.
+// Snapshot streams one member's etcd database, followed by its SHA-256 checksum. The last read
+// fails if the checksum does not match. The caller must call Close.
 type Snapshot struct {
 	Member   string
 	Size     int64 // in bytes, checksum included
-	Revision int64 // the member's when the snapshot was begun
+	Revision int64 // the member's revision at the start of the snapshot
 	Version  string
 
 	conn   *grpc.ClientConn
 	stream pb.Maintenance_SnapshotClient
 	sum    hash.Hash
-	block  []byte // that was received and not read yet
-	left   int64  // of the database
+	block  []byte // received but not read yet
+	left   int64  // remaining bytes of the database
 }
 
-// TakeSnapshot begins a snapshot of the member that leads, or else of the first that
-// answers: one that has lost its peers tells what it has, too.
+// TakeSnapshot starts a snapshot of the leader, or else of the first member that answers. A member
+// without quorum can still provide one.
 func TakeSnapshot(ctx context.Context, members []Member, tlsConfig *tls.Config) (*Snapshot, error) {
 	var best *Snapshot
 	var errs []error
@@ -77,7 +76,7 @@ func newSnapshot(ctx context.Context, m Member, tlsConfig *tls.Config) (s *Snaps
 	return s, status.Leader == status.Header.MemberId, nil
 }
 
-// begin receives the first block, which says how many are to come.
+// begin receives the first block, which announces the remaining size.
 func (s *Snapshot) begin(ctx context.Context) error {
 	stream, err := pb.NewMaintenanceClient(s.conn).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {

@@ -18,30 +18,31 @@ import (
 )
 
 // Token is a bootstrap token
-// (https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/). It
-// is shown by nothing but Bearer.
+// (https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/). Only Bearer reveals
+// its secret.
 type Token struct {
-	id     string // names it, and its user: no secret
+	id     string // public; identifies the token and its user
 	secret string
 }
 
-// String is what a token is called.
+// String names the token without its secret.
 func (t Token) String() string { return "bootstrap token " + t.id }
 
 // GoString implements fmt.GoStringer.
 func (t Token) GoString() string { return t.String() }
 
-// Bearer is what to show to the API.
+// Bearer returns the credential for the API.
 func (t Token) Bearer() string { return t.id + "." + t.secret }
 
-// object is the name of the token's Secret.
+// object returns the name of the token's Secret.
 func (t Token) object() string { return "bootstrap-token-" + t.id }
 
-// CreateToken makes a token by which kubelets may ask for their first certificate
-// for a while. Its end is reckoned by the API server's clock: it counts for nothing
-// until that has said when it was made.
+// CreateToken creates a bootstrap token with which kubelets request their first certificate. The
+// expiry is based on the API server's clock, so the token is created disabled and is enabled once
+// its creation time is known.
 func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token, error) {
-	// Six and sixteen letters and digits; rand.Text has five bits in each.
+	// The ID has 6 alphanumeric characters and the secret 16. rand.Text provides five bits per
+	// character.
 	token := Token{id: strings.ToLower(rand.Text()[:6]), secret: strings.ToLower(rand.Text()[:16])}
 	created := &corev1.Secret{}
 	err := retry(ctx, "create "+token.String(), apierrors.IsForbidden, func(ctx context.Context) error {
@@ -56,7 +57,7 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 			},
 		}
 		found, err := c.secrets.Create(ctx, secret, metav1.CreateOptions{FieldManager: FieldManager})
-		if apierrors.IsAlreadyExists(err) { // an answer got lost
+		if apierrors.IsAlreadyExists(err) { // the response to an earlier attempt was lost
 			found, err = c.secrets.Get(ctx, token.object(), metav1.GetOptions{})
 		}
 		created = found
@@ -76,7 +77,7 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 		_, err := c.secrets.Patch(ctx, token.object(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
 		return err
 	})
-	if err != nil { // what has no end is cleared away by nobody, and a lost answer may have made it good
+	if err != nil { // a token without expiry is never cleaned up, and the patch may have enabled it
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tryTimeout)
 		defer cancel()
 		return Token{}, errors.Join(err, c.DeleteToken(ctx, token))
@@ -84,8 +85,8 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 	return token, nil
 }
 
-// AwaitControllers returns when a controller manager has begun its work in this cluster, which
-// its first service account shows, or when ctx ends.
+// AwaitControllers waits until a controller manager has created the default ServiceAccount in
+// kube-system, or until ctx is done.
 func (c *Client) AwaitControllers(ctx context.Context) {
 	for {
 		err := c.core.Get().Namespace(metav1.NamespaceSystem).Resource("serviceaccounts").Name("default").Do(ctx).Error()
@@ -95,7 +96,7 @@ func (c *Client) AwaitControllers(ctx context.Context) {
 	}
 }
 
-// DeleteToken deletes a token. One that is not there is as it should be.
+// DeleteToken deletes a token. A missing token is not an error.
 func (c *Client) DeleteToken(ctx context.Context, token Token) error {
 	return retry(ctx, fmt.Sprintf("delete %s", token), nil, func(ctx context.Context) error {
 		err := c.secrets.Delete(ctx, token.object(), metav1.DeleteOptions{})

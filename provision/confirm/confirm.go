@@ -1,35 +1,32 @@
-// Package confirm writes the scripts by which a host undoes a change by itself
-// unless the change is confirmed, as Juniper's "commit confirmed", netplan's
-// "try" and deploy-rs do: for changes that may cut the operator off.
+// Package confirm generates scripts with which a host rolls back a change unless kinstall confirms
+// it. It protects changes that may break SSH access, like Juniper's "commit confirmed", netplan's
+// "try" and deploy-rs.
 //
-// Before the change begins, one exec takes down what is there
-// (routes, routing rules, addresses, switches; the firewall rules, kernel
-// parameters, files, units and the name that the change is about) in a private
-// directory of the host, and starts a transient timer. When the time is up, the
-// timer's script puts all of that back. Apply confirms over a new connection,
-// since one that was there before may go on where no new one comes through.
+// Before the change, one script saves the host's state in a private directory and starts a
+// transient timer. It always saves routes, routing rules, addresses and switches. It also saves the
+// firewall rules, kernel parameters, files, units and hostname that the change affects. When the
+// timer expires, the host restores all of these. kinstall confirms over a new connection, because
+// an established connection may survive a change that blocks new ones.
 //
-// A session covers everything that the plan may change on the
-// host and that may cut it off, so that any number of such steps share it: the
-// first one begins it, the last one that runs confirms, and none is called done
-// before. That costs an exec, a connection and an exec for all of them.
+// A session covers all such changes that the plan may make on the host, so any number of steps can
+// share it. The first step begins the session, and the last running step confirms it. No step
+// completes before that. The total cost is two commands and one connection.
 //
-// Who decides: confirmation and revert both rename the file "armed" of the
-// session, and the one that succeeds goes on. So nothing is reverted that was
-// confirmed, and the other way round, whatever the timing. No lock is taken: a
-// host that nobody reaches has to act all the same. Another run that finds a
-// session which is neither confirmed nor reverted does not begin, nor change
-// anything.
+// Confirmation and rollback both rename the session's file "armed", and only the one that succeeds
+// continues. They therefore exclude each other regardless of timing. No lock is used, because an
+// unreachable host must still act. Another run that finds an unresolved session does not begin, and
+// changes nothing.
 //
-// The clock is that of /proc/uptime: setting the time ends no session.
+// Deadlines use /proc/uptime, so setting the clock does not end a session.
 //
-// docs/concepts/automatic-rollback.md says what is put back, and what is not.
-//   - Firewall rules are put back one by one, not the whole table, in which
-//     Docker, kube-proxy and CNI plugins go on working meanwhile.
-//   - Routes, routing rules and addresses are compared with those of before:
-//     others go, missing ones come back. Routes of the protocol "kernel" stay,
-//     since pods that start meanwhile have them. Routes that another program
-//     sets in that minute may go; routing programs set theirs again.
+// docs/concepts/automatic-rollback.md lists what is restored. In particular:
+//   - Firewall rules are restored individually, because Docker, kube-proxy and
+//     CNI plugins keep changing the same tables.
+//   - Routes, routing rules and addresses are compared with the saved ones: new
+//     ones are deleted and missing ones are added. Routes with protocol "kernel"
+//     are kept, because newly started pods need them. A route that another
+//     program added during the session may be deleted; routing daemons add
+//     theirs again.
 package confirm
 
 import (
@@ -44,13 +41,13 @@ import (
 )
 
 const (
-	// Directory holds sessions and kept files on a host.
+	// Directory holds the sessions and saved files on a host.
 	Directory = "/var/lib/kinstall/revert"
 	bootUnit  = "/etc/systemd/system/kinstall-revert.service"
 	bootWants = "/etc/systemd/system/sysinit.target.wants/kinstall-revert.service"
 
-	// ExitUnconfirmed is the exit code of Begin where an earlier session is neither
-	// confirmed nor reverted.
+	// ExitUnconfirmed is the exit code of Begin if an earlier session is neither confirmed nor
+	// rolled back.
 	ExitUnconfirmed = 97
 )
 
@@ -67,14 +64,14 @@ var (
 	revertScript string
 )
 
-// Touched is what steps may change on a host, beside its routes, addresses and
-// switches, which are always taken down.
+// Touched lists what steps may change on a host. Routes, addresses and switches are always saved
+// and need not be listed.
 type Touched struct {
 	Files    []string // absolute paths
 	Sysctls  []string // paths below /proc/sys: "net/ipv4/ip_forward"
 	Rules    []Rule
 	Units    []Unit
-	Links    []string // interfaces that may be made
+	Links    []string // interfaces that may be created
 	Hostname bool
 }
 
@@ -82,40 +79,39 @@ type Touched struct {
 type Rule struct {
 	Program      string // "iptables" or "ip6tables"
 	Table, Chain string
-	Words        []string // as after the chain
+	Words        []string // the arguments after the chain
 }
 
 // Unit is a systemd unit.
 type Unit struct {
 	Name string
-	// Before and After are scripts around a restart, "" for none.
+	// Before and After are optional scripts that run around a restart.
 	Before, After string
 }
 
-// Session is what a host undoes unless it is confirmed.
+// Session is a set of changes that a host rolls back unless they are confirmed.
 type Session struct {
-	// Token tells sessions apart: a few letters and digits.
+	// Token identifies the session. It is short and alphanumeric.
 	Token string
-	// Run is what the tokens of all sessions of a run begin with: one of another
-	// run is of a run that is dead, since the lock is held, and counts as confirmed
-	// when this run has reached the host. "" if that is not to be.
+	// Run is the prefix of all session tokens of this run. A session with another prefix belongs to
+	// a dead run, because this run holds the lock. It counts as confirmed, since this run has
+	// reached the host. An empty Run disables this.
 	Run string
-	// Timeout is how long the host waits for the confirmation, from the beginning
-	// or from the last Postpone; whole seconds.
+	// Timeout is how long the host waits for confirmation after Begin or the last Postpone. It is
+	// rounded up to whole seconds.
 	Timeout time.Duration
 }
 
 func (s Session) directory() string { return Directory + "/session-" + s.Token }
 
-// Unit is the name of the timer, and of the service that it starts.
+// Unit returns the name of the timer and of the service that it starts.
 func (s Session) Unit() string { return "kinstall-revert-" + s.Token }
 
 func (s Session) seconds() int { return int((s.Timeout + time.Second - 1) / time.Second) }
 
-// Begin is a script that takes down what is there and starts the timer. It
-// changes nothing else, and fails where the host could not undo a change: with
-// ExitUnconfirmed when an earlier change of this run waits for its confirmation,
-// or one is being put back.
+// Begin returns a script that saves the current state and starts the timer. The script changes
+// nothing else, and fails if the host could not roll back. It exits with ExitUnconfirmed if an
+// earlier change of this run is unconfirmed, or if a rollback is in progress.
 func (s Session) Begin(t Touched) string {
 	var b strings.Builder
 	assign := func(name, value string) { fmt.Fprintf(&b, "%s=%s\n", name, shell.Quote(value)) }
@@ -145,14 +141,12 @@ func (s Session) Begin(t Touched) string {
 	return b.String() + startScript
 }
 
-// Unfinished are the shell patterns of files of which a host has one that Settle has
-// something to do on.
+// Unfinished holds shell patterns. If one matches a file on a host, Settle has work to do there.
 const Unfinished = Directory + "/*/armed " + Directory + "/*/reverting"
 
-// Settle is a script that confirms what dead runs left unconfirmed, and waits
-// until the host has done with what it is putting back, for 20 s at most. Whoever has
-// all locks runs it before looking at the host: what is put back later would be
-// missing, and in no plan.
+// Settle returns a script that confirms the sessions of dead runs and waits up to 20 s for a
+// running rollback. Run it after taking all locks and before observing the host, or the plan would
+// miss a later rollback.
 func Settle() string {
 	return fmt.Sprintf(`base=%s boot=%s wants=%s
 %sfor found in "$base"/*/armed; do
@@ -165,9 +159,9 @@ done
 `, shell.Quote(Directory), shell.Quote(bootUnit), shell.Quote(bootWants), settleScript)
 }
 
-// alike are patterns of the kernel parameters that one changes besides itself
-// (https://docs.kernel.org/networking/ip-sysctl.html): "all" those of each
-// interface, and ip_forward the forwarding of each.
+// alike returns patterns for the kernel parameters that change as a side effect of setting
+// parameter (https://docs.kernel.org/networking/ip-sysctl.html). "all" affects each interface, and
+// ip_forward affects each interface's forwarding.
 func alike(parameter string) []string {
 	words := strings.Split(parameter, "/")
 	switch {
@@ -179,8 +173,7 @@ func alike(parameter string) []string {
 	return nil
 }
 
-// Postpone is a script that makes the host wait for another Timeout from now
-// on: for a step that takes longer.
+// Postpone returns a script that restarts the timeout, for a long-running step.
 func (s Session) Postpone() string {
 	return fmt.Sprintf(`session=%s
 if [ -e "$session/armed" ]; then
@@ -191,9 +184,8 @@ fi
 `, shell.Quote(s.directory()), s.seconds())
 }
 
-// Guard is a script to stand before one that may cut the operator off: it fails where
-// the host does not wait for the confirmation any more, and puts the session off where
-// less than half of its time is left.
+// Guard returns a prefix for a script that may break SSH access. It fails if the session is no
+// longer armed, and postpones the session if less than half of the timeout is left.
 func (s Session) Guard() string {
 	return fmt.Sprintf(`session=%s
 read -r up rest </proc/uptime
@@ -206,9 +198,8 @@ if [ $((end - ${up%%%%.*})) -lt %d ]; then
 `, shell.Quote(s.directory()), (s.seconds()+1)/2, s.Postpone())
 }
 
-// Confirm is a script that ends the session with everything as it is now, and
-// prints what ParseAnswer reads. The settled files count as good from now on:
-// what was put aside of them is deleted.
+// Confirm returns a script that confirms the session and prints the input for ParseAnswer. It
+// deletes the saved copies of the settled files.
 func (s Session) Confirm(settled []string) string {
 	return fmt.Sprintf(`umask 077
 forget() { rm -f -- "../kept/files$1" "../kept/absent$1"; }
@@ -229,30 +220,30 @@ echo gone
 `, shell.Quote(s.directory()), s.Unit(), shell.Join(bootWants, bootUnit), calls("forget", settled))
 }
 
-// Answer is how a session stands.
+// Answer is the outcome of a session.
 type Answer struct {
 	State State
-	// PutBack is what the host did, a line each.
+	// PutBack lists the host's rollback actions.
 	PutBack []string
 }
 
 // State of a session.
 type State string
 
-// The states. Confirmed and Reverted are for good.
+// The states. Confirmed and Reverted are final.
 const (
 	Confirmed State = "confirmed"
-	Reverting State = "reverting" // the host is at it
+	Reverting State = "reverting" // the rollback is in progress
 	Reverted  State = "reverted"
 	Gone      State = "gone" // there is no such session
 )
 
-// ParseAnswer reads what Confirm printed.
+// ParseAnswer parses the output of the Confirm script.
 func ParseAnswer(printed string) (Answer, error) {
 	lines := strings.Split(strings.TrimRight(printed, "\n"), "\n")
 	answer := Answer{State: State(lines[0])}
 	for _, line := range lines[1:] {
-		// The network is put back twice.
+		// The network is restored twice, which produces duplicate lines.
 		if !slices.Contains(answer.PutBack, line) {
 			answer.PutBack = append(answer.PutBack, line)
 		}
@@ -264,8 +255,8 @@ func ParseAnswer(printed string) (Answer, error) {
 	return answer, fmt.Errorf("unexpected answer %q", lines[0])
 }
 
-// Keep is a script that puts the present bytes of files aside, for Begin to take
-// as those of before. What was put aside earlier and never confirmed stays.
+// Keep returns a script that saves the current content of files, which Begin then uses as their
+// previous state. It never overwrites an earlier unconfirmed copy.
 func Keep(files []string) string {
 	return fmt.Sprintf(`umask 077
 base=%s
@@ -285,7 +276,7 @@ keep() {
 `, shell.Quote(Directory)) + calls("keep", files)
 }
 
-// calls is a line for each word, with a command in front.
+// calls returns a script that runs command once for each word.
 func calls(command string, words []string) string {
 	var b strings.Builder
 	for _, word := range words {

@@ -9,18 +9,18 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// AccessError says what this machine lacks to log in to hosts. None was dialled.
+// AccessError lists what the local machine lacks to log in to hosts. No host was contacted.
 type AccessError struct {
 	lacks []lack
 }
 
-// lack is the same for one or more hosts.
+// lack is one problem, shared by one or more hosts.
 type lack struct {
 	text, hint string
 	hosts      []string
 }
 
-// namedHosts is how many hosts are named of those that lack the same.
+// namedHosts limits how many hosts are named for each problem.
 const namedHosts = 5
 
 func (e *AccessError) Error() string {
@@ -35,7 +35,7 @@ func (e *AccessError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Hint is advice for the user, "" for none.
+// Hint tells the user what to do. It may be empty.
 func (e *AccessError) Hint() string {
 	var hints []string
 	for _, l := range e.lacks {
@@ -46,10 +46,8 @@ func (e *AccessError) Hint() string {
 	return strings.Join(hints, "\n")
 }
 
-// CheckAccess finds what this machine lacks to log in to hosts: keys, known_hosts,
-// an agent. What is wrong is the same for many hosts, as a rule, and not the
-// hosts' fault: it is said once, before the first is dialled. The error is an
-// *AccessError.
+// CheckAccess checks the local keys, known_hosts files and SSH agent before any host is contacted.
+// Such a problem usually affects many hosts, so it is reported once. The error is an *AccessError.
 func (f *Fleet) CheckAccess(ctx context.Context, hosts []string) error {
 	e := &AccessError{}
 	for _, name := range hosts {

@@ -9,27 +9,26 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Authorities is what provisioning needs of the operator's pki directory.
+// Authorities gives provisioning access to the local pki directory.
 type Authorities interface {
 	plan.Authorities
-	// Create makes an authority that does not exist; it never overwrites one.
+	// Create creates a CA or key pair. It never overwrites one.
 	Create(resource.Authority) error
-	// Encrypt encrypts an authority's private key that lies in the clear.
+	// Encrypt encrypts an unencrypted private key.
 	Encrypt(name string) error
-	// Save writes what the plan's stage of its replacement makes of an authority.
+	// Save writes the planned stage of a rotation to disk.
 	Save(name string) error
-	// CreateEncryptionKey makes a key that does not exist, of the given secret or a
-	// random one; EncryptEncryptionKey encrypts one that lies in the clear.
+	// CreateEncryptionKey creates a new key from the given secret, or from a random one.
+	// EncryptEncryptionKey encrypts an unencrypted key file.
 	CreateEncryptionKey(name string, given []byte) error
 	EncryptEncryptionKey(name string) error
-	// EncryptionKey returns the secret of a key that API servers encrypt with.
+	// EncryptionKey returns the secret of a key for encryption at rest.
 	EncryptionKey(name string) ([]byte, error)
-	// Issue mints a new key and a certificate for it, both in PEM, the
-	// certificate with its chain.
+	// Issue generates a key and returns it with its certificate chain, in PEM.
 	Issue(context.Context, resource.Certificate) (certificate, key []byte, err error)
-	// Bytes returns the material a host holds of an authority.
+	// Bytes returns a part of a CA or key pair, as hosts store it.
 	Bytes(name string, part resource.Part) ([]byte, error)
-	// ClientTLS returns a configuration with a short-lived client certificate
-	// in memory, trusting servers of the same authority.
+	// ClientTLS returns a configuration with a short-lived, in-memory client certificate. It trusts
+	// servers of the same CA.
 	ClientTLS(authority, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error)
 }

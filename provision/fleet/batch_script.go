@@ -16,11 +16,11 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// ScriptPart is a step's part of the script of its batch.
+// ScriptPart is one step's section of a batch script.
 type ScriptPart struct {
 	Command    ssh.Command
 	repeatable bool
-	// Records go into the host's state by the same script, if all its parts succeed.
+	// Records are written to the host's state by the same script, if all parts succeed.
 	Records map[resource.ID]fact.Record
 
 	result   ssh.Result
@@ -36,7 +36,7 @@ func (m *Machine) ChangeTogether(ctx context.Context, part *ScriptPart) (ssh.Res
 	return part.result, cmp.Or(err, part.err)
 }
 
-// runParts runs the script of a batch, and gives each part its outcome.
+// runParts runs the script of a batch and sets each part's result.
 func (m *Machine) runParts(ctx context.Context, parts []*ScriptPart) error {
 	records := map[resource.ID]fact.Record{}
 	for _, p := range parts {
@@ -59,8 +59,8 @@ func (m *Machine) runParts(ctx context.Context, parts []*ScriptPart) error {
 	return nil
 }
 
-// runJoined runs joinedScript. If no part fails, that writes the state, unless it is nil. The
-// error is nil if all of it succeeded.
+// runJoined runs joinedScript. If all parts succeed and state is not nil, the script also writes
+// the state file. The error is nil only if everything succeeded.
 func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *FileWrite) error {
 	label, mark := parts[0].Command.Label, "kinstall_"+ssh.NewToken()
 	if len(parts) > 1 {
@@ -81,14 +81,14 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 		exit, garbled := strconv.Atoi(code)
 		printed, p.result = rest, ssh.Result{Stdout: []byte(output), ExitCode: exit}
 		switch {
-		case !ended && timedOut: // the deadline is named for the first part
+		case !ended && timedOut: // the original error names the first part
 			own := *late
 			own.Op = p.Command.Label
 			p.err = fmt.Errorf("%w; whether it took effect is not known: apply again to find out", &own)
 		case !ended:
 			p.err = cmp.Or(err, fmt.Errorf("%s: %s: it was not seen to end; apply again to find out", m.Host.Name, p.Command.Label))
 		case garbled != nil || exit != 0:
-			// Of very much that was said, the middle is missing.
+			// Long output is truncated in the middle, so marks may be missing.
 			p.err = &ssh.ExitError{Host: m.Host.Name, Command: p.Command.Label, ExitCode: exit, Stderr: []byte(said[min(i, len(said)-1)])}
 		}
 		failed = cmp.Or(failed, p.err)
@@ -96,13 +96,13 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 	return failed
 }
 
-// joinedScript runs parts one after the other, and sets kinstall_failed if one fails.
-// Behind what each part prints comes a line with the mark and its exit code; on standard
-// error the mark follows what it has said.
+// joinedScript runs parts in order and sets kinstall_failed if one fails. Each part's standard
+// output ends with a line that has the mark and the exit code. Its standard error ends with the
+// mark.
 //
-// Repeatable parts are first run by one shell, which saves most processes, and puts no file in
-// its place before all of them have come to their end. Where that fails, each is run by
-// itself, and says what is the matter.
+// If all parts are repeatable, the script first runs them in one shell, which saves most processes
+// and moves files into place only at the end. If that fails, it runs each part separately to get
+// its error.
 func joinedScript(parts []*ScriptPart, mark string) string {
 	var b, names strings.Builder
 	fmt.Fprintf(&b, "begin() {\n%s}\n", ScriptHeader)

@@ -10,18 +10,17 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// exitRefused is the exit code by which a script says that a program would not
-// take its new configuration, see RefusedError.
+// exitRefused is a script's exit code if a program rejects its new configuration. See RefusedError.
 const exitRefused = 96
 
-// testLimit is how many seconds a program may take to look at its configuration.
+// testLimit limits a configuration test, in seconds.
 const testLimit = 60
 
-// RefusedError says that a file was not written, because the program that reads
-// it was asked and would not take it. Nothing was changed.
+// RefusedError reports that a file was not written, because it failed the configuration test of the
+// program that reads it. Nothing was changed.
 type RefusedError struct {
 	Path string
-	// Exit has the host, the program's command, its exit code and what it wrote.
+	// Exit has the host and the test's command, exit code and output.
 	Exit *ssh.ExitError
 }
 
@@ -31,21 +30,18 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Exit }
 
-// Hint is the advice that goes with the error.
+// Hint tells the user what to do.
 func (e *RefusedError) Hint() string {
 	return fmt.Sprintf("%s is as it was, and what runs was left alone; if the cause is another file, run `%s` on the host", e.Path, e.Exit.Command)
 }
 
-// testScript asks the program that reads a file whether it would take its
-// configuration with the staged one, $tmp, in the file's place; nothing where it
-// is not installed: then it does not run either.
+// testScript runs a program's configuration test with the staged file, $tmp, in place of the real
+// file. It skips the test if the program is not installed.
 //
-// It is asked in a mount namespace of its own, where the staged file covers the
-// real one. So it is asked about the configuration as a whole, of which the file
-// may be a part; what runs can't read the new file by accident; and however the
-// script ends, there is nothing to put back. Where there is no file yet to be
-// covered, a copy of its directory is, in memory; the working directory is still
-// the real one when the copy covers it.
+// The test runs in a private mount namespace, where the staged file is mounted over the real one.
+// This tests the complete configuration, hides the new file from running services, and needs no
+// cleanup. If the real file does not exist yet, a tmpfs copy of its directory is mounted instead.
+// The copy is made from the working directory, which still refers to the real directory.
 func testScript(w FileWrite) string {
 	words := w.Test.Command()
 	if len(words) == 0 {
@@ -76,15 +72,15 @@ fi
 		shell.Quote(strings.Join(append([]string{string(w.Test)}, w.Path), " ")), exitRefused)
 }
 
-// refused reads what testScript printed before it ended a script: the program's
-// exit code, the test's name and the path.
+// refused parses the output of a failed testScript: the program's exit code, the test's name and
+// the path.
 func refused(exit *ssh.ExitError, stdout string) error {
 	code, rest, _ := strings.Cut(strings.TrimSuffix(stdout, "\n"), " ")
 	test, file, ok := strings.Cut(rest, " ")
 	n, err := strconv.Atoi(code)
 	words := resource.ConfigTest(test).Command()
 	if !ok || err != nil || len(words) == 0 {
-		return exit // a script of another kind, which may end with any code
+		return exit // another script happened to use the same exit code
 	}
 	return &RefusedError{Path: file, Exit: &ssh.ExitError{Host: exit.Host, Command: strings.Join(words, " "), ExitCode: n, Stderr: exit.Stderr}}
 }

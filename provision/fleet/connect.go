@@ -13,19 +13,17 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// failureKept is how long a host that could not be reached is not dialled
-// again: what needs it meanwhile gets the same error without waiting.
+// failureKept is how long a connection error is cached. During that time, callers get the same
+// error without waiting.
 const failureKept = 5 * time.Second
 
-// Connect returns the machine with a connection that lives: dialled on first use
-// and again after it was lost. While the fleet holds locks (see Lock), the host's
-// own is held, too: one that went with its connection is waited for until it is
-// taken back. The error is a *LockLostError if that failed, and says why where
-// the host could not be locked in the first place.
+// Connect returns a machine with a live connection. It dials on first use and after a connection
+// loss. While the fleet holds locks (see Lock), Connect also waits until the host's lock is
+// reacquired. The error is a *LockLostError if that fails, or the original error if the host was
+// never locked.
 //
-// The connection may break at any later time. What writes goes through
-// Machine.Change, what only reads through Machine.read, which tries again; who
-// keeps the machine for longer, as gates do, calls connect anew for each use.
+// The connection may break at any time. Use Machine.Change for writes and Machine.read for reads;
+// both handle that. Long-running callers, such as gates, call Connect before each use.
 func (f *Fleet) Connect(ctx context.Context, name string) (*Machine, error) {
 	m, ok := f.Machines[name]
 	if !ok {
@@ -43,8 +41,8 @@ func (f *Fleet) Connect(ctx context.Context, name string) (*Machine, error) {
 	return m, nil
 }
 
-// dial makes sure that a machine has a connection that lives, whatever its lock.
-// A failure is remembered for a moment, unless a fresh attempt is asked for.
+// dial ensures that a machine has a live connection, regardless of its lock. It returns a recent
+// cached failure unless fresh is set.
 func (f *Fleet) dial(ctx context.Context, m *Machine, fresh bool) error {
 	if err := m.dialling.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("%s: connect: %w", m.Host.Name, err)
@@ -69,12 +67,11 @@ func (f *Fleet) dial(ctx context.Context, m *Machine, fresh bool) error {
 	return nil
 }
 
-// SSH returns the machine's connection, which may have ended; nil before the
-// first.
+// SSH returns the machine's connection, which may be closed. It is nil before the first dial.
 func (m *Machine) SSH() *ssh.Client { return m.client.Load() }
 
-// tunnel opens TCP connections from the host, over the connection that lives at
-// that time: the caller may keep it. It needs no lock.
+// tunnel opens a TCP connection from the host. It reconnects if necessary, so callers may keep the
+// function. It needs no lock.
 func (m *Machine) tunnel(ctx context.Context, network, address string) (net.Conn, error) {
 	if err := m.fleet.dial(ctx, m, false); err != nil {
 		return nil, &cluster.PathError{Err: err}
@@ -82,7 +79,7 @@ func (m *Machine) tunnel(ctx context.Context, network, address string) (net.Conn
 	return m.SSH().DialContext(ctx, network, address)
 }
 
-// DialFrom dials from a host, through whichever connection to it lives.
+// DialFrom returns a function that dials from a host, over its current SSH connection.
 func (f *Fleet) DialFrom(host string) cluster.DialFunc {
 	m, ok := f.Machines[host]
 	if !ok {
@@ -93,8 +90,8 @@ func (f *Fleet) DialFrom(host string) cluster.DialFunc {
 	return m.tunnel
 }
 
-// login makes a new connection to a machine. If that fails with the operator's configuration
-// of ssh, it tries again with the inventory alone.
+// login opens a new connection to a machine. If that fails with the user's SSH configuration, it
+// retries with only the inventory's settings.
 func (f *Fleet) login(ctx context.Context, m *Machine) (*ssh.Client, error) {
 	to := f.wayTo(m)
 	client, err := f.dialer.Dial(ctx, to)
@@ -113,7 +110,7 @@ func (f *Fleet) login(ctx context.Context, m *Machine) (*ssh.Client, error) {
 	return client, err
 }
 
-// wayTo is how a machine was reached before, or else is to be.
+// wayTo returns the target that last worked for a machine, or else its configured target.
 func (f *Fleet) wayTo(m *Machine) ssh.Target {
 	if way := m.way.Load(); way != nil {
 		return *way
@@ -121,7 +118,7 @@ func (f *Fleet) wayTo(m *Machine) ssh.Target {
 	return f.target(m.Host)
 }
 
-// AskAnew confirms over a connection of its own.
+// AskAnew runs a confirmation script over a new connection.
 func (f *Fleet) AskAnew(ctx context.Context, m *Machine, limit time.Duration, script string) (confirm.Answer, error) {
 	to := f.wayTo(m)
 	if to.Timeout <= 0 || to.Timeout > limit {

@@ -7,20 +7,19 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Deadlines bound what is done on a host, from beginning to end: progress on the
-// way puts none of them off. What is late is ended, and the error is a
-// *ssh.TimeoutError. The zero value has the defaults. How long connecting may
-// take is package ssh's to bound.
+// Deadlines limits the total duration of operations on a host; progress does not extend them. A
+// late operation is canceled with a *ssh.TimeoutError. The zero value uses the defaults. Package
+// ssh limits the time to connect.
 type Deadlines struct {
-	// Lock is for taking the lock of one host; 30 s by default.
+	// Lock limits locking one host. The default is 30 s.
 	Lock time.Duration
-	// Observe is for everything that one host is asked at a time; 2 m by default.
+	// Observe limits one round of queries to a host. The default is 2 minutes.
 	Observe time.Duration
-	// Step is for one step. By default it is 10 m, and 30 m where files are
-	// brought to the host or packages fetched.
+	// Step limits one step. The default is 10 minutes, or 30 for steps that transfer files or fetch
+	// packages.
 	Step time.Duration
-	// Notice is after which time it is said who is waited for, and how often;
-	// 10 s by default.
+	// Notice is the delay before slow hosts are reported, and the interval between reports. The
+	// default is 10 s.
 	Notice time.Duration
 }
 
@@ -40,8 +39,8 @@ func (d Deadlines) withDefaults() Deadlines {
 	return d
 }
 
-// OfStep is how long a step may take by its resource's kind; "" for any script that
-// changes a host.
+// OfStep returns the time limit for a step of the given kind. The empty kind stands for any script
+// that changes a host.
 func (d Deadlines) OfStep(kind resource.Kind) time.Duration {
 	switch {
 	case d.Step > 0:

@@ -14,11 +14,10 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// ErrStale is the cause of a failed step whose host was changed by somebody
-// else between the plan and its execution.
+// ErrStale means that a step failed because someone else changed the host after the plan.
 var ErrStale = errors.New("changed on the host since it was planned; plan again")
 
-// ExitStale is the exit code by which a script says ErrStale, see planned in header.sh.
+// ExitStale is a script's exit code for ErrStale. See planned in header.sh.
 const ExitStale = 97
 
 // FileWrite is one file to be written atomically.
@@ -27,32 +26,31 @@ type FileWrite struct {
 	Path    string
 	Content []byte
 	Own     resource.Ownership
-	// Before is the SHA-256 the file must have now, "" for absent; not looked
-	// at if anyBefore is set.
+	// Before is the SHA-256 that the file must currently have, or "" if it must not exist. It is
+	// ignored if AnyBefore is set.
 	Before    string
 	AnyBefore bool
-	// First and then are scripts that run before and after the file is put in
-	// its place.
+	// First and Then are scripts that run before and after the file is moved into place.
 	First, Then string
-	// Renew is a script for what runs already, if anything does: then it calls place.
+	// Renew is a script that updates a running service. It must call place first if it has anything
+	// to do.
 	Renew string
-	// Test is asked about the configuration with the new file, see
-	// resource.File.Test.
+	// Test validates the configuration with the new file. See resource.File.Test.
 	Test resource.ConfigTest
 	// LikeBefore keeps the owner and mode of the file that is replaced.
 	LikeBefore bool
 }
 
-// GuardScript checks that a file is still what the plan was computed from.
+// GuardScript returns a script that checks that a file has not changed since the plan.
 func GuardScript(file, before string) string { return guardEither(file, before, before) }
 
-// guardEither takes a file for as planned, too, that has been written already.
+// guardEither is like GuardScript, but also accepts a file that already has the wanted digest.
 func guardEither(file, before, wanted string) string {
 	return "planned " + shell.Join(file, before, wanted) + "\n"
 }
 
-// PlaceScript writes one file from a command that prints its content: private
-// from the first byte, then owner and mode, on disk, then renamed into place.
+// PlaceScript returns a script that writes the output of the command content to a file. It creates
+// a private temporary file, sets its owner and mode, syncs it and renames it into place.
 func PlaceScript(w FileWrite, content string) string {
 	var b strings.Builder
 	b.WriteString(w.First)
@@ -64,7 +62,7 @@ func PlaceScript(w FileWrite, content string) string {
 	case w.LikeBefore:
 		fmt.Fprintf(&b, "if [ -e %[1]s ]; then chown --reference=%[1]s -- \"$tmp\"; mode=$(stat -c %%a -- %[1]s); else mode=0644; fi\n", file)
 		mode = `"$mode"`
-	case owner == "root:root": // as whoever runs it, unless the directory gives its group
+	case owner == "root:root": // the script runs as root, but a setgid directory may set another group
 		b.WriteString("[ -O \"$tmp\" ] && [ -G \"$tmp\" ] || chown -- root:root \"$tmp\"\n")
 	default:
 		fmt.Fprintf(&b, "chown -- %s \"$tmp\"\n", shell.Quote(owner))
@@ -90,8 +88,8 @@ func (m *Machine) WriteFile(ctx context.Context, w FileWrite) error {
 	})
 }
 
-// WriteFiles writes several files of text in order with one exec, after all of them
-// have been found to be as planned for.
+// WriteFiles writes several text files in order with one command. It first checks that none has
+// changed since the plan.
 func (m *Machine) WriteFiles(ctx context.Context, label string, writes ...FileWrite) error {
 	var script strings.Builder
 	var payload []byte
@@ -113,9 +111,8 @@ func guards(writes ...FileWrite) string {
 	return b.String()
 }
 
-// Write runs a script that writes files; its error is ErrStale where one of
-// them is not as it was planned for, and *RefusedError where the program that
-// reads one would not take it.
+// Write runs a script that writes files. It returns ErrStale if a file has changed since the plan,
+// and a *RefusedError if a file fails its configuration test.
 func (m *Machine) Write(ctx context.Context, command ssh.Command) error {
 	result, err := m.Change(ctx, command)
 	var exit *ssh.ExitError
@@ -131,9 +128,8 @@ func (m *Machine) Write(ctx context.Context, command ssh.Command) error {
 	return err
 }
 
-// StagingDirectory is where the temporary file for a path is made: beside it,
-// so that the rename is atomic, but never in a directory that a daemon reads
-// as a whole.
+// StagingDirectory returns the directory for a file's temporary copy. That is the file's own
+// directory, so that the rename is atomic, unless a daemon reads every file in it.
 func StagingDirectory(file string) string {
 	dir := path.Dir(file)
 	if dir == plan.ManifestDirectory {

@@ -1,9 +1,9 @@
-// Package fleet is the hosts of an inventory: it connects to them, holds their locks, observes
-// them, runs scripts and writes files there, and keeps each host's state. It knows nothing of
-// the order of steps, nor how a kind of resource is carried out.
+// Package fleet manages the hosts of an inventory. It connects to them, locks them, observes them,
+// runs scripts, writes files and keeps each host's state. It knows neither the order of steps nor
+// how resources are applied.
 //
-// A Fleet owns the SSH connections, one a host, and closes them. Observe changes nothing.
-// Nothing is written to a host whose lock is not held, see Fleet.Lock.
+// A Fleet owns one SSH connection per host. Observe changes nothing. A host is written to only
+// while its lock is held; see Fleet.Lock.
 package fleet
 
 import (
@@ -21,42 +21,39 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// DefaultParallelism is how many hosts are worked on at a time.
+// DefaultParallelism is the default number of hosts worked on concurrently.
 const DefaultParallelism = 32
 
-// DefaultConfirmTimeout is how long a host waits to be reached again after a revertible step.
+// DefaultConfirmTimeout is the default for Options.ConfirmTimeout.
 const DefaultConfirmTimeout = time.Minute
 
 // Options configure a Fleet.
 type Options struct {
 	Parallelism int // DefaultParallelism if 0
-	// ConfirmTimeout is how long a host waits to be reached over a new connection
-	// after a step that may cut it off; DefaultConfirmTimeout if 0.
+	// ConfirmTimeout is how long a host waits for a new connection before it rolls back a step that
+	// may break SSH access. 0 selects DefaultConfirmTimeout.
 	ConfirmTimeout  time.Duration
 	TrustOnFirstUse bool
-	// SSHConfig is the operator's own configuration of ssh, nil for none; it counts where
-	// the inventory says nothing.
+	// SSHConfig is the user's SSH configuration, or nil. The inventory's settings take precedence.
 	SSHConfig *ssh.Config
-	// BecomePassword is for sudo on hosts where it wants one.
+	// BecomePassword is for hosts where sudo requires a password.
 	BecomePassword ssh.Password
-	// LockTimeout is how long Lock waits for locks that somebody else holds; 0:
-	// not at all.
+	// LockTimeout is how long Lock waits for locks that another run holds. 0 means no wait.
 	LockTimeout time.Duration
-	// Standalone says that each host is for itself, so that Lock needs no majority of masters
-	// and members of etcd: their cluster goes.
+	// Standalone means that the cluster is being decommissioned, so Lock needs no majority of the
+	// control-plane and etcd hosts.
 	Standalone bool
-	// RetakeTimeout bounds the attempts to take a lock back that was lost with its
-	// connection; DefaultRetakeTimeout if 0.
+	// RetakeTimeout limits the attempts to reacquire a lock after a connection loss. 0 selects
+	// DefaultRetakeTimeout.
 	RetakeTimeout time.Duration
-	// KeepAlive is the pause between two signs of life over a connection, as
-	// ssh.Options has it.
+	// KeepAlive is the interval between SSH keepalives. See ssh.Options.
 	KeepAlive time.Duration
-	// Deadlines bound what is done on a host.
+	// Deadlines limits the operations on a host.
 	Deadlines Deadlines
-	// OnPanic is told of a panic that no error can tell of.
+	// OnPanic receives panics that can't be returned as errors.
 	OnPanic panics.Handler
-	// Log is told what a user should read: a key trusted on first use, who holds a
-	// lock that is waited for, which host is slow.
+	// Log receives messages for the user, such as a host key trusted on first use, the holder of a
+	// lock, or a slow host.
 	Log func(string)
 }
 
@@ -67,41 +64,42 @@ type Fleet struct {
 	Options     Options
 	dialer      *ssh.Dialer
 
-	Machines map[string]*Machine // by host; only Observe adds to the map, before anything uses what it adds
+	Machines map[string]*Machine // by host name; only Observe adds entries, and does so before they are used
 
 	locks atomic.Pointer[lockSet] // nil while none are held
 
 	waiting waiting
-	parsing *semaphore.Weighted // answers take several times their size meanwhile
-	answers atomic.Int64        // bytes taken of commonAnswers
+	parsing *semaphore.Weighted // limits concurrent parsing, which needs several times the output's size in memory
+	answers atomic.Int64        // bytes used of commonAnswers
 
 	mu      sync.Mutex
-	release func() // of the locks; nil if there were none
+	release func() // releases the locks; nil if none were taken
 }
 
-// Machine is one host: its connection and what is remembered there.
+// Machine is one host, with its connection and its state.
 type Machine struct {
 	fleet *Fleet
 	Host  inventory.Host
 
 	lock hostLock
 
-	dialling *semaphore.Weighted // of 1, held while dialling
+	dialling *semaphore.Weighted // weight 1; held while dialing
 	failure  error               // of the last dial
 	failedAt time.Time
 	client   atomic.Pointer[ssh.Client]
-	way      atomic.Pointer[ssh.Target] // by which it was reached last
+	way      atomic.Pointer[ssh.Target] // the target that last worked
 
 	answersMu sync.Mutex
-	answers   int64 // bytes taken of commonAnswers
+	answers   int64 // bytes used of commonAnswers
 
 	State StateKeeper
 
-	// transcript takes what would be run on the host, see NewRehearsed; nil on a real one.
+	// transcript records commands in place of running them; see NewRehearsed. It is nil for a real
+	// host.
 	transcript *Transcript
 }
 
-// New returns the fleet of an inventory; nothing is dialled yet.
+// New returns the fleet of an inventory. It opens no connections.
 func New(inv *inventory.Inventory, authorities Authorities, options Options) *Fleet {
 	options.Parallelism = cmp.Or(options.Parallelism, DefaultParallelism)
 	options.ConfirmTimeout = cmp.Or(options.ConfirmTimeout, DefaultConfirmTimeout)
@@ -124,7 +122,7 @@ func New(inv *inventory.Inventory, authorities Authorities, options Options) *Fl
 	return f
 }
 
-// Close gives back the locks that are still held, and ends all connections.
+// Close releases any remaining locks and closes all connections.
 func (f *Fleet) Close() error {
 	f.mu.Lock()
 	release := f.release
@@ -154,7 +152,7 @@ func (f *Fleet) Counts() (connections, execs int) {
 	return int(counts.Connections), int(counts.Execs)
 }
 
-// HostsWith names the hosts of a role, in the inventory's order.
+// HostsWith returns the names of the hosts with a role, in inventory order.
 func (f *Fleet) HostsWith(role string) []string {
 	var names []string
 	for _, host := range f.Inventory.With(role) {

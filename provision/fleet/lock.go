@@ -21,20 +21,20 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// LockPath is held with flock(2) while kinstall changes a host. It lies in
-// memory: a reboot frees it.
+// LockPath is locked with flock(2) while kinstall changes a host. It is on a tmpfs, so a reboot
+// clears it.
 const LockPath = "/run/kinstall.lock"
 
 const (
-	// lockPause and as much again at most, at random, lie between two attempts to
-	// take locks that somebody else holds.
+	// lockPause is the minimum delay between attempts to take busy locks. Random jitter can double
+	// it.
 	lockPause = 500 * time.Millisecond
-	// waitingInterval lies between two notices of who is waited for.
+	// waitingInterval is the time between messages that name a lock's holder.
 	waitingInterval = 5 * time.Second
 )
 
-// NoMajorityError says that too few of the masters and members of etcd could be
-// locked to be sure that no other kinstall changes the cluster.
+// NoMajorityError reports that too few control-plane and etcd hosts could be locked to rule out a
+// concurrent kinstall.
 type NoMajorityError struct {
 	Locked int
 	Failed map[string]error // by host: why it could not be locked
@@ -50,8 +50,7 @@ func (e *NoMajorityError) Error() string {
 	return b.String()
 }
 
-// Hint is advice for the user: what there is for each host, else what holds for
-// all.
+// Hint returns the advice for each host, or general advice if there is none.
 func (e *NoMajorityError) Hint() string {
 	var hints []string
 	for _, host := range slices.Sorted(maps.Keys(e.Failed)) {
@@ -65,44 +64,44 @@ func (e *NoMajorityError) Hint() string {
 	return strings.Join(hints, "\n")
 }
 
-// ErrNotLocked keeps a host from being written to whose lock nobody took.
+// ErrNotLocked is returned for a write to a host that was not locked.
 var ErrNotLocked = errors.New("its lock is not held; nothing is written to it")
 
-// lockSet is what Fleet.Lock took.
+// lockSet holds the locks that Fleet.Lock took.
 type lockSet struct {
 	claim  ssh.Claim
-	quorum []string // the masters and members of etcd
+	quorum []string // the control-plane and etcd hosts
 
-	keeping    context.Context // ends when the locks are given back
+	keeping    context.Context // canceled when the locks are released
 	heartbeats sync.WaitGroup
-	names      []string // of the hosts whose locks were taken, or could not be
+	names      []string // hosts that were locked or failed to lock
 
 	mu    sync.Mutex
 	lost  map[string]*LockLostError
 	first *LockLostError
-	ends  []context.CancelCauseFunc // of the contexts that end when first is set
+	ends  []context.CancelCauseFunc // called when first is set
 }
 
-// Lock takes the locks of hosts, so that one kinstall at a time changes them, and
-// beside them, whatever the hosts are, those of every master and every member of
-// etcd: two runs that change different hosts change one cluster.
+// Lock locks hosts, so that only one kinstall at a time changes them. It always locks all
+// control-plane and etcd hosts too, because two runs on different hosts still change the same
+// cluster.
 //
-// If a lock is held by somebody else, none is kept and the error is a
-// *ssh.LockedError; with Options.LockTimeout it is tried again until that is
-// over. A host that can't be reached can't be locked. Then
+// If another run holds a lock, Lock retries for Options.LockTimeout. It then releases all locks and
+// returns a *ssh.LockedError.
 //
-//   - a majority of the masters and members of etcd must be locked all the same:
-//     two runs then have one of them in common at least. If it is not, none is
-//     kept and the error is a *NoMajorityError;
-//   - the host itself is not written to: Observe has it as one that can't be
-//     asked, even if it can be reached by then.
+// An unreachable host can't be locked. In that case:
 //
-// What a run that died left unconfirmed on a host stands from then on, see confirm.Settle.
+//   - A majority of the control-plane and etcd hosts must still be locked, so
+//     that two runs overlap on at least one. Otherwise Lock releases all locks
+//     and returns a *NoMajorityError.
+//   - The host is never written to. Observe reports it as unreachable, even if
+//     it has come back.
 //
-// The kernel frees a lock when its connection ends, however that comes about. The
-// fleet then connects again, for Options.RetakeTimeout, and takes the lock back
-// if nobody had it meanwhile. If that fails, an Executor begins no further step
-// and nothing more is written to the host.
+// Lock confirms the changes that a dead run left unconfirmed; see confirm.Settle.
+//
+// The kernel releases a lock when its connection ends for any reason. The fleet then tries for
+// Options.RetakeTimeout to reconnect, and reacquires the lock if no other run held it in between.
+// If that fails, the Executor starts no more steps and nothing more is written to the host.
 func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (release func(), err error) {
 	defer f.nameSlow()()
 	none := func() {}
@@ -139,7 +138,7 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 		}
 	}
 
-	// The locks outlive ctx: what is under way when it ends is finished.
+	// The locks outlive ctx, because running steps finish after it is canceled.
 	var stop context.CancelFunc
 	set.keeping, stop = context.WithCancel(context.WithoutCancel(ctx))
 	set.hold(f, names, taken, failed)
@@ -170,8 +169,8 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	return release, nil
 }
 
-// adopt confirms what dead runs left unconfirmed on hosts. Not before all
-// locks are held: whoever lost only one of them is alive.
+// adopt confirms the changes that dead runs left unconfirmed. Call it only when all locks are held:
+// another apply that lost only one lock may still be running.
 func (f *Fleet) adopt(ctx context.Context, taken map[string]*ssh.Lock) error {
 	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(f.Options.Parallelism)
@@ -185,8 +184,7 @@ func (f *Fleet) adopt(ctx context.Context, taken map[string]*ssh.Lock) error {
 	return group.Wait()
 }
 
-// hold keeps the locks of hosts from now on, by host, and why others could not be
-// taken.
+// hold records each host's lock or lock error, and starts keeping the locks alive.
 func (l *lockSet) hold(f *Fleet, names []string, taken map[string]*ssh.Lock, failed map[string]error) {
 	l.names = append(l.names, names...)
 	for _, name := range names {
@@ -198,8 +196,8 @@ func (l *lockSet) hold(f *Fleet, names []string, taken map[string]*ssh.Lock, fai
 	}
 }
 
-// quorum are the masters and the members of etcd, in the inventory's order; none where
-// hosts are Standalone.
+// quorum returns the control-plane and etcd hosts in inventory order, or nil if Options.Standalone
+// is set.
 func (f *Fleet) quorum() []string {
 	if f.Options.Standalone {
 		return nil
@@ -213,8 +211,8 @@ func (f *Fleet) quorum() []string {
 	return names
 }
 
-// takeLocksInTime takes locks, again and again for as long as the user wants to
-// wait for somebody who holds one of them.
+// takeLocksInTime calls takeLocks, and retries for Options.LockTimeout while another run holds a
+// lock.
 func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.Claim) (map[string]*ssh.Lock, map[string]error, error) {
 	var deadline, said time.Time
 	for {
@@ -223,7 +221,7 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 		if !errors.As(err, &locked) {
 			return taken, failed, err
 		}
-		if deadline.IsZero() { // connecting to the hosts took its own time
+		if deadline.IsZero() { // start the timeout only after connecting
 			deadline = time.Now().Add(f.Options.LockTimeout)
 		}
 		left := time.Until(deadline)
@@ -242,8 +240,8 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 	}
 }
 
-// takeLocks takes each lock once; those that can't be taken are in failed. If
-// one is held by somebody else, none is kept.
+// takeLocks tries each lock once, and returns the errors in failed. If another run holds a lock, it
+// releases all of them.
 func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) (taken map[string]*ssh.Lock, failed map[string]error, err error) {
 	var mu sync.Mutex
 	taken, failed = map[string]*ssh.Lock{}, map[string]error{}
@@ -283,8 +281,7 @@ func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) 
 		return m.SSH().Hold(ctx, LockPath, claim)
 	}
 	err = each(names, dial)
-	// One by one until the first is had, so that of two runs that begin at the
-	// same time one gets all of them.
+	// Take the first lock serially, so that one of two simultaneous runs gets all locks.
 	left := names
 	for err == nil && len(left) > 0 && len(taken) == 0 {
 		err = each(left[:1], hold)

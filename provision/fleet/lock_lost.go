@@ -12,20 +12,19 @@ import (
 )
 
 const (
-	// DefaultRetakeTimeout is how long a host is dialled again whose connection
-	// was lost, before its lock counts as lost.
+	// DefaultRetakeTimeout is how long the fleet tries to reconnect to a host before its lock
+	// counts as lost.
 	DefaultRetakeTimeout = 30 * time.Second
-	// retakePause lies between two attempts.
+	// retakePause is the delay between attempts.
 	retakePause = 300 * time.Millisecond
 )
 
-// LockLostError says that the lock of a host was lost while it was relied on:
-// somebody else took it, or it could not be taken back after its connection
-// broke. Another kinstall may be at work there. Nothing more is written to the
-// host, and no further step begins anywhere.
+// LockLostError reports that a host's lock was lost: another run took it, or it could not be
+// reacquired after a connection loss. Another kinstall may be changing the host. Nothing more is
+// written to it, and no new step starts on any host.
 type LockLostError struct {
 	Host string
-	Err  error // what became of the lock
+	Err  error // why the lock was lost
 }
 
 func (e *LockLostError) Error() string {
@@ -38,8 +37,8 @@ func (e *LockLostError) Unwrap() error { return e.Err }
 type hostLock struct {
 	mu      sync.Mutex
 	held    *ssh.Lock
-	err     error         // why it is not held, and won't be
-	changed chan struct{} // closed when held or err is set; another one follows
+	err     error         // why the lock is permanently unavailable
+	changed chan struct{} // closed and replaced whenever held or err is set
 }
 
 func (l *hostLock) set(held *ssh.Lock, err error) {
@@ -52,7 +51,7 @@ func (l *hostLock) set(held *ssh.Lock, err error) {
 	l.changed = make(chan struct{})
 }
 
-// wait returns the lock, if need be after it was taken back.
+// wait returns the lock. If the lock is being reacquired, it waits for the result.
 func (l *hostLock) wait(ctx context.Context) (*ssh.Lock, error) {
 	for {
 		l.mu.Lock()
@@ -77,7 +76,7 @@ func (l *hostLock) wait(ctx context.Context) (*ssh.Lock, error) {
 	}
 }
 
-// locked returns the lock of a machine that has a connection that lives.
+// locked waits until a machine has both a live connection and its lock, and returns the lock.
 func (f *Fleet) locked(ctx context.Context, m *Machine) (*ssh.Lock, error) {
 	name := m.Host.Name
 	for {
@@ -92,14 +91,14 @@ func (f *Fleet) locked(ctx context.Context, m *Machine) (*ssh.Lock, error) {
 			return lock, nil
 		}
 		select {
-		case <-lock.Lost(): // as it will be in a moment
+		case <-lock.Lost(): // the lock is about to notice the closed connection
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%s: %w", name, ctx.Err())
 		}
 	}
 }
 
-// keepLock takes a host's lock back whenever it is lost, until ctx ends.
+// keepLock reacquires a host's lock whenever it is lost, until ctx is done.
 func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *Machine, lock *ssh.Lock) {
 	for {
 		select {
@@ -124,7 +123,7 @@ func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *Machine, lock *ss
 	}
 }
 
-// retake connects to a host again, if need be, and takes its lock back.
+// retake reconnects to a host if necessary, and reacquires its lock.
 func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *Machine) (*ssh.Lock, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.Options.RetakeTimeout)
 	defer cancel()
@@ -152,7 +151,7 @@ func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *Machine) (*ssh.L
 	}
 }
 
-// lose remembers a lock that was lost for good, or was never had.
+// lose records a lock that was permanently lost or never acquired.
 func (l *lockSet) lose(err *LockLostError) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -167,8 +166,8 @@ func (l *lockSet) lose(err *LockLostError) {
 	}
 }
 
-// end calls cancel, with the cause, when a lock is lost, before anybody can know
-// of it: what looks at the context then begins nothing more.
+// end registers cancel to be called when a lock is lost. It is called before the loss is visible
+// elsewhere, so code that checks the context starts no new work.
 func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,8 +178,8 @@ func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.ends = append(l.ends, cancel)
 }
 
-// WhileLocked returns a context that ends with a *LockLostError as its cause
-// when a lock that the fleet holds is lost.
+// WhileLocked returns a context that is canceled, with a *LockLostError as its cause, when one of
+// the fleet's locks is lost.
 func (f *Fleet) WhileLocked(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if locks := f.locks.Load(); locks != nil {
@@ -189,8 +188,7 @@ func (f *Fleet) WhileLocked(ctx context.Context) (_ context.Context, stop func()
 	return ctx, func() { cancel(nil) }
 }
 
-// alone reports an error unless enough locks are still held for nobody else to
-// be able to change the cluster.
+// alone returns an error unless a majority of the control-plane and etcd hosts is still locked.
 func (l *lockSet) alone() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -206,8 +204,7 @@ func (l *lockSet) alone() error {
 	return nil
 }
 
-// MayChangeCluster reports an error where nothing may be written to what belongs
-// to no single host.
+// MayChangeCluster returns an error if too few locks are held to change cluster-wide resources.
 func (f *Fleet) MayChangeCluster() error {
 	locks := f.locks.Load()
 	if locks == nil {

@@ -15,13 +15,12 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mostParsed is how many hosts' answers are read at a time.
+// mostParsed limits how many hosts' probe outputs are parsed concurrently.
 const mostParsed = 2
 
-// Observe asks every host of the plan what the plan must know of it: one
-// connection and one exec a host. A host that can't be asked is in the result
-// with its error, as is one that takes longer than Deadlines.Observe; the returned
-// error is only ever that of ctx.
+// Observe collects the facts that a plan needs, with one connection and one command per host. A
+// host that is unreachable or exceeds Deadlines.Observe is in the result with its error. Observe
+// itself fails only if ctx is done or a host that is being removed is locked by another run.
 func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error) {
 	defer f.nameSlow()()
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}, Elsewhere: map[string]plan.Observation{}}
@@ -30,7 +29,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		return observed, err
 	}
 	if p.Dismantles() {
-		return observed, nil // nobody needs the cluster's own word
+		return observed, nil // a reset needs no facts from the cluster
 	}
 	if p.CheckPKI(observed) != nil {
 		return observed, nil // etcd and the API would reject kinstall's certificates
@@ -46,7 +45,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		observed.ClusterErr = errors.Join(observed.ClusterErr, err)
 	}
 	if _, err := observed.Cluster.EtcdMembers(); err != nil && f.lacksMembers(observed) {
-		// Perhaps etcd lives on hosts that had its role before.
+		// etcd may still run on hosts that no longer have the role.
 		if more := p.Elsewhere(""); len(more) > 0 {
 			f.observeHosts(ctx, p, observed, more)
 			f.observeMembers(ctx, observed.Cluster, f.members(observed))
@@ -55,8 +54,8 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	return observed, ctx.Err()
 }
 
-// observeHosts asks the hosts of the plan, and of those that it leaves out the
-// ones named, as far as they were not asked yet.
+// observeHosts observes the plan's hosts and the hosts in elsewhere, which the plan leaves out. It
+// skips hosts that were already observed.
 func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Observed, elsewhere []string) {
 	asked := asking{fleet: f}
 	asked.group.SetLimit(f.Options.Parallelism)
@@ -65,14 +64,14 @@ func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Ob
 	_ = asked.group.Wait()
 }
 
-// asking is the observation of many hosts side by side.
+// asking observes hosts concurrently.
 type asking struct {
 	fleet *Fleet
 	mu    sync.Mutex
 	group panics.Group
 }
 
-// Ask begins to ask hosts, as far as they were not asked yet.
+// ask starts observing the named hosts that are not in into yet.
 func (a *asking) ask(ctx context.Context, into map[string]plan.Observation, names []string, queries func(string) []fact.Query) {
 	for _, name := range names {
 		a.mu.Lock()
@@ -134,8 +133,8 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 	if err != nil {
 		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.Host.Name, err)
 	}
-	// The host read its clock somewhere between sending and receiving: only
-	// what lies outside that window is known to be skew.
+	// The host read its clock between before and after. Only a time outside that window proves
+	// skew.
 	var skew time.Duration
 	switch now := facts.Host.Time; {
 	case now.After(after):
@@ -147,14 +146,13 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 }
 
 const (
-	// shareOfAnswers is how many bytes of answers every host may keep in memory,
-	// and commonAnswers what all of them have together for more.
+	// shareOfAnswers is the number of bytes of probe output that each host may keep in memory.
+	// commonAnswers is a shared pool for output beyond that.
 	shareOfAnswers = 128 << 10
 	commonAnswers  = 8 << 20
 )
 
-// keepAnswers makes sure that there is room for the answers of a host, which are
-// kept in memory in a form several times as large.
+// keepAnswers reserves memory for a host's probe output. The parsed form is several times larger.
 func (m *Machine) keepAnswers(size int) error {
 	more := int64(max(0, size-shareOfAnswers))
 	m.answersMu.Lock()

@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// observeCluster asks the API and etcd. Where there is none yet there is
-// nothing to ask: what is about the cluster is deferred.
+// observeCluster queries the Kubernetes API and etcd. If they don't exist yet, it returns no facts,
+// and the cluster's steps are deferred.
 func (f *Fleet) observeCluster(ctx context.Context, p *plan.Plan, observed plan.Observed, more []fact.Query) (fact.Set, error) {
 	objects, keys := more, []fact.Query(nil)
 	for _, q := range p.Queries(plan.Cluster) {
@@ -42,14 +42,14 @@ func (f *Fleet) apiServers(observed plan.Observed) []string {
 	return names
 }
 
-// observeAPI asks the first API server that answers.
+// observeAPI queries the first API server that answers.
 func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []string) (fact.Set, error) {
 	none := fact.NewSet(fact.Host{})
 	if len(queries) == 0 || len(masters) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return none, nil
 	}
 	client, err := f.Kubernetes(ctx, masters)
-	if errors.Is(err, cluster.ErrNoAPI) { // no master can be reached
+	if errors.Is(err, cluster.ErrNoAPI) { // no control-plane node is reachable
 		return none, nil
 	}
 	if err != nil {
@@ -63,8 +63,8 @@ func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []
 	return facts, err
 }
 
-// observeEtcd adds the answers to what is asked of etcd's content: keys, who may use
-// them, and how objects are stored.
+// observeEtcd answers the queries about etcd's content: keys, users and roles, and the encryption
+// of stored objects.
 func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.Query, hosts []string) error {
 	if len(queries) == 0 || len(hosts) == 0 || !f.Authorities.Exists(plan.AuthorityEtcd) {
 		return nil
@@ -94,8 +94,8 @@ func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.
 	return nil
 }
 
-// observeMembers adds etcd's list of its members. Where etcd does not answer,
-// the plan judges by what the hosts have.
+// observeMembers adds etcd's member list. If etcd does not answer, the plan relies on the data on
+// the hosts.
 func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []string) {
 	if len(f.Inventory.With(inventory.RoleEtcd)) == 0 || len(hosts) == 0 || !f.Authorities.Exists(plan.AuthorityEtcd) {
 		return
@@ -112,15 +112,15 @@ func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []stri
 	}
 }
 
-// observeLater adds the answers to what is asked only where a minor version
-// changes. What can't be learnt is in the answers, or left as it was.
+// observeLater answers the queries that are needed only for a minor version upgrade. A failure is
+// recorded in the facts, or leaves them unchanged.
 func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact.Query) {
 	if len(queries) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return
 	}
 	config, err := f.ClientTLS(plan.AuthorityKubernetes)
 	if err != nil {
-		return // as it was before, for the same reason
+		return // the first observation failed for the same reason
 	}
 	var group panics.Group
 	var mu sync.Mutex
@@ -156,7 +156,7 @@ func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact
 	defer client.Close()
 	found, err := client.Observe(ctx, nodes)
 	if err != nil {
-		return // a drain finds out
+		return // the drain will report it
 	}
 	for _, q := range nodes {
 		if node, err := found.Node(q.Name); err == nil {
@@ -165,7 +165,7 @@ func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact
 	}
 }
 
-// installed are the hosts of a role on which kinstall has been at work.
+// installed returns the hosts with a role on which kinstall already manages resources.
 func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.With(role) {
@@ -177,8 +177,8 @@ func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	return names
 }
 
-// members are the hosts on which a member of etcd may run: by the inventory, or
-// because kinstall made them members once.
+// members returns the hosts that may run an etcd member, according to the inventory or their own
+// state.
 func (f *Fleet) members(observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.Hosts {
@@ -195,8 +195,7 @@ func (f *Fleet) members(observed plan.Observed) []string {
 	return names
 }
 
-// lacksMembers reports whether a host that should be a member of etcd has no
-// data of it.
+// lacksMembers reports whether a host with the etcd role has no etcd data.
 func (f *Fleet) lacksMembers(observed plan.Observed) bool {
 	for _, host := range f.Inventory.With(inventory.RoleEtcd) {
 		if facts, ok := observed.Learnt(host.Name); ok && plan.LacksData(f.Inventory, facts) {

@@ -10,9 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// addLeaving adds the hosts that leave the inventory to the fleet. How they are
-// reached is remembered, with what the inventory says of all hosts: credentials
-// and the bastion. They are held to the host key that they had.
+// addLeaving adds the hosts that were removed from the inventory to the fleet. It combines their
+// recorded connection settings with the inventory's shared credentials and bastion. Each host must
+// present its recorded host key.
 func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {
 	for _, l := range leaving {
 		if l.Forgotten {
@@ -23,7 +23,7 @@ func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {
 			continue
 		}
 		host := inventory.Host{Name: l.Name, Roles: l.Roles, SSH: f.Inventory.SSH}
-		host.Address, _ = netip.ParseAddr(l.Address) // one that is none can't be dialled, and that is said
+		host.Address, _ = netip.ParseAddr(l.Address) // an invalid address is reported when it is dialed
 		remembered(&host.SSH, l.HostRecord)
 		if l.Block != nil {
 			host = *l.Block
@@ -33,8 +33,8 @@ func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {
 	return names
 }
 
-// observeLeaving locks and asks the hosts that leave, once it is known which
-// those are. One that is locked by somebody else is an error.
+// observeLeaving locks and observes the hosts that are being removed. It fails if another run holds
+// one of their locks.
 func (f *Fleet) observeLeaving(ctx context.Context, p *plan.Plan, observed *plan.Observed, leaving []plan.Departure) error {
 	names := f.addLeaving(leaving)
 	if len(names) == 0 {
@@ -51,7 +51,7 @@ func (f *Fleet) observeLeaving(ctx context.Context, p *plan.Plan, observed *plan
 	return ctx.Err()
 }
 
-// lockMore takes the locks of further hosts, if the fleet holds locks.
+// lockMore locks additional hosts, if the fleet holds locks.
 func (f *Fleet) lockMore(ctx context.Context, names []string) error {
 	set := f.locks.Load()
 	if set == nil {

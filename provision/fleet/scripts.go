@@ -14,44 +14,43 @@ import (
 )
 
 const (
-	// killTimeout bounds the attempt to kill a script whose time is over: it may take a
-	// minute until a connection is known to be dead, and DefaultRetakeTimeout to have the
-	// lock back over the next one.
+	// killTimeout limits the attempt to kill a script that timed out. Detecting a dead connection
+	// can take a minute, and reacquiring the lock can take DefaultRetakeTimeout.
 	killTimeout = 2 * time.Minute
-	// interruptTimeout bounds it for a user who waits for the program to end.
+	// interruptTimeout replaces killTimeout after an interrupt, when the user is waiting for
+	// kinstall to exit.
 	interruptTimeout = 5 * time.Second
-	// longestPause lies between two questions about a script that runs for minutes.
+	// longestPause is the maximum polling interval for a long-running script.
 	longestPause = 5 * time.Second
 )
 
-// Attempts is how often a script is sent whose connection breaks.
+// Attempts is how many times a script is sent if its connection breaks.
 const Attempts = 3
 
-// ScriptHeader opens every script but the probe's: fail at the first error, nothing
-// readable by others, no temporary file left behind however it ends.
+// ScriptHeader starts every script except the probe. It stops at the first error, makes new files
+// private, and removes temporary files on exit.
 //
-// systemd, Docker and containerd are given a time: a client that waits for a
-// daemon that hangs would outlive the script's session. In the foreground, it
-// stays in the script's process group.
+// The clients of systemd, Docker and containerd get a timeout, because a client that waits for a
+// hung daemon would outlive the SSH session. They run in the foreground to stay in the script's
+// process group.
 //
-// What is put in its place by a rename has the SELinux context of where it was made, and
-// is given that of its place, also where SELinux only warns.
+// A renamed file keeps the SELinux context of its original location, so the header relabels it,
+// even in permissive mode.
 //
-// A script that was killed, with its host perhaps, could not remove its temporary
-// files. Their names tell whose they are by the token of the lock (see ssh.Lock.Fence):
-// the next run that writes to a directory removes those of earlier ones.
+// A killed script can't remove its temporary files. Their names include the lock's token (see
+// ssh.Lock.Fence), so the next run that writes to the directory removes those of earlier runs.
 //
 //go:embed header.sh
 var ScriptHeader string
 
-// Change runs a script that changes the host: under the host's lock, which the
-// script itself looks at before it begins (see ssh.Lock.Fence), and only while no
-// other kinstall can be at work on the cluster.
+// Change runs a script that changes the host. It requires the host's lock, which the script
+// verifies before it starts (see ssh.Lock.Fence), and enough other locks to exclude a concurrent
+// kinstall.
 //
-// When the connection breaks meanwhile, the host is asked over the next one what
-// became of the script, and it is sent again if it was not begun.
+// If the connection breaks, Change reconnects and queries the script's outcome. It sends the script
+// again if it never started.
 //
-// Errors: *LockLostError, with nothing done; what ssh.Client.Run returns.
+// The error is a *LockLostError, in which case nothing was done, or an error of ssh.Client.Run.
 func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, error) {
 	if m.transcript != nil {
 		return m.transcript.change(command)
@@ -101,10 +100,9 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 	}
 }
 
-// outcome waits for the end of a script that Run has not seen, and returns what Run
-// would have returned. If there is no outcome, or it can't be learnt, the error is the
-// one that Run did return; the state says more, as far as it is known. When ctx has
-// ended, the script is killed, so that it does not go on beside what follows.
+// outcome waits for a script whose result Run missed, and returns what Run would have returned. If
+// the result is unavailable, it returns Run's error, unseen, and the script's state if known. When
+// ctx is done, it kills the script so that it can't overlap with later steps.
 func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
 	ask := func(ctx context.Context, kill bool) (ssh.Result, error) {
 		lock, err := m.fleet.locked(ctx, m)
@@ -141,8 +139,8 @@ func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, u
 	}
 }
 
-// read runs a script that changes nothing, again when the connection breaks
-// meanwhile, within Deadlines.Observe in all.
+// read runs a read-only script and retries if the connection breaks. Deadlines.Observe limits all
+// attempts together.
 func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, error) {
 	if m.transcript != nil {
 		return m.transcript.read()
@@ -160,12 +158,11 @@ func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 	}
 }
 
-// largestText is the most input, in bytes, that travels as a part of its script.
+// largestText is the largest input, in bytes, that is embedded in its script.
 const largestText = 256 << 10
 
-// withText has a script find its input in a variable, where that can be: it may then be a part
-// of another script. Shells differ in what they make of bytes beyond ASCII, so these are
-// escaped for printf's %b.
+// withText moves a script's input into a shell variable if possible, so that the script can join a
+// batch. Shells treat non-ASCII bytes differently, so these are escaped for printf's %b.
 func withText(command ssh.Command) ssh.Command {
 	input := command.Stdin
 	if len(input) == 0 || len(input) > largestText || bytes.IndexByte(input, 0) >= 0 {
@@ -183,31 +180,31 @@ func withText(command ssh.Command) ssh.Command {
 	return command
 }
 
-// Command is a script without payload, run as root.
+// Command returns a command that runs a script as root, without input.
 func Command(label, script string) ssh.Command {
 	return ssh.Command{Label: label, Script: script, Root: true}
 }
 
-// Script runs a short script without payload as root.
+// Script runs a short script that changes the host, as root and without input.
 func (m *Machine) Script(ctx context.Context, label, body string) error {
 	_, err := m.Output(ctx, label, body)
 	return err
 }
 
-// Output runs a script that changes the host as root and returns what it printed.
+// Output is like Script, but returns the script's standard output.
 func (m *Machine) Output(ctx context.Context, label, body string) (string, error) {
 	result, err := m.Change(ctx, Command(label, ScriptHeader+body))
 	return string(result.Stdout), err
 }
 
-// Look runs a script that changes nothing as root and returns what it printed. It
-// needs no lock, and is run again when the connection breaks.
+// Look runs a read-only script as root and returns its standard output. It needs no lock, and
+// retries if the connection breaks.
 func (m *Machine) Look(ctx context.Context, label, body string) (string, error) {
 	result, err := m.read(ctx, Command(label, ScriptHeader+body))
 	return string(result.Stdout), err
 }
 
-// openingKey is the key, in a step's context, of what its scripts begin with.
+// openingKey is the context key for the script prefix that WithOpening sets.
 type openingKey struct{}
 
 func opening(ctx context.Context) string {
@@ -215,7 +212,7 @@ func opening(ctx context.Context) string {
 	return script
 }
 
-// WithOpening has all scripts that change a host in this context begin with another.
+// WithOpening returns a context in which every script that changes a host is prefixed with script.
 func WithOpening(ctx context.Context, script string) context.Context {
 	return context.WithValue(ctx, openingKey{}, script)
 }

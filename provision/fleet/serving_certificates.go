@@ -12,23 +12,23 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// requests are those of kubelets for certificates to serve with.
+// requests lists and decides kubelet serving CSRs.
 type requests interface {
 	ServingRequests(ctx context.Context) ([]resource.CertificateRequest, error)
 	Decide(ctx context.Context, r resource.CertificateRequest, misfits []string) (done bool, err error)
 }
 
-// Decision is what became of a kubelet's request for a certificate.
+// Decision is the outcome of one kubelet serving CSR.
 type Decision struct {
-	Request string // its name
-	User    string // who made it, by the API server's word
-	// Misfits is why it was refused; empty for one that was approved of.
+	Request string // name of the CSR
+	User    string // the requester, as authenticated by the API server
+	// Misfits lists why the CSR was denied. It is empty for an approved CSR.
 	Misfits []string
-	// Unknown says that who made it is no node of the inventory: it was left alone.
+	// Unknown means that the requester is not a node in the inventory, so the CSR stays pending.
 	Unknown bool
 }
 
-// String is the decision in a line.
+// String describes the decision in one line.
 func (d Decision) String() string {
 	switch {
 	case d.Unknown:
@@ -39,9 +39,9 @@ func (d Decision) String() string {
 	return fmt.Sprintf("%s of %s is approved of", d.Request, d.User)
 }
 
-// DecideRequests judges all requests that nobody has decided on by the certificates that
-// nodes are to have, by their users. Those that were gone by then, or decided on,
-// are not told of.
+// DecideRequests approves or denies all pending CSRs. wanted maps each node's user name to its
+// expected certificate. CSRs that were deleted or decided in the meantime are omitted from the
+// result.
 func DecideRequests(ctx context.Context, api requests, wanted map[string]resource.Certificate) ([]Decision, error) {
 	found, err := api.ServingRequests(ctx)
 	if err != nil {
@@ -51,7 +51,7 @@ func DecideRequests(ctx context.Context, api requests, wanted map[string]resourc
 	var errs []error
 	for _, r := range found {
 		if ctx.Err() != nil && len(errs) > 0 {
-			break // it is said once
+			break // report the cancellation only once
 		}
 		d := Decision{Request: r.Name, User: r.Username}
 		want, known := wanted[r.Username]
@@ -70,13 +70,13 @@ func DecideRequests(ctx context.Context, api requests, wanted map[string]resourc
 	return decisions, errors.Join(errs...)
 }
 
-// approveTimeout bounds the decisions on all requests, so that a timer which starts
-// them again and again does not wait for a cluster that is away.
+// approveTimeout limits ApproveRequests, so that a periodic job does not hang on an unavailable
+// cluster.
 const approveTimeout = 2 * time.Minute
 
-// ApproveRequests decides on the requests of an inventory's kubelets for
-// certificates to serve with: those are approved of whose users, groups, names and
-// addresses fit. Decisions that were made are returned with an error, too.
+// ApproveRequests decides the kubelet serving CSRs of an inventory's nodes. It approves a CSR if
+// its user, groups, names and addresses match the inventory. On error, it still returns the
+// decisions made so far.
 func (f *Fleet) ApproveRequests(ctx context.Context, p *plan.Plan) ([]Decision, error) {
 	return f.approveWithin(ctx, p, approveTimeout)
 }

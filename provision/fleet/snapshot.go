@@ -16,15 +16,14 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// Snapshot is all that etcd stores, read from a host as it arrives: as `etcdctl snapshot
-// save` would write it.
+// Snapshot streams etcd's data from a host, in the format of `etcdctl snapshot save`.
 type Snapshot struct {
 	io.ReadCloser
-	Member   string // the host whose it is
+	Member   string // the source host
 	Size     int64  // in bytes
 	Revision int64  // 0 if it is not known
 	Version  string // of etcd
-	// Taken is when the member wrote its data last, zero where they are those of now.
+	// Taken is the time of the member's last write, or zero for a live snapshot.
 	Taken time.Time
 	Seen  int64 // as in archive.Header
 }
@@ -60,15 +59,15 @@ func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
 // memberDirectory is where a member keeps its data.
 func (f *Fleet) memberDirectory() string { return f.Inventory.Etcd.DataDir + "/member" }
 
-// databaseScript prints the size of a member's database and when it was written to, etcd's
-// version, and its revision where nobody has the database open.
+// databaseScript prints the size and modification time of a member's database, etcd's version, and
+// the revision if the database is not in use.
 const databaseScript = `stat -c '%%s %%Y' -- %[1]s
 etcdutl version | sed -n 's/^etcdutl version: //p'
 timeout 60 etcdutl snapshot status %[1]s -w fields 2>/dev/null | sed -n 's/^"Revision" : //p' || true
 `
 
-// database reads that of a member which does not serve, by the directory that it keeps its
-// data in. Without a quorum nothing is written to it; whether that held is seen at its end.
+// database reads the database file of a member that is not serving. member is its data directory. A
+// member without quorum writes nothing, and a checksum at the end verifies that.
 func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {
@@ -86,7 +85,7 @@ func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, e
 		return nil, fmt.Errorf("%s: %s: its size is not known: %q", host, path, lines[0])
 	}
 	s.Taken, s.Version = time.Unix(written, 0).UTC(), lines[1]
-	_, _ = fmt.Sscan(lines[2], &s.Revision) // else it is not known
+	_, _ = fmt.Sscan(lines[2], &s.Revision) // on error, the revision stays unknown
 	s.ReadCloser = io.NopCloser(&database{ctx: ctx, machine: m, path: path, left: s.Size, sum: sha256.New()})
 	s.Size += sha256.Size
 	return s, nil
@@ -95,12 +94,12 @@ func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, e
 // databaseBlock is how much of a database is read at a time.
 const databaseBlock = 8 << 20
 
-// database is a file of a host, and behind it its checksum.
+// database reads a file from a host and appends its checksum.
 type database struct {
 	ctx     context.Context //nolint:containedctx // of a reader that is used up in one call
 	machine *Machine
 	path    string
-	next    int // block
+	next    int // index of the next block
 	left    int64
 	block   []byte
 	sum     hash.Hash

@@ -12,12 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// seenSince is how far above the data that it replaces a restoration begins at most. Most add
-// two bumps. One that goes back adds these ten and another to data that are a bump below
-// those it replaces.
+// seenSince is the most by which a restore raises the revision above the data that it replaces.
+// Most restores add two bumps. An undo adds these ten and one more, to data that is one bump below
+// the data it replaces.
 const seenSince = 10 * plan.RevisionBump
 
-// UndoError says why there is no going back to what etcd had before a restoration.
+// UndoError reports why a restore can't be undone.
 type UndoError struct {
 	text, hint string
 	err        error
@@ -31,20 +31,20 @@ func (e *UndoError) Error() string {
 }
 func (e *UndoError) Unwrap() error { return e.err }
 
-// Hint says what the user can do about it.
+// Hint tells the user what to do.
 func (e *UndoError) Hint() string { return e.hint }
 
-// kept is what a host has of before the last restoration that it took part in.
+// kept describes the etcd data that a host kept from before its last restore.
 type kept struct {
-	cluster  uint64    // whose data its member has now
-	replaced uint64    // whose data it had before, 0 for none
-	data     *Snapshot // nil for none
+	cluster  uint64    // cluster ID of the current data
+	replaced uint64    // cluster ID of the replaced data, or 0
+	data     *Snapshot // the replaced data, or nil
 }
 
-// Before takes a snapshot of what etcd had before the last restoration, of the member that
-// has the highest revision of it. One that an interrupted restoration did not get to has
-// these data in use. All members must answer: any may have the latest. Nothing on hosts is
-// changed. The error is an *UndoError where there is no such snapshot.
+// Before returns a snapshot of etcd from before the last restore, from the member with the highest
+// revision. A member that an interrupted restore did not reach is still using that data. All
+// members must answer, because any of them may have the latest data. No host is changed. If there
+// is no such snapshot, the error is an *UndoError.
 func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	hosts := f.HostsWith(inventory.RoleEtcd)
 	found, errs := make([]kept, len(hosts)), make([]error, len(hosts))
@@ -80,8 +80,8 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	return latest, nil
 }
 
-// kept looks at one host. What was moved aside is named after the cluster that took its
-// place, so that there is no doubt which data were replaced last.
+// kept inspects one host. Replaced data is stored under the ID of the cluster that replaced it,
+// which identifies the most recently replaced data.
 func (f *Fleet) kept(ctx context.Context, host string) (k kept, err error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {
@@ -100,7 +100,7 @@ func (f *Fleet) kept(ctx context.Context, host string) (k kept, err error) {
 		return k, err
 	}
 	directory, began := f.Inventory.Etcd.DataDir, k.cluster
-	if began == 0 { // perhaps it was killed between moving the old data away and the new ones in
+	if began == 0 { // the restore may have been killed between its two renames
 		if began, err = whose(resource.EtcdSnapshot{Directory: directory}.Ready() + "/member"); err != nil {
 			return k, err
 		}

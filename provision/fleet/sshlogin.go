@@ -16,16 +16,16 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// unusedPort is tried where something listens: its log would have a broken connection in it
-// otherwise. An sshd that forwards to some ports only is asked for the right one then.
+// unusedPort is probed in place of a port that is in use, so that the service there logs no broken
+// connection. If sshd refuses unusedPort, the real port is probed.
 const unusedPort = 1
 
-// limitsTimeout bounds the attempts: a host that has answered all questions answers these, too.
+// limitsTimeout limits the sshd checks. It is short because the host has just answered the probe.
 const limitsTimeout = 10 * time.Second
 
-// sshLogin tries what an apply needs of a host's sshd later on. That takes no further
-// connection, and a script only where something is refused, to learn why. What can't be
-// learnt counts as allowed.
+// sshLogin checks that a host's sshd allows the port forwarding and sessions that an apply needs.
+// It reuses the connection, and runs a script only to explain a refusal. An inconclusive check
+// counts as allowed.
 func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
 	client := m.SSH()
 	found := plan.SSHLogin{Address: client.Address(), User: client.User()}
@@ -42,22 +42,22 @@ func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
 	}
 	needed := ssh.SessionsNeeded
 	if m.fleet.locks.Load() != nil {
-		needed-- // the lock has one
+		needed-- // the lock already uses a session
 	}
 	if spare := client.SpareSessions(try, needed); spare < needed {
 		found.Sessions, found.SessionsNeeded = ssh.SessionsNeeded-needed+spare, ssh.SessionsNeeded
 	}
 	if len(found.Closed) > 0 || found.SessionsNeeded > 0 {
 		result, err := m.read(ctx, ssh.Command{Label: "look at sshd's settings", Script: fmt.Sprintf(sshdSettings, shell.Quote(found.User)), Root: true})
-		if err == nil { // else the advice is more general
+		if err == nil { // without the settings, the advice is more general
 			found.Settings = parseSettings(string(result.Stdout))
 		}
 	}
 	return found
 }
 
-// sshdSettings prints sshd's settings in force for a user, then the lines of its files that
-// may have them.
+// sshdSettings prints sshd's effective settings for a user, followed by the lines of its
+// configuration files.
 const sshdSettings = `user=%s client=${SSH_CLIENT:-127.0.0.1}
 PATH=$PATH:/usr/sbin:/sbin
 sshd -T -C "user=$user,host=localhost,addr=${client%%%% *}" 2>/dev/null || sshd -T
@@ -67,7 +67,7 @@ exit 0
 
 var settingLine = regexp.MustCompile(`(?im)^(?:(/[^:\n]+):([0-9]+):)?[ \t]*(AllowTcpForwarding|DisableForwarding|PermitOpen|MaxSessions)(?:[ \t]*=[ \t]*|[ \t]+)"?([^"#\n]*)`)
 
-// parseSettings reads what sshdSettings printed, and returns the settings that are in the way.
+// parseSettings parses the output of sshdSettings and returns the settings that block kinstall.
 func parseSettings(text string) []plan.SSHSetting {
 	names := map[string]string{}
 	for _, name := range []string{"AllowTcpForwarding", "DisableForwarding", "PermitOpen", "MaxSessions"} {
@@ -93,8 +93,8 @@ func parseSettings(text string) []plan.SSHSetting {
 	return settings
 }
 
-// Prohibited returns an sshd's refusal to forward, nil for none. It lasts as long as the
-// connection does, so that there is no use in waiting for what is behind it.
+// Prohibited returns the error of an sshd that refused port forwarding, or nil. A refusal lasts as
+// long as the connection, so waiting is pointless.
 func (f *Fleet) Prohibited() error {
 	for _, host := range f.Inventory.Hosts {
 		if client := f.Machines[host.Name].SSH(); client != nil && client.Err() == nil && client.Prohibited() != nil {

@@ -10,24 +10,23 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// StateKeeper is the state of one host while it is worked on. What steps
-// record is kept here and written in one go when Flush is called; a flush that
-// finds another under way waits for it and then writes what has come since.
+// StateKeeper holds one host's state in memory during a run. Flush writes the accumulated records
+// at once. A concurrent flush waits, and then writes any newer records.
 type StateKeeper struct {
 	mu    sync.Mutex
 	state fact.State
-	// changes counts those made to the state, written those that the host has.
+	// changes counts the changes to the state. written counts those that are stored on the host.
 	changes, written int
 
 	writing sync.Mutex
 }
 
-// Load begins anew with what the host has.
+// Load replaces the state with the one observed on the host.
 func (k *StateKeeper) Load(state fact.State) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.state, k.written = state, k.changes
-	k.state.Resources = maps.Clone(state.Resources) // what was observed stays as it is
+	k.state.Resources = maps.Clone(state.Resources) // leave the observed facts unchanged
 }
 
 // claim records which cluster and which inventory host the machine is. A machine on which
@@ -62,7 +61,7 @@ func (k *StateKeeper) set(id resource.ID, record fact.Record) {
 	k.changes++
 }
 
-// Remove forgets a resource.
+// Remove deletes a resource's record.
 func (k *StateKeeper) Remove(id resource.ID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -72,14 +71,14 @@ func (k *StateKeeper) Remove(id resource.ID) {
 	}
 }
 
-// Record returns what is recorded of a resource.
+// Record returns a resource's record.
 func (k *StateKeeper) Record(id resource.ID) (fact.Record, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.state.Record(string(id))
 }
 
-// Snapshot returns the state as it is now.
+// Snapshot returns a copy of the current state.
 func (k *StateKeeper) Snapshot() fact.State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -99,7 +98,7 @@ func (k *StateKeeper) take() []byte {
 	return k.state.Format()
 }
 
-// with returns the state with more records, and how many changes it has without.
+// with returns a copy of the state with additional records, and the change count without them.
 func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -111,11 +110,11 @@ func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int
 	return next.state, k.changes
 }
 
-// recorded is called when the host has what with returned.
+// recorded is called after the result of with has been written to the host.
 func (k *StateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	more := k.changes > changes // has come since
+	more := k.changes > changes // other changes were made in the meantime
 	for id, record := range records {
 		k.set(id, record)
 	}
@@ -159,13 +158,12 @@ func stateWrite(data []byte) FileWrite {
 		Path:    fact.StatePath,
 		Content: data,
 		Own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
-		// The lock is held: what is there was read by this very process, or
-		// is lost.
+		// The lock is held, so this process has read the existing file, or the file is lost.
 		AnyBefore: true,
 	}
 }
 
-// recordWith is Flush for records that hold only if the script that writes them succeeds.
+// recordWith is Flush for records that are valid only if the script that writes them succeeds.
 func (m *Machine) recordWith(records map[resource.ID]fact.Record, write func(state FileWrite) (ok bool)) {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()

@@ -8,9 +8,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// target is how a host is reached: by what the inventory says, and where it says nothing, by
-// what the operator's own configuration of ssh does. There a host may be called by the address
-// that it is logged in by, or else by its name or its address in the cluster.
+// target returns the connection settings for a host. The inventory takes precedence over the user's
+// SSH configuration. That configuration is matched by the host's SSH address or, without one, by
+// its name or cluster address.
 func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.Options.SSHConfig, host) }
 
 func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
@@ -53,12 +53,12 @@ func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
 	return pinned(t)
 }
 
-// open says what an operator's configuration may add.
+// open returns the settings that the user's SSH configuration may provide.
 func open(defaulted inventory.Defaulted, bastion bool) ssh.Open {
 	return ssh.Open{Address: true, Port: defaulted.Port, User: defaulted.User, KeyFiles: defaulted.KeyFiles, KnownHosts: defaulted.KnownHosts, Bastion: bastion}
 }
 
-// withoutNotes is what matters of a target for reaching it.
+// withoutNotes returns a target with only the fields that affect the connection.
 func withoutNotes(t ssh.Target) ssh.Target {
 	t.Untaken = nil
 	if t.Bastion != nil {
@@ -68,7 +68,7 @@ func withoutNotes(t ssh.Target) ssh.Target {
 	return t
 }
 
-// pinned leaves known_hosts out where there is a fingerprint: the nearer statement wins.
+// pinned drops known_hosts if the target has a fingerprint, which is more specific.
 func pinned(t ssh.Target) ssh.Target {
 	if t.Fingerprint != "" {
 		t.KnownHosts = ""
@@ -76,8 +76,8 @@ func pinned(t ssh.Target) ssh.Target {
 	return t
 }
 
-// remembered puts into an ssh block what is remembered of a host that left the inventory. What
-// has its default there is taken for never said: records don't tell.
+// remembered fills an ssh block from the record of a removed host. A default value counts as unset,
+// because the record does not show whether it was explicit.
 func remembered(s *inventory.SSH, r fact.HostRecord) {
 	s.Defaulted.User = s.Defaulted.User && r.User == "root"
 	s.Defaulted.Port = s.Defaulted.Port && r.Port == 22

@@ -9,10 +9,10 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// ErrAnswer ends a rehearsal: what comes next depends on an answer.
+// ErrAnswer ends a rehearsal when the next command depends on a real response.
 var ErrAnswer = errors.New("what else is run depends on what the host and the cluster answer then")
 
-// Transcript is what a machine was given to run, until it was asked something.
+// Transcript records the commands sent to a machine, up to its first read.
 type Transcript struct {
 	Commands []ssh.Command
 	ended    bool
@@ -31,7 +31,7 @@ func (t *Transcript) read() (ssh.Result, error) {
 	return ssh.Result{}, ErrAnswer
 }
 
-// NewRehearsed returns a fleet of one host that is never dialled, and writes down its scripts.
+// NewRehearsed returns a fleet of one host that records its scripts and is never dialed.
 func NewRehearsed(inv *inventory.Inventory, authorities Authorities, host inventory.Host) (*Fleet, *Transcript) {
 	f, seen := &Fleet{Inventory: inv, Authorities: authorities, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &Transcript{}
 	f.Machines = map[string]*Machine{host.Name: {fleet: f, Host: host, transcript: seen, dialling: semaphore.NewWeighted(1)}}

@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// ClientTLS is how kinstall shows itself to API servers, or to etcd, by the authority of
-// either.
+// ClientTLS returns kinstall's client credentials for the API servers or for etcd, depending on the
+// CA.
 func (f *Fleet) ClientTLS(authority string) (*tls.Config, error) {
 	var groups []string
 	if authority == plan.AuthorityKubernetes {
@@ -23,8 +23,8 @@ func (f *Fleet) ClientTLS(authority string) (*tls.Config, error) {
 	return f.Authorities.ClientTLS(authority, plan.EtcdClient, groups, adminLifetime)
 }
 
-// Kubernetes returns a client of the API servers on the given masters, dialled
-// through their SSH connections.
+// Kubernetes returns a client for the API servers on the given control-plane nodes, tunneled
+// through SSH.
 func (f *Fleet) Kubernetes(ctx context.Context, masters []string) (*cluster.Client, error) {
 	config, err := f.ClientTLS(plan.AuthorityKubernetes)
 	if err != nil {
@@ -33,7 +33,7 @@ func (f *Fleet) Kubernetes(ctx context.Context, masters []string) (*cluster.Clie
 	var servers []cluster.Server
 	for _, name := range masters {
 		if _, err := f.Connect(ctx, name); err != nil {
-			continue // another master will do
+			continue // try another control-plane node
 		}
 		servers = append(servers, f.APIServer(name))
 	}
@@ -43,14 +43,13 @@ func (f *Fleet) Kubernetes(ctx context.Context, masters []string) (*cluster.Clie
 	return cluster.New(cluster.Config{Servers: servers, TLS: config})
 }
 
-// APIServer is one master's own API server, reached through its host.
+// APIServer returns the API server on one control-plane node, tunneled through that host.
 func (f *Fleet) APIServer(name string) cluster.Server {
 	h, _ := f.Inventory.Host(name)
 	return cluster.Server{Name: name, Address: net.JoinHostPort(h.Address.String(), strconv.Itoa(inventory.APIPort)), Dial: f.DialFrom(name)}
 }
 
-// Etcd lists the members of etcd on the given hosts, as far as the hosts can
-// be reached, and how to show oneself to them.
+// Etcd returns the etcd members on the reachable hosts, and the client credentials for them.
 func (f *Fleet) Etcd(ctx context.Context, hosts []string) ([]cluster.Member, *tls.Config, error) {
 	config, err := f.ClientTLS(plan.AuthorityEtcd)
 	if err != nil {
@@ -61,7 +60,7 @@ func (f *Fleet) Etcd(ctx context.Context, hosts []string) ([]cluster.Member, *tl
 	for _, name := range hosts {
 		if _, err := f.Connect(ctx, name); err != nil {
 			failure = err
-			continue // another member will do
+			continue // try another member
 		}
 		members = append(members, f.EtcdMember(name))
 	}
@@ -71,10 +70,10 @@ func (f *Fleet) Etcd(ctx context.Context, hosts []string) ([]cluster.Member, *tl
 	return members, config, nil
 }
 
-// EtcdMember is the member on a host, reached through that host.
+// EtcdMember returns the member on a host, tunneled through that host.
 func (f *Fleet) EtcdMember(name string) cluster.Member {
 	var address netip.Addr
-	if m, ok := f.Machines[name]; ok { // of a host that leaves, too
+	if m, ok := f.Machines[name]; ok { // includes hosts that are being removed
 		address = m.Host.Address
 	}
 	return cluster.Member{
@@ -84,5 +83,5 @@ func (f *Fleet) EtcdMember(name string) cluster.Member {
 	}
 }
 
-// adminLifetime is how long a certificate made for kinstall itself lasts.
+// adminLifetime is the lifetime of kinstall's own client certificates.
 const adminLifetime = time.Hour

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// waiting is what is under way on which host while a user waits.
+// waiting tracks the running operations on each host, to report slow hosts.
 type waiting struct {
 	mu   sync.Mutex
 	next int
@@ -21,7 +21,7 @@ type waitingFor struct {
 	since       time.Time
 }
 
-// begin notes that something is begun on a host, until done is called.
+// begin records an operation on a host until done is called.
 func (w *waiting) begin(host, doing string) (done func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -41,7 +41,7 @@ func (w *waiting) begin(host, doing string) (done func()) {
 // mostNamed is how many hosts a notice names.
 const mostNamed = 5
 
-// slow describes the hosts that take longer than a time, "" if none does.
+// slow describes the operations that have run for at least than. It returns "" if there are none.
 func (w *waiting) slow(now time.Time, than time.Duration) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -64,7 +64,7 @@ func (w *waiting) slow(now time.Time, than time.Duration) string {
 	return strings.Join(text, "; ")
 }
 
-// nameSlow says now and then who is waited for, until stop is called.
+// nameSlow periodically logs the slow hosts until stop is called.
 func (f *Fleet) nameSlow() (stop func()) {
 	end := make(chan struct{})
 	f.Options.OnPanic.Go(func() {

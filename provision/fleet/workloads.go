@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// toldTimeout is what controller managers may take, one of which has to lead first, to
-	// tell all namespaces of another authority.
+	// toldTimeout limits the wait for the controller manager to publish a new CA in all namespaces,
+	// including leader election.
 	toldTimeout = 3 * time.Minute
-	// restartTimeout is what workloads may take to bring their pods anew.
+	// restartTimeout limits the restart of all workloads.
 	restartTimeout = 30 * time.Minute
 )
 
-// Outdated returns the pods that would lose the API with the next stage of an authority's
-// replacement, unless they are started anew before.
+// Outdated returns the pods that must be restarted before the next stage of a CA or service account
+// key rotation. Otherwise they would lose access to the API.
 func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.Stage) (cluster.Outdated, error) {
 	ofCertificates := authority == plan.AuthorityKubernetes && next == resource.StageSign
 	ofTokens := authority == plan.AuthorityServiceAccount && next == resource.StageForget
@@ -43,7 +43,7 @@ func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.St
 	return client.BeforeAuthority(ctx, certificates)
 }
 
-// Restart has workloads bring their pods anew, and waits until they have.
+// Restart restarts workloads and waits until their pods are replaced.
 func (f *Fleet) Restart(ctx context.Context, workloads []cluster.Workload, told func(string)) error {
 	client, err := f.Kubernetes(ctx, f.HostsWith(inventory.RoleMaster))
 	if err != nil {
