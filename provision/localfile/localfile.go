@@ -1,5 +1,5 @@
-// Package localfile writes files of the operator's machine: private from their first
-// byte, and on the disk before they take another's place.
+// Package localfile writes local files safely. A file is private while it is written, and is synced
+// to disk before it replaces another.
 package localfile
 
 import (
@@ -43,13 +43,13 @@ func stage(dir, prefix string, mode fs.FileMode, write func(io.Writer) error) (p
 	return file.Name(), nil
 }
 
-// Replace writes a file, over one that is there, in one go. What a killed run left of
-// that goes. It replaces no device, as /dev/null, nor a directory or a pipe.
+// Replace writes a file atomically, and removes temporary files that a killed run left behind. It
+// refuses to replace a device such as /dev/null, a directory or a pipe.
 func Replace(path string, content []byte, mode fs.FileMode) error {
 	return ReplaceBy(path, mode, from(bytes.NewReader(content)))
 }
 
-// Copy is Replace for a large file that all may read. It makes the directories above it.
+// Copy is Replace for a large, world-readable file. It creates the parent directories.
 func Copy(path string, content io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -57,7 +57,7 @@ func Copy(path string, content io.Reader) error {
 	return ReplaceBy(path, 0o644, from(content))
 }
 
-// ReplaceBy is Replace with what a function writes.
+// ReplaceBy is Replace with content from a function.
 func ReplaceBy(path string, mode fs.FileMode, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type()&^fs.ModeSymlink != 0 {
 		return fmt.Errorf("%s is not a file that could be replaced", path)

@@ -8,16 +8,15 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// APTScript installs packages and starts none of the units that are held back.
+// APTScript installs packages without starting the heldBack units.
 //
-// Nothing is removed to make room (docker-ce for docker.io): that is the user's to
-// decide. The lists may be old on a machine that has been up for long: they are
-// fetched only when the installation fails without, and as far as they are to be had.
-// What counts in the end is whether the packages are there: apt also fails when
-// another one can't be set up.
+// It never removes a conflicting package, such as docker-ce for docker.io; that is the user's
+// decision. Package lists may be stale, so it updates them if the installation fails, and ignores
+// unavailable sources. Success means that the packages are installed, because apt also fails if an
+// unrelated package can't be configured.
 //
-// Services are restarted by steps of the plan, in turns. Ubuntu's needrestart, which would
-// restart those whose libraries were replaced, leaves that to the next use of apt.
+// The plan restarts services in rolling updates. Ubuntu's needrestart, which would restart services
+// with replaced libraries, is suspended until the next use of apt.
 func APTScript(names, disabled, heldBack []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
@@ -72,10 +71,10 @@ exit 1
 	return b.String()
 }
 
-// holdBackScript has packages start none of some units as they are installed. They ask
-// policy-rc.d (Debian's invoke-rc.d(8)), which is not there on most machines; one of
-// the user's stays and is asked. The variable tells this installation from whatever else
-// asks meanwhile, or later: a script that is killed leaves the file to the next one.
+// holdBackScript prevents packages from starting the given units, with a temporary policy-rc.d (see
+// Debian's invoke-rc.d(8)). Most machines have none; a user's own is kept and used instead. The
+// environment variable limits the policy to this installation, since a killed script leaves the
+// file until the next run.
 const holdBackScript = `policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ] || grep -q KINSTALL_HELD_BACK "$policy"; then
 	trap 'rm -f -- "$policy" "$policy.kinstall"' EXIT
@@ -92,8 +91,8 @@ exit 0' >"$policy.kinstall"
 fi
 `
 
-// disableScript removes links by which packages enable files of their own, unless somebody
-// has changed the file.
+// disableScript removes symlinks with which packages enable their own files, unless the user has
+// modified the file.
 func disableScript(links []string) string {
 	var b strings.Builder
 	for _, link := range links {
@@ -106,7 +105,7 @@ func disableScript(links []string) string {
 	return b.String()
 }
 
-// aptCauses are looked for in this order. apt speaks English here, see package ssh.
+// aptCauses are the known apt failures, matched in order. Package ssh sets an English locale.
 var aptCauses = []cause{
 	{pattern: regexp.MustCompile(`E: (?:Unable to locate package |Package ')([^\s']+)`),
 		text: "no package source has $1", hint: "add a source that has it below /etc/apt/sources.list.d, or install it by hand, and apply again", sources: true},
@@ -128,6 +127,6 @@ var aptCauses = []cause{
 		text: "no room is left in $1", hint: "sudo apt-get clean frees what was downloaded; df -h shows the rest"},
 }
 
-// deadSource is what `apt-get -q update` says of a source that it can't read:
-// "Err:5 http://mirror.example/debian bookworm InRelease", and why in the next line.
+// deadSource matches an unreadable source in the output of `apt-get -q update`: "Err:5
+// http://mirror.example/debian bookworm InRelease", with the reason on the next line.
 var deadSource = regexp.MustCompile(`(?m)^Err:\d+ (\S+) .*\n +(.*)`)

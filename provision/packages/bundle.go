@@ -1,6 +1,7 @@
 package packages
 
-// Signatures were checked when the bundle was made; the archive's digest stands for them.
+// These scripts restrict apt and dnf to the bundled repository. They skip signature checks:
+// signatures were verified when the bundle was built, and the archive's digest covers the packages.
 const (
 	OnlyForAPT = `mkdir -p "$tmp/lists/partial" "$tmp/none"
 echo "deb [trusted=yes] file:$tmp ./" >"$tmp/sources.list"

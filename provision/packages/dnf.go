@@ -7,16 +7,16 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// labelled are the places where SELinux' policy for containers, which is among the
-// packages, wants other contexts than were there before it.
+// labelled lists the paths that must be relabeled after the SELinux container policy package is
+// installed.
 var labelled = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
 
-// DNFScript installs packages by dnf, which starts no services and removes nothing to make
-// room. As with apt, what counts in the end is whether they are there.
+// DNFScript installs packages with dnf, which starts no services and removes no conflicting
+// packages. As with apt, success means that the packages are installed.
 //
-// Repositories that can't be read are left out: dnf would install nothing at all. Parts of
-// the kernel are installed for the one that runs; the newest would be of use after a reboot.
-// dnf ends with 200 when somebody else has a lock.
+// Unreadable repositories are skipped, or dnf would install nothing. Kernel packages are installed
+// for the running kernel, because the newest version would need a reboot. dnf exits with 200 if
+// another process holds a lock.
 func DNFScript(names []string) string {
 	return fmt.Sprintf(`label() {
 	if ! selinux; then return; fi
@@ -58,7 +58,7 @@ exit 1
 `, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(labelled...), AlikeScript("/usr/local/lib/kinstall", "/usr/local/bin"))
 }
 
-// dnfCauses are the known reasons for dnf to fail, looked for in this order.
+// dnfCauses are the known dnf failures, matched in order.
 var dnfCauses = []cause{
 	{pattern: regexp.MustCompile(`This system is not registered`),
 		text: "this host is not registered, and so has no packages from Red Hat", hint: "sudo subscription-manager register"},
@@ -82,10 +82,11 @@ var dnfCauses = []cause{
 		text: "the package $2 can't be set up: its $1 script fails", hint: "sudo dnf reinstall $2 shows why; mend that, and apply again"},
 }
 
-// deadRepository is what dnf says of one, by its name, and why in the next line.
+// deadRepository matches the name of an unreadable repository in dnf's output, with the reason on
+// the next line.
 var deadRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
 
-// AlikeScript has SELinux treat one directory as another one.
+// AlikeScript returns a script that gives directory the same SELinux contexts as like.
 func AlikeScript(directory, like string) string {
 	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
 }

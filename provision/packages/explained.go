@@ -1,5 +1,4 @@
-// Package packages has what apt and dnf differ in: the scripts that install, and what their
-// errors mean.
+// Package packages contains the installation scripts for apt and dnf, and explains their errors.
 package packages
 
 import (
@@ -12,36 +11,34 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// packageError says in a line why a package can't be installed, and in another one what
-// to do about it, in place of the manager's twenty.
+// packageError replaces the package manager's long output with a one-line cause and a hint.
 type packageError struct {
 	text, hint string
-	sources    bool // what they have, or lack, may be why
+	sources    bool // the package sources may be the cause
 }
 
 func (e *packageError) Error() string { return e.text }
 
-// Hint is advice for the user.
+// Hint tells the user what to do.
 func (e *packageError) Hint() string { return e.hint }
 
-// What APTScript and DNFScript write before the words about a package, with its name, before
-// those about the lists, and before the lines that name sources.
+// Markers in the output of APTScript and DNFScript. They precede a failed package's name and
+// output, the output of the list update, and the configured sources.
 const (
 	packageMark = "kinstall: package "
 	listsMark   = "kinstall: lists"
 	sourcesMark = "kinstall: sources"
 )
 
-// cause is a known reason for a package manager to fail. "$1" stands for what the
-// pattern's first group matched.
+// cause is a known package manager failure. "$1" stands for the pattern's first group.
 type cause struct {
 	pattern    *regexp.Regexp
 	text, hint string
-	sources    bool // one that can't be read may be why
+	sources    bool // an unreadable source may be the cause
 }
 
-// Explain finds out from what the script wrote why a package is not installed;
-// nil if it is.
+// Explain uses the script's output to explain why a package was not installed. It returns nil if
+// the package was installed.
 func Explain(name, label string, exit *ssh.ExitError) error {
 	all, rest, complete := strings.Cut(string(exit.Stderr), listsMark+"\n")
 	if !complete {
@@ -63,7 +60,7 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 			placeholder, words := fmt.Sprintf("$%d", i+1), strings.Join(strings.Fields(group), " ")
 			e.text, e.hint = strings.ReplaceAll(e.text, placeholder, words), strings.ReplaceAll(e.hint, placeholder, words)
 		}
-		e.text = strings.TrimSuffix(e.text, ": ") // where nothing more is said
+		e.text = strings.TrimSuffix(e.text, ": ") // the group may be empty
 		if dead := deadSources(lists, sources); cause.sources && dead != "" {
 			e.hint = dead
 		}
@@ -72,8 +69,8 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 	return &ssh.ExitError{Host: exit.Host, Command: label, ExitCode: exit.ExitCode, Stderr: []byte(said)}
 }
 
-// deadSources names the sources that could not be read, each with its file; "" for none.
-// A line of sources is "FILE:ENTRY"; an entry of dnf's is "[NAME]".
+// deadSources lists the unreadable sources and their files, or returns "". Each line of sources is
+// "FILE:ENTRY"; for dnf, the entry is "[NAME]".
 func deadSources(lists, sources string) string {
 	var dead []string
 	for _, found := range append(deadSource.FindAllStringSubmatch(lists, -1), deadRepository.FindAllStringSubmatch(lists, -1)...) {
@@ -96,7 +93,7 @@ func deadSources(lists, sources string) string {
 	return "these sources can't be read: " + strings.Join(dead, "; ") + ". Mend them, or remove the files if nobody needs them, and apply again"
 }
 
-// BlameBundle corrects the hint of an error that is due to the sources, where a bundle was the only one.
+// BlameBundle replaces the hint of a source-related error. Call it if a bundle was the only source.
 func BlameBundle(err error) {
 	if e, ok := errors.AsType[*packageError](err); ok && e.sources {
 		e.hint = "the bundle is the only source of packages: make it again for this inventory, with -packages-from a machine that is as up to date as the host"

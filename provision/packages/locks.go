@@ -1,10 +1,11 @@
 package packages
 
-// ExitBusy is the exit code by which APTScript and DNFScript say that somebody else has a lock.
+// ExitBusy is the exit code of APTScript and DNFScript if another process holds a package manager
+// lock.
 const ExitBusy = 75
 
-// LockHolder prints who has a lock of the package manager: "apt-get (PID 812,
-// apt-daily.service)". dnf writes down who has its own.
+// LockHolder is a script that prints the holder of a package manager lock, such as "apt-get (PID
+// 812, apt-daily.service)". dnf stores the holder in PID files.
 const LockHolder = `holds() { # PID
 	name='a program'
 	read -r name 2>/dev/null <"/proc/$1/comm" || true

@@ -10,16 +10,16 @@ import (
 	"slices"
 )
 
-// read takes a certificate authority's file: its own certificate, of an
-// intermediate those above it up to the root, in any order, and what else is
-// trusted beside it (the authority that it is about to follow, perhaps).
+// read parses a CA's certificate file. The file holds the CA's certificate, an intermediate CA's
+// chain up to the root, and any additionally trusted CAs, such as the other CA of a rotation. The
+// order is arbitrary.
 func (p *pair) read(path string, text []byte) error {
 	fail := func(err error, hint string) error { return &FileError{Path: path, Err: err, hint: hint} }
 	certs, err := parseCertificates(text)
 	if err != nil {
 		return fail(err, recoverHint)
 	}
-	if p.signer != nil { // else somebody else has the key, and says by the order which is its own
+	if p.signer != nil { // with an external signer, the CA's own certificate must come first
 		i := max(0, slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sameKey(c.PublicKey, p.signer.Public()) }))
 		certs = slices.Concat(certs[i:i+1], certs[:i], certs[i+1:])
 	}
@@ -32,8 +32,7 @@ func (p *pair) read(path string, text []byte) error {
 			"append the certificates above the authority's own, up to and with the root")
 	}
 	for i, above := range chain {
-		// Authorities between this one and the certificates that ours will sign
-		// (RFC 5280, 4.2.1.9).
+		// The path length limits the CAs between this one and a leaf (RFC 5280, 4.2.1.9).
 		if (above.MaxPathLen > 0 || above.MaxPathLenZero) && above.MaxPathLen < i+1 {
 			return fail(fmt.Errorf("%q allows for %d authorities below itself, and here are %d", above.Subject, above.MaxPathLen, i+1),
 				"nobody would accept a certificate; the authority must be one that signs certificates of hosts")
@@ -54,9 +53,9 @@ func (p *pair) read(path string, text []byte) error {
 	return nil
 }
 
-// wayToRoot is the shortest way from the first certificate to one that signed
-// itself; of several, that whose certificates come first. top is its end, or, where
-// no way leads to a root, that of one that is broken off.
+// wayToRoot returns the shortest chain from certs[0] to a self-signed certificate. Ties go to the
+// certificates that come first. top is the end of that chain or, if no chain reaches a root, the
+// end of an incomplete one.
 func wayToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
 	ways := [][]*x509.Certificate{{certs[0]}}
 	seen := map[*x509.Certificate]bool{certs[0]: true}
@@ -82,21 +81,21 @@ func wayToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.
 			broken = end
 		}
 	}
-	if broken == nil { // they signed each other
+	if broken == nil { // the signatures form a cycle
 		broken = certs[0]
 	}
 	return nil, broken
 }
 
-// standsAbove reports whether a certificate is that of who signed another one in
-// the file. It verifies no clients, however often and in whichever version it is
-// there: others below it could sign some.
+// standsAbove reports whether c signed another certificate in the file. No copy or version of such
+// a parent CA may be trusted for client authentication, because its other intermediates could then
+// issue client certificates.
 func standsAbove(c *x509.Certificate, certs []*x509.Certificate) bool {
 	return slices.ContainsFunc(certs, func(other *x509.Certificate) bool { return !selfSigned(other) && signed(c, other, true) })
 }
 
-// signed reports whether an authority signed a certificate; weakly: by an algorithm
-// that counts for nothing any more, too.
+// signed reports whether the CA by signed c. If weakly is set, it also accepts insecure signature
+// algorithms.
 func signed(by, c *x509.Certificate, weakly bool) bool {
 	if !bytes.Equal(by.RawSubject, c.RawIssuer) || isAuthority(by) != nil {
 		return false
@@ -118,8 +117,8 @@ func (p *pair) servedDER() [][]byte {
 	return all
 }
 
-// verify reports why the programs of a cluster would not accept a certificate of
-// the authority for a usage: constraints of those above it on names and usages.
+// verify returns an error if cluster components would reject cert for one of the usages, for
+// example because of a parent CA's name or usage constraints.
 func (p *pair) verify(cert *x509.Certificate, usages []string) error {
 	root, begin := p.cert, later(cert.NotBefore, p.cert.NotBefore)
 	between := x509.NewCertPool()
@@ -140,7 +139,8 @@ func (p *pair) verify(cert *x509.Certificate, usages []string) error {
 		if usage == "server" {
 			extended = x509.ExtKeyUsageServerAuth
 		}
-		// Whether all of them are valid now is judged apart: here, at any time.
+		// Current validity is checked elsewhere, so use a time at which the whole chain has
+		// started.
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{extended}, CurrentTime: begin})
 		if err != nil {
 			return fmt.Errorf("would not be accepted as a %s's: %w", usage, err)
@@ -149,15 +149,14 @@ func (p *pair) verify(cert *x509.Certificate, usages []string) error {
 	return nil
 }
 
-// selfSigned reports whether an authority is a root. A root is believed because it
-// is there; that it was signed by an algorithm which counts for nothing any more
-// (SHA-1, in many of some age) is no fault of it.
+// selfSigned reports whether a CA is a root. A root is trusted directly, so an insecure signature,
+// such as SHA-1 on many old roots, is acceptable.
 func selfSigned(c *x509.Certificate) bool { return signed(c, c, true) }
 
-// maxCertificates bounds how many certificates stand in one file or answer.
+// maxCertificates limits the number of certificates in one file or response.
 const maxCertificates = 32
 
-// parseCertificates reads all certificates of a text in PEM; there is one at least.
+// parseCertificates parses all certificates in a PEM text. There must be at least one.
 func parseCertificates(text []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for rest := text; ; {
@@ -189,8 +188,7 @@ func isAuthority(cert *x509.Certificate) error {
 	return nil
 }
 
-// noCertificate says that the certificate of an authority is missing, for which
-// somebody else signs.
+// noCertificate reports the missing certificate of a CA that has an external signer.
 func noCertificate(path string, remote Signer) error {
 	return &FileError{Path: path, Err: fmt.Errorf("is missing: %s signs for this authority, whose certificate must be here", remote),
 		hint: fmt.Sprintf("put the authority's certificate there, of an intermediate with those above it up to the root; no %s. For an installed cluster, `kinstall recover INVENTORY` restores it", filepath.Base(path[:len(path)-len(".crt")]+".key"))}

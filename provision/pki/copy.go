@@ -32,7 +32,7 @@ type entry struct {
 	files map[string][]byte
 }
 
-// entries returns what the directory holds on disk, by the names of keyset.Set.
+// entries returns the directory's content on disk, keyed like keyset.Set.
 func (s *Store) entries() map[string]entry {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

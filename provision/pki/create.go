@@ -23,20 +23,18 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// clockSkew is how far certificates are dated back, so that hosts whose clocks
-// are a little behind accept them at once.
+// clockSkew is how far certificates are backdated, so that hosts with slow clocks accept them at
+// once.
 const clockSkew = 5 * time.Minute
 
-// Create makes an authority that does not exist yet and writes it to the
-// directory, which is made if need be. An authority with a common name is a
-// certificate authority: self-signed, for leaf certificates only (path length
-// 0). One without is a bare key pair for signing tokens: RSA, with 2048 bits
-// unless the authority asks for more, because tokens are verified outside the
-// cluster too, and RS256 is the one algorithm that every OpenID Connect relying
-// party must support (OpenID Connect Core 1.0, section 15.1).
+// Create creates a CA or key pair, and the directory if necessary.
 //
-// The error wraps fs.ErrExist if the authority, or a file of its name, is
-// already there; then nothing was changed.
+// With a common name, it creates a self-signed CA with path length 0. Without one, it creates an
+// RSA key pair for signing tokens, with 2048 bits unless a asks for more. Tokens are also verified
+// outside the cluster, and RS256 is the only algorithm that every OpenID Connect relying party must
+// support (OpenID Connect Core 1.0, section 15.1).
+//
+// If the CA or one of its files exists, nothing is changed and the error wraps fs.ErrExist.
 func (s *Store) Create(a resource.Authority) error {
 	if a.Shared {
 		return s.createShared(a.Name)
@@ -48,7 +46,7 @@ func (s *Store) Create(a resource.Authority) error {
 	if isCA := l.part == resource.PartCertificate; isCA != (a.CommonName != "") {
 		return fmt.Errorf("create authority %q: a common name is for certificate authorities, and for all of them", a.Name)
 	}
-	// Made before the lock is taken: an RSA key takes a while.
+	// Generate before locking, because RSA key generation is slow.
 	p, err := s.generate(l, a)
 	if err != nil {
 		return fmt.Errorf("create authority %q: %w", a.Name, err)
@@ -67,7 +65,7 @@ func (s *Store) Create(a resource.Authority) error {
 	return nil
 }
 
-// nameOf is the subject of a certificate authority.
+// nameOf returns the subject of a CA.
 func nameOf(a resource.Authority) pkix.Name {
 	one := func(s string) []string {
 		if s == "" {
@@ -81,7 +79,7 @@ func nameOf(a resource.Authority) pkix.Name {
 	}
 }
 
-// newKey makes a private key.
+// newKey generates a private key.
 func newKey(algorithm resource.KeyAlgorithm) (key crypto.Signer, err error) {
 	switch algorithm.Or() {
 	case resource.KeyECDSAP256:
@@ -135,8 +133,9 @@ func (s *Store) generate(l layout, a resource.Authority) (*pair, error) {
 			KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 			BasicConstraintsValid: true,
 			IsCA:                  true,
-			MaxPathLenZero:        true, // issues leaves, no further authorities
-			// CreateCertificate draws a serial number, and derives SubjectKeyId from the key.
+			MaxPathLenZero:        true, // no intermediate CAs
+			// CreateCertificate generates a random serial number and derives SubjectKeyId from the
+			// key.
 		}
 		der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 		if err != nil {
@@ -152,8 +151,8 @@ func (s *Store) generate(l layout, a resource.Authority) (*pair, error) {
 	return p, err
 }
 
-// write puts a pair into the directory: the key first, so that there is never
-// a certificate whose key is lost.
+// write stores a pair in the directory. The key is written first, so a certificate never exists
+// without its key.
 func (s *Store) write(p *pair) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fileError(s.dir, "make pki directory", err)
@@ -197,12 +196,12 @@ func (s *Store) write(p *pair) error {
 		return err
 	}
 	defer os.Remove(publicTemp)
-	// A link fails if the name is taken, where a rename would replace.
+	// Unlike a rename, a link fails if the file exists.
 	if err := os.Link(keyTemp, keyPath); err != nil {
 		return linkError(keyPath, err)
 	}
 	if err := os.Link(publicTemp, publicPath); err != nil {
-		// Nothing was signed with this key yet, and it is ours: the pair goes as a whole.
+		// Remove the new key too. It has signed nothing yet.
 		os.Remove(keyPath)
 		return linkError(publicPath, err)
 	}
@@ -212,10 +211,10 @@ func (s *Store) write(p *pair) error {
 	return syncDir(filepath.Dir(s.dir)) // the directory's own entry, if it is new
 }
 
-// tempPrefix marks files that are not part of the store yet.
+// tempPrefix marks temporary files, which are not part of the store.
 const tempPrefix = ".new-"
 
-// stage writes a new file into the directory that is not part of the store yet.
+// stage writes a temporary file in the directory.
 func (s *Store) stage(data []byte, mode fs.FileMode) (path string, err error) {
 	if path, err = localfile.Stage(s.dir, tempPrefix, data, mode); err != nil {
 		return "", fileError(s.dir, "write", err)
@@ -223,10 +222,9 @@ func (s *Store) stage(data []byte, mode fs.FileMode) (path string, err error) {
 	return path, nil
 }
 
-// finishWrite brings an earlier write to its end that a crash has cut short: a key that
-// has its name gets its other half, and what was only staged goes. No key is removed
-// that has its name. The caller holds the lock, shared or not, so no other process is
-// at work on them.
+// finishWrite completes a write that a crash interrupted. If the key is already in place, it adds
+// the public half. It then deletes the temporary files, but never a key that is in place. The
+// caller must hold the lock, shared or exclusive, so that no other process is writing.
 func (s *Store) finishWrite() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -238,7 +236,7 @@ func (s *Store) finishWrite() error {
 			staged = append(staged, filepath.Join(s.dir, e.Name()))
 		}
 	}
-	if len(staged) == 2 { // one write's: the halves of a pair
+	if len(staged) == 2 { // the two halves of one pair
 		for _, l := range layouts {
 			for i, half := range staged {
 				if !sameFile(filepath.Join(s.dir, l.key), half) {
@@ -283,8 +281,8 @@ func linkError(path string, err error) error {
 	return e
 }
 
-// lock takes the directory's advisory lock, shared or exclusive, and waits for
-// it. The kernel frees it if the process dies.
+// lock waits for the directory's advisory lock, shared or exclusive. The kernel releases it if the
+// process dies.
 func lock(dir string, exclusive bool) (unlock func(), err error) {
 	d, err := os.Open(dir)
 	if err != nil {

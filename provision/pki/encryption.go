@@ -15,41 +15,41 @@ import (
 	"filippo.io/age/armor"
 )
 
-// Encryption says how private keys lie in the directory: encrypted with age
-// (https://age-encryption.org/v1), armored, under the names they have in the
-// clear. Either Recipients and IdentityFile are set, or Passphrase is.
+// Encryption configures the encryption of private keys with age (https://age-encryption.org/v1).
+// Encrypted keys are armored and keep their file names. Set either Recipients and IdentityFile, or
+// Passphrase.
 type Encryption struct {
-	// Recipients are those for whom keys are encrypted, IdentityFile the file of
-	// an age identity by which this machine reads them.
+	// Recipients can decrypt the keys. IdentityFile holds the age identity with which this machine
+	// decrypts them.
 	Recipients   []string
 	IdentityFile string
-	Place        string // where the inventory says so, as FILE:LINE
-	// Passphrase returns what the identity is encrypted with that lies beside the
-	// keys. It is asked once. isNew says that there is none yet and that this one
-	// will be; "" is then an answer, too: nothing is to be encrypted in this run.
+	Place        string // position in the inventory, as FILE:LINE
+	// Passphrase returns the passphrase of the identity stored with the keys. It is called once.
+	// isNew means that no identity exists yet and this passphrase will protect the new one. In that
+	// case, "" means that this run encrypts nothing.
 	Passphrase func(isNew bool) (string, error)
 
-	workFactor int // of new identities; 0: workFactor
+	workFactor int // for new identities; 0 selects the workFactor constant
 }
 
-// identityFile is an age identity encrypted with the passphrase. Keys are
-// encrypted for it: one passphrase for all of them is stretched once.
+// identityFile holds an age identity that is encrypted with the passphrase. Keys are encrypted to
+// this identity, so the slow key derivation runs only once.
 const identityFile = "identity.age"
 
-// workFactor is how hard passphrases are stretched: age's own default, about a
-// second. Tests make do with less.
+// workFactor is the scrypt work factor. It is age's default and takes about a second. Tests use
+// less.
 const workFactor = 18
 
 // cipher encrypts and decrypts keys.
 type cipher struct {
-	recipients []age.Recipient // none: nothing can be encrypted in this run
+	recipients []age.Recipient // empty if this run can't encrypt
 	identities []age.Identity
-	// identity is the file of a new identity, which must be written before the
-	// first key that is encrypted for it; nil otherwise.
+	// identity is the file content of a new identity, or nil. It must be written before the first
+	// key that is encrypted to it.
 	identity []byte
 }
 
-// newCipher reads what it takes; nothing is written.
+// newCipher loads the recipients and identities. It writes nothing.
 func (s *Store) newCipher(e *Encryption) (*cipher, error) {
 	if e.Passphrase != nil {
 		return s.cipherOfPassphrase(e)
@@ -64,10 +64,10 @@ func (s *Store) newCipher(e *Encryption) (*cipher, error) {
 		return nil, err
 	}
 	if c.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
-		// Its own errors may quote the file.
+		// age's error may quote the secret file.
 		return nil, &FileError{Path: e.IdentityFile, Err: errors.New("holds no age identities"), hint: "`age-keygen` makes one; it must not be encrypted itself"}
 	}
-	// What this machine encrypts it must be able to read again.
+	// Check that this machine can decrypt what it encrypts.
 	sample, err := c.encrypt([]byte("sample"))
 	if err == nil {
 		_, err = c.decrypt(sample)
@@ -132,7 +132,7 @@ func newIdentity(passphrase string, factor int) (*cipher, error) {
 	return c, err
 }
 
-// isEncrypted reports whether a file's content is age's.
+// isEncrypted reports whether content is encrypted with age.
 func isEncrypted(content []byte) bool {
 	return bytes.HasPrefix(content, []byte(armor.Header)) || bytes.HasPrefix(content, []byte("age-encryption.org/"))
 }
@@ -170,7 +170,7 @@ func (c *cipher) decrypt(content []byte) ([]byte, error) {
 
 var errNoIdentity = errors.New("is encrypted with age, and nothing says by which identity or passphrase it is read")
 
-// decrypted returns a key in the clear, and whether it is encrypted in its file.
+// decrypted returns a key's plaintext, and whether its file is encrypted.
 func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted bool, err error) {
 	if !isEncrypted(content) {
 		return content, false, nil
@@ -190,8 +190,8 @@ func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted 
 	return plain, true, nil
 }
 
-// sealed is a key as it is written: encrypted if that is asked for. What a new
-// identity takes is written first.
+// sealed returns the file content for a key, encrypted if so configured. It first writes a new
+// identity, if there is one.
 func (s *Store) sealed(plain []byte) ([]byte, error) {
 	if s.options.Encryption == nil {
 		return plain, nil
@@ -208,7 +208,7 @@ func (s *Store) sealed(plain []byte) ([]byte, error) {
 	return s.cipher.encrypt(plain)
 }
 
-// place writes a new file; one that is there stays, and is an error.
+// place writes a new file. It fails if the file exists.
 func (s *Store) place(data []byte, mode fs.FileMode, path string) error {
 	temp, err := s.stage(data, mode)
 	if err != nil {
@@ -221,13 +221,13 @@ func (s *Store) place(data []byte, mode fs.FileMode, path string) error {
 	return syncDir(s.dir)
 }
 
-// Encrypted reports whether an authority's private key is encrypted in its file.
+// Encrypted reports whether the private key of a CA or key pair is encrypted on disk.
 func (s *Store) Encrypted(name string) bool {
 	p, err := s.pair(name)
 	return err == nil && p.encrypted
 }
 
-// Encrypt encrypts the private key of an authority that lies in the clear.
+// Encrypt encrypts the unencrypted private key of a CA or key pair.
 func (s *Store) Encrypt(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -253,9 +253,8 @@ func (s *Store) encryptOnce(path string, plain []byte, encrypted *bool) error {
 	return nil
 }
 
-// encryptFile encrypts a file that holds plain in the clear. It is replaced as a
-// whole: at any moment it holds the one or the other, and nobody else can read
-// either. One that was changed meanwhile is left as it is.
+// encryptFile atomically replaces a file that holds plain with its encrypted form. Neither version
+// is ever readable by others. It fails if the file has changed.
 func (s *Store) encryptFile(path string, plain []byte) error {
 	unlock, err := lock(s.dir, true)
 	if err != nil {
@@ -280,7 +279,7 @@ func (s *Store) encryptFile(path string, plain []byte) error {
 	if err != nil {
 		return err
 	}
-	// What can't be read again must not take the place of what can.
+	// Verify the ciphertext before it replaces the only readable copy.
 	if again, err := s.cipher.decrypt(text); err != nil || !bytes.Equal(again, plain) {
 		return errors.New("what was encrypted can't be read again")
 	}

@@ -12,7 +12,7 @@ import (
 // recoverHint is the advice for a file that is lost or damaged.
 const recoverHint = "restore it from the cluster with `kinstall recover INVENTORY`, or from a backup"
 
-// A FileError says what is wrong with a file or directory of the store.
+// A FileError reports a problem with a file or directory of the store.
 type FileError struct {
 	Path string
 	Err  error
@@ -22,10 +22,10 @@ type FileError struct {
 func (e *FileError) Error() string { return fmt.Sprintf("%s: %v", e.Path, e.Err) }
 func (e *FileError) Unwrap() error { return e.Err }
 
-// Hint returns advice for the operator, or "".
+// Hint tells the user what to do. It may be empty.
 func (e *FileError) Hint() string { return e.hint }
 
-// fileError wraps an error of the operating system without saying the path twice.
+// fileError wraps an operating system error without repeating the path.
 func fileError(path, operation string, err error) *FileError {
 	var pathErr *fs.PathError
 	if errors.As(err, &pathErr) {
@@ -50,5 +50,5 @@ func halfPair(missing, there string) *FileError {
 	}
 }
 
-// errHalf takes the place of fs.ErrNotExist, lest half a pair pass for none.
+// errHalf replaces fs.ErrNotExist, so that an incomplete pair is not mistaken for a missing one.
 var errHalf = errors.New("half a pair")

@@ -20,19 +20,16 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Issue mints a leaf certificate with a new key, both in PEM; the certificates
-// between it and its root follow it. The certificate says exactly what the
-// specification does: subject, SANs, usages. It is valid from five minutes ago for
-// the specified time, but not beyond the end of its authority. The caller writes
-// the key to its host and keeps it nowhere else.
+// Issue generates a key and a leaf certificate, both in PEM. The certificate is followed by its
+// intermediates. It has exactly the subject, SANs and usages of spec. It is backdated by five
+// minutes and does not outlive its CA. The caller must write the key to its host and store it
+// nowhere else.
 //
-// Where a Signer signs for the authority, it is asked, and what it answers is
-// returned only if it is what was asked for: see AnswerError. The time is then
-// the signer's to choose, as long as it reaches beyond the renewal window, and
-// the certificate may be for servers and clients where one of them was asked for.
+// If the CA has an external Signer, its response must match the request; see AnswerError. The
+// signer may choose any validity that extends beyond the renewal window. It may also grant both
+// server and client usage if only one was requested.
 //
-// A specification compiled against another authority than the one in the
-// store is refused: the certificate would not satisfy it.
+// Issue rejects a spec that was compiled for a different CA than the one in the store.
 func (s *Store) Issue(ctx context.Context, spec resource.Certificate) (certPEM, keyPEM []byte, err error) {
 	wrap := func(err error) error {
 		return fmt.Errorf("issue certificate %q from authority %q: %w", spec.CommonName, spec.Authority, err)
@@ -54,8 +51,7 @@ func (s *Store) Issue(ctx context.Context, spec resource.Certificate) (certPEM, 
 	return append(encodeCertificate(cert.Raw), p.served...), keyPEM, nil
 }
 
-// sign makes a key and has a certificate for it signed, here or by the
-// authority's signer.
+// sign generates a key and signs a certificate for it, locally or with the CA's external signer.
 func (s *Store) sign(ctx context.Context, p *pair, spec resource.Certificate) (*x509.Certificate, crypto.Signer, error) {
 	if p.cert == nil {
 		return nil, nil, errors.New("it is no certificate authority")
@@ -101,17 +97,17 @@ func (s *Store) sign(ctx context.Context, p *pair, spec resource.Certificate) (*
 	return cert, key, nil
 }
 
-// templateOf is what a specification asks for, without the time.
+// templateOf converts spec to a certificate template without a validity period.
 func templateOf(spec resource.Certificate) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: spec.CommonName, Organization: spec.Organization},
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		BasicConstraintsValid: true,
 		DNSNames:              spec.DNSNames,
-		// AuthorityKeyId is taken from the authority by CreateCertificate.
+		// CreateCertificate takes AuthorityKeyId from the CA.
 	}
 	if spec.Key.IsRSA() {
-		template.KeyUsage |= x509.KeyUsageKeyEncipherment // for keys of no other kind
+		template.KeyUsage |= x509.KeyUsageKeyEncipherment // valid only for RSA keys
 	}
 	if spec.Server {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
@@ -129,12 +125,10 @@ func templateOf(spec resource.Certificate) (*x509.Certificate, error) {
 	return template, nil
 }
 
-// ClientTLS returns a configuration for talking to servers whose certificates
-// come from the authority, with a client certificate of that authority that
-// exists in memory only. The certificate is valid for lifetime; a handshake in
-// the second half of it, or later, gets a new one, so that a configuration
-// outlives its first certificate. Of an authority that a Signer signs for, all
-// configurations for one name share a certificate.
+// ClientTLS returns a configuration that trusts the CA and has an in-memory client certificate from
+// it. The certificate is valid for lifetime. A handshake after half of that time gets a new
+// certificate, so the configuration stays usable. If the CA has an external Signer, all
+// configurations with the same subject share one certificate.
 func (s *Store) ClientTLS(authority, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error) {
 	p, err := s.pair(authority)
 	if err != nil {
@@ -148,7 +142,7 @@ func (s *Store) ClientTLS(authority, commonName string, organization []string, l
 		return nil, err
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(p.publicPEM) // with another one while it is replaced
+	roots.AppendCertsFromPEM(p.publicPEM) // includes the other CA during a rotation
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS12,
 		RootCAs:              roots,
@@ -170,7 +164,7 @@ func (s *Store) client(p *pair, spec resource.Certificate) *clientCertificate {
 	return s.clients[id]
 }
 
-// clientCertificate is a certificate in memory that is renewed as it ages.
+// clientCertificate is an in-memory certificate that is renewed before it expires.
 type clientCertificate struct {
 	store     *Store
 	authority *pair
@@ -188,7 +182,7 @@ func (c *clientCertificate) get() (*tls.Certificate, error) {
 	if c.current != nil && now.Before(c.renewAt) {
 		return c.current, nil
 	}
-	// A signer has a deadline of its own; a handshake has no context to end it by.
+	// A handshake provides no context, and a signer has its own timeout.
 	cert, key, err := c.store.sign(context.Background(), c.authority, c.spec)
 	if err != nil {
 		return nil, fmt.Errorf("client certificate %q from authority %q: %w", c.spec.CommonName, c.spec.Authority, err)

@@ -5,11 +5,11 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Kubeconfig returns a kubeconfig with everything embedded, private key
-// included: its caller must treat it as a secret. Server is a URL, the rest is
-// in PEM. Cluster and context bear the cluster's name and the user CLUSTER-admin,
-// so that files of several clusters can be merged. With a user who is no
-// administrator, context and user are CLUSTER-USER. The context's namespace may be "".
+// Kubeconfig returns a kubeconfig with embedded credentials. It includes the private key, so treat
+// it as a secret. server is a URL, and namespace may be "".
+//
+// If user is "", the context is named CLUSTER and the user CLUSTER-admin. Otherwise both are named
+// CLUSTER-USER. These names allow merging the files of several clusters.
 func Kubeconfig(clusterName, server, user, namespace string, caPEM, certPEM, keyPEM []byte) []byte {
 	context, login := clusterName, clusterName+"-admin"
 	if user != "" {

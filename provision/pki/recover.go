@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/internal/keyset"
 )
 
-// Recovery is what Recover did.
+// Recovery is the result of Recover.
 type Recovery struct {
-	// Restored names the entries that were written, as keyset.Set does, sorted.
+	// Restored lists the written entries by their keyset.Set names, sorted.
 	Restored []string
 	// Replaced is the directory to which the previous files were moved, or "".
 	Replaced string
@@ -41,8 +41,8 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		return Recovery{}, err
 	}
 	defer unlock()
-	// What can't be read is replaced. But an inventory without pki.encryption must not
-	// turn encrypted keys into plaintext ones: they may be in version control.
+	// Unreadable files are replaced. But an inventory without pki.encryption must not turn
+	// encrypted keys into plaintext ones, because they may be in version control.
 	if err := s.load(); errors.Is(err, errNoIdentity) && options.Encryption == nil {
 		return Recovery{}, err
 	}
@@ -65,7 +65,7 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		}
 		recovery.Restored, obsolete = append(recovery.Restored, name), append(obsolete, filesOf(name)...)
 	}
-	if foreign { // its other secrets must not reach this cluster either
+	if foreign { // the other cluster's remaining secrets must not reach this one
 		for name := range local {
 			obsolete = append(obsolete, filesOf(name)...)
 		}
@@ -107,8 +107,8 @@ func (s *Store) prepareEntry(name string, files, contents map[string][]byte) err
 	return nil
 }
 
-// filesOf returns the files that an entry may have, the required one first. Names come
-// from a host: for one that is no entry of a pki directory, it returns nil.
+// filesOf returns the files that an entry may have, the required one first. The name comes from a
+// host, so filesOf returns nil for an invalid one.
 func filesOf(name string) []string {
 	if l, err := layoutOf(name); err == nil {
 		files := []string{l.public, l.key, nextKeyPath(l.key)}
@@ -125,8 +125,8 @@ func filesOf(name string) []string {
 
 func isPrivate(file string) bool { return strings.HasSuffix(file, ".key") }
 
-// moveAside moves those of the files that exist to a new subdirectory, and returns its
-// path. It returns "" if none exists.
+// moveAside moves the existing files to a new subdirectory and returns its path. It returns "" if
+// none of the files exists.
 func (s *Store) moveAside(files []string) (aside string, err error) {
 	for _, file := range files {
 		path := filepath.Join(s.dir, file)

@@ -18,15 +18,16 @@ import (
 	"github.com/kinstall/kinstall/provision/signer"
 )
 
-// Signer has certificates signed by an authority whose key is not here. Nothing
-// of what it answers is believed.
+// Signer signs certificates for a CA whose key is stored elsewhere. Its responses are always
+// verified.
 type Signer interface {
 	Sign(context.Context, signer.Request) ([]byte, error)
 	// String names the signer in messages.
 	String() string
 }
 
-// AnswerError says that a signer gave no certificate, or not the one it was asked for.
+// AnswerError reports that a signer returned no certificate, or one that does not match the
+// request.
 type AnswerError struct {
 	error
 	hint string
@@ -34,10 +35,10 @@ type AnswerError struct {
 
 func (e *AnswerError) Unwrap() error { return e.error }
 
-// Hint returns advice for the operator, or "".
+// Hint tells the user what to do. It may be empty.
 func (e *AnswerError) Hint() string { return e.hint }
 
-// ask has the authority's signer sign a certificate for a key.
+// ask requests a certificate for key from the CA's external signer.
 func (s *Store) ask(ctx context.Context, p *pair, spec resource.Certificate, template *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {
 	request, err := requestFor(template, key)
 	if err != nil {
@@ -64,8 +65,7 @@ func (s *Store) ask(ctx context.Context, p *pair, spec resource.Certificate, tem
 	return certs[0], nil
 }
 
-// judge reports why a certificate is not the one that was asked for, with what to
-// do about it.
+// judge returns an error and a hint if a certificate does not match the request.
 func (s *Store) judge(p *pair, spec resource.Certificate, asked *x509.Certificate, key crypto.Signer, cert *x509.Certificate) (hint string, fault error) {
 	own, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	now := s.now()
@@ -103,8 +103,7 @@ func (s *Store) judge(p *pair, spec resource.Certificate, asked *x509.Certificat
 	return "", nil
 }
 
-// requestFor is a certificate's request (PKCS #10) in PEM. Usages are requested
-// as extensions.
+// requestFor returns a CSR (PKCS #10) in PEM. Usages are requested as extensions.
 func requestFor(template *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	request := &x509.CertificateRequest{Subject: template.Subject, DNSNames: template.DNSNames, IPAddresses: template.IPAddresses}
 	// RFC 5280, 4.2.1.3: bits are counted from the most significant one.
@@ -137,7 +136,7 @@ func requestFor(template *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), nil
 }
 
-// describe is what a certificate says, on one line.
+// describe summarizes a certificate in one line.
 func describe(cert *x509.Certificate, public crypto.PublicKey) string {
 	sans := append(slices.Clone(cert.DNSNames), addresses(cert)...)
 	const limit = 40
@@ -161,7 +160,7 @@ func addresses(cert *x509.Certificate) []string {
 	return all
 }
 
-// same reports whether two lists hold the same, in any order.
+// same reports whether two lists are equal as sets.
 func same(a, b []string) bool {
 	a, b = slices.Clone(a), slices.Clone(b)
 	slices.Sort(a)

@@ -16,24 +16,24 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// An authority is replaced by a new one in three stages (resource.Stage). How far that
-// is follows from the directory's files alone, so that it can be left and gone on with:
+// A CA is rotated in three stages (resource.Stage). The files alone show the current stage, so a
+// rotation can be interrupted and resumed:
 //
-//	after    NAME-ca.crt          NAME-ca.key   NAME-ca.next.key
-//	trust    the old and the new  the old one   the new one
-//	sign     the old and the new  the new one
-//	forget   the new one          the new one
+//   after    NAME-ca.crt    NAME-ca.key   NAME-ca.next.key
+//   trust    old and new    old           new
+//   sign     old and new    new
+//   forget   new            new
 
-// advance is a stage that is not written yet.
+// advance is a rotation stage that is not written to disk yet.
 type advance struct {
 	stage  resource.Stage
-	saved  *pair  // what the directory holds until then
-	before []byte // what the public file has held
+	saved  *pair  // the pair that is still on disk
+	before []byte // previous content of the public file
 	next   []byte // the new private key
 }
 
-// Advance takes the replacement of an authority a stage further, in memory, so that a
-// plan can be made of it. Save writes it. A new authority is made as described.
+// Advance moves the rotation of a CA or key pair to its next stage in memory, so that it can be
+// planned. Save writes the stage to disk. The first stage generates the new CA from a.
 func (s *Store) Advance(a resource.Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,14 +81,14 @@ func (s *Store) Advance(a resource.Authority) error {
 	return nil
 }
 
-// Stage returns the stage to which an authority was advanced, "" for none.
+// Stage returns the unsaved stage that Advance prepared, or "".
 func (s *Store) Stage(name string) resource.Stage {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.advances[name].stage
 }
 
-// Save writes the stage that an authority was advanced to.
+// Save writes the stage that Advance prepared.
 func (s *Store) Save(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +111,7 @@ func (s *Store) Save(name string) error {
 	}
 	nextPath := nextKeyPath(keyPath)
 	switch change.stage {
-	case resource.StageTrust: // a certificate whose key is lost would be of no use
+	case resource.StageTrust: // write the key first: a certificate without its key is useless
 		text, err := s.sealed(change.next)
 		if err != nil {
 			return err
@@ -147,8 +147,8 @@ func (s *Store) Save(name string) error {
 
 func nextKeyPath(keyPath string) string { return keyPath[:len(keyPath)-len(".key")] + ".next.key" }
 
-// nextKey returns the key of the authority that is to follow one, nil if there is none.
-// One that is not trusted beside it comes from a run that was killed as it began.
+// nextKey returns the new key of a rotation, or nil. It ignores a key that the public file does not
+// trust yet, which a killed run left behind.
 func (s *Store) nextKey(p *pair) (*pair, error) {
 	path := nextKeyPath(filepath.Join(s.dir, p.key))
 	text, err := readFile(path, true)
@@ -171,7 +171,7 @@ func (s *Store) nextKey(p *pair) (*pair, error) {
 	return next, nil
 }
 
-// blocks are those of a text in PEM.
+// blocks returns all PEM blocks in text.
 func blocks(text []byte) []*pem.Block {
 	var all []*pem.Block
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
@@ -180,7 +180,7 @@ func blocks(text []byte) []*pem.Block {
 	return all
 }
 
-// isOf reports whether a certificate or public key is that of a key.
+// isOf reports whether block is a certificate or public key for key.
 func isOf(block *pem.Block, key crypto.PublicKey) bool {
 	var public any
 	if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
@@ -196,7 +196,7 @@ func sameKey(a, b crypto.PublicKey) bool {
 	return ok && key.Equal(b)
 }
 
-// split returns the authority's own certificate or public key, and what is trusted beside it.
+// split separates the pair's own certificate or public key from the additionally trusted ones.
 func (p *pair) split() (own, others []byte) {
 	for i, block := range blocks(p.ordered()) {
 		if i == 0 {
@@ -208,8 +208,8 @@ func (p *pair) split() (own, others []byte) {
 	return own, others
 }
 
-// ownFirst has the certificate or public key first that is of a key. While an authority
-// is replaced, the other one may stand before it.
+// ownFirst moves the certificate or public key for key to the front. During a rotation, the other
+// one may come first in the file.
 func ownFirst(text []byte, key crypto.PublicKey) []byte {
 	all := blocks(text)
 	i := slices.IndexFunc(all, func(b *pem.Block) bool { return isOf(b, key) })

@@ -12,17 +12,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What the hosts of a step share lies beside the authorities, each in a file of its own:
-// step-NAME.key. To the store it is an authority that is nothing but a key.
+// A secret that the hosts of a step share is stored next to the CAs as step-NAME.key. The store
+// treats it as a pair that has only a key.
 const sharedKeySuffix = ".key"
 
-const sharedKeyLength = 32 // in bytes, of which each becomes two digits
+const sharedKeyLength = 32 // in bytes, before hex encoding
 
 func sharedLayout(name string) layout {
 	return layout{name: name, key: name + sharedKeySuffix, part: resource.PartShared}
 }
 
-// readShared reads all of them. What somebody has put there counts as it stands.
+// readShared reads all shared secrets. A file that the user provided is used unchanged.
 func (s *Store) readShared() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -52,14 +52,14 @@ func (s *Store) readShared() error {
 	return errors.Join(found...)
 }
 
-// createShared writes a random one that does not exist yet.
+// createShared creates a new random shared secret.
 func (s *Store) createShared(name string) error {
 	wrap := func(err error) error { return fmt.Errorf("create the secret %q: %w", name, err) }
 	random := make([]byte, sharedKeyLength)
 	if _, err := rand.Read(random); err != nil {
 		return wrap(err)
 	}
-	// Digits alone, without a newline: programs differ in what they take of such a file.
+	// Write no newline, because programs differ in whether they strip it.
 	p := &pair{layout: sharedLayout(name), keyPEM: []byte(hex.EncodeToString(random)), encrypted: s.options.Encryption != nil}
 	s.mu.Lock()
 	defer s.mu.Unlock()

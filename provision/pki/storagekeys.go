@@ -14,18 +14,18 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The keys that API servers encrypt with lie beside the authorities, in base64 or
-// encrypted with age: encryption-NAME.key. A backup of etcd is worth nothing without
-// those that it was encrypted with: none is ever removed.
+// The keys for encryption at rest are stored next to the CAs as encryption-NAME.key, in base64 and
+// optionally encrypted with age. They are never deleted, because an etcd backup is useless without
+// its keys.
 const (
 	storageKeyPrefix = "encryption-"
 	storageKeySuffix = ".key"
-	storageKeyLength = 32 // in bytes; what both providers take
+	storageKeyLength = 32 // in bytes; accepted by both providers
 )
 
-// storageKey is one of them.
+// storageKey is a key for encryption at rest.
 type storageKey struct {
-	text      []byte // as it stands in its file, or would in the clear
+	text      []byte // the file's plaintext content
 	secret    []byte
 	encrypted bool
 }
@@ -34,7 +34,7 @@ func (s *Store) storageKeyPath(name string) string {
 	return filepath.Join(s.dir, storageKeyPrefix+name+storageKeySuffix)
 }
 
-// readStorageKeys reads all of them.
+// readStorageKeys reads all keys for encryption at rest.
 func (s *Store) readStorageKeys() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *Store) readStorageKey(path string) (*storageKey, error) {
 	return key, nil
 }
 
-// EncryptionKeys returns what is known of the keys that API servers encrypt with.
+// EncryptionKeys describes the keys for encryption at rest, without their secrets.
 func (s *Store) EncryptionKeys() map[string]resource.EncryptionKeyFile {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -83,8 +83,7 @@ func (s *Store) EncryptionKeys() map[string]resource.EncryptionKeyFile {
 	return known
 }
 
-// EncryptionKey returns the secret of a key: it goes to masters over SSH and nowhere
-// else.
+// EncryptionKey returns the secret of a key. Send it only to control-plane nodes, over SSH.
 func (s *Store) EncryptionKey(name string) ([]byte, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -95,14 +94,13 @@ func (s *Store) EncryptionKey(name string) ([]byte, error) {
 	return bytes.Clone(key.secret), nil
 }
 
-// CreateEncryptionKey writes a key that does not exist yet: the one given, or a random
-// one.
+// CreateEncryptionKey writes a new key with the given secret, or with a random one if given is nil.
 func (s *Store) CreateEncryptionKey(name string, given []byte) error {
 	wrap := func(err error) error { return fmt.Errorf("create encryption key %q: %w", name, err) }
 	secret := bytes.Clone(given)
 	if secret == nil {
 		secret = make([]byte, storageKeyLength)
-		_, _ = rand.Read(secret) // which never fails
+		_, _ = rand.Read(secret) // never fails
 	}
 	key := &storageKey{secret: secret, text: []byte(base64.StdEncoding.EncodeToString(secret) + "\n"), encrypted: s.options.Encryption != nil}
 	s.mu.Lock()
@@ -117,7 +115,7 @@ func (s *Store) CreateEncryptionKey(name string, given []byte) error {
 	return nil
 }
 
-// placeSecret writes a new file, encrypted if keys are. The caller holds s.mu.
+// placeSecret writes a new file, encrypted if so configured. The caller holds s.mu.
 func (s *Store) placeSecret(content []byte, path string) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fileError(s.dir, "make pki directory", err)
@@ -134,8 +132,7 @@ func (s *Store) placeSecret(content []byte, path string) error {
 	return s.place(text, 0o600, path)
 }
 
-// EncryptEncryptionKey encrypts a key that lies in the clear, as Encrypt does those of
-// authorities.
+// EncryptEncryptionKey encrypts an unencrypted key file, as Encrypt does for CA keys.
 func (s *Store) EncryptEncryptionKey(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

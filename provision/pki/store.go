@@ -1,39 +1,36 @@
-// Package pki keeps the cluster's authorities on the operator's machine and
-// signs with them: certificate authorities, the key pair behind service
-// account tokens, and the leaf certificates minted from them.
+// Package pki stores the cluster's CAs and service account signing key on the local machine, and
+// issues leaf certificates.
 //
-// A directory holds one pair of files for each authority, flat, in PEM:
+// The directory is flat and holds these pairs of PEM files:
 //
-//	kubernetes-ca.crt   kubernetes-ca.key
-//	etcd-ca.crt         etcd-ca.key
-//	front-proxy-ca.crt  front-proxy-ca.key
-//	service-account.pub service-account.key
+//	kubernetes-ca.crt     kubernetes-ca.key
+//	etcd-ca.crt           etcd-ca.key
+//	front-proxy-ca.crt    front-proxy-ca.key
+//	service-account.pub   service-account.key
 //
-// and, in base64, the keys with which API servers encrypt what they store in etcd:
-// encryption-NAME.key. What the hosts of a step share is step-NAME.key. vrrp.key comes when
-// the key pair behind tokens is replaced, see vrrpPassword.
+// encryption-NAME.key is a key for encryption at rest, in base64. step-NAME.key is a secret that
+// the hosts of a step share. vrrp.key is created when the service account key is rotated; see
+// vrrpPassword.
 //
 // The contract:
 //
-//   - The directory is 0700 and private keys are 0600 from the first byte on.
-//     Open refuses a plaintext key that others can read.
-//   - What exists is never overwritten or removed, by this process or by
-//     another one running at the same time: losing an authority cuts off
-//     everything it signed. A write that was killed is finished by the next Open.
-//     Only Save replaces a CA, stage by stage. Recover moves outdated files aside.
-//   - A pair is whole or an error: a half, unreadable, corrupt or mismatched
-//     pair is reported with its files' names and never taken for "absent".
-//   - Leaf keys and client certificates live in memory only; the caller puts
-//     them where they belong and keeps them nowhere else.
-//   - No error and no formatting of a Store shows key material. Advice for the
-//     operator is separate from the error: it is what its method Hint returns.
+//   - The directory is created with mode 0700 and private keys with mode 0600.
+//     Open rejects a plaintext key that others can read.
+//   - Existing files are never overwritten or removed, even by concurrent
+//     processes, because losing a CA invalidates everything it signed. Only Save
+//     replaces a CA, stage by stage, and Recover moves outdated files aside. The
+//     next Open completes an interrupted write.
+//   - An incomplete, unreadable, corrupt or mismatched pair is an error that
+//     names its files. It is never treated as absent.
+//   - Leaf keys and client certificates exist only in memory. The caller delivers
+//     them and stores them nowhere else.
+//   - Errors and a formatted Store never show key material. An error's Hint
+//     method returns advice for the user.
 //
-// Authorities brought along from elsewhere work if they are in this layout:
-// RSA, ECDSA or Ed25519, in PKCS#8, PKCS#1 or SEC 1, in the clear or encrypted
-// with age; what keys are in their files is chosen by Options. The first
-// certificate of a file is the authority's own, unless another one belongs to its key; the
-// file of an intermediate holds those above it up to the root, too. The key of an authority that a Signer signs
-// for is not in the directory.
+// Existing CAs can be imported in this layout. Keys may be RSA, ECDSA or Ed25519, in PKCS#8, PKCS#1
+// or SEC 1, and unencrypted or encrypted with age as set in Options. A CA's own certificate is the
+// one that matches its key, or else the first in the file. An intermediate CA's file also holds its
+// chain up to the root. A CA with an external Signer has no key in the directory.
 package pki
 
 import (
@@ -57,10 +54,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// layout names the files of one authority. The second file of a pair is the
-// certificate of a certificate authority, or the bare public key.
+// layout names the files of one pair: a private key, and either a CA certificate or a public key.
 type layout struct {
-	name   string // the authority's name in a plan
+	name   string // the name used in plans
 	key    string // file of the private key
 	public string // file of the certificate or public key
 	part   resource.Part
@@ -82,29 +78,29 @@ func layoutOf(name string) (layout, error) {
 	return layout{}, fmt.Errorf("authority %q is not one that kinstall knows", name)
 }
 
-// pair is one authority's material.
+// pair is a CA, the service account key pair or a shared secret.
 type pair struct {
 	layout
-	keyPEM    []byte // nil where the key is with a Signer
-	publicPEM []byte // of a certificate authority: with what is trusted beside it, without those above it
-	encrypted bool   // in its file
+	keyPEM    []byte // nil with an external Signer
+	publicPEM []byte // for a CA: includes additionally trusted CAs, but not the chain
+	encrypted bool   // the key file is encrypted
 	signer    crypto.Signer
-	remote    Signer            // nil where the key is here
-	cert      *x509.Certificate // nil of a bare key pair
+	remote    Signer            // nil if the key is local
+	cert      *x509.Certificate // nil for a key pair without a certificate
 	chain     []*x509.Certificate
 	bundlePEM []byte // the whole file
-	served    []byte // what follows a certificate that the authority signed, nil of a root
-	vrrp      []byte // the password that was derived from its first key, nil while it has that
+	served    []byte // the chain to append to issued certificates; nil for a root CA
+	vrrp      []byte // the password derived from the first key; nil until that key is rotated
 }
 
-// bytes returns a part as it stands in its file, nil if the authority has no such part.
+// bytes returns the content of a part, or nil if the pair has no such part.
 func (p *pair) bytes(part resource.Part) []byte {
 	switch part {
 	case resource.PartPrivateKey, resource.PartShared:
 		return p.keyPEM
 	case resource.PartVRRPPassword:
 		if p.part != resource.PartPublicKey {
-			return nil // no certificate authority's key is for this
+			return nil // the password is never derived from a CA key
 		}
 		if p.vrrp != nil {
 			return p.vrrp
@@ -125,12 +121,12 @@ func (p *pair) bytes(part resource.Part) []byte {
 	return nil
 }
 
-// Options are what a store takes beside its directory.
+// Options configure a Store.
 type Options struct {
-	// Signers sign for authorities whose keys are not in the directory, by the
-	// authority's name.
+	// Signers maps the names of CAs without a local key to their external signers.
 	Signers map[string]Signer
-	// Encryption says how private keys are encrypted; nil: they lie in the clear.
+	// Encryption configures the encryption of private keys. If it is nil, they are stored in
+	// plaintext.
 	Encryption *Encryption
 }
 
@@ -144,15 +140,14 @@ type Store struct {
 	mu      sync.RWMutex
 	pairs   map[string]*pair
 	storage map[string]*storageKey        // by name
-	clients map[string]*clientCertificate // of authorities that a Signer signs for
-	// advances are stages of authorities' replacement that are not written yet, by name.
+	clients map[string]*clientCertificate // cached for CAs with an external Signer
+	// advances holds the unsaved rotation stages, by name.
 	advances map[string]advance
 }
 
-// Open reads a pki directory. A directory that does not exist is an empty
-// store and is not created, unless authorities must be in it, for which others
-// sign. All that is wrong with the directory is reported at once; each finding is
-// a *FileError.
+// Open reads a pki directory. A missing directory is an empty store and is not created. With
+// external signers it is an error, because their CA certificates must exist. Open reports all
+// problems at once, each as a *FileError.
 func Open(dir string, options Options) (*Store, error) {
 	s := newStore(dir, options)
 	info, err := os.Stat(dir)
@@ -174,11 +169,11 @@ func Open(dir string, options Options) (*Store, error) {
 	case info.Mode().Perm()&0o077 != 0 && options.Encryption == nil:
 		return nil, tooOpen(dir, info.Mode(), 0o700)
 	}
-	// Before the lock: somebody may be asked for a passphrase, and take his time.
+	// Do this before locking, because a passphrase prompt can take a long time.
 	if err := s.unlock(); err != nil {
 		return nil, err
 	}
-	// Shared with readers, exclusive with Create: a pair is never seen half written.
+	// The shared lock excludes Create, so a half-written pair is never seen.
 	unlock, err := lock(dir, false)
 	if err != nil {
 		return nil, err
@@ -198,7 +193,7 @@ func newStore(dir string, options Options) *Store {
 // directory's lock.
 func (s *Store) load() error {
 	var found []error
-	if err := s.finishWrite(); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) { // who may only read does that
+	if err := s.finishWrite(); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) { // read-only access is enough
 		found = append(found, err)
 	}
 	for _, l := range layouts {
@@ -213,7 +208,7 @@ func (s *Store) load() error {
 	return errors.Join(append(found, s.readStorageKeys(), s.readShared())...)
 }
 
-// unlock makes ready to read and write encrypted keys.
+// unlock prepares the cipher for encrypted keys.
 func (s *Store) unlock() (err error) {
 	if s.options.Encryption != nil {
 		s.cipher, err = s.newCipher(s.options.Encryption)
@@ -221,7 +216,7 @@ func (s *Store) unlock() (err error) {
 	return err
 }
 
-// read returns an authority from its files, nil if there is neither of them.
+// read loads a pair from its files. It returns nil if both are missing.
 func (s *Store) read(l layout) (*pair, error) {
 	keyPath, publicPath := filepath.Join(s.dir, l.key), filepath.Join(s.dir, l.public)
 	keyPEM, keyErr := readFile(keyPath, true)
@@ -278,14 +273,14 @@ func (s *Store) read(l layout) (*pair, error) {
 	return p, nil
 }
 
-// Exists reports whether the authority is there.
+// Exists reports whether the named CA, key pair or shared secret exists.
 func (s *Store) Exists(name string) bool {
 	_, err := s.pair(name)
 	return err == nil
 }
 
-// Certificate returns an authority's certificate in PEM, with what is trusted beside it;
-// nil if there is none.
+// Certificate returns a CA's certificate and the additionally trusted ones, in PEM. It returns nil
+// if there is none.
 func (s *Store) Certificate(name string) []byte {
 	p, err := s.pair(name)
 	if err != nil {
@@ -294,7 +289,8 @@ func (s *Store) Certificate(name string) []byte {
 	return p.certificates()
 }
 
-// certificates are those that are trusted, the authority's own first; nil of a bare key pair.
+// certificates returns the trusted certificates, the CA's own first. It returns nil if p is not a
+// CA.
 func (p *pair) certificates() []byte {
 	if p.part != resource.PartCertificate {
 		return nil
@@ -302,8 +298,8 @@ func (p *pair) certificates() []byte {
 	return bytes.Clone(p.ordered())
 }
 
-// ordered is the public file with what is the authority's own first. Where somebody else
-// has the key, it stands there.
+// ordered returns the public file with the pair's own entry first. With an external signer, that
+// entry is already first.
 func (p *pair) ordered() []byte {
 	if p.signer == nil {
 		return p.publicPEM
@@ -311,10 +307,9 @@ func (p *pair) ordered() []byte {
 	return ownFirst(p.publicPEM, p.signer.Public())
 }
 
-// Chain returns what follows a certificate of the authority where it is served:
-// the authority's own certificate and those above it, but for the root, in PEM.
-// nil of a root. All who ask get the same bytes, which must not be changed: a plan
-// has thousands of certificates.
+// Chain returns the chain to serve after a leaf certificate, in PEM: the CA's own certificate and
+// its parents, except the root. It returns nil for a root CA. Do not modify the result, which the
+// thousands of certificates in a plan share.
 func (s *Store) Chain(name string) []byte {
 	p, err := s.pair(name)
 	if err != nil {
@@ -323,7 +318,7 @@ func (s *Store) Chain(name string) []byte {
 	return p.served
 }
 
-// SHA256 returns the digest of a part's file in lower-case hex, "" if there is none.
+// SHA256 returns the lower-case hex digest of a part, or "" if the part does not exist.
 func (s *Store) SHA256(name string, part resource.Part) string {
 	p, err := s.pair(name)
 	if err != nil || p.bytes(part) == nil {
@@ -333,8 +328,7 @@ func (s *Store) SHA256(name string, part resource.Part) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Bytes returns a part of an authority as it stands in its file. Those of
-// PartPrivateKey are a secret: they go to a host over SSH and nowhere else.
+// Bytes returns the content of a part. PartPrivateKey is secret: send it only to hosts, over SSH.
 func (s *Store) Bytes(name string, part resource.Part) ([]byte, error) {
 	p, err := s.pair(name)
 	if err != nil {
@@ -359,12 +353,12 @@ func (s *Store) pair(name string) (*pair, error) {
 	return nil, fmt.Errorf("authority %q does not exist in %s: %w", name, s.dir, fs.ErrNotExist)
 }
 
-// maxFile bounds what is read as PEM, in bytes.
+// maxFile limits the size of a PEM file, in bytes.
 const maxFile = 1 << 20
 
-// readFile reads a file. A private one must be encrypted or closed to other users; git
-// does not keep modes, so encrypted keys may have any. The mode is that of the open file,
-// not of whatever has its name a moment later.
+// readFile reads a file. A private file must be encrypted or inaccessible to other users. Encrypted
+// keys may have any mode, because git does not preserve modes. The mode is read from the open file
+// to avoid a race.
 func readFile(path string, private bool) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -390,7 +384,7 @@ func readFile(path string, private bool) ([]byte, error) {
 	return data, nil
 }
 
-// parseKey reads a private key. Its errors tell nothing of the content.
+// parseKey parses a private key. Its errors never quote the content.
 func parseKey(data []byte) (crypto.Signer, error) {
 	block, _ := pem.Decode(data)
 	if block != nil && block.Type == "EC PARAMETERS" { // openssl ecparam puts them first
@@ -424,7 +418,7 @@ func parseKey(data []byte) (crypto.Signer, error) {
 	return signer, nil
 }
 
-// printable keeps a PEM type from a hostile file short enough for an error.
+// printable truncates untrusted text for an error message.
 func printable(s string) string { return s[:min(len(s), 40)] }
 
 func parsePublic(data []byte) (crypto.PublicKey, error) {

@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 )
 
-// vrrpAlphabet is what a password is made of: 64 characters, none of which means
-// anything to keepalived.
+// vrrpAlphabet has 64 password characters, none of which is special to keepalived.
 const vrrpAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 const vrrpFile = "vrrp.key"
@@ -29,11 +28,10 @@ func (s *Store) readVRRP() ([]byte, error) {
 	return content, err
 }
 
-// vrrpPassword is the line of keepalived's configuration with a password of eight
-// characters, which is all that VRRP has room for (RFC 2338, 5.3.6). It is derived
-// from a private key, which can't be found out from it, so that there is no further
-// secret to be kept and restored. When that key is replaced, the password stays, in
-// vrrpFile: load balancers with different ones would all take the address that they share.
+// vrrpPassword returns keepalived's auth_pass line. VRRP limits the password to eight characters
+// (RFC 2338, 5.3.6). The password is a one-way derivation from a private key, which avoids another
+// secret to back up. When that key is rotated, the password is saved in vrrpFile, because load
+// balancers with different passwords would all claim the VIP.
 func vrrpPassword(key []byte) []byte {
 	derived, err := hkdf.Key(sha256.New, key, nil, "kinstall vrrp password", 8)
 	if err != nil {

@@ -8,24 +8,21 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// DigestsPath is where a host keeps the digests of large files, so that they
-// need not be read again while nothing about them moved: one line a file,
+// DigestsPath is a host's cache of the digests of large files, which saves reading unchanged files
+// again. It has one line per file:
 //
 //	SHA256 INODE SIZE MTIME CTIME|PATH
 //
-// with the times as stat's %y and %z print them in UTC. It is a cache: without
-// it, files are read.
+// The times are in UTC, as stat's %y and %z print them. Without the cache, the files are read.
 const DigestsPath = "/var/lib/kinstall/digests"
 
 //go:embed digests.sh
 var recordBody string
 
-// RecordDigests returns a piece of POSIX sh for a script that has just written
-// the files: it reads them once more, replaces their lines in DigestsPath
-// atomically, and drops the lines of files that are gone. It defines functions
-// that begin with record_digests, touches no variable of the script, prints a
-// line "SHA256  PATH" for each file, and leaves a non-zero status when it
-// failed. Pieces may run at the same time.
+// RecordDigests returns a POSIX sh fragment to run after writing the files. It hashes them,
+// atomically updates their lines in DigestsPath, and drops the lines of deleted files. It prints
+// "SHA256 PATH" for each file and has a non-zero status on failure. It defines only functions with
+// the prefix record_digests and changes no variables. Fragments may run concurrently.
 func RecordDigests(paths []string) (string, error) { return recordDigests(paths, DigestsPath) }
 
 func recordDigests(paths []string, digestsPath string) (string, error) {

@@ -7,23 +7,21 @@ import (
 	"strconv"
 )
 
-// ErrIncomplete is the cause of Parse's error when the output is not the whole
-// of what the script says: the session was cut off, or something else wrote
-// into it. Asking again may help.
+// ErrIncomplete means that the probe's output was truncated or mixed with other output. A retry may
+// help.
 var ErrIncomplete = errors.New("the host's answers are incomplete")
 
-// maxLabel bounds the line that precedes an answer, in bytes.
+// maxLabel limits the header line of an answer, in bytes.
 const maxLabel = 128
 
-// answer is one framed answer; text of a failed one says why there is none.
+// answer is one framed answer. If failed is set, text is the error message.
 type answer struct {
 	failed bool
 	text   []byte
 }
 
-// readFrames takes the output apart: everything between the line BEGIN, before
-// which a login shell may have talked, and the sentinel, after which nothing
-// may follow.
+// readFrames splits the output between the BEGIN line and the sentinel into answers. Output of a
+// login shell may precede BEGIN. Nothing may follow the sentinel.
 func readFrames(output []byte) (map[string]answer, error) {
 	incomplete := func(format string, args ...any) error {
 		return fmt.Errorf("%w: %s", ErrIncomplete, fmt.Sprintf(format, args...))

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// units reads systemctl show: a block of properties for each unit, in the order
-// asked, and the log of each that is in trouble.
+// units parses the output of systemctl show, which has one block of properties per unit in query
+// order. It adds the log of each unhealthy unit.
 func (p *parser) units(set fact.Set, queries []fact.Query) {
 	const about = "units"
 	for i := range queries {
@@ -49,8 +49,8 @@ func (p *parser) units(set fact.Set, queries []fact.Query) {
 
 func logLabel(unit int) string { return "log." + strconv.Itoa(unit) }
 
-// parseUnit reads the properties of one unit. Those that only services have, or
-// only newer versions of systemd, may be missing.
+// parseUnit parses the properties of one unit. Properties that exist only for services, or only in
+// newer versions of systemd, may be missing.
 func parseUnit(block string, host fact.Host) (fact.Unit, error) {
 	properties := map[string]string{}
 	for _, line := range strings.Split(block, "\n") {
@@ -93,16 +93,15 @@ func parseUnit(block string, host fact.Host) (fact.Unit, error) {
 	return unit, nil
 }
 
-// started identifies a process by the boot and the time since it at which it
-// began, and says when that was by the host's clock as it goes now: a clock that
-// was set meanwhile would date it otherwise.
+// started identifies a process by the boot ID and its start time since boot. It derives the
+// wall-clock start time from the host's current clock, so that clock changes do not distort it.
 func started(host fact.Host, began time.Duration, word string) (id string, at time.Time, age time.Duration) {
 	age = max(host.Uptime-began, 0)
 	return host.BootID + "/" + word, host.Time.Add(-age), age
 }
 
-// parsePod reads "pod UID RESTARTS PID TICKS", with - for what there is not, the
-// first line of the log of the container before, and the end of a log.
+// parsePod parses a line "pod UID RESTARTS PID TICKS", with "-" for missing values. It is followed
+// by the first log line of the previous container and by the end of a log.
 func parsePod(text []byte, host fact.Host) (any, error) {
 	head, log, _ := strings.Cut(string(text), "\n")
 	first, log, _ := strings.Cut(log, "\n")
@@ -145,18 +144,17 @@ func parsePod(text []byte, host fact.Host) (any, error) {
 	return pod, nil
 }
 
-// criPrefix is what a runtime puts before each line of a container
+// criPrefix matches the prefix that a CRI runtime adds to each log line
 // (https://github.com/kubernetes/design-proposals-archive/blob/main/node/kubelet-cri-logging.md).
 var criPrefix = regexp.MustCompile(`^\d{4}-\d\d-\d\dT\S+ (?:stdout|stderr) [FP](?::\S*)? `)
 
-// dockerLine is a line of Docker's json-file logs, of which the beginning may
-// have been cut off.
+// dockerLine matches the message in a possibly truncated line of Docker's json-file log.
 var dockerLine = regexp.MustCompile(`^\{"log":"((?:[^"\\]|\\.)*)"`)
 
-// dockerTime is when a line of Docker's log was written.
+// dockerTime matches the timestamp in a line of Docker's log.
 var dockerTime = regexp.MustCompile(`"time":"([^"]+)"\}$`)
 
-// loggedAt is when the runtime took a line from a container.
+// loggedAt returns the runtime's timestamp of a log line.
 func loggedAt(line string) (time.Time, bool) {
 	word, _, _ := strings.Cut(line, " ")
 	if match := dockerTime.FindStringSubmatch(line); match != nil {
@@ -166,7 +164,7 @@ func loggedAt(line string) (time.Time, bool) {
 	return at, err == nil
 }
 
-// withoutRuntime is what a container wrote itself.
+// withoutRuntime returns a log line as the container wrote it.
 func withoutRuntime(line string) string {
 	if prefix := criPrefix.FindString(line); prefix != "" {
 		return line[len(prefix):]
@@ -179,8 +177,8 @@ func withoutRuntime(line string) string {
 	return line
 }
 
-// withoutSystemd are the lines of a unit's log without what systemd itself says
-// at each restart: the unit's properties say it once.
+// withoutSystemd returns a unit's log without systemd's own restart messages, which only repeat the
+// unit's properties.
 func withoutSystemd(unit, log string) []string {
 	var own, all []string
 	for _, line := range strings.Split(log, "\n") {
@@ -200,23 +198,21 @@ func withoutSystemd(unit, log string) []string {
 	return own
 }
 
-// systemdJobs are how its lines about what becomes of a unit begin; the unit's name
-// and description follow.
+// systemdJobs are the prefixes of systemd's job messages. The unit's name and description follow.
 var systemdJobs = []string{"Starting", "Started", "Failed to start", "Stopping", "Stopped"}
 
 var systemdSays = regexp.MustCompile(`^(Main process exited|Failed with result|Scheduled restart job|Consumed |Deactivated|Start request repeated too quickly|Control process exited|Service RestartSec)`)
 
-// What is kept of a log: lines, and bytes of each.
+// Limits for a log excerpt: the number of lines and the length of each.
 const (
 	logLines = 15
 	logWidth = 500
 )
 
-// escapes of terminals (ECMA-48).
+// escapes matches terminal escape sequences (ECMA-48).
 var escapes = regexp.MustCompile("\x1b\\[[0-9;?]*[ -/]*[@-~]")
 
-// logEnd is the end of a log, a line each, with nothing in it that is not
-// printable.
+// logEnd returns the last lines of a log, without unprintable characters.
 func logEnd(lines []string) string {
 	var kept []string
 	for _, line := range lines {

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// host reads what is learnt of every host.
+// host parses the facts that are collected from every host.
 func (p *parser) host() fact.Host {
 	host := fact.Host{
 		DiskFree: map[string]int64{}, DiskUsed: map[string]int{}, Listening: map[int]string{}, ListeningUDP: map[int]string{},
@@ -57,7 +57,7 @@ func (p *parser) host() fact.Host {
 	if text, ok := p.take("host routes", "routes4"); ok {
 		table, err := parseRoutes(text, false)
 		if err != nil {
-			table = nil // an error only for those who ask for a route
+			table = nil // reported only if a route was queried
 		}
 		for _, r := range table {
 			host.Routes = append(host.Routes, fact.HostRoute{Destination: r.destination.String(), Route: r.Route})
@@ -66,7 +66,7 @@ func (p *parser) host() fact.Host {
 	return host
 }
 
-// parseTime reads "SECONDS NANOSECONDS"; some versions of date know no nanoseconds.
+// parseTime parses "SECONDS NANOSECONDS". Some versions of date don't support nanoseconds.
 func parseTime(text string) (time.Time, error) {
 	seconds, fraction, _ := strings.Cut(text, " ")
 	s, err := strconv.ParseInt(seconds, 10, 64)
@@ -91,7 +91,7 @@ func parseClock(host *fact.Host, text string) error {
 	return nil
 }
 
-// architectures maps uname's words to Go's.
+// architectures maps uname's machine names to GOARCH values.
 var architectures = map[string]string{
 	"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm", "i686": "386", "i586": "386", "i386": "386",
 }
@@ -181,11 +181,11 @@ func countRanges(list string) (int, error) {
 	return n, nil
 }
 
-// diskLine is a line of `df -P -k`: blocks, used, available, capacity, mount
-// point. The device before them may hold spaces.
+// diskLine matches a line of `df -P -k`: blocks, used, available, capacity and mount point. The
+// device name before them may contain spaces.
 var diskLine = regexp.MustCompile(`\s[0-9]+\s+[0-9]+\s+(-?[0-9]+)\s+(?:([0-9]+)%|-)\s+/`)
 
-// parseDisk reads the paths, one a line, "--" and df's table about them.
+// parseDisk parses one path per line, then "--", then df's table for these paths.
 func parseDisk(host *fact.Host, text string) error {
 	paths, table, ok := strings.Cut(text, "\n--\n")
 	rows := lines([]byte(table))
@@ -203,7 +203,7 @@ func parseDisk(host *fact.Host, text string) error {
 			return fmt.Errorf("unreadable line %q", rows[i+1])
 		}
 		host.DiskFree[path] = max(kib, 0) << 10
-		if match[2] != "" { // else it has no size
+		if match[2] != "" { // a file system without a size shows "-"
 			if host.DiskUsed[path], err = strconv.Atoi(match[2]); err != nil {
 				return fmt.Errorf("unreadable line %q", rows[i+1])
 			}

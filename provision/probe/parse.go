@@ -18,17 +18,16 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// An AnswerError says that a host could not answer one question.
+// An AnswerError reports that a host could not answer one query.
 type AnswerError struct {
 	About   string // "file /etc/hosts", "host listen"
-	Message string // the host's words, or what is wrong with its answer
+	Message string // the host's error message, or why the answer is invalid
 }
 
 func (e *AnswerError) Error() string { return e.About + ": " + e.Message }
 
-// Parse reads what the script of the same queries printed. The error joins one
-// *AnswerError for each question the host could not answer; it wraps
-// ErrIncomplete when the output as a whole is not what the script prints.
+// Parse parses the output of the script for the same queries. The error joins one *AnswerError for
+// each failed query. It wraps ErrIncomplete if the output as a whole is malformed.
 func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 	answers, err := readFrames(output)
 	if err != nil {
@@ -109,15 +108,15 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 	return set, nil
 }
 
-// parser takes answers and collects what is wrong with them.
+// parser consumes answers and collects their errors.
 type parser struct {
 	answers map[string]answer
 	used    map[string]bool
 	errs    []error
-	wrong   int // answers, those in errs included
+	wrong   int // number of bad answers, including those in errs
 }
 
-// Of what is wrong, so many answers are told, and so many bytes of each.
+// Limits for the number of reported errors and the bytes of each.
 const (
 	maxErrors  = 20
 	maxMessage = 1000
@@ -133,8 +132,7 @@ func (p *parser) add(err error) {
 	}
 }
 
-// shortened cuts what a host says, and takes out what would do something to the
-// operator's terminal.
+// shortened truncates text from a host and makes it safe for a terminal.
 func shortened(text string) string {
 	if len(text) > maxMessage {
 		text = strings.ToValidUTF8(text[:maxMessage], "") + "…"
@@ -142,7 +140,8 @@ func shortened(text string) string {
 	return clean.Lines(text)
 }
 
-// take returns an answer once; ok is false when there is none, which is noted.
+// take returns an answer and marks it as used. If the answer is missing or failed, take records an
+// error and ok is false.
 func (p *parser) take(about, label string) (text []byte, ok bool) {
 	a, there := p.answers[label]
 	p.used[label] = true
@@ -161,7 +160,7 @@ func (p *parser) take(about, label string) (text []byte, ok bool) {
 	return a.text, true
 }
 
-// put records the answer that is one query's own.
+// put parses the answer to a single query and stores it in set.
 func (p *parser) put(set fact.Set, q fact.Query, about, label string, parse func([]byte) (any, error)) {
 	text, ok := p.take(about, label)
 	if !ok {
@@ -175,7 +174,7 @@ func (p *parser) put(set fact.Set, q fact.Query, about, label string, parse func
 	set.Put(q.Key(), value)
 }
 
-// conditionLines is how much of a condition is read.
+// conditionLines limits how many lines of a condition's output are read.
 const conditionLines = 200
 
 func parseCondition(text []byte) (any, error) {
@@ -196,9 +195,8 @@ const (
 	modeBits      = 0o7777
 )
 
-// parseFile reads "FORM DIGEST SIZE MODE UID USER GID GROUP MTIME CTIME", the times
-// as three words each, and, after a newline, the content in base64 or the link's
-// target.
+// parseFile parses "FORM DIGEST SIZE MODE UID USER GID GROUP MTIME CTIME", where each time is three
+// words. The base64 content or the symlink target follows on the next line.
 func parseFile(text []byte, q fact.Query) (any, error) {
 	if string(text) == "absent" {
 		return fact.File{}, nil
@@ -246,12 +244,12 @@ func parseFile(text []byte, q fact.Query) (any, error) {
 		if !isSHA256(words[1]) {
 			return nil, fmt.Errorf("unreadable digest %s", excerpt([]byte(words[1])))
 		}
-		// Not a part of the answer: it would be kept as long as the digest is.
+		// Avoid a substring, which would keep the whole answer in memory.
 		if file.SHA256 = q.WantSHA256; words[1] != file.SHA256 {
 			file.SHA256 = strings.Clone(words[1])
 		}
 	}
-	// A file may be nothing but the block.
+	// The file may consist of only the block.
 	file.BlockAsWanted = q.Block && file.Type == "file" && file.SHA256 == q.WantSHA256
 	switch form := words[0]; {
 	case form == "block" && file.Type == "file" && q.Block:
@@ -268,7 +266,7 @@ func parseFile(text []byte, q fact.Query) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		// The file may have changed since it was hashed: what came is what counts.
+		// The file may have changed since it was hashed, so hash the received content.
 		sum := sha256.Sum256(content)
 		file.SHA256, file.Size = hex.EncodeToString(sum[:]), int64(len(content))
 		if file.SHA256 != q.WantSHA256 {
@@ -293,11 +291,11 @@ func parseStatTime(words []string) (time.Time, error) {
 	return t.UTC(), nil
 }
 
-// nameOr returns the name of a user or group, or the number where stat knows none.
+// nameOr returns the name of a user or group, or its number if stat has no name for it.
 func nameOr(name, number string) string {
 	switch name {
 	case "root":
-		return "root" // and not a part of the answer, which would be kept with it
+		return "root" // a constant does not keep the answer in memory
 	case "UNKNOWN":
 		return strings.Clone(number)
 	}
@@ -325,8 +323,8 @@ func parseSysctl(text []byte) (any, error) {
 	return fact.Value{Exists: true, Value: string(value)}, nil
 }
 
-// parseCertificates reads "absent", "dangling" (a link that leads nowhere), or the
-// form of the path and certificates in PEM.
+// parseCertificates parses "absent", "dangling" (a broken symlink), or "file" or "link" followed by
+// certificates in PEM.
 func parseCertificates(text []byte) (any, error) {
 	form, rest, _ := bytes.Cut(text, []byte("\n"))
 	switch string(form) {
@@ -335,7 +333,7 @@ func parseCertificates(text []byte) (any, error) {
 	case "dangling":
 		return fact.Certificates{Link: true}, nil
 	case "file", "link":
-		return fact.Certificates{Exists: true, Link: string(form) == "link", PEM: bytes.Clone(rest)}, nil // the rest of the answers is much larger
+		return fact.Certificates{Exists: true, Link: string(form) == "link", PEM: bytes.Clone(rest)}, nil // clone, so that the much larger output can be freed
 	}
 	return nil, fmt.Errorf("unexpected answer %s", excerpt(form))
 }
@@ -353,9 +351,8 @@ func parsePresence(text []byte) (any, error) {
 	return nil, fmt.Errorf("unexpected answer %s", excerpt(text))
 }
 
-// parseSwitch reads the datapath and the fail mode ("[]" for none), a line each,
-// a table of interfaces in ovs-vsctl's JSON (RFC 7047, 5.1) and what diff-flows
-// says.
+// parseSwitch parses one line each for the datapath, the fail mode ("[]" for none) and a table of
+// interfaces in ovs-vsctl's JSON (RFC 7047, 5.1). The output of diff-flows follows.
 func parseSwitch(text []byte) (any, error) {
 	if string(text) == "absent" {
 		return fact.Switch{}, nil
@@ -374,7 +371,7 @@ func parseSwitch(text []byte) (any, error) {
 		name, _ := row[0].(string)
 		port := fact.SwitchPort{}
 		port.Type, _ = row[1].(string)
-		port.Error, _ = row[3].(string) // an empty set where there is none
+		port.Error, _ = row[3].(string) // an empty set if there is no error
 		if options, ok := row[2].([]any); ok && len(options) == 2 {
 			pairs, _ := options[1].([]any)
 			for _, pair := range pairs {
@@ -396,10 +393,10 @@ func parseSwitch(text []byte) (any, error) {
 	return found, nil
 }
 
-// packages reads dpkg-query's lines "NAME STATUS VERSION", or rpm's in the same form. A package has one
-// line for each architecture, and none when dpkg never heard of it.
+// packages parses lines "NAME STATUS VERSION" from dpkg-query or rpm. A package has one line per
+// architecture, and none if dpkg does not know it.
 //
-// A package is there when all are that its distribution has in its place.
+// A package counts as installed if all its equivalents in the host's distribution are installed.
 func (p *parser) packages(set fact.Set, queries []fact.Query, host *fact.Host) {
 	release, _ := distribution.Of(host)
 	label := "packages"
@@ -486,7 +483,7 @@ type route struct {
 	fact.Route
 }
 
-// route answers from the table of the destination's family, read once.
+// route answers a route query. It parses the table of each IP family only once.
 func (p *parser) route(set fact.Set, q fact.Query, tables map[string][]route) {
 	about := "route " + q.Name
 	destination, metric, err := parseRouteName(q.Name)
@@ -516,8 +513,8 @@ func (p *parser) route(set fact.Set, q fact.Query, tables map[string][]route) {
 	set.Put(q.Key(), best.Route)
 }
 
-// parseRouteName reads a destination, or what fact.RouteOfMetric makes of one;
-// the metric is -1 where any will do.
+// parseRouteName parses a destination, or a name from fact.RouteOfMetric. The metric is -1 if any
+// metric matches.
 func parseRouteName(name string) (destination netip.Prefix, metric int, err error) {
 	prefix, number, hasMetric := strings.Cut(name, " metric ")
 	if destination, err = parseDestination(prefix); err != nil || !hasMetric {
@@ -527,14 +524,14 @@ func parseRouteName(name string) (destination netip.Prefix, metric int, err erro
 	return destination, metric, err
 }
 
-// routeTypes are the words that may stand before a destination (ip-route(8)).
+// routeTypes are the words that may precede a destination (ip-route(8)).
 var routeTypes = map[string]bool{
 	"unicast": true, "unreachable": true, "blackhole": true, "prohibit": true, "throw": true,
 	"local": true, "broadcast": true, "multicast": true, "anycast": true, "nat": true,
 }
 
-// parseRoutes reads `ip -o route show`: one line a route, its next hops
-// separated by backslashes when there are several.
+// parseRoutes parses `ip -o route show`, which prints one route per line and separates multiple
+// next hops with backslashes.
 func parseRoutes(text []byte, six bool) ([]route, error) {
 	var table []route
 	for _, line := range lines(text) {
@@ -582,8 +579,8 @@ func parseRoutes(text []byte, six bool) ([]route, error) {
 	return table, nil
 }
 
-// parseRouteTable reads the answer about all routes of a metric: a word and,
-// where they are not as wanted, those of both families.
+// parseRouteTable parses the answer about all routes with one metric: either "wanted", or "found"
+// followed by the routes of both IP families.
 func parseRouteTable(text []byte) (any, error) {
 	word, rest, _ := bytes.Cut(text, []byte("\n"))
 	switch string(word) {
@@ -613,7 +610,7 @@ func parseRouteTable(text []byte) (any, error) {
 	return found, nil
 }
 
-// parseDestination reads a prefix, or an address as the prefix of its own.
+// parseDestination parses a prefix, or an address as a single-host prefix.
 func parseDestination(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return netip.PrefixFrom(a, a.BitLen()), nil
@@ -622,7 +619,7 @@ func parseDestination(s string) (netip.Prefix, error) {
 	return prefix.Masked(), err
 }
 
-// lines splits text, without an empty line for no text.
+// lines splits text into lines. It returns nil for empty text.
 func lines(text []byte) []string {
 	if len(text) == 0 {
 		return nil

@@ -1,23 +1,21 @@
-// Package probe asks a host everything a plan must know of it, in one exec: it
-// writes the questions as one POSIX sh script and reads the script's answers.
+// Package probe collects all facts that a plan needs from a host with one command. It turns the
+// queries into a POSIX sh script and parses the script's output.
 //
-// Contract. Script is pure; what it returns runs as root (`sh`, the script on
-// standard input or as a file) and only reads: it writes no file, loads no
-// module and starts nothing that outlives it. All it sends are pings to other
-// hosts, before a host is installed the question who else has its address, and from a
-// pod's network namespace connections to the cluster's services and other pods. The answers are framed by length
-// and end with a counted sentinel, so that Parse gives a complete fact.Set or
-// an error: output that was cut off, a question that went unanswered and a
-// file that could not be read are errors, never "absent".
+// Script is pure. The generated script runs as root with sh, from standard input or a file. It is
+// read-only: it writes no file, loads no module and leaves no process behind. Its only network
+// traffic is pings to other hosts, a duplicate address check before installation, and connections
+// from a pod's network namespace to the cluster's services and other pods.
 //
-// The price is the same for one file and for hundreds: one stat, one sha256sum
-// and one process for every other kind of question. Content travels only for
-// files whose digest differs from the wanted one, and the end of a log only for
-// a unit or a static pod that is in trouble.
+// Answers are framed by length and end with a sentinel that counts them, so Parse returns either a
+// complete fact.Set or an error. Truncated output, an unanswered query and an unreadable file are
+// errors, never "absent".
 //
-// What callers owe: the same queries, in the same order, to Script and Parse;
-// only standard output to Parse. Queries for the cluster's API (fact.KindNode,
-// fact.KindObject) are not a host's to answer.
+// The number of processes is the same for one file as for hundreds: one stat, one sha256sum and one
+// process for each other kind of query. Content is sent only for files that differ from the wanted
+// digest, and logs only for unhealthy units and static pods.
+//
+// Callers must pass the same queries in the same order to Script and Parse, and only standard
+// output to Parse. Hosts can't answer Kubernetes API queries (fact.KindNode, fact.KindObject).
 package probe
 
 import (
@@ -38,21 +36,21 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Functions are what every script begins with: apart from it, for hosts to share.
+// Functions is the start of every script. It is separate so that all hosts share one copy.
 //
 //go:embed probe.sh
 var Functions string
 
-// MaxOutput is how much a host's answers may take together, in bytes. The script
-// keeps below it: most of what it says are files that differ, and of those it
-// sends 1 MiB at most.
+// MaxOutput limits a host's total probe output, in bytes. The script stays below it: most output is
+// the content of differing files, which it limits to 1 MiB.
 const MaxOutput = 2 << 20
 
-// tick is the unit of the start times in /proc: Linux shows them so whatever
-// its own clock's rate is (USER_HZ).
+// tick is the unit of process start times in /proc (USER_HZ), regardless of the kernel's timer
+// frequency.
 const tick = time.Second / 100
 
-// Names that reach a command which would take them for patterns or options.
+// Valid names. Other names could be mistaken for patterns or options by the commands that receive
+// them.
 var (
 	packageName = regexp.MustCompile(`^[a-z0-9][a-z0-9+.-]*$`)
 	unitName    = regexp.MustCompile(`^[A-Za-z0-9:_.@\\][A-Za-z0-9:_.@\\-]*\.[a-z]+$`)
@@ -67,9 +65,8 @@ var (
 	routeLine   = regexp.MustCompile(`^[0-9a-f:.]+/[0-9]+ via [0-9a-f:.]+$`)
 )
 
-// Script returns the script that asks the queries of the host whose address in
-// the inventory is given, to be run after Functions. A name that can't be asked about
-// is an error.
+// Script returns the script that answers the queries on the host with the given inventory address.
+// It must run after Functions. An invalid name in a query is an error.
 func Script(queries []fact.Query, address string) (string, error) {
 	return script(queries, address, fact.StatePath, DigestsPath)
 }
@@ -81,7 +78,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 	if _, err := netip.ParseAddr(address); err != nil {
 		return "", fmt.Errorf("probe: address: %w", err)
 	}
-	files.Grow(96 * len(queries)) // most are files, and most lines longer
+	files.Grow(96 * len(queries)) // most queries are for files, with lines at least this long
 	for i := range queries {
 		q, number := &queries[i], strconv.Itoa(i)
 		bad := func(why string) error { return fmt.Errorf("probe: %s %q: %s", q.Kind, q.Name, why) }
@@ -232,7 +229,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 		}
 	}
 	var b strings.Builder
-	b.Grow(files.Len() + 2<<10) // what else is asked of most hosts
+	b.Grow(files.Len() + 2<<10) // enough for the other queries of most hosts
 	b.WriteString("\n# What is asked.\n")
 	for _, v := range []struct{ name, value string }{
 		{"address", address},
@@ -269,7 +266,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 	return b.String(), nil
 }
 
-// list is the value of a variable in which each line is about one query.
+// list builds the value of a shell variable with one line per query.
 type list struct{ strings.Builder }
 
 func (l *list) add(words ...string) {
@@ -284,8 +281,8 @@ func (l *list) add(words ...string) {
 	}
 }
 
-// isSHA256 reports whether a text is a digest in lower-case hexadecimal. Hosts are asked
-// about so many that a regular expression takes its time.
+// isSHA256 reports whether text is a lower-case hex digest. It is called too often for a regular
+// expression.
 func isSHA256(text string) bool {
 	for _, c := range []byte(text) {
 		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
@@ -295,7 +292,7 @@ func isSHA256(text string) bool {
 	return len(text) == hex.EncodedLen(sha256.Size)
 }
 
-// checkPath refuses what the line-based lists of the script can't carry.
+// checkPath rejects paths that the script's line-based lists can't represent.
 func checkPath(path string) error {
 	switch {
 	case !strings.HasPrefix(path, "/"):
@@ -306,9 +303,9 @@ func checkPath(path string) error {
 	return nil
 }
 
-// SysctlPath returns the path of a kernel parameter below /proc/sys. As in
-// sysctl(8), the first separator decides whether dots separate and slashes
-// stand for dots ("net.ipv4.conf.eth0/100.rp_filter"), or the other way round.
+// SysctlPath returns the path of a kernel parameter below /proc/sys. As in sysctl(8), the key's
+// first separator determines its syntax. If that is a dot, slashes stand for literal dots
+// ("net.ipv4.conf.eth0/100.rp_filter").
 func SysctlPath(key string) (string, error) {
 	if !sysctlName.MatchString(key) {
 		return "", errors.New("not the name of a kernel parameter")

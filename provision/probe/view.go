@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// viewWords are the script's words for a question of what pods see.
+// viewWords returns the script's arguments for a pod connectivity query.
 func viewWords(q fact.Query) ([]string, error) {
 	namespace, name, ok := strings.Cut(q.Name, "/")
 	if !ok || !podName.MatchString(namespace) || !podName.MatchString(name) || len(q.Args) < 3 {
@@ -32,8 +32,8 @@ func viewWords(q fact.Query) ([]string, error) {
 	return words, nil
 }
 
-// dnsQuestion asks for the IPv4 addresses of a name (RFC 1035), with the length that
-// goes before a message over TCP, all bytes as printf takes them.
+// dnsQuestion returns a DNS query for the A records of a name (RFC 1035). It includes the length
+// prefix for TCP and is escaped for printf.
 func dnsQuestion(name string) string {
 	message := []byte{'k', 'i', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0} // an ID, "recursion desired", one question
 	for _, label := range strings.Split(name, ".") {
@@ -47,7 +47,7 @@ func dnsQuestion(name string) string {
 	return b.String()
 }
 
-// addView adds what a pod sees of something, or nothing for the view as such.
+// addView adds one connectivity result to v. A line without words only marks the view as present.
 func addView(v fact.PodView, words []string) (fact.PodView, bool) {
 	if len(words) == 0 {
 		return v, true

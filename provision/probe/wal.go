@@ -9,16 +9,15 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// The records of etcd's write-ahead log, as in its package wal: each is a length
-// of 8 bytes and a message of the fields type and data, padded to a multiple of
-// 8. A file begins with a checksum and with metadata, which is the message
-// Metadata: whose log it is
+// The record format of etcd's write-ahead log, as in its package wal. A record is an 8-byte length
+// and a message with the fields type and data, padded to a multiple of 8 bytes. A file starts with
+// a checksum record and a Metadata record, which identifies the member
 // (https://pkg.go.dev/go.etcd.io/etcd/server/v3/storage/wal/walpb).
 const (
 	walFieldType    = 1
 	walFieldData    = 3
 	walTypeMetadata = 1
-	// The upper byte of a length has the padding, if its first bit is set.
+	// If the top bit of a length is set, its top byte holds the padding.
 	walLengthMask = 1<<56 - 1
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// wire reads what other machines say: lines of "path INDEX RESULT", "neighbor
-// INDEX MAC" (or "-"), "duplicate MAC" and "view INDEX WHAT RESULT".
+// wire parses the results of network probes: lines of "path INDEX RESULT", "neighbor INDEX MAC" (or
+// "-"), "duplicate MAC" and "view INDEX WHAT RESULT".
 func (p *parser) wire(set *fact.Set, queries []fact.Query) {
 	text, ok := p.take("other machines", "wire")
 	if !ok {
@@ -85,18 +85,18 @@ func parsePath(words []string) (fact.Path, bool) {
 	return fact.Path{}, false
 }
 
-// sysctlDirectories come first where files in two of them have one name.
+// sysctlDirectories is in order of precedence for files with the same name.
 var sysctlDirectories = []string{"/etc/sysctl.d", "/run/sysctl.d", "/usr/local/lib/sysctl.d", "/usr/lib/sysctl.d"}
 
 // dotted swaps the separators of a kernel parameter's name.
 var dotted = strings.NewReplacer(".", "/", "/", ".")
 
-// parseSysctlFiles reads lines of "PATH:LINE" into the order of sysctl.d(5):
-// by the name of the file, whatever its directory; of files with one name, only
-// that in the first directory counts. What is no assignment is left out.
+// parseSysctlFiles parses lines of "PATH:LINE" and returns the assignments in the order of
+// sysctl.d(5). Files are sorted by base name, and of files with the same name only the one in the
+// first directory counts.
 func parseSysctlFiles(text string) []fact.SysctlLine {
 	var all []fact.SysctlLine
-	holder := map[string]string{} // directory by name of the file
+	holder := map[string]string{} // directory by base name
 	for _, line := range lines([]byte(text)) {
 		file, rest, ok := strings.Cut(line, ".conf:")
 		if !ok {
@@ -110,7 +110,7 @@ func parseSysctlFiles(text string) []fact.SysctlLine {
 		key, value, assigns := strings.Cut(rest, "=")
 		below, err := SysctlPath(strings.TrimPrefix(strings.TrimSpace(key), "-"))
 		if !assigns || err != nil {
-			continue // a pattern sets no key that a line elsewhere names
+			continue // a pattern never overrides an explicitly named key
 		}
 		all = append(all, fact.SysctlLine{
 			File: file, Value: strings.Join(strings.Fields(value), " "),

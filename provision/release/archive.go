@@ -23,14 +23,13 @@ import (
 // full name in an OCI index.
 const nameAnnotation = "io.containerd.image.name"
 
-// maxIndex bounds an archive's table of contents, in bytes.
+// maxIndex limits the size of an archive's index, in bytes.
 const maxIndex = 4 << 20
 
-// ArchiveTags returns the names an archive of images gives to them, sorted and
-// as containerd has them after importing it ("docker.io/library/nginx:1.29"
-// for "nginx:1.29"). The archive is a docker-archive or an OCI archive, plain or
-// compressed with gzip. Like containerd it believes the OCI index if there is
-// one. None is no error: images may be without a name.
+// ArchiveTags returns the sorted image names in an archive, as containerd shows them after an
+// import ("docker.io/library/nginx:1.29" for "nginx:1.29"). The archive is a docker-archive or an
+// OCI archive, optionally gzip-compressed. Like containerd, ArchiveTags prefers the OCI index. The
+// result may be empty, because images need no name.
 func ArchiveTags(archivePath string) ([]string, error) {
 	f, err := os.Open(archivePath)
 	if err != nil {
@@ -118,8 +117,8 @@ func readEntry(r io.Reader, header *tar.Header, value any) error {
 	return nil
 }
 
-// fullName adds what Docker leaves out of a name: its own registry, the
-// repository "library", the tag "latest".
+// fullName adds the defaults that Docker omits from a name: the registry docker.io, the repository
+// "library" and the tag "latest".
 func fullName(image string) string {
 	tag, err := name.NewTag(image)
 	if err != nil {

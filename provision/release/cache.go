@@ -16,17 +16,17 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// The cache directory holds
+// cached returns the path of a download. The cache directory holds:
 //
-//	sha256/HEX      downloads by digest; *.part while under way
-//	stamps/HEX      what a file was like when it was hashed last, by its path
-//	images/HEX      which archive an image became, by its reference and digest
-//	bundles/HEX     archives of package bundle, unpacked
+//	sha256/HEX    downloads by digest; *.part while in progress
+//	stamps/HEX    a file's metadata when it was last hashed, by path
+//	images/HEX    the archive of an image, by reference and digest
+//	bundles/HEX   unpacked archives of package bundle
 //
-// Stamps and images are conveniences: lost or damaged ones cost time only.
+// Losing or damaging stamps and images only costs time.
 func (s *Store) cached(digest string) string { return filepath.Join(s.cacheDir, "sha256", digest) }
 
-// CacheDir is where downloads are kept.
+// CacheDir returns the directory for downloads.
 func (s *Store) CacheDir() string { return s.cacheDir }
 
 func nameOf(key string) string {
@@ -34,8 +34,8 @@ func nameOf(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// stamp tells whether a file is still the one that was hashed. Change time and
-// inode are part of it because size and modification time can be put back.
+// stamp detects whether a file has changed since it was hashed. It includes the change time and
+// inode, because size and modification time can be restored.
 type stamp struct {
 	Path     string `json:"path"`
 	Size     int64  `json:"size"`
@@ -61,7 +61,7 @@ func stampOf(path string, f *os.File) (stamp, error) {
 	return stamp{Path: path, Size: info.Size(), Modified: info.ModTime().UnixNano(), Changed: changed.UnixNano(), Inode: st.Ino}, nil
 }
 
-// HashFile returns a file's digest, from its stamp if nothing moved since.
+// HashFile returns a file's digest. It uses the stamp if the file is unchanged.
 func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 	return s.once(ctx, "hash "+path, func() (string, error) {
 		f, err := os.Open(path)
@@ -85,8 +85,8 @@ func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		// A file that is being written, or was a moment ago, may change again
-		// within the resolution of its times: it is hashed anew next time.
+		// Don't cache the digest of a recently written file. It could change again within the
+		// resolution of its timestamps.
 		if after == before && time.Since(time.Unix(0, after.Changed)) > 100*time.Millisecond {
 			s.remember(after, digest)
 		}
@@ -100,7 +100,7 @@ func (s *Store) cachePath(folder, key string) string {
 
 func (s *Store) stampPath(path string) string { return s.cachePath("stamps", path) }
 
-// known returns the remembered digest of a file that is still as it was.
+// known returns the cached digest of an unchanged file.
 func (s *Store) known(now stamp) (string, bool) {
 	var then stamp
 	if !readJSON(s.stampPath(now.Path), &then) || !isDigest(then.SHA256) {
@@ -116,14 +116,13 @@ func (s *Store) remember(st stamp, digest string) {
 	writeJSON(s.stampPath(st.Path), st)
 }
 
-// readJSON reads a record of the cache; false if there is none or it is damaged.
+// readJSON reads a cache record. It returns false if the record is missing or damaged.
 func readJSON(path string, value any) bool {
 	data, err := os.ReadFile(path)
 	return err == nil && json.Unmarshal(data, value) == nil
 }
 
-// writeJSON writes a record of the cache. A record that can't be written is
-// not an error: all it can do is save time.
+// writeJSON writes a cache record. It ignores errors, because records only save time.
 func writeJSON(path string, value any) {
 	data, err := json.Marshal(value)
 	if err != nil || os.MkdirAll(filepath.Dir(path), 0o700) != nil {
@@ -132,10 +131,11 @@ func writeJSON(path string, value any) {
 	_ = localfile.Replace(path, data, 0o600)
 }
 
-// partial is a file of the cache that is not complete yet.
+// partial is an incomplete file in the cache.
 type partial struct{ *os.File }
 
-// newPartial makes an empty one. What killed runs left of theirs goes after a day.
+// newPartial creates an empty partial file. It also removes those that killed runs left more than a
+// day ago.
 func (s *Store) newPartial() (*partial, error) {
 	dir := filepath.Join(s.cacheDir, "sha256")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -159,7 +159,7 @@ func (p *partial) discard() {
 	os.Remove(p.Name())
 }
 
-// keep puts a complete file into its place, on disk before it bears its name.
+// keep syncs a complete file and renames it to its place in the cache.
 func (s *Store) keep(p *partial, digest string) error {
 	path := s.cached(digest)
 	if err := p.Sync(); err != nil {
@@ -176,7 +176,7 @@ func (s *Store) keep(p *partial, digest string) error {
 	if err := dir.Sync(); err != nil {
 		return err
 	}
-	if st, err := stampOf(path, p.File); err == nil { // nobody but us has written it
+	if st, err := stampOf(path, p.File); err == nil { // safe to cache at once: no other process has written the file
 		s.remember(st, digest)
 	}
 	return p.Close()

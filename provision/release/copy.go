@@ -11,9 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// Copy puts a file into a directory that can be a source by itself, or be served as a
-// mirror: the file at its location, and its digest where New looks for it. It reports
-// whether the directory lacked it.
+// Copy adds a file and its checksum to a directory that can be used as a source or served as a
+// mirror. It reports whether the file was missing there.
 func (s *Store) Copy(ctx context.Context, dir string, w Wanted, sha256 string, progress func(done, total int64)) (missing bool, err error) {
 	to := filepath.Join(dir, filepath.FromSlash(w.Location))
 	got, err := s.HashFile(ctx, to)
@@ -36,7 +35,7 @@ func (s *Store) Copy(ctx context.Context, dir string, w Wanted, sha256 string, p
 	return missing, addChecksum(filepath.Join(dir, filepath.FromSlash(sums)), sha256, path.Base(w.Location))
 }
 
-// copyFile writes a file under its name when it is whole.
+// copyFile copies a file. The destination appears only when it is complete.
 func copyFile(from, to string) error {
 	in, err := os.Open(from)
 	if err != nil {
@@ -46,7 +45,7 @@ func copyFile(from, to string) error {
 	return localfile.Copy(to, in)
 }
 
-// addChecksum writes the line of a file into a list of digests, in place of an older one.
+// addChecksum adds or replaces a file's line in a checksum file.
 func addChecksum(list, sha256, name string) error {
 	found, err := os.ReadFile(list)
 	if err != nil && !isMissing(err) {

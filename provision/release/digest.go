@@ -14,13 +14,17 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// Digest finds out the lower-case hex SHA-256 that a file ought to have, in
-// this order: as pinned by its name; as the source's checksum file says, or GitHub's
-// list of a release without one; for a local file without one, as it is; for an image nobody publishes, as its
-// archive turns out, which is pulled into the cache for that.
+// Digest returns the expected lower-case hex SHA-256 of a file. It uses the first of these that
+// applies:
 //
-// A mirror or directory may hold a checksum file LOCATION.sha256 where the official source
-// has none, as for archives of images.
+//   - the digest pinned for w.Name;
+//   - the source's checksum file or, without one, GitHub's release metadata;
+//   - the actual digest of a local file;
+//   - for an image without a published archive, the digest of the archive that
+//     is pulled into the cache.
+//
+// A mirror or directory may provide a checksum file LOCATION.sha256 where the official source has
+// none, for example for image archives.
 func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 	if digest, ok := s.pinned[w.Name]; ok {
 		return digest, nil
@@ -36,7 +40,7 @@ func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 		}
 		return digest, nil
 	}
-	if at.path != "" { // known now rather than in the middle of an apply
+	if at.path != "" { // report a missing file now, not in the middle of an apply
 		if _, err := os.Stat(at.path); isMissing(err) {
 			return "", fmt.Errorf("find digest of %s: %w", w.title(), missing(at.path, s.versions(w)))
 		}
@@ -51,7 +55,7 @@ func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 	return digest, nil
 }
 
-// title is what an error calls it: "kubelet 1.36.3".
+// title names the file in errors: "kubelet 1.36.3".
 func (w Wanted) title() string {
 	if w.Version == "" {
 		return w.Name
@@ -59,7 +63,7 @@ func (w Wanted) title() string {
 	return w.Name + " " + w.Version
 }
 
-// versions are those that a local source has of a file, sorted as text.
+// versions returns the versions of a file in a local source, sorted as text.
 func (s *Store) versions(w Wanted) []string {
 	if w.Version == "" || s.dir == "" || !strings.Contains(w.Location, w.Version) {
 		return nil
@@ -68,7 +72,7 @@ func (s *Store) versions(w Wanted) []string {
 	folder, prefix := path.Split(first) // "dl.k8s.io/release/", "v"
 	entries, err := os.ReadDir(filepath.Join(s.dir, filepath.FromSlash(folder)))
 	if err != nil {
-		return nil // it has nothing of it
+		return nil // the source has no version
 	}
 	var found []string
 	for _, entry := range entries {
@@ -90,12 +94,12 @@ func noChecksum(name, location string) error {
 	}
 }
 
-// published reads the digest from the source's checksum file; an error that
-// isMissing says there is none.
+// published reads the digest from the source's checksum file. If there is none, the error satisfies
+// isMissing.
 func (s *Store) published(ctx context.Context, w Wanted, at target) (string, error) {
 	location := w.ChecksumLocation
 	switch {
-	case filepath.IsAbs(w.Location): // a file of the operator's own has no source
+	case filepath.IsAbs(w.Location): // a user's own file has no source
 		return "", fs.ErrNotExist
 	case location == "" && (s.mirror != nil || at.path != ""):
 		location = w.Location + ".sha256"
@@ -120,9 +124,8 @@ func (s *Store) published(ctx context.Context, w Wanted, at target) (string, err
 	return digest, nil
 }
 
-// listed reads the digest that GitHub itself lists of a file which a project has put
-// there without a checksum file
-// (https://docs.github.com/en/rest/releases/releases#get-a-release-by-tag-name).
+// listed reads the digest of a release asset from GitHub's API, for projects that publish no
+// checksum file (https://docs.github.com/en/rest/releases/releases#get-a-release-by-tag-name).
 func (s *Store) listed(ctx context.Context, w Wanted) (string, error) {
 	parts := strings.Split(w.Location, "/") // github.com/OWNER/PROJECT/releases/download/TAG/FILE
 	if len(parts) != 7 || parts[0] != "github.com" {
@@ -150,8 +153,8 @@ func (s *Store) listed(ctx context.Context, w Wanted) (string, error) {
 	return "", noChecksum(w.Name, w.Location)
 }
 
-// Digests finds out the digests of many files, by location. It goes on after
-// an error and returns all errors joined, beside the digests that were found.
+// Digests returns the digests of several files, by location. It continues after an error, and
+// returns the digests it found along with all errors joined.
 func (s *Store) Digests(ctx context.Context, wanted []Wanted) (map[string]string, error) {
 	digests, errs := make([]string, len(wanted)), make([]error, len(wanted))
 	var group panics.Group
@@ -164,7 +167,7 @@ func (s *Store) Digests(ctx context.Context, wanted []Wanted) (map[string]string
 	}
 	_ = group.Wait()
 	if err := ctx.Err(); err != nil {
-		return nil, err // once, and not for every file
+		return nil, err // report the cancellation only once
 	}
 	found := map[string]string{}
 	for i, w := range wanted {
@@ -175,10 +178,9 @@ func (s *Store) Digests(ctx context.Context, wanted []Wanted) (map[string]string
 	return found, errors.Join(errs...)
 }
 
-// parseChecksum finds the digest of a location in a checksum file: the bare
-// hex, or lines "HEX  FILE" or "HEX *FILE" as sha256sum writes them, whose FILE
-// is the location's last elements. Other lines, like those of a signature
-// around it, are skipped: the file's integrity rests on https, not on them.
+// parseChecksum finds a location's digest in a checksum file. The file is either a bare hex digest,
+// or sha256sum lines ("HEX FILE" or "HEX *FILE") where FILE is a path suffix of the location. Other
+// lines, such as a surrounding signature, are ignored; HTTPS protects the file's integrity.
 func parseChecksum(data []byte, location string) (string, error) {
 	if bare := strings.ToLower(strings.TrimSpace(string(data))); isDigest(bare) {
 		return bare, nil

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// maxSmall bounds a checksum file, in bytes.
+// maxSmall limits the size of a checksum file, in bytes.
 const maxSmall = 1 << 20
 
 // readSmall reads a checksum file.
@@ -54,7 +54,7 @@ func readAll(r io.Reader, from string) ([]byte, error) {
 	return data, nil
 }
 
-// download writes what a URL leads to into an empty file and returns its digest.
+// download writes the content of a URL to an empty file and returns its digest.
 func (s *Store) download(ctx context.Context, from *url.URL, to *os.File, progress func(done, total int64)) (digest string, err error) {
 	err = s.retry(ctx, func(ctx context.Context) error {
 		if err := to.Truncate(0); err != nil {
@@ -82,7 +82,7 @@ func (s *Store) download(ctx context.Context, from *url.URL, to *os.File, progre
 	return digest, err
 }
 
-// counter counts what is written to it and tells.
+// counter counts written bytes and reports the progress.
 type counter struct {
 	done, total int64
 	progress    func(done, total int64)
@@ -96,7 +96,7 @@ func (c *counter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// get asks for a URL. Total is the size of the body in bytes, -1 if unknown.
+// get sends a GET request. total is the size of the body in bytes, or -1 if unknown.
 func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, total int64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, from.String(), nil)
@@ -107,7 +107,7 @@ func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, tot
 	response, err := s.client.Do(request)
 	if err != nil {
 		cancel(nil)
-		var wrapped *url.Error // says method and URL again, and the URL may hold a password
+		var wrapped *url.Error // repeats the method and the URL, which may contain a password
 		if errors.As(err, &wrapped) {
 			err = wrapped.Err
 		}
@@ -125,8 +125,7 @@ func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, tot
 
 var errStalled = errors.New("no data for too long")
 
-// watchedBody gives a transfer up when nothing comes for a while, however long
-// the whole of it takes.
+// watchedBody cancels a transfer that stalls. It does not limit the total time.
 type watchedBody struct {
 	io.ReadCloser
 	ctx    context.Context
@@ -141,7 +140,7 @@ func (b *watchedBody) Read(p []byte) (int, error) {
 		b.timer.Reset(b.stall)
 	}
 	if err != nil && b.ctx.Err() != nil {
-		// Even io.EOF: a server may end its answer in good order when it sees us go.
+		// Replace io.EOF too: a server may end its response cleanly when the client disconnects.
 		err = context.Cause(b.ctx)
 	}
 	return n, err
@@ -166,7 +165,7 @@ func checkRedirect(request *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// retry repeats do while its error is one of the network's that may pass.
+// retry repeats do while it fails with a temporary network error.
 func (s *Store) retry(ctx context.Context, do func(context.Context) error) error {
 	for try := 1; ; try++ {
 		err := do(ctx)
@@ -186,17 +185,17 @@ func (s *Store) retry(ctx context.Context, do func(context.Context) error) error
 	}
 }
 
-// transferError is whatever went wrong between us and a server.
+// transferError marks an error in the communication with a server.
 type transferError struct{ error }
 
 func (e transferError) Unwrap() error { return e.error }
 
-// passing reports whether an error is one of the network that may pass.
+// passing reports whether err is a temporary network error.
 func passing(err error) bool {
 	var (
 		status    *StatusError
 		resolve   *net.DNSError
-		local     *fs.PathError // of the file written to: a full disk
+		local     *fs.PathError // from writing the local file, for example a full disk
 		verify    *tls.CertificateVerificationError
 		authority x509.UnknownAuthorityError
 		record    tls.RecordHeaderError

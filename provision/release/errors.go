@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// A MismatchError says that a file is not what it should be: altered,
-// truncated, or another version. It is of no use to try again.
+// A MismatchError reports a file with the wrong digest, because it was altered, truncated or is
+// another version. Retrying does not help.
 type MismatchError struct {
 	From      string // URL, path or image reference
 	Want, Got string // lower-case hex SHA-256
-	Size      int64  // bytes, of what was found
+	Size      int64  // actual size in bytes
 	hint      string
 }
 
@@ -22,7 +22,7 @@ func (e *MismatchError) Error() string {
 	return fmt.Sprintf("%s: SHA-256 is %s (%d bytes), expected %s; refused", e.From, e.Got, e.Size, e.Want)
 }
 
-// Hint returns advice for the operator.
+// Hint tells the user what to do.
 func (e *MismatchError) Hint() string {
 	if e.hint != "" {
 		return e.hint
@@ -30,7 +30,7 @@ func (e *MismatchError) Hint() string {
 	return "the source's file was altered or truncated, or the digest it is pinned to (artifacts.sha256, the lock file, the source's checksum file) is that of another file; find out which before changing either"
 }
 
-// A StatusError is an answer of an HTTP server other than success.
+// A StatusError is an unsuccessful HTTP response.
 type StatusError struct {
 	URL    string
 	Code   int    // 404
@@ -50,7 +50,7 @@ func (e *StatusError) Temporary() bool {
 	return e.Code >= 500 && e.Code != http.StatusNotImplemented
 }
 
-// Hint returns advice for the operator, or "".
+// Hint tells the user what to do. It may be empty.
 func (e *StatusError) Hint() string {
 	switch e.Code {
 	case http.StatusNotFound, http.StatusGone:
@@ -69,7 +69,7 @@ type advised struct {
 
 func (e *advised) Unwrap() error { return e.error }
 
-// Hint returns advice for the operator.
+// Hint tells the user what to do.
 func (e *advised) Hint() string { return e.hint }
 
 // unconnected adds advice to the error of a connection that could not be made.
@@ -81,8 +81,8 @@ func unconnected(err error) error {
 	return &advised{err, "is this machine on the internet? HTTPS_PROXY names a proxy; without either, `source` in the inventory's artifacts block names a mirror or a directory"}
 }
 
-// missing is the error of a local source without a file; versions are those that
-// it has of it.
+// missing returns the error for a file that a local source lacks. versions lists the available
+// versions.
 func missing(path string, versions []string) error {
 	hint := "put the file there, as `kinstall bundle` does: a directory holds what `wget -x` of the official locations would give, HOST/PATH"
 	if len(versions) > 0 {

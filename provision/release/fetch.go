@@ -6,14 +6,12 @@ import (
 	"os"
 )
 
-// Fetch returns the path of a local file whose SHA-256 was found to be the
-// given one: in the cache, or in the source itself if that is a directory. The
-// caller must not change the file.
+// Fetch returns the path of a local file that was verified against sha256. The file is in the
+// cache, or in the source if that is a directory. The caller must not change it.
 //
-// Progress, which may be nil, is told how many bytes of a download are there
-// and how many there will be, -1 if that isn't known; it is called from one
-// goroutine at a time, but not from the caller's own. Where several callers
-// want the same file, only the first one's is called.
+// progress may be nil. It receives the downloaded and the total bytes, or -1 if the total is
+// unknown. It is never called concurrently, but runs in another goroutine. If several callers fetch
+// the same file, only the first one gets progress.
 func (s *Store) Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (string, error) {
 	if !isDigest(sha256) {
 		return "", fmt.Errorf("fetch %s: %q is not a SHA-256 in lower-case hex", location, sha256)
@@ -49,7 +47,7 @@ func mismatch(from, path, want, got string) *MismatchError {
 	return e
 }
 
-// fetch fills the cache, unless it has the file.
+// fetch downloads a file into the cache, unless it is already there.
 func (s *Store) fetch(ctx context.Context, location string, at target, want string, progress func(done, total int64)) (string, error) {
 	if s.intact(ctx, want) {
 		return s.cached(want), nil
@@ -89,8 +87,7 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 	return s.cached(want), nil
 }
 
-// intact reports whether the cache has a file, and has it unchanged. One that
-// is not what its name says is removed.
+// intact reports whether the cache has a valid file with the digest. It removes a corrupt one.
 func (s *Store) intact(ctx context.Context, digest string) bool {
 	path := s.cached(digest)
 	got, err := s.HashFile(ctx, path)

@@ -18,17 +18,16 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// archived says which archive an image became.
+// archived maps an image to the digest of its archive.
 type archived struct {
 	Image  string `json:"image"` // REFERENCE@DIGEST
 	SHA256 string `json:"sha256"`
 }
 
-// pull puts an image's archive into the cache, unless it is there, and returns
-// the archive's digest. The archive is a docker-archive without times or owners:
-// the same image under the same name gives the same bytes. The registry is
-// always asked which image the reference names; layers come only when needed.
-// Credentials are those that `docker login` keeps.
+// pull stores an image's archive in the cache, if it is missing, and returns the archive's digest.
+// The archive is a reproducible docker-archive without times or owners. pull always resolves the
+// reference at the registry, but downloads layers only when needed. It uses the credentials from
+// `docker login`.
 func (s *Store) pull(ctx context.Context, image Image, progress func(done, total int64)) (string, error) {
 	return s.once(ctx, "pull "+image.Reference+" "+image.Architecture, func() (digest string, err error) {
 		err = s.retry(ctx, func(ctx context.Context) error {
@@ -87,9 +86,8 @@ func (s *Store) pullOnce(ctx context.Context, wanted Image, progress func(done, 
 	return digest, nil
 }
 
-// parseImage returns what to ask the registry for, and the name the archive
-// gives the image. A digest in the reference says what to pull, the tag beside
-// it how to call it.
+// parseImage returns the reference to pull and the image's name in the archive. If image has both a
+// tag and a digest, the digest selects the image and the tag names it.
 func parseImage(image string) (ref name.Reference, tag name.Tag, err error) {
 	ref, err = name.ParseReference(image)
 	if err != nil {
@@ -103,7 +101,7 @@ func parseImage(image string) (ref name.Reference, tag name.Tag, err error) {
 	return ref, tag, nil
 }
 
-// registryError wraps an error of the registry, as a *StatusError where it is one.
+// registryError wraps a registry error, as a *StatusError if it has an HTTP status.
 func registryError(image string, err error) error {
 	var answer *transport.Error
 	if errors.As(err, &answer) && answer.StatusCode != 0 {
@@ -116,9 +114,8 @@ func registryError(image string, err error) error {
 	return fmt.Errorf("pull %s: %w", image, unconnected(err))
 }
 
-// encrypted refuses http, to which the registry client would fall back for
-// private addresses: the tag is what says which image is wanted, and nothing
-// but https vouches for the answer. This machine itself is the exception.
+// encrypted rejects plain HTTP, to which the registry client falls back for private addresses. Only
+// HTTPS authenticates which image a tag refers to. Loopback addresses are exempt.
 type encrypted struct{ http.RoundTripper }
 
 var errUnencrypted = errors.New("the registry does not speak https")

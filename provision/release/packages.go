@@ -10,11 +10,13 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// PackagesLocation is where a bundle has the repository for a system, see distribution.System.
+// PackagesLocation returns the location of a system's package repository in a bundle. See
+// distribution.System.
 func PackagesLocation(system string) string { return "packages/" + system + ".tar" }
 
-// Packages returns the digest that a system's repository ought to have, "" if the source has
-// none. Only directories are asked: a site with a web server has a mirror of packages, too.
+// Packages returns the expected digest of a system's package repository, or "" if the source has
+// none. Only a directory source is checked, because a site with a web server can also mirror
+// packages.
 func (s *Store) Packages(ctx context.Context, system string) (sha256 string, err error) {
 	location := PackagesLocation(system)
 	if _, err := os.Stat(filepath.Join(s.dir, location)); s.dir == "" || isMissing(err) {
@@ -23,10 +25,10 @@ func (s *Store) Packages(ctx context.Context, system string) (sha256 string, err
 	return s.Digest(ctx, Wanted{Name: "the packages for " + system, Location: location})
 }
 
-// AddPackages puts a system's repository, which write makes, into a directory as Copy does.
+// AddPackages is like Copy for a system's package repository, which write produces.
 func (s *Store) AddPackages(ctx context.Context, dir, system string, write func(io.Writer) error) (missing bool, err error) {
 	file := filepath.Join(dir, PackagesLocation(system))
-	before, _ := s.HashFile(ctx, file) // "" where there is none
+	before, _ := s.HashFile(ctx, file) // "" if the file is missing
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return false, err
 	}

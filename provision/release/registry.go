@@ -13,7 +13,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// RegistryLocation is that of a manifest or blob of a registry: kind is "manifests" or "blobs".
+// RegistryLocation returns the location of a manifest or blob in a registry. kind is "manifests" or
+// "blobs".
 func RegistryLocation(repository, kind, sha256 string) string {
 	return repository + "/" + kind + "/sha256-" + sha256
 }
@@ -24,7 +25,7 @@ func (s *Store) registryOptions(ctx context.Context) []remote.Option {
 	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(encrypted{s.transport}), remote.WithAuthFromKeychain(authn.DefaultKeychain)}
 }
 
-// pullFile writes what a RegistryLocation names, and returns its digest.
+// pullFile downloads a RegistryLocation and returns its digest.
 func (s *Store) pullFile(ctx context.Context, location string, to io.Writer) (string, error) {
 	parts := registryLocation.FindStringSubmatch(location)
 	reference := parts[1] + "@sha256:" + parts[3]

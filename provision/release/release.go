@@ -1,29 +1,25 @@
-// Package release gets binaries and image archives to the operator's machine:
-// from the official locations, from a mirror, from a directory, or, for images
-// nobody publishes as a file, from their registry.
+// Package release fetches binaries and image archives to the local machine. They come from the
+// official locations, a mirror or a directory. Images without a published archive come from their
+// registry.
 //
-// A location is HOST/PATH of the official download, and at the same time its
-// path in a mirror or directory, which hold what `wget -x` of the official
-// locations would give. An absolute path is a location too: a file of the
-// operator's own, whatever the source.
+// A location is the HOST/PATH of the official download. It is also the path in a mirror or
+// directory, which have the layout that `wget -x` creates. An absolute path is a location too: it
+// names the user's own file, regardless of the source.
 //
 // The contract:
 //
-//   - Fetch returns only files whose SHA-256 was found to be the wanted one.
-//     What differs is refused with a *MismatchError; a download is then
-//     removed, a file of the operator's own is left alone.
-//   - Downloads go through https with verified certificates, redirects
-//     included, to a cache addressed by digest: a temporary file is hashed
-//     while it is written, and renamed when it is whole and right.
-//   - A file is hashed again only when its size, times or inode are not those
-//     it had when it was hashed last, so that a run without changes doesn't
-//     read hundreds of megabytes.
-//   - A process downloads a file once. Others may at the same time: whoever ends
-//     last replaces the file by the same one.
-//   - Nothing is written but the cache, and that only when it is needed.
+//   - Fetch returns only files with the wanted SHA-256, and otherwise a
+//     *MismatchError. A mismatched download is deleted; a user's own file is not.
+//   - Downloads, including redirects, use HTTPS with verified certificates. They
+//     are hashed while they are written to a temporary file, and renamed into a
+//     content-addressed cache once verified.
+//   - A file is hashed again only if its size, times or inode have changed, so a
+//     run without changes doesn't read hundreds of megabytes.
+//   - A process downloads each file once. Concurrent processes are safe, because
+//     they all write the same content.
+//   - Only the cache is written to, and only when needed.
 //
-// Advice for the operator is separate from an error: it is what its method
-// Hint returns.
+// An error's Hint method returns advice for the user.
 package release
 
 import (
@@ -45,35 +41,34 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// Config says where a Store gets its files. The zero value is the official
-// locations and the user's cache directory.
+// Config configures a Store. The zero value uses the official locations and the user's cache
+// directory.
 type Config struct {
 	// Source is a directory (absolute path or file:// URL), the https:// URL of
 	// a mirror, or "" for the official locations and registries.
 	Source string
-	// CAFile holds the authorities, in PEM, that https is verified with instead
-	// of the system's; "" means the system's.
+	// CAFile holds the CAs, in PEM, that replace the system's for HTTPS. "" selects the system's.
 	CAFile string
-	// CacheDir is where downloads are kept and digests remembered; "" means
-	// kinstall/artifacts in the user's cache directory.
+	// CacheDir holds downloads and cached digests. "" selects kinstall/artifacts in the user's
+	// cache directory.
 	CacheDir string
-	// Pinned maps an artifact's name to its hex SHA-256, over what the source says.
+	// Pinned maps an artifact's name to its hex SHA-256. It overrides the source's checksum.
 	Pinned map[string]string
-	// Images maps a location to the image whose archive it names, for archives that
-	// nobody publishes as a file; those are pulled from the registry when Source is "".
+	// Images maps the locations of unpublished image archives to their images. If Source is "",
+	// these are pulled from the registry.
 	Images map[string]Image
 	// Transport carries requests; nil means Go's default, which honours
 	// HTTPS_PROXY and NO_PROXY. It is copied.
 	Transport *http.Transport
 }
 
-// Wanted is a file whose digest is asked for.
+// Wanted is a file whose digest is needed.
 type Wanted struct {
-	Name     string // under which a digest may be pinned: "kubelet", "image/pause"
-	Version  string // as it stands in Location; "" if it has none
+	Name     string // key for a pinned digest: "kubelet", "image/pause"
+	Version  string // as it appears in Location, or ""
 	Location string
-	// ChecksumLocation is that of the file that says the digest: the bare hex,
-	// or lines as sha256sum writes them. "" if there is none.
+	// ChecksumLocation is the location of the checksum file, or "". The file has a bare hex digest
+	// or sha256sum lines.
 	ChecksumLocation string
 }
 
@@ -91,18 +86,18 @@ type Store struct {
 	pinned    map[string]string
 	transport *http.Transport
 	client    *http.Client
-	backoff   func(try int) time.Duration // before try 1, 2, …
-	stall     time.Duration               // without a byte, after which a transfer is given up
+	backoff   func(try int) time.Duration // delay after attempt 1, 2, …
+	stall     time.Duration               // a transfer fails after this long without data
 	flights   singleflight.Group
 	images    map[string]Image
 }
 
 const (
 	tries    = 3
-	parallel = 4 // digests found out at a time
+	parallel = 4 // concurrent digest lookups
 )
 
-// New returns a Store. Nothing is read but CAFile, and nothing is written.
+// New returns a Store. It reads only CAFile and writes nothing.
 func New(c Config) (*Store, error) {
 	s := &Store{
 		cacheDir: c.CacheDir,
@@ -140,8 +135,8 @@ func New(c Config) (*Store, error) {
 	if c.Transport != nil {
 		s.transport = c.Transport.Clone()
 	}
-	// Else a .tar.gz that a server marks as "Content-Encoding: gzip" would
-	// arrive unpacked, with another digest.
+	// Otherwise a .tar.gz served with "Content-Encoding: gzip" would be decompressed, which changes
+	// its digest.
 	s.transport.DisableCompression = true
 	s.transport.ResponseHeaderTimeout = 30 * time.Second
 	if s.transport.TLSClientConfig == nil {
@@ -188,7 +183,7 @@ func (s *Store) setSource(source string) error {
 	return nil
 }
 
-// target is where a location's file lies: a path or a URL.
+// target is a resolved location: a path or a URL.
 type target struct {
 	path string
 	url  *url.URL
@@ -201,15 +196,15 @@ func (t target) String() string {
 	return t.path
 }
 
-// shown is a URL fit for an error: without what may be a password.
+// shown formats a URL for an error, without its credentials.
 func shown(u *url.URL) string {
 	c := *u
 	c.User = nil
 	return c.String()
 }
 
-// URL returns where others than this machine can download a location, "" if only this one
-// can: from a directory, a registry, or with a password.
+// URL returns the URL from which other machines can download a location. It returns "" for a
+// directory, a registry or a URL with credentials.
 func (s *Store) URL(location string) string {
 	found, err := s.locate(location)
 	if _, image := s.fromRegistry(location); err != nil || image || found.url == nil || found.url.User != nil {
@@ -241,11 +236,10 @@ func (s *Store) locate(location string) (target, error) {
 	}
 }
 
-// unfit finds what belongs into neither a URL's path nor a file's.
+// unfit reports whether r is invalid in a URL path or a file path.
 func unfit(r rune) bool { return r < ' ' || r == 0x7f || strings.ContainsRune(`\?#%`, r) }
 
-// fromRegistry returns the image to be pulled for a location, if that is where
-// its archive comes from.
+// fromRegistry returns the image for a location whose archive must be pulled from a registry.
 func (s *Store) fromRegistry(location string) (image Image, ok bool) {
 	if s.dir != "" || s.mirror != nil {
 		return Image{}, false
@@ -254,8 +248,8 @@ func (s *Store) fromRegistry(location string) (image Image, ok bool) {
 	return image, ok
 }
 
-// once runs do, unless it is running for the same key already: then that run's
-// result is awaited and shared. Another caller's cancelled context is no result.
+// once runs do, or waits for a running call with the same key and shares its result. It retries if
+// that call ended because another caller's context was canceled.
 func (s *Store) once(ctx context.Context, key string, do func() (string, error)) (string, error) {
 	for {
 		running := s.flights.DoChan(key, func() (any, error) { return do() })

@@ -1,21 +1,17 @@
-// Package shell quotes values for the POSIX shell (IEEE Std 1003.1, Shell
-// Command Language, section 2.2.2).
+// Package shell quotes values for the POSIX shell (IEEE Std 1003.1, Shell Command Language, section
+// 2.2.2).
 //
-// Every value that enters a script passes through Quote; nothing else in the
-// project may build shell text from data. Secrets don't belong in scripts at
-// all: they travel as a command's standard input.
+// Every value in a script must pass through Quote; no other code may build shell text from data.
+// Secrets don't belong in scripts at all. Send them on a command's standard input.
 package shell
 
 import "strings"
 
-// Quote returns s as exactly one shell word: whatever bytes s holds, sh reads
-// back the same bytes, with nothing expanded. The result is always in single
-// quotes, so that it is also safe at the start of a word, where a tilde, an
-// equals sign or a keyword would have a meaning.
+// Quote returns s as exactly one shell word, which sh reads back unchanged and unexpanded. The
+// result is always single-quoted, so a tilde, an equals sign or a keyword has no special meaning.
 //
-// A NUL byte can't be part of any shell word or argument; Quote leaves it out,
-// as sh itself would. Callers that accept paths or names from outside reject
-// NUL before they get here.
+// Quote drops NUL bytes, as sh would, because a shell word can't contain them. Callers that accept
+// external paths or names must reject NUL first.
 func Quote(s string) string {
 	var b strings.Builder
 	b.Grow(len(s) + len("''"))
@@ -23,7 +19,7 @@ func Quote(s string) string {
 	return b.String()
 }
 
-// WriteQuoted writes what Quote returns.
+// WriteQuoted writes Quote(s) to b.
 func WriteQuoted(b *strings.Builder, s string) {
 	if strings.IndexByte(s, 0) >= 0 {
 		s = strings.ReplaceAll(s, "\x00", "")

@@ -20,10 +20,10 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// cfssl speaks to a cfssl server's authenticated endpoint for signing
-// (https://github.com/cloudflare/cfssl/blob/master/doc/api/endpoint_authsign.txt).
-// The protocol is two small JSON documents and an HMAC; cfssl's own client
-// would bring its whole library, with databases and command line, for them.
+// cfssl is a client for a cfssl server's authenticated signing endpoint
+// (https://github.com/cloudflare/cfssl/blob/master/doc/api/endpoint_authsign.txt). The protocol is
+// only two small JSON documents and an HMAC. cfssl's own client would pull in its whole library,
+// including database and CLI code.
 type cfssl struct {
 	url, profile string
 	key          []byte
@@ -57,8 +57,8 @@ func newCFSSL(s *inventory.Signer) (*cfssl, error) {
 	}, nil
 }
 
-// readAuthKey reads the key that requests are authenticated with: hexadecimal
-// digits, as they stand in cfssl's own configuration. Errors tell nothing of it.
+// readAuthKey reads the hex-encoded HMAC key, in the format of cfssl's configuration. Errors never
+// quote the key.
 func readAuthKey(path string) ([]byte, error) {
 	text, err := inventory.ReadFile(path)
 	if err != nil {
@@ -76,8 +76,8 @@ func readAuthKey(path string) ([]byte, error) {
 
 func (c *cfssl) String() string { return "cfssl " + c.url }
 
-// signRequest is what cfssl's handler for signing reads. It takes names from the
-// request for a certificate, usages and validity from its own profile.
+// signRequest is the body of a signing request. cfssl takes the names from the CSR, and the usages
+// and validity from its profile.
 type signRequest struct {
 	Request string `json:"certificate_request"`
 	Profile string `json:"profile,omitempty"`
@@ -89,7 +89,7 @@ type authenticated struct {
 	Request []byte `json:"request"`
 }
 
-// answer is what cfssl's API says to everything.
+// answer is the response envelope of cfssl's API.
 type answer struct {
 	Success bool `json:"success"`
 	Result  struct {
@@ -152,12 +152,13 @@ func (c *cfssl) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return []byte(found.Result.Certificate), nil
 }
 
-// status is an answer's code in HTTP's own words: those of the server are anybody's.
+// status formats a response's status code with the standard text, because the server's text is
+// untrusted.
 func status(r *http.Response) string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, http.StatusText(r.StatusCode)))
 }
 
-// late says that the time was up where that is what happened.
+// late replaces err with a timeout message if the deadline has passed.
 func (c *cfssl) late(ctx context.Context, err error) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("gave no answer within %s", c.timeout)

@@ -16,11 +16,11 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// command runs a program for each certificate: the request in PEM on its
-// standard input, certificates in PEM on its standard output.
+// command runs a program for each certificate. The program reads a PEM CSR on standard input and
+// writes PEM certificates to standard output.
 type command struct {
 	argv    []string
-	dir     string // of the inventory: where it runs, and what relative paths begin at
+	dir     string // the inventory's directory: working directory and base of relative paths
 	timeout time.Duration
 }
 
@@ -38,8 +38,8 @@ func newCommand(s *inventory.Signer) (*command, error) {
 
 func (c *command) String() string { return "command " + strconv.Quote(c.argv[0]) }
 
-// Sign implements Signer. The program's process group is killed when its time is
-// up or it says too much, so that nothing it started holds up the answer.
+// Sign implements Signer. On a timeout or excessive output it kills the program's process group, so
+// that child processes can't block it.
 func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -54,7 +54,7 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	cmd.Stdout, cmd.Stderr = out, errs
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) {
-		err = nil // it ended well; what it has started (an agent) holds its output open
+		err = nil // the program succeeded, but a child such as an agent keeps its output open
 	}
 	said := ""
 	if text := bytes.TrimSpace(errs.text); len(text) > 0 {
@@ -73,9 +73,8 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return out.text, nil
 }
 
-// bounded keeps what is written up to a limit, and then calls full, if there is
-// one. It is a Writer and nothing else: the ReadFrom of a buffer would be preferred
-// to Write, and know no limit.
+// bounded stores output up to a limit, and then calls full if it is set. It does not embed a
+// buffer, whose ReadFrom would bypass the limit in Write.
 type bounded struct {
 	text  []byte
 	limit int

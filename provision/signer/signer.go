@@ -1,9 +1,7 @@
-// Package signer asks those who keep an authority's key to sign: a cfssl server
-// or a program of the user's.
+// Package signer requests certificates from an external signer: a cfssl server or a user's program.
 //
-// What it returns was said by somebody else and is not looked at here: the
-// caller holds it to what was asked before it is used. Answers are bounded in
-// size and time, and no error holds a credential.
+// Responses are not verified here. The caller must check them against the request before use.
+// Responses are limited in size and time, and errors never contain credentials.
 package signer
 
 import (
@@ -16,35 +14,34 @@ import (
 
 // Request asks for one certificate.
 type Request struct {
-	Authority string // its name: "kubernetes", "etcd" or "front-proxy"
+	Authority string // name of the CA: "kubernetes", "etcd" or "front-proxy"
 	// CSR is the PKCS #10 request in PEM: subject, SANs, and the usages as
 	// requested extensions (RFC 2986, RFC 5280).
 	CSR      []byte
-	NotAfter time.Time // when the certificate should end
+	NotAfter time.Time // requested expiry
 }
 
-// Signer has requests signed.
+// Signer signs certificate requests.
 type Signer interface {
-	// Sign returns the answer, which should be certificates in PEM, the one
-	// asked for first.
+	// Sign returns the unverified response. It should be PEM certificates, the requested one first.
 	Sign(context.Context, Request) ([]byte, error)
 	// String names the signer in messages.
 	String() string
 }
 
 const (
-	// maxAnswer bounds an answer, in bytes: a chain of certificates has a few thousand.
+	// maxAnswer limits a response, in bytes. A certificate chain is a few kilobytes.
 	maxAnswer = 1 << 20
-	// maxQuoted is how much of an answer that is none stands in an error, in bytes.
+	// maxQuoted limits how many bytes of an invalid response an error quotes.
 	maxQuoted = 300
-	// maxErrors is how many of a server's errors stand in one.
+	// maxErrors limits how many of a server's errors are reported.
 	maxErrors = 3
-	// maxHeader bounds the header of a server's answer, in bytes.
+	// maxHeader limits the header of a server's response, in bytes.
 	maxHeader = 16 << 10
 )
 
-// New returns the signer that an inventory describes. What of its files and
-// programs is not there, or not as it must be, is an error that names them.
+// New returns the signer that an inventory describes. The error names any missing or invalid file
+// or program.
 func New(s *inventory.Signer) (Signer, error) {
 	switch s.Kind {
 	case inventory.SignerCFSSL:
@@ -55,7 +52,7 @@ func New(s *inventory.Signer) (Signer, error) {
 	return nil, fmt.Errorf("signer %q: there is no such kind", s.Kind)
 }
 
-// quoted shows the beginning of an answer on one line.
+// quoted returns the beginning of a response on one line.
 func quoted(answer []byte) string {
 	if len(answer) == 0 {
 		return "nothing"

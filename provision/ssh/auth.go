@@ -13,7 +13,7 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 )
 
-// An identity is a key to log in with and where it comes from.
+// An identity is a login key and its origin.
 type identity struct {
 	gossh.Signer
 	source string
@@ -23,9 +23,8 @@ func (i identity) String() string {
 	return fmt.Sprintf("%s %s (%s)", i.PublicKey().Type(), gossh.FingerprintSHA256(i.PublicKey()), i.source)
 }
 
-// identities collects the keys of a target in the order in which they are
-// offered: key files first, then the rest of the agent's. The closer ends the
-// connection to the agent and is called when authentication is over.
+// identities returns a target's keys in the order in which they are offered: key files first, then
+// the agent's other keys. Call the closer after authentication to disconnect from the agent.
 func identities(ctx context.Context, t *Target, agentSocket string) ([]identity, io.Closer, error) {
 	var closer io.Closer = nopCloser{}
 	var fromAgent []identity
@@ -85,8 +84,8 @@ func identities(ctx context.Context, t *Target, agentSocket string) ([]identity,
 	return ids, closer, nil
 }
 
-// keyFile reads a private key. One that needs a passphrase stands for the key
-// of the same name in the agent.
+// keyFile reads a private key. If the key needs a passphrase, it uses the matching key in the
+// agent.
 func keyFile(file string, fromAgent []identity) (identity, error) {
 	path, err := expandHome(file)
 	if err != nil {
@@ -115,7 +114,7 @@ func keyFile(file string, fromAgent []identity) (identity, error) {
 	var locked *gossh.PassphraseMissingError
 	if errors.As(err, &locked) {
 		public := locked.PublicKey
-		if public == nil { // the old PEM format does not carry it in the clear
+		if public == nil { // the old PEM format has no unencrypted public key
 			beside, _ := os.ReadFile(path + ".pub")
 			public, _, _, _, _ = gossh.ParseAuthorizedKey(beside)
 		}
@@ -145,8 +144,7 @@ func find(ids []identity, key gossh.PublicKey) *identity {
 
 func sameKey(a, b gossh.PublicKey) bool { return string(a.Marshal()) == string(b.Marshal()) }
 
-// A SettingError says that the operator's own files are not as the inventory has
-// it, and what to do.
+// A SettingError reports a local file that is missing or does not match the inventory, with advice.
 type SettingError struct {
 	Err    error
 	Advice string
@@ -155,7 +153,7 @@ type SettingError struct {
 func (e *SettingError) Error() string { return e.Err.Error() }
 func (e *SettingError) Unwrap() error { return e.Err }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *SettingError) Hint() string { return e.Advice }
 
 type nopCloser struct{}

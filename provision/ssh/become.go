@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// A Password is shown nowhere.
+// A Password is redacted when it is formatted.
 type Password string
 
 func (Password) String() string { return "(a password)" }
@@ -19,18 +19,18 @@ func (Password) String() string { return "(a password)" }
 // GoString implements fmt.GoStringer.
 func (Password) GoString() string { return "(a password)" }
 
-// become is what is known of sudo on a host.
+// become is the state of sudo on a host.
 type become struct {
 	given Password
 
-	asking *semaphore.Weighted // of 1, held while sudo is asked and the rest is written
+	asking *semaphore.Weighted // weight 1; held while sudo is probed, and guards the fields below
 	asked  bool
-	// password says that sudo wants one, and has taken the one given.
+	// password means that sudo requires a password and accepted the given one.
 	password bool
-	err      error // why it won't have it
+	err      error // why sudo failed
 
-	// known has what was learnt over other connections, by host and user, for all clients of
-	// a dialer: where sudo is slow, a new connection must not take three times as long.
+	// known caches the result by host and user for all clients of a dialer. Otherwise a slow sudo
+	// would triple the time for each new connection.
 	known *sync.Map
 	host  string
 }
@@ -39,9 +39,9 @@ func newBecome(d *Dialer, t *Target) become {
 	return become{given: d.opts.BecomePassword, asking: semaphore.NewWeighted(1), known: &d.becoming, host: t.User + "@" + t.hostPort() + " " + t.Bastion.key()}
 }
 
-// What sudo is asked first where a password is given: whether it wants one at all, and
-// then whether this is it. A wrong one is tried once, as standard input has no more: who
-// fails several times may be locked out.
+// If a password is given, becomeLine first checks whether sudo needs one, and then whether it is
+// correct. Standard input holds the password only once, because repeated failures may lock the
+// account.
 const (
 	becomeFree  = "kinstall: no password"
 	becomeAsked = "kinstall: password"
@@ -50,17 +50,17 @@ const (
 		`else sudo -k -S -- sh -c : && echo "` + becomeAsked + `"; fi'`
 )
 
-// sudoAskingLine is sudoLine for hosts where sudo wants a password. That is the first line of
-// standard input, which sudo takes a byte at a time. Should sudo have changed its mind, the
-// line is passed over: it must not be taken for a mark, which is printed.
+// sudoAskingLine is sudoLine for hosts where sudo requires a password. The password is the first
+// line of standard input, which sudo reads byte by byte. If sudo no longer asks for it, the shell
+// skips that line. Otherwise it would be taken for the mark and printed.
 var sudoAskingLine = "env LC_ALL=C sudo -k -S -- " + strings.Replace(bootstrap,
 	`kinstall_stdin && `,
 	`kinstall_stdin && case $kinstall_mark in `+
 		`kinstall-????????????????????????) ;; `+
 		`*) IFS=" " read -r kinstall_mark kinstall_size kinstall_stdin ;; esac && `, 1)
 
-// readyToBecome finds out, once a connection and only where a password is given, whether
-// sudo wants it. Without one, a command that sudo does not begin says what is missing.
+// readyToBecome checks once per connection whether sudo requires the password. Without a password
+// it does nothing, and a failing command reports the problem.
 func (c *Client) readyToBecome(ctx context.Context, root bool) error {
 	if !root || !c.target.Become || c.target.User == "root" || c.become.given == "" {
 		return nil
@@ -79,7 +79,7 @@ func (c *Client) readyToBecome(ctx context.Context, root bool) error {
 	}
 	password, err := c.tryPassword(ctx)
 	if err != nil && !errors.As(err, new(*BecomeError)) {
-		return err // the next one may learn more
+		return err // not cached: the next call may succeed
 	}
 	c.become.asked, c.become.password, c.become.err = true, password, err
 	if err == nil {
@@ -88,7 +88,7 @@ func (c *Client) readyToBecome(ctx context.Context, root bool) error {
 	return err
 }
 
-// tryPassword reports whether sudo wants a password, and has taken the one given.
+// tryPassword reports whether sudo requires a password. It fails if sudo rejects the given one.
 func (c *Client) tryPassword(ctx context.Context) (wanted bool, err error) {
 	const label = "become root"
 	if err := c.sessions.Acquire(ctx, 1); err != nil {
@@ -125,11 +125,11 @@ func (c *Client) tryPassword(ctx context.Context) (wanted bool, err error) {
 	return false, e
 }
 
-// sudoFailed is the reason where sudo's own words have to say it.
+// sudoFailed is the reason for an unrecognized failure. The error then quotes sudo's output.
 const sudoFailed = "sudo failed"
 
-// sudoFailure tells the common failures of sudo apart, by the messages of its two makes in the
-// C locale. What neither says is said in general.
+// sudoFailure recognizes common failures by the C-locale messages of both sudo implementations. It
+// returns a generic reason for any other.
 func sudoFailure(stderr, user string, given bool) (reason, hint string) {
 	grant := fmt.Sprintf("allow it on the host with \"%s ALL=(ALL:ALL) NOPASSWD: ALL\" in a file under /etc/sudoers.d, or log in as root", user)
 	has := func(words ...string) bool {

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// keepAliveMisses is how many keepalive requests in a row may stay without
-	// any sign of life before the connection counts as lost.
+	// keepAliveMisses is the number of consecutive keepalive intervals without received data after
+	// which the connection counts as lost.
 	keepAliveMisses = 3
-	// closeTimeout bounds the removal of the staging directory in Close.
+	// closeTimeout limits the removal of the staging directory in Close.
 	closeTimeout = 5 * time.Second
 )
 
@@ -30,20 +30,20 @@ const (
 type Client struct {
 	target    Target
 	keepAlive time.Duration
-	dialer    *Dialer // counts what is done
+	dialer    *Dialer // holds the counters
 	onPanic   panics.Handler
 
 	conn    *gossh.Client
 	net     *transport
-	hostKey string // fingerprint; set before the client is handed out
+	hostKey string // fingerprint; set before Dial returns
 
-	// sessions caps commands, uploads and locks together: sshd counts them all.
+	// sessions limits commands, uploads and locks together, because sshd counts them all.
 	sessions *semaphore.Weighted
 	become   become
-	// prohibited is the last refusal of a tunnel by sshd's settings.
+	// prohibited is the last tunnel that sshd's configuration refused.
 	prohibited atomic.Pointer[ConnError]
-	// staging is the directory for uploads, "" until one is needed. making guards it,
-	// a semaphore so that waiting ends with a context.
+	// staging is the upload directory, or "" until it is needed. making guards it, and is a
+	// semaphore so that a context can cancel the wait.
 	staging string
 	making  *semaphore.Weighted
 
@@ -84,21 +84,20 @@ func (c *Client) start(conn *gossh.Client, over *transport) {
 // Host returns the host's name.
 func (c *Client) Host() string { return c.target.name() }
 
-// Address returns where it was logged in to: an IP address or a name.
+// Address returns the IP address or name that was dialed.
 func (c *Client) Address() string { return c.target.Address }
 
-// User returns who is logged in.
+// User returns the login user.
 func (c *Client) User() string { return c.target.User }
 
-// HostKey returns the fingerprint ("SHA256:…") of the verified key that the host
-// showed when the connection was made; of a host certificate, that of its key.
+// HostKey returns the fingerprint ("SHA256:…") of the verified host key. For a host certificate,
+// it is the fingerprint of the certified key.
 func (c *Client) HostKey() string { return c.hostKey }
 
 // Done is closed when the connection is lost or closed.
 func (c *Client) Done() <-chan struct{} { return c.done }
 
-// Err returns nil as long as the connection lives, then a *ConnError with the
-// reason for its end.
+// Err returns nil while the connection is open, and afterwards a *ConnError with the reason.
 func (c *Client) Err() error {
 	select {
 	case <-c.done:
@@ -108,18 +107,18 @@ func (c *Client) Err() error {
 	}
 }
 
-// fail records why the connection ended, and ends it. The first reason counts.
+// fail closes the connection and records the cause. Only the first cause is kept.
 func (c *Client) fail(cause error) {
 	c.failOnce.Do(func() {
 		c.doneCause = cause
 		close(c.done)
-		// The transport, not the SSH connection: a farewell message would block
-		// on a network that swallows everything.
+		// Close the transport directly, because an SSH disconnect message would block if the
+		// network drops all packets.
 		c.net.Close()
 	})
 }
 
-// lost describes an operation that the end of the connection interrupted.
+// lost returns the error for an operation that a connection loss interrupted.
 func (c *Client) lost(op string) *ConnError {
 	cause := io.ErrUnexpectedEOF
 	// The operation may have noticed a moment before the reason is recorded.
@@ -138,7 +137,7 @@ func (c *Client) lost(op string) *ConnError {
 	}
 }
 
-// transport counts the bytes that arrive.
+// transport counts the received bytes.
 type transport struct {
 	net.Conn
 	received atomic.Int64
@@ -150,8 +149,8 @@ func (t *transport) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// keepAlives asks for a sign of life until the connection ends. Any received
-// byte counts as one, so that a slow upload is not mistaken for silence.
+// keepAlives sends keepalive requests until the connection ends. Any received byte counts as a
+// response, so a slow upload is not mistaken for a dead connection.
 func (c *Client) keepAlives() {
 	ticker := time.NewTicker(c.keepAlive)
 	defer ticker.Stop()
@@ -173,17 +172,17 @@ func (c *Client) keepAlives() {
 		select {
 		case <-answered:
 			c.onPanic.Go(func() {
-				// The answer is a refusal; that there is one is what matters.
+				// The server rejects the request, but any response is enough.
 				_, _, _ = c.conn.SendRequest("keepalive@openssh.com", true, nil)
 				answered <- struct{}{}
 			})
-		default: // the last one is still under way
+		default: // the previous request is still pending
 		}
 	}
 }
 
-// Close removes the staging directory, if there is one, and closes the
-// connection. Whatever is under way fails.
+// Close removes the staging directory, if there is one, and closes the connection. Running
+// operations fail.
 func (c *Client) Close() error {
 	c.closing.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -193,7 +192,7 @@ func (c *Client) Close() error {
 			c.staging = ""
 			c.making.Release(1)
 			if staging != "" {
-				// Privileged steps may have left files of root in it.
+				// Privileged steps may have left root-owned files in it.
 				_, c.closeErr = c.Run(ctx, Command{
 					Label:  "remove staging directory",
 					Script: "rm -rf -- " + shell.Quote(staging) + "\n",

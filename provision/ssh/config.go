@@ -15,14 +15,13 @@ import (
 	"github.com/kevinburke/ssh_config"
 )
 
-// Config is an operator's own configuration of ssh, ssh_config(5), as far as it tells
-// how hosts are reached. The zero value says nothing about any host.
+// Config holds the connection settings from the user's ssh_config(5). The zero value is empty.
 type Config struct {
 	root *configFile
 	home string
 }
 
-// Settings are what a Config says of one host; zero fields are what it does not say.
+// Settings are a Config's values for one host. Zero fields are unset.
 type Settings struct {
 	HostName   string
 	Port       int
@@ -31,10 +30,10 @@ type Settings struct {
 	// Identities and IdentitiesOnly are as in Target.
 	Identities     []string
 	IdentitiesOnly bool
-	// Jumps are the hosts on the way, the first to be dialled first.
+	// Jumps are the jump hosts, in dial order.
 	Jumps []Jump
-	// Untaken are the lines that may matter for the host, and are not followed:
-	// "~/.ssh/config:7 (ProxyCommand)".
+	// Untaken lists unsupported lines that may affect the host, such as "~/.ssh/config:7
+	// (ProxyCommand)".
 	Untaken []string
 }
 
@@ -44,27 +43,28 @@ type Jump struct {
 	Port          int
 }
 
-// configFile is one file, with those that it includes.
+// configFile is one file and the files that it includes.
 type configFile struct {
 	path   string
 	blocks []configBlock
 }
 
-// configBlock is what follows a Host or Match line.
+// configBlock is the section after a Host or Match line.
 type configBlock struct {
 	*ssh_config.Host
-	// untaken is a condition that only ssh itself can judge; the block is left out.
+	// untaken is the position of a Match condition that only ssh can evaluate. Such a block is
+	// ignored.
 	untaken  string
 	included map[ssh_config.Node][]*configFile
 }
 
 const (
-	maxIncludes = 16 // one in the other, as in OpenSSH
+	maxIncludes = 16 // nesting depth, as in OpenSSH
 	includeWord = "KinstallInclude"
 )
 
-// ReadConfig reads a file like ~/.ssh/config; one that is not there says nothing. The
-// error names the path and the line.
+// ReadConfig reads a file such as ~/.ssh/config. A missing file is an empty Config. Errors name the
+// path and line.
 func ReadConfig(path string) (*Config, error) {
 	c := &Config{home: filepath.Dir(filepath.Dir(path))}
 	root, err := c.read(path, 0)
@@ -80,15 +80,15 @@ func ReadConfig(path string) (*Config, error) {
 
 var (
 	directive = regexp.MustCompile(`(?i)^[ \t]*(host|match|include)(?:[ \t]*=[ \t]*|[ \t]+)(.*?)[ \t\r]*$`)
-	// badLine is what the library takes, and ssh does not.
+	// badLine matches lines that the library accepts but ssh rejects.
 	badLine = regexp.MustCompile(`(?i)^[ \t]*(?:[a-z0-9]+[ \t=]*|port[ \t=]+[^0-9 \t="].*)\r?$`)
-	// configPlace is how the library begins its errors.
+	// configPlace matches the position prefix of the library's errors.
 	configPlace = regexp.MustCompile(`^\((\d+), \d+\): (?:ssh_config: )?`)
 )
 
-// read parses one file. The library would read included files by itself, and then could
-// not say in which of them a mistake is, nor which of their blocks speak of a host; and of
-// Match it takes only what is the same as Host. So both are put in other words for it.
+// read parses one file. It rewrites Include and Match lines before the library sees them. The
+// library's own Include support does not report which file has an error or which blocks match a
+// host. Its Match support covers only conditions equivalent to Host.
 func (c *Config) read(path string, depth int) (*configFile, error) {
 	if depth > maxIncludes {
 		return nil, fmt.Errorf("%s: more than %d files include each other", path, maxIncludes)
@@ -97,7 +97,7 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	untaken := []string{""} // by block; the first is what stands before any Host
+	untaken := []string{""} // by block; the first block precedes any Host line
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
 		if badLine.MatchString(line) {
@@ -165,8 +165,8 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	return file, nil
 }
 
-// matchPatterns puts the conditions of a Match line as patterns of Host. If there is more to
-// it than names, ok is false, and the patterns are those of the hosts that it may be about.
+// matchPatterns converts the conditions of a Match line to Host patterns. If the conditions test
+// more than host names, ok is false and the patterns cover all hosts that might match.
 func matchPatterns(conditions string) (patterns string, ok bool) {
 	conditions, _, _ = strings.Cut(conditions, " #")
 	words := strings.Fields(strings.ReplaceAll(conditions, "=", " "))
@@ -181,15 +181,15 @@ func matchPatterns(conditions string) (patterns string, ok bool) {
 	return "*", false
 }
 
-// names reports whether a block speaks of the host in particular, not of every machine.
+// names reports whether a block matches alias with a pattern other than "*".
 func (b configBlock) names(alias string) bool {
 	return slices.ContainsFunc(b.Patterns, func(p *ssh_config.Pattern) bool {
 		return strings.Trim(p.String(), "*") != "" && (&ssh_config.Host{Patterns: []*ssh_config.Pattern{p}}).Matches(alias)
 	})
 }
 
-// visit goes through all lines that hold for an alias, in order. It reports whether one of
-// the blocks names it.
+// visit calls line for every line that applies to an alias, in order. It reports whether any block
+// names the alias specifically.
 func (f *configFile) visit(alias string, line func(place, key, value string)) (named bool) {
 	for _, b := range f.blocks {
 		switch {
@@ -212,9 +212,9 @@ func (f *configFile) visit(alias string, line func(place, key, value string)) (n
 	return named
 }
 
-// Lookup returns what `ssh ALIAS` would do, of the first alias that the file names. What it
-// says of every machine (Host *) counts for hosts only that it names in another block, too:
-// a file that does not speak of a host changes nothing for it.
+// Lookup returns the settings that `ssh ALIAS` would use, for the first alias that the file names.
+// "Host *" applies only to hosts that another block also names, so a file that does not mention a
+// host has no effect on it.
 func (c *Config) Lookup(aliases ...string) Settings {
 	var general []string
 	if c == nil || c.root == nil {
@@ -244,7 +244,7 @@ func (c *Config) settings(alias string) (Settings, bool) {
 		case key == "proxyjump" && first["proxycommand"] != "":
 		default:
 			first[key] = value
-			switch key { // by these ssh may reach a host that this package can't
+			switch key { // unsupported options that ssh may need to reach the host
 			case "proxycommand", "certificatefile", "identityagent", "pkcs11provider", "securitykeyprovider", "hostkeyalias", "knownhostscommand":
 				if !strings.EqualFold(value, "none") {
 					s.Untaken = append(s.Untaken, place)
@@ -275,7 +275,7 @@ func (c *Config) settings(alias string) (Settings, bool) {
 		}
 	}
 	for _, file := range strings.Fields(first["userknownhostsfile"]) {
-		// Many say so to have no key checked; here each one is.
+		// Users set /dev/null to disable host key checks, but kinstall always checks.
 		if file = c.expand(tokens.Replace(file)); file == os.DevNull || strings.EqualFold(file, "none") {
 			continue
 		}
@@ -294,7 +294,7 @@ func (c *Config) settings(alias string) (Settings, bool) {
 	return s, true
 }
 
-// parseJump reads [USER@]HOST[:PORT], or the same behind ssh://.
+// parseJump parses [USER@]HOST[:PORT], with an optional ssh:// prefix.
 func parseJump(text string, tokens *strings.Replacer) Jump {
 	j := Jump{Address: strings.TrimSuffix(strings.TrimPrefix(tokens.Replace(text), "ssh://"), "/")}
 	if at := strings.LastIndexByte(j.Address, '@'); at >= 0 {
@@ -316,7 +316,7 @@ func (c *Config) expand(path string) string {
 	return path
 }
 
-// localUser is who ssh logs in as where nobody says another name.
+// localUser returns ssh's default login user.
 func localUser() string {
 	if u, err := user.Current(); err == nil {
 		return u.Username
@@ -324,9 +324,8 @@ func localUser() string {
 	return os.Getenv("USER")
 }
 
-// Complete adds to a target what the configuration says where open allows it. The aliases are
-// what the operator may call the host, the likeliest first. Hosts on the way are completed
-// likewise.
+// Complete fills in the settings of a target that open allows, including its jump hosts. aliases
+// are the names that the configuration may use for the host, the most likely first.
 func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	s := c.Lookup(aliases...)
 	t.Untaken = s.Untaken
@@ -354,7 +353,7 @@ func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	return t
 }
 
-// defaultKeys are those that ssh takes where nobody names one.
+// defaultKeys returns ssh's default key files that exist.
 func (c *Config) defaultKeys() []string {
 	var keys []string
 	for _, name := range []string{"id_rsa", "id_ecdsa", "id_ed25519"} {
@@ -366,26 +365,27 @@ func (c *Config) defaultKeys() []string {
 	return keys
 }
 
-// Open says which settings of a target nobody has chosen.
+// Open marks the settings of a target that are not set explicitly.
 type Open struct{ Address, Port, User, KeyFiles, KnownHosts, Bastion bool }
 
 func bastionName(address string) string { return "bastion " + address }
 
-// through returns the last of some hosts on the way to a target, nil for none.
+// through returns the last jump host before a target, linked to the earlier ones. It returns nil if
+// there are none.
 func (c *Config) through(t Target, jumps []Jump, depth int) *Target {
 	if len(jumps) == 0 || depth > maxBastions+1 {
 		return nil
 	}
 	last := jumps[len(jumps)-1]
 	if t.Name == bastionName(last.Address) {
-		return nil // "Host *.example.com" with a ProxyJump speaks of the way itself, too
+		return nil // "Host *.example.com" with a ProxyJump also matches the jump host itself
 	}
 	s := c.Lookup(last.Address)
 	hop := Target{
 		Name: bastionName(last.Address), Address: last.Address, Port: last.Port, User: last.User,
 		KeyFiles: t.KeyFiles, Agent: t.Agent, KnownHosts: t.KnownHosts, Timeout: t.Timeout,
 	}
-	if hop.KnownHosts == "" { // the target's key is pinned; this one's is not
+	if hop.KnownHosts == "" { // the target's key is pinned, but the jump host's is not
 		hop.KnownHosts = c.expand("~/.ssh/known_hosts")
 	}
 	open := Open{Address: true, Port: hop.Port == 0, User: hop.User == "", KeyFiles: len(hop.KeyFiles) == 0, KnownHosts: true}
@@ -397,7 +397,7 @@ func (c *Config) through(t Target, jumps []Jump, depth int) *Target {
 		hop.Identities, hop.IdentitiesOnly = t.Identities, t.IdentitiesOnly
 	}
 	if len(jumps) == 1 {
-		jumps = s.Jumps // the first may be behind others itself
+		jumps = s.Jumps // the first jump host may have its own ProxyJump
 	} else {
 		jumps = jumps[:len(jumps)-1]
 	}

@@ -22,42 +22,41 @@ import (
 const (
 	defaultKeepAlive = 15 * time.Second
 
-	// sshd allows 10 sessions on one connection (MaxSessions, see sshd_config(5)).
-	// This stays below that, to leave room for sessions that it has not yet seen end.
+	// sshd allows 10 sessions per connection (MaxSessions, see sshd_config(5)). The margin covers
+	// sessions that sshd has not cleaned up yet.
 	maxSessions = 8
 
-	// sshd drops a share of new connections while 10 are not yet authenticated
-	// (MaxStartups 10:30:100). Such a dial is tried again: at most this many attempts,
-	// with pauses from backoffBase doubling up to backoffMax, about 20 s in all.
+	// sshd drops some new connections while 10 are unauthenticated (MaxStartups 10:30:100). Such a
+	// dial is retried with exponential backoff, for about 20 s in total.
 	dialAttempts = 10
 	backoffBase  = 100 * time.Millisecond
 	backoffMax   = 5 * time.Second
 
-	// connectTimeout bounds all attempts to connect to a host together.
+	// connectTimeout limits all attempts to connect to a host together.
 	connectTimeout = time.Minute
 
-	// How long hosts behind a bastion that can't be reached are told so without
-	// another attempt.
+	// bastionFailureKept is how long a bastion's connection error is cached for the hosts behind
+	// it.
 	bastionFailureKept = 30 * time.Second
 )
 
 // Options configure a Dialer. The zero value is ready for use.
 type Options struct {
-	// TrustOnFirstUse adds the key of a host that known_hosts has no line for to
-	// that file, and accepts it. A changed key is refused all the same.
+	// TrustOnFirstUse accepts the key of an unknown host and adds it to known_hosts. A changed key
+	// is still rejected.
 	TrustOnFirstUse bool
-	// OnTrust, if set, is told of each key that TrustOnFirstUse added, for the operator
-	// to compare it. Nobody else learns of keys meanwhile.
+	// OnTrust, if set, receives a message for each key that TrustOnFirstUse adds, so that the user
+	// can verify it. Other host key checks wait during the call.
 	OnTrust func(string)
-	// OnPanic is told of panics of goroutines that nobody waits for.
+	// OnPanic receives the panics of background goroutines.
 	OnPanic panics.Handler
-	// KeepAlive is the pause between keepalive requests, 15 s by default. After
-	// three without any sign of life the connection counts as lost.
+	// KeepAlive is the interval between keepalive requests, 15 s by default. The connection counts
+	// as lost after three intervals without data.
 	KeepAlive time.Duration
 	// AgentSocket is the SSH agent's socket; the environment's SSH_AUTH_SOCK by
 	// default.
 	AgentSocket string
-	// BecomePassword is what sudo is told where it wants one.
+	// BecomePassword is for hosts where sudo requires a password.
 	BecomePassword Password
 }
 
@@ -71,7 +70,7 @@ type Dialer struct {
 
 	connections, execs atomic.Int64
 
-	ctx    context.Context // ends with Close; bounds the dials of bastions
+	ctx    context.Context // canceled by Close; used to dial bastions
 	cancel context.CancelFunc
 
 	mu       sync.Mutex
@@ -96,13 +95,13 @@ func NewDialer(opts Options) *Dialer {
 	return d
 }
 
-// Counts says what all connections of a Dialer cost so far.
+// Counts holds the totals for all connections of a Dialer.
 type Counts struct {
-	Connections int64 // that were logged in over, bastions included
+	Connections int64 // authenticated connections, including bastions
 	Execs       int64 // commands, locks included
 }
 
-// Counts returns what was counted so far.
+// Counts returns the current totals.
 func (d *Dialer) Counts() Counts { return Counts{d.connections.Load(), d.execs.Load()} }
 
 // Close closes the connections to bastions, and with them all connections that
@@ -124,10 +123,10 @@ func (d *Dialer) Close() error {
 	return errors.Join(errs...)
 }
 
-// Dial connects to a host, verifies its key and logs in.
+// Dial connects to a host, verifies its key and logs in. It retries if sshd drops the connection
+// before it presents its key.
 //
-// A dial that sshd drops before it shows its key is tried again. Errors:
-// *HostKeyError, *AuthError, *ConnError or one about the target's own settings.
+// The error is a *HostKeyError, *AuthError or *ConnError, or describes invalid settings in t.
 func (d *Dialer) Dial(ctx context.Context, t Target) (*Client, error) {
 	client, err := d.dialThrough(ctx, t)
 	if err != nil && len(t.Untaken) > 0 && ctx.Err() == nil {
@@ -144,15 +143,14 @@ func (d *Dialer) dialThrough(ctx context.Context, t Target) (*Client, error) {
 	if t.Bastion != nil {
 		var err error
 		if via, err = d.bastion(ctx, *t.Bastion); err != nil {
-			return nil, fmt.Errorf("%s: %w", t.name(), err) // which names the bastion
+			return nil, fmt.Errorf("%s: %w", t.name(), err) // err names the bastion
 		}
 	}
 	return d.dial(ctx, &t, via)
 }
 
-// Check reports whether this machine has what it takes to dial a target: its
-// keys or the agent, and known_hosts, the bastions' included. Nothing is dialled
-// but the agent. The error is one that Dial would return.
+// Check verifies the local prerequisites for dialing a target and its bastions: keys or the agent,
+// and known_hosts. It connects only to the agent. Dial would return the same error.
 func (d *Dialer) Check(ctx context.Context, t Target) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -170,7 +168,7 @@ func (d *Dialer) Check(ctx context.Context, t Target) error {
 	return nil
 }
 
-// A bastion is a shared connection, dialled once for all that wait for it.
+// A bastion is a shared connection. Concurrent callers wait for the same dial.
 type bastion struct {
 	ready    chan struct{} // closed when the dial has ended
 	client   *Client
@@ -178,7 +176,7 @@ type bastion struct {
 	failedAt time.Time
 }
 
-// stale reports whether b must be dialled anew.
+// stale reports whether b must be dialed again.
 func (b *bastion) stale() bool {
 	select {
 	case <-b.ready:
@@ -207,8 +205,8 @@ func (d *Dialer) bastion(ctx context.Context, t Target) (*Client, error) {
 	if b == nil || b.stale() {
 		b = &bastion{ready: make(chan struct{})}
 		d.bastions[key] = b
-		// The dial belongs to all who wait, so the end of one of them must not
-		// end it. Timeout and the number of attempts bound it.
+		// The dial is shared, so one caller's cancellation must not end it. The timeout and the
+		// number of attempts limit it.
 		go func() {
 			defer close(b.ready)
 			b.err = panics.Recover(func() (err error) {
@@ -229,8 +227,8 @@ func (d *Dialer) bastion(ctx context.Context, t Target) (*Client, error) {
 	}
 }
 
-// dial connects through via, or directly if via is nil, and tries again while
-// sshd drops the connection unseen.
+// dial connects through via, or directly if via is nil. It retries while sshd drops the connection
+// before it presents its key.
 func (d *Dialer) dial(ctx context.Context, t *Target, via *Client) (*Client, error) {
 	verifier, err := d.verifier(t)
 	if err != nil {
@@ -246,8 +244,7 @@ func (d *Dialer) dial(ctx context.Context, t *Target, via *Client) (*Client, err
 		if err == nil || !errors.As(err, &refused) || !refused.refused || attempt == dialAttempts {
 			return client, err
 		}
-		// Half to one and a half times the pause, so that those dropped together
-		// don't come back together.
+		// Add jitter, so that connections that were dropped together don't retry together.
 		timer := time.NewTimer(pause/2 + rand.N(pause))
 		select {
 		case <-timer.C:
@@ -259,8 +256,7 @@ func (d *Dialer) dial(ctx context.Context, t *Target, via *Client) (*Client, err
 	}
 }
 
-// tryKeys makes connections until the host has shown a key that is accepted, or
-// each that it has.
+// tryKeys reconnects with other host key algorithms until a key is accepted or none is left.
 func (d *Dialer) tryKeys(ctx context.Context, t *Target, via *Client, v *verifier) (*Client, error) {
 	algorithms := v.algorithms
 	var mismatch *HostKeyError
@@ -283,7 +279,7 @@ func (d *Dialer) tryKeys(ctx context.Context, t *Target, via *Client, v *verifie
 	}
 }
 
-// handshake makes one TCP connection and brings it to the authenticated state.
+// handshake opens one TCP connection and authenticates.
 func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check func(gossh.PublicKey) error, algorithms []string) (*Client, error) {
 	op := "connect to " + t.hostPort()
 	ids, agent, err := identities(ctx, t, d.opts.AgentSocket)
@@ -294,7 +290,7 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 
 	attempt, cancel := context.WithTimeout(ctx, t.timeout())
 	defer cancel()
-	// fail tells the end of the caller's context from that of this attempt.
+	// fail distinguishes the caller's cancellation from this attempt's timeout.
 	fail := func(err error, doing string) error {
 		switch {
 		case ctx.Err() != nil:
@@ -321,7 +317,7 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 
 	var keyErr error
 	verified := false
-	var once sync.Once // keys are exchanged again later on
+	var once sync.Once // the callback runs again on rekeying
 	var hostKey string
 	config := &gossh.ClientConfig{
 		User:              t.User,
@@ -368,7 +364,7 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 	return client, nil
 }
 
-// fingerprint is that of a host's key, or of the key in its certificate.
+// fingerprint returns the fingerprint of a host key, or of the key in a host certificate.
 func fingerprint(key gossh.PublicKey) string {
 	if certificate, ok := key.(*gossh.Certificate); ok {
 		key = certificate.Key
@@ -379,7 +375,7 @@ func fingerprint(key gossh.PublicKey) string {
 // dialError describes a TCP connection that could not be made.
 func dialError(t *Target, op string, err error) error {
 	var lost *ConnError
-	if errors.As(err, &lost) { // through a bastion, which named itself
+	if errors.As(err, &lost) { // the bastion's error already names the bastion
 		return &ConnError{Host: t.name(), Op: op, Err: err, temporary: lost.temporary, hint: lost.hint}
 	}
 	var dns *net.DNSError

@@ -11,8 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/clean"
 )
 
-// Hint returns the advice that goes with err, or "". It is meant for the
-// operator, to be shown apart from the error itself.
+// Hint returns the advice for the user that err carries, or "". Show it separately from the error.
 func Hint(err error) string {
 	var h interface{ Hint() string }
 	if errors.As(err, &h) {
@@ -21,24 +20,23 @@ func Hint(err error) string {
 	return ""
 }
 
-// IsConnectionLost reports whether err says that an established connection ended,
-// so that what was under way on it has an unknown outcome. Another connection can
-// be made.
+// IsConnectionLost reports whether err means that an established connection ended. The outcome of
+// running operations is then unknown, and the caller may reconnect.
 func IsConnectionLost(err error) bool {
 	var c *ConnError
 	return errors.As(err, &c) && c.lost
 }
 
-// A ConnError says that a connection could not be made or was lost. Whether the
-// command under way took effect on the host is unknown.
+// A ConnError reports that a connection failed or was lost. Whether a running command took effect
+// is unknown.
 type ConnError struct {
 	Host string
-	// Op is what was being done: "connect to 10.0.0.1:22", a command's label.
+	// Op is the operation: "connect to 10.0.0.1:22", or a command's label.
 	Op  string
 	Err error
 
 	temporary bool
-	lost      bool // the connection had been made
+	lost      bool // the connection had been established
 	refused   bool // sshd dropped the connection before it showed its key
 	hint      string
 }
@@ -49,11 +47,10 @@ func (e *ConnError) Unwrap() error { return e.Err }
 // Temporary reports whether trying again can help.
 func (e *ConnError) Temporary() bool { return e.temporary }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *ConnError) Hint() string { return e.hint }
 
-// An AuthError says that the host, whose own key was verified, did not accept
-// the login.
+// An AuthError reports that a verified host rejected the login.
 type AuthError struct {
 	Host, User, Address string
 	// Offered lists the public keys offered, as "type fingerprint (source)".
@@ -79,7 +76,7 @@ func (e *AuthError) Error() string {
 }
 func (e *AuthError) Unwrap() error { return e.Err }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *AuthError) Hint() string {
 	if e.tooMany() {
 		return "name the host's key: key_file in the inventory's ssh block, or IdentityFile with `IdentitiesOnly yes` for the host in ~/.ssh/config; the agent's other keys are not offered then"
@@ -87,8 +84,7 @@ func (e *AuthError) Hint() string {
 	return fmt.Sprintf("put one of the offered public keys into ~%s/.ssh/authorized_keys on the host, or name another key or user in the inventory", e.User)
 }
 
-// untakenError adds to the advice of an error which lines of the operator's configuration
-// were not followed.
+// untakenError extends an error's hint with the unsupported lines of the user's SSH configuration.
 type untakenError struct {
 	error
 	lines []string
@@ -96,7 +92,7 @@ type untakenError struct {
 
 func (e *untakenError) Unwrap() error { return e.error }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *untakenError) Hint() string {
 	text := "kinstall does not follow " + strings.Join(e.lines, ", ") + ": say in the inventory's ssh block what is needed (docs/guides/ssh.md)"
 	if hint := Hint(e.error); hint != "" {
@@ -105,7 +101,7 @@ func (e *untakenError) Hint() string {
 	return text
 }
 
-// An ExitError says that a command ran to its end with a non-zero exit code.
+// An ExitError reports that a command finished with a non-zero exit code.
 type ExitError struct {
 	Host    string
 	Command string // the command's label
@@ -124,8 +120,7 @@ func (e *ExitError) Error() string {
 	return s
 }
 
-// A BecomeError says that a command never started because the login user could
-// not become root.
+// A BecomeError reports that a command never started because the login user could not become root.
 type BecomeError struct {
 	Host, User string
 	Reason     string
@@ -142,17 +137,16 @@ func (e *BecomeError) Error() string {
 	return s
 }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *BecomeError) Hint() string { return e.hint }
 
-// A LockedError says that somebody else holds the lock of a host.
+// A LockedError reports that another process holds the lock of a host.
 type LockedError struct {
 	Host, Path string
 	// Holder is the text the holder wrote into the lock file; empty if it had
 	// not written it yet.
 	Holder string
-	// Step is set if the holder itself is gone, and a script that it began still
-	// runs.
+	// Step is set if the holder is gone, but one of its scripts is still running.
 	Step bool
 }
 
@@ -167,17 +161,15 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("%s: lock %s is held by %s", e.Host, e.Path, holder)
 }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *LockedError) Hint() string {
 	return "wait for the other run to end, or let apply wait for it: -lock-timeout 10m; the lock frees itself when its connection ends"
 }
 
-// A TokenError says that a lost lock can't be taken back: its token is no longer
-// in force.
+// A TokenError reports that a lost lock can't be reacquired, because its token is no longer valid.
 type TokenError struct {
 	Host, Path string
-	// Holder is who took the lock meanwhile; "" if it is free again, or if the
-	// host was started anew.
+	// Holder is the lock's new holder. It is "" if the lock is free again or the host has rebooted.
 	Holder string
 }
 
@@ -188,8 +180,8 @@ func (e *TokenError) Error() string {
 	return fmt.Sprintf("%s: lock %s was taken meanwhile by %s", e.Host, e.Path, e.Holder)
 }
 
-// A TimeoutError says that something on a host was given all of its time and did
-// not end; its session was ended. Whether it took effect is unknown.
+// A TimeoutError reports that an operation on a host timed out and its session was closed. Whether
+// it took effect is unknown.
 type TimeoutError struct {
 	Host, Op string
 	After    time.Duration
@@ -199,16 +191,16 @@ func (e *TimeoutError) Error() string {
 	return fmt.Sprintf("%s: %s: not done within %s, and ended", e.Host, e.Op, e.After)
 }
 
-// Unwrap makes it the end of a context, as which it comes about.
+// Unwrap returns context.DeadlineExceeded.
 func (e *TimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *TimeoutError) Hint() string {
 	return "log in with ssh and look whether the host is overloaded or hangs; -observe-timeout and -step-timeout give it longer"
 }
 
-// WithTimeout bounds what is done on a host: when the time is over, it ends with
-// a *TimeoutError. No time is no bound.
+// WithTimeout returns a context that times out with a *TimeoutError as its cause. A limit of 0
+// means no timeout.
 func WithTimeout(ctx context.Context, host, op string, limit time.Duration) (context.Context, context.CancelFunc) {
 	if limit <= 0 {
 		return context.WithCancel(ctx)
@@ -216,7 +208,7 @@ func WithTimeout(ctx context.Context, host, op string, limit time.Duration) (con
 	return context.WithTimeoutCause(ctx, limit, &TimeoutError{Host: host, Op: op, After: limit})
 }
 
-// dialHint is advice for a TCP connection that could not be made, "" for none.
+// dialHint returns advice for a failed TCP connection, or "".
 func dialHint(t *Target, err error) string {
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -227,7 +219,7 @@ func dialHint(t *Target, err error) string {
 	return ""
 }
 
-// contextError wraps the end of ctx with the host and what was being done.
+// contextError wraps the error of ctx with the host and the operation.
 func contextError(ctx context.Context, host, op string) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	var timeout *TimeoutError
@@ -245,9 +237,8 @@ const (
 	shownBytes = 400
 )
 
-// lastLines shortens remote output for an error message: the last lines that
-// say something, without control characters, which could otherwise rewrite the
-// operator's terminal.
+// lastLines returns the last non-empty lines of remote output for an error message. It neutralizes
+// control characters, which could manipulate the user's terminal.
 func lastLines(b []byte) string {
 	var lines []string
 	for line := range strings.Lines(string(b)) {

@@ -23,65 +23,59 @@ import (
 type Command struct {
 	// Label is a short description for errors: "restart etcd".
 	Label string
-	// Script is run as is. It travels on standard input, so it may be long (1 MB
-	// is fine) and shows up in no process list. Values enter it only through
-	// shell.Quote, secrets not at all: they go into Stdin.
+	// Script is run unchanged. It is sent on standard input, so it may be long (1 MB is fine) and
+	// appears in no process list. Quote every value with shell.Quote, and pass secrets in Stdin.
 	Script string
-	// Functions are run before Script, as a part of it: what is long and the same for
-	// many hosts is so not copied for each of them.
+	// Functions is prepended to Script. It avoids copying long, shared code for each host.
 	Functions string
-	// Stdin is what the script reads on its standard input, byte for byte. It is
-	// not to be changed before Run returns.
+	// Stdin is the script's exact standard input. Do not modify it before Run returns.
 	//
-	// Should the connection break, or ctx end, while the payload is under way,
-	// the script sees the end of file early. A script that keeps the payload
-	// compares its size with the shell variable kinstall_stdin, which holds
-	// len(Stdin), before it takes it for whole.
+	// If the connection breaks or ctx is done during the transfer, the script sees an early end of
+	// file. A script that stores the payload must compare its size with the shell variable
+	// kinstall_stdin, which holds len(Stdin).
 	Stdin []byte
-	// upload, if set, is sent in the place of Stdin.
+	// upload, if set, replaces Stdin.
 	upload *source
 	// Root runs the script as root: directly if that is the login user, else
 	// through sudo.
 	Root bool
-	// Timeout bounds the whole of the run, however much arrives meanwhile; 0 is
-	// no bound but ctx's. The error is a *TimeoutError.
+	// Timeout limits the whole run, regardless of progress, and results in a *TimeoutError. With 0,
+	// only ctx limits the run.
 	Timeout time.Duration
-	// MaxOutput is how many bytes of standard output are taken, 1 MiB if 0. A
-	// host that sends more is disconnected, the error is an *OutputError.
+	// MaxOutput limits standard output, in bytes; 0 selects 1 MiB. A host that sends more is
+	// disconnected with an *OutputError.
 	MaxOutput int
 }
 
-// A Result is what a command that ran to its end left behind. Of a long standard
-// error there are the beginning and the end, and a line between them that says
-// so.
+// A Result is the output of a finished command. A long standard error is cut in the middle, with a
+// line that notes the omission.
 type Result struct {
 	Stdout, Stderr []byte
-	// ExitCode is 0, or what the *ExitError returned with it says.
+	// ExitCode is 0, or the code of the accompanying *ExitError.
 	ExitCode int
 }
 
-// bootstrap is what is executed on the host for each command: a constant, in
-// which no data ever appears. It is a single line within single quotes and
-// without backslashes or exclamation marks, so that every login shell, the C
-// shells included, takes it alike.
+// bootstrap is the constant command line that runs every command on a host. It is one single-quoted
+// line without backslashes or exclamation marks, so all login shells, including the C shells, parse
+// it the same way.
 //
-// Standard input holds a line with a random mark and two sizes, then the script,
-// then the payload:
+// Standard input holds a line with a random mark and two sizes, then the script, then the payload:
 //
 //	MARK SIZE PAYLOADSIZE\n
 //	script …\n#MARK
 //	payload …
 //
-// The shell's read takes single bytes from a pipe and so stops right behind the
-// line. dd with iflag=fullblock (POSIX.1-2024; coreutils, busybox) asks for
-// exactly what is missing of SIZE; "head -c" of some implementations reads ahead
-// and would swallow payload, and reading the script with the shell itself costs
-// a system call a byte. The mark behind the script proves that it arrived whole:
-// half a script is never run. The same mark on standard output and standard
-// error says that the script is about to start, and separates its output from
-// what login scripts and sudo print. On standard output the shell's process id
-// follows it, for kill. What kinstall installs is found, before older programs of
-// the same names, also where a login or sudo's secure_path leaves /usr/local out.
+// The shell's read consumes a pipe byte by byte, so it stops right after the first line. dd with
+// iflag=fullblock (POSIX.1-2024; coreutils, busybox) then reads exactly SIZE bytes. Some
+// implementations of "head -c" read ahead into the payload, and the shell's read would cost one
+// system call per byte.
+//
+// The mark after the script proves that the script is complete, so a partial script never runs. The
+// mark on standard output and standard error separates the script's output from that of login
+// scripts and sudo. On standard output it is followed by the shell's process ID, for kill.
+//
+// If the login or sudo's secure_path omits /usr/local, bootstrap prepends it to PATH, so that
+// kinstall's binaries are found before older ones.
 const bootstrap = `sh -c '` +
 	`case $PATH in */usr/local/bin*) ;; *) PATH=/usr/local/sbin:/usr/local/bin:$PATH ;; esac && ` +
 	`IFS=" " read -r kinstall_mark kinstall_size kinstall_stdin && ` +
@@ -143,14 +137,16 @@ func (cmd *Command) label() string {
 	return "command"
 }
 
-// Run runs a command and waits for its end. At most eight commands run at a
-// time on one connection; others wait.
+// Run runs a command and waits for it to finish. At most eight commands run concurrently on one
+// connection; others wait.
 //
-// Errors: *ExitError for a non-zero exit code, in which case the Result is valid
-// too; *ConnError if the end of the command was not seen; *BecomeError if it
-// never started because of sudo; one that wraps ctx's error if ctx ended first.
-// In that case the remote command is killed with all of its process group, as
-// far as the connection still carries that, but its end is not waited for.
+// The error is one of:
+//
+//   - *ExitError for a non-zero exit code. The Result is still valid.
+//   - *ConnError if the command's result was not received.
+//   - *BecomeError if sudo did not start the command.
+//   - An error that wraps ctx's error. Run then tries to kill the command's
+//     process group, but does not wait for it.
 func (c *Client) Run(ctx context.Context, cmd Command) (Result, error) {
 	if err := c.readyToBecome(ctx, cmd.Root); err != nil {
 		return Result{}, err
@@ -170,8 +166,7 @@ func (c *Client) Run(ctx context.Context, cmd Command) (Result, error) {
 	}
 	ended := make(chan outcome, 1)
 	go func() {
-		// The slot is free when sshd has let go of the session, which may be
-		// later than the end of ctx.
+		// The slot is free only when sshd has released the session, which may be after ctx is done.
 		defer c.sessions.Release(1)
 		var result Result
 		err := panics.Recover(func() (err error) {
@@ -228,8 +223,8 @@ func (c *Client) exec(ctx context.Context, cmd Command, r *request) (Result, err
 	written := make(chan struct{})
 	c.onPanic.Go(func() {
 		defer close(written)
-		// A command need not read all of its input, so a failed write alone says
-		// nothing; a lost connection shows in the missing exit status.
+		// Ignore write errors, because a command need not read all its input. A lost connection
+		// shows as a missing exit status.
 		_, _ = io.Copy(stdin, io.MultiReader(bytes.NewReader(r.header), payload))
 		_ = stdin.Close()
 	})
@@ -256,7 +251,7 @@ func (c *Client) exec(ctx context.Context, cmd Command, r *request) (Result, err
 	return result, nil
 }
 
-// exitCode tells an exit status from everything else that ends a session.
+// exitCode returns a session's exit status, or an error if it ended without one.
 func (c *Client) exitCode(waitErr error, label string) (int, error) {
 	var exit *gossh.ExitError
 	var missing *gossh.ExitMissingError
@@ -276,8 +271,7 @@ func (c *Client) exitCode(waitErr error, label string) (int, error) {
 	return 0, &ConnError{Host: c.Host(), Op: label, Err: errors.New("the session ended without an exit status"), temporary: true}
 }
 
-// ended reports whether the connection is gone, given a moment for it to be
-// noticed.
+// ended reports whether the connection is closed. It waits briefly for a loss to be detected.
 func (c *Client) ended() bool {
 	timer := time.NewTimer(100 * time.Millisecond)
 	defer timer.Stop()
@@ -302,11 +296,10 @@ const (
 	sessionTimeout  = 30 * time.Second
 )
 
-// openSession opens a session. sshd refuses it while MaxSessions are open, and
-// then it is tried again. That happens on hardened hosts, which allow fewer than
-// this package's own limit, and now and then on others: sshd frees a session only
-// after it has read everything that arrived together with the client's farewell,
-// be it a request for the next session.
+// openSession opens a session, and retries while sshd is at its MaxSessions limit. Hardened hosts
+// may allow fewer sessions than maxSessions. Other hosts occasionally refuse too, because sshd
+// frees a closed session only after it has processed all data that arrived with the close message,
+// including a request for the next session.
 func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session, error) {
 	deadline := time.Now().Add(sessionTimeout)
 	for pause := sessionRetryMin; ; pause = min(2*pause, sessionRetryMax) {
@@ -341,8 +334,7 @@ func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session,
 	}
 }
 
-// afterMark returns what follows the line with the mark, and whether there is
-// such a line.
+// afterMark returns the output after the line with the mark, and whether that line exists.
 func afterMark(out []byte, mark string) ([]byte, bool) {
 	_, line, found := bytes.Cut(out, []byte(mark))
 	if found {
@@ -354,7 +346,7 @@ func afterMark(out []byte, mark string) ([]byte, bool) {
 	return out, false
 }
 
-// processID reads the process id behind the mark.
+// processID parses the process ID after the mark.
 func processID(out []byte, mark string) (pid int, ok bool) {
 	_, line, _ := bytes.Cut(out, []byte(mark+" "))
 	digits, _, whole := bytes.Cut(line, []byte("\n"))
@@ -362,12 +354,11 @@ func processID(out []byte, mark string) (pid int, ok bool) {
 	return pid, whole && err == nil && pid > 1
 }
 
-// killTimeout bounds the attempt to kill the command of an ended context.
+// killTimeout limits the attempt to kill a command whose context is done.
 const killTimeout = 5 * time.Second
 
-// killFunction ends a command with all of its process group, given its process id. Only
-// a process that runs bootstrap is touched, so that a process id which has passed to
-// another process meanwhile does no harm.
+// killFunction defines a shell function that kills a command's process group, given its process ID.
+// It only kills a process that runs bootstrap, so a reused process ID is harmless.
 const killFunction = `kinstall_runs() { grep -qs kinstall_script "/proc/$1/cmdline"; }
 kinstall_kill() {
 	if kinstall_runs "$1" && read -r stat <"/proc/$1/stat"; then
@@ -377,8 +368,8 @@ kinstall_kill() {
 }
 `
 
-// kill ends a command by a second one. The protocol's own signals don't do: sshd
-// delivers them neither to sessions of root nor past sudo.
+// kill kills a command by running a second one. SSH signals are not enough, because sshd does not
+// deliver them to root sessions or through sudo.
 func (c *Client) kill(pid int, root bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
 	defer cancel()
@@ -397,7 +388,7 @@ func (c *Client) kill(pid int, root bool) {
 	_ = session.Run(r.line)
 }
 
-// notStarted explains why the mark never came.
+// notStarted explains why the mark was never printed.
 func (c *Client) notStarted(r *request, label string, stdout, stderr []byte) error {
 	if r.line != execLine {
 		e := &BecomeError{Host: c.Host(), User: c.target.User, Stderr: slices.Clone(stderr)}

@@ -19,15 +19,13 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// patience is how many heartbeats the host waits for before it takes the holder
-// of a lock for dead.
+// patience is the number of missed heartbeats after which the host considers a lock's holder dead.
 const patience = 4
 
-// releaseTimeout bounds the wait for the end of a lock's remote process.
+// releaseTimeout limits the wait for a lock's remote process to exit.
 const releaseTimeout = 5 * time.Second
 
-// A Lock is an flock(2) on a file of the host, held by a process at the other
-// end of a session.
+// A Lock is an flock(2) on a file of the host, held by the remote process of an SSH session.
 type Lock struct {
 	session *gossh.Session
 	stdin   io.WriteCloser
@@ -36,24 +34,21 @@ type Lock struct {
 	once    sync.Once
 	found   bool
 	path    string
-	token   string // the claim's
+	token   string // from the Claim
 }
 
-// Found reports whether the host had one of the files that the claim asks for when
-// the lock was taken.
+// Found reports whether a file matched Claim.Find when the lock was taken.
 func (l *Lock) Found() bool { return l.found }
 
-// Lost is closed when the lock is no longer held, be it through Release or
-// because the connection or the remote process ended. Whoever relies on the lock
-// stops then.
+// Lost is closed when the lock is no longer held: after Release, or when the connection or the
+// remote process ends. Work that needs the lock must then stop.
 func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
-// Release frees the lock, empties its file and waits until the host has done so,
-// for 5 s at most.
+// Release frees the lock and empties its file. It waits up to 5 s for the host to do so.
 func (l *Lock) Release() {
 	l.once.Do(func() {
 		close(l.stop)
-		go func() { // a network that swallows everything may block it
+		go func() { // the write can block if the network drops all packets
 			_, _ = io.WriteString(l.stdin, farewell+"\n")
 			_ = l.stdin.Close()
 		}()
@@ -67,42 +62,38 @@ func (l *Lock) Release() {
 	})
 }
 
-// A Claim is what the holder of a lock writes into the lock's file.
+// A Claim is the content that a holder writes to the lock file.
 type Claim struct {
-	// Holder is for others to see: who, where, which process, since when. One
-	// line.
+	// Holder is one line that identifies the holder to others: user, machine, process and start
+	// time.
 	Holder string
-	// Token is the fencing token: random, one for each time that a set of locks
-	// is taken, and no secret. Scripts name it to prove that the lock is still
-	// theirs, see Fence.
+	// Token is the fencing token. It is random, not secret, and new each time a set of locks is
+	// taken. Scripts use it to verify that the lock is still theirs; see Fence.
 	Token string
-	// Find are shell patterns of files that the host is asked for when the lock is held,
-	// see Lock.Found: words of a shell, as they are.
+	// Find holds unquoted shell patterns that are tested once the lock is held. See Lock.Found.
 	Find string
 }
 
-// NewToken returns a fencing token that nobody else has.
+// NewToken returns a unique fencing token.
 func NewToken() string { return rand.Text() }
 
-// Hold takes the lock on the file path of the host, without waiting for it. The
-// file is created if need be and never removed; the claim is written into it. As
-// root where the target allows it, else as the login user.
+// Hold locks the file path on the host without waiting, and writes the claim to it. The file is
+// created if necessary and never removed. Hold runs as root if the target allows it, and otherwise
+// as the login user.
 //
-// The lock is held until Release or until the connection ends. When the network
-// swallows the end of the connection, the host notices within four keepalive
-// intervals by the missing heartbeat. If somebody else holds the lock, or a
-// script that a previous holder began behind Fence still runs, the error is a
-// *LockedError.
+// The lock is held until Release or until the connection ends. If the connection dies silently, the
+// host notices the missing heartbeat within four keepalive intervals. The error is a *LockedError
+// if another process holds the lock, or if a fenced script of a previous holder is still running.
 func (c *Client) Hold(ctx context.Context, path string, claim Claim) (*Lock, error) {
 	return c.take(ctx, path, claim, "")
 }
 
-// Retake takes back a lock that was lost with its connection. That the file
-// still holds the claim's token proves that nobody held the lock meanwhile: a
-// holder overwrites it, and Release empties it. Otherwise the error is a
-// *TokenError. A holder at the end of the lost connection, which the host may
-// believe to be alive, is ended; the error is a *LockedError if that does not
-// free the lock within 2 s.
+// Retake reacquires a lock that was lost with its connection. The file must still hold the claim's
+// token, or the error is a *TokenError. The token proves that no one else held the lock in between,
+// because a new holder overwrites it and Release clears it.
+//
+// Retake kills the holder process of the lost connection if it is still running. The error is a
+// *LockedError if that does not free the lock within 2 s.
 func (c *Client) Retake(ctx context.Context, path string, claim Claim) (*Lock, error) {
 	return c.take(ctx, path, claim, "yes")
 }
@@ -145,7 +136,7 @@ func (c *Client) take(ctx context.Context, path string, claim Claim, again strin
 		}
 		return o.lock, o.err
 	case <-ctx.Done():
-		c.onPanic.Go(func() { // it may have been taken at the last moment
+		c.onPanic.Go(func() { // the lock may have been acquired at the last moment
 			if o := <-ended; o.lock != nil {
 				o.lock.Release()
 			}
@@ -154,38 +145,34 @@ func (c *Client) take(ctx context.Context, path string, claim Claim, again strin
 	}
 }
 
-// The protocol of a lock has two files and a directory.
+// The lock protocol uses two files and a directory.
 //
-// PATH is locked with flock(2), exclusively, by the process that holds the lock.
-// Its lines are the claim's holder and token.
+// PATH is locked exclusively with flock(2) by the holder process. Its two lines are the claim's
+// holder and token.
 //
-// PATH.writers is locked, shared, by each script behind Fence for as long as it
-// runs. Who takes the lock anew locks this file exclusively before it writes its
-// token: so nobody comes between a script's look at the token and the script's
-// end, and no script of a previous holder runs on beside those of the next. It
-// contains the process id of the lock's holder.
+// PATH.writers holds the holder's process ID. Each fenced script holds a shared lock on it while it
+// runs. A new holder locks it exclusively before writing its token. The token therefore can't
+// change while a script runs, and scripts of different holders never overlap.
 //
-// PATH.runs is a private directory with files for each script behind Fence since the lock
-// was taken anew, named by its id: ID says "begun PID" and then its exit code, ID.out and
-// ID.err have what it printed. They outlive a connection that breaks. Whoever makes the
-// file ID decides: the script, which then runs, or Outcome, and then it never will.
+// PATH.runs is a private directory with the results of the current holder's fenced scripts, which
+// survive a lost connection. The file ID holds "begun PID" and then the exit code. ID.out and
+// ID.err hold the output. The script and Outcome race to create the file ID. If Outcome wins, the
+// script never runs.
 
-// farewell is the line that says that a lock is given back. Heartbeats are empty
-// lines.
+// farewell is the line that releases a lock. Heartbeats are empty lines.
 const farewell = "release"
 
-// holderTimeout bounds the wait for the end of a holder at a lost connection, writersTimeout
-// that for scripts of a previous one, and for the host's own repairs: each minute they take
-// a moment, which is long where the host has much to do.
+// holderTimeout limits the wait for the holder process of a lost connection to exit. writersTimeout
+// limits the wait for a previous holder's scripts and for the host's periodic repair, which runs
+// every minute and can be slow on a busy host.
 const (
 	holderTimeout  = 2 * time.Second
 	writersTimeout = 10 * time.Second
 )
 
-// lockScript takes the lock, says so and holds it while heartbeats arrive. File
-// descriptor 9 carries the lock; only the shell itself has it, so that the lock
-// is free when the shell is gone. What stands in the file stays there unless
-// the lock is given back with the farewell, for Retake to find.
+// lockScript takes the lock, reports that, and holds it while heartbeats arrive. The lock is on
+// file descriptor 9, which only the shell has, so it is freed when the shell exits. The file keeps
+// its content for Retake unless the lock is released with farewell.
 func (c *Client) lockScript(path string, claim Claim, again string) string {
 	return fmt.Sprintf(`umask 022
 lock=%[1]s again=%[4]s
@@ -244,14 +231,14 @@ done
 		(patience * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()))
 }
 
-// Exit codes of scripts that can't end as the one that they are about.
+// Exit codes for a fenced script that has no exit code of its own.
 const (
-	exitFenced  = 96 // the lock is somebody else's
+	exitFenced  = 96 // the lock belongs to another run
 	exitUnended = 95
 )
 
-// What such scripts say on standard error: the holder of the lock follows the first, a
-// state the second.
+// Standard error prefixes for these exit codes. fenced is followed by the lock's holder, and
+// unended by a state.
 const (
 	fenced  = "kinstall: fenced: "
 	unended = "kinstall: unended: "
@@ -260,29 +247,27 @@ const (
 // States of a script without an outcome.
 const (
 	Running  = "running"
-	Killed   = "killed"    // it was begun, and did not come to its end
-	NotBegun = "not begun" // nor will it be
+	Killed   = "killed"    // started but did not finish
+	NotBegun = "not begun" // never started, and never will
 )
 
-// Fence returns a command that runs another one under the lock: only if the lock's
-// token is in force, and so that nobody else takes the lock before the script and
-// all that it started in the foreground have ended. An error of which Fenced reports
-// true says that nothing was run.
+// Fence wraps a command so that it runs only if the lock's token is still valid. No other run can
+// take the lock until the script and its foreground children have exited. If Fenced reports true
+// for the error, nothing was run.
 //
-// That a process holds the lock at that moment is not asked for: where nobody has
-// taken it since, a lost connection alone does no harm. But a script whose input was cut
-// off is not run, nor one of which Outcome has said so: Unended reports NotBegun then.
+// The holder process need not be alive: a lost connection is harmless as long as no one else has
+// taken the lock. A script does not run if its input was truncated or if Outcome has already
+// reported it as not begun. Unended then reports NotBegun.
 //
-// The id is a word that no other script has.
+// id must be a unique word.
 func (l *Lock) Fence(id string, cmd Command) Command {
-	// The script takes part in the lock when all of its input is there: that may never
-	// come.
+	// Read all input before joining the lock, because the input may never arrive.
 	input, before := "</dev/null", ""
 	if len(cmd.Stdin) > 0 {
 		input, before = "<&6", spoolScript
 	}
-	// The lock is the outer shell's alone: a daemon that the script leaves behind
-	// must not keep it. The outer shell outlives signals until the script ends.
+	// Only the outer shell holds the lock, so a daemon that the script starts can't inherit it. The
+	// outer shell survives signals until the script ends.
 	cmd.Script = fmt.Sprintf(`kinstall_lock=%[1]s kinstall_holder= kinstall_token=
 kinstall_run=$kinstall_lock.runs/%[2]s
 umask 077
@@ -313,7 +298,8 @@ exit "$1"
 	return cmd
 }
 
-// spoolScript has the input in a file at descriptor 6, without a name: it may be secret.
+// spoolScript saves the input to a file on descriptor 6. The file is unlinked, because the input
+// may be secret.
 const spoolScript = `if [ -d "$kinstall_lock.runs" ]; then
 	exec 7>"$kinstall_run.in" 6<"$kinstall_run.in"
 	rm -f -- "$kinstall_run.in"
@@ -323,9 +309,9 @@ const spoolScript = `if [ -d "$kinstall_lock.runs" ]; then
 fi
 `
 
-// Outcome returns a script that prints and ends as another one did which Fence runs, and
-// whose end was not seen. If that has not ended, or never will, Unended says so of the
-// error; with kill, one that still runs is killed. What a killed one has printed is printed, too.
+// Outcome returns a script that replays the output and exit code of a fenced script whose result
+// was not received. If that script has not finished, Unended reports its state from the error. If
+// kill is set, a running script is killed. The output of a killed script is replayed too.
 func (l *Lock) Outcome(id string, kill bool) string {
 	whenRunning := "unended " + Running
 	if kill {
@@ -355,12 +341,11 @@ exit "$state"
 `, shell.Quote(l.path+".runs/"+id), unended, exitUnended, whenRunning, NotBegun, Killed, Running)
 }
 
-// Fenced reports whether err says that a script behind Fence was not run because
-// the lock is somebody else's, and whose: "" for nobody, as after a start of the host.
+// Fenced reports whether err means that a fenced script did not run because the lock's token has
+// changed. holder is "" if the lock is free, for example after a reboot.
 func Fenced(err error) (holder string, is bool) { return saidAfter(err, exitFenced, fenced) }
 
-// Unended reports whether err says that there is no outcome of a script behind Fence, and
-// why: one of the states.
+// Unended reports whether err means that a fenced script has no outcome, and returns its state.
 func Unended(err error) (state string, is bool) { return saidAfter(err, exitUnended, unended) }
 
 func saidAfter(err error, code int, opening string) (rest string, is bool) {
@@ -401,7 +386,7 @@ func (c *Client) hold(ctx context.Context, path string, cmd Command, r *request)
 	// A failed write shows as the end of standard output.
 	_, _ = stdin.Write(r.header)
 
-	// What comes before an answer is bounded; what follows it is not kept.
+	// Limit the output before the answer. Later output is discarded.
 	limited := &io.LimitedReader{R: stdout, N: maxLogin}
 	lines := bufio.NewReader(limited)
 	var before bytes.Buffer // the mark, and what login scripts printed
@@ -441,7 +426,7 @@ func (c *Client) hold(ctx context.Context, path string, cmd Command, r *request)
 	}
 }
 
-// heartbeat writes a line now and then; see lockScript.
+// heartbeat periodically writes an empty line. See lockScript.
 func (l *Lock) heartbeat(every time.Duration) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()

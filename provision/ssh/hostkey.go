@@ -30,12 +30,11 @@ const (
 	HostKeyCertificate HostKeyProblem = "certificate" // no certificate, or one that is not valid for the host
 )
 
-// A HostKeyError says that a host did not prove its identity. Nothing was sent
-// to it.
+// A HostKeyError reports that a host did not prove its identity. Nothing was sent to it.
 type HostKeyError struct {
 	Host    string
 	Problem HostKeyProblem
-	// Type and Fingerprint are those of the key that the host showed.
+	// Type and Fingerprint describe the key that the host presented.
 	Type, Fingerprint string
 	// KnownHostsLine is the line that would make the key known, "" for a certificate.
 	KnownHostsLine string
@@ -44,7 +43,7 @@ type HostKeyError struct {
 
 func (e *HostKeyError) Error() string { return e.Host + ": " + e.text }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *HostKeyError) Hint() string { return e.hint }
 
 func hostKeyError(t *Target, problem HostKeyProblem, key gossh.PublicKey, text, hint string) *HostKeyError {
@@ -61,7 +60,7 @@ func knownHostsLine(t *Target, key gossh.PublicKey) string {
 	return knownhosts.Line([]string{t.hostPort()}, key)
 }
 
-// shown is a key as people compare it.
+// shown formats a key as its type and fingerprint.
 func shown(key gossh.PublicKey) string { return key.Type() + " " + gossh.FingerprintSHA256(key) }
 
 const compareKeys = `compare the fingerprint with what "ssh-keygen -lf FILE" prints for each /etc/ssh/ssh_host_*_key.pub on the host's own console`
@@ -80,8 +79,8 @@ var hostCertAlgorithms = [...]string{
 	gossh.CertAlgoRSASHA512v01, gossh.CertAlgoRSASHA256v01,
 }
 
-// algorithmsOf returns the algorithms that a key of the given type can be
-// negotiated with. ECDSA curves are told apart: a server has one key for each.
+// algorithmsOf returns the signature algorithms for a key type. Each ECDSA curve is a separate
+// type, because a server has one key per curve.
 func algorithmsOf(keyType string) []string {
 	if keyType == gossh.KeyAlgoRSA {
 		return []string{gossh.KeyAlgoRSASHA512, gossh.KeyAlgoRSASHA256}
@@ -89,13 +88,11 @@ func algorithmsOf(keyType string) []string {
 	return []string{keyType}
 }
 
-// A verifier decides about the host key of one target. The server shows only
-// one of its keys, chosen by the order of the algorithms the client names;
-// therefore the verifier also names them, those that can succeed first.
+// A verifier checks the host key of one target. A server presents only one key, chosen by the
+// client's order of algorithms. The verifier therefore lists the algorithms that can succeed first.
 type verifier struct {
 	algorithms []string
-	// check is called for each key exchange, so also when a long connection
-	// renews its keys.
+	// check is called for every key exchange, including rekeying.
 	check func(gossh.PublicKey) error
 	// retry is set if a server that fails check may have another key that
 	// passes, of a type not seen yet.
@@ -109,8 +106,8 @@ func (d *Dialer) verifier(t *Target) (*verifier, error) {
 	return d.known.verifier(t)
 }
 
-// pinned accepts the one key with the target's fingerprint. The fingerprint
-// does not tell the key's type, so all are tried until one fits.
+// pinned accepts only the key with the target's fingerprint. A fingerprint does not reveal the key
+// type, so all types are tried.
 func pinned(t *Target) *verifier {
 	var others []string
 	return &verifier{
@@ -130,8 +127,8 @@ func pinned(t *Target) *verifier {
 	}
 }
 
-// knownHosts reads known_hosts files, each once as long as it does not change,
-// and appends to them on first use where that is allowed.
+// knownHosts caches known_hosts files until they change. With trust on first use, it appends new
+// keys.
 type knownHosts struct {
 	firstUse bool
 	onTrust  func(string)
@@ -140,7 +137,7 @@ type knownHosts struct {
 	files map[string]*hostsFile
 }
 
-// hostsFile is one state of a known_hosts file.
+// hostsFile is one parsed version of a known_hosts file.
 type hostsFile struct {
 	size    int64
 	modTime time.Time
@@ -148,7 +145,7 @@ type hostsFile struct {
 	caLines map[int]bool // line numbers of @cert-authority lines
 }
 
-// load reads path unless the state read before is still current. The caller holds mu.
+// load reads path, unless the cached version is current. The caller holds mu.
 func (k *knownHosts) load(path string) (*hostsFile, error) {
 	var size int64
 	var modTime time.Time
@@ -157,7 +154,7 @@ func (k *knownHosts) load(path string) (*hostsFile, error) {
 	case err == nil:
 		size, modTime = info.Size(), info.ModTime()
 	case errors.Is(err, fs.ErrNotExist) && k.firstUse:
-		// The first host that is trusted creates it.
+		// The file is created when the first host is trusted.
 		size = -1
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, &SettingError{
@@ -194,7 +191,7 @@ func (k *knownHosts) load(path string) (*hostsFile, error) {
 	return f, nil
 }
 
-// probeKey belongs to nobody: its seed is all zeros. It is only ever compared.
+// probeKey returns a dummy key with an all-zero seed. It is used only in comparisons.
 func probeKey() gossh.PublicKey {
 	public := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public()
 	key, err := gossh.NewPublicKey(public)
@@ -204,11 +201,11 @@ func probeKey() gossh.PublicKey {
 	return key
 }
 
-// noAddr stands for the peer's address, which knownhosts parses but, given the
-// address from the inventory, does not use.
+// noAddr is a placeholder for the peer's address. Package knownhosts parses it, but uses the
+// address from the inventory.
 func noAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }
 
-// lines returns the lines about an address: plain keys and authorities.
+// lines returns the plain keys and the CA keys for an address.
 func (f *hostsFile) lines(address string) (plain, authorities []knownhosts.KnownKey) {
 	var e *knownhosts.KeyError
 	if errors.As(f.check(address, noAddr(), probeKey()), &e) {
@@ -239,8 +236,8 @@ func (k *knownHosts) verifier(t *Target) (*verifier, error) {
 	if len(authorities) > 0 {
 		algorithms = append(algorithms, hostCertAlgorithms[:]...)
 	}
-	// First those of the keys that are known. The rest is for first use, and so that a
-	// changed key can be named.
+	// List the algorithms of known keys first. The others are needed for first use and to report a
+	// changed key.
 	for _, wanted := range []bool{true, false} {
 		for _, a := range hostKeyAlgorithms {
 			known := slices.ContainsFunc(plain, func(k knownhosts.KnownKey) bool { return slices.Contains(algorithmsOf(k.Key.Type()), a) })
@@ -255,10 +252,10 @@ func (k *knownHosts) verifier(t *Target) (*verifier, error) {
 	}, nil
 }
 
-// check holds a key against the file's current content.
+// check verifies a key against the file's current content.
 func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
-	// One lock around looking up and appending: two first connections to one
-	// host must not both be the first.
+	// Hold the lock across lookup and append, so that two concurrent connections to one host can't
+	// both be its first use.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	file, err := k.load(path)
@@ -281,7 +278,7 @@ func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
 	return nil
 }
 
-// judge says what is wrong with a host's key, nil if nothing is.
+// judge returns the problem with a host key, or nil.
 func (f *hostsFile) judge(t *Target, path string, key gossh.PublicKey) *HostKeyError {
 	address := t.hostPort()
 	err := f.check(address, noAddr(), key)
@@ -294,13 +291,13 @@ func (f *hostsFile) judge(t *Target, path string, key gossh.PublicKey) *HostKeyE
 		if certificate || slices.ContainsFunc(plain, func(k knownhosts.KnownKey) bool { return sameKey(k.Key, key) }) {
 			return nil
 		}
-		// knownhosts lets an authority's own key pass as a host key.
+		// Package knownhosts accepts a CA's own key as a host key.
 		err = errors.New("the key of a certificate authority is not a host key")
 	case errors.As(err, &revoked):
 		return hostKeyError(t, HostKeyRevoked, key,
 			fmt.Sprintf("the host key of %s is revoked: it shows %s, see %s:%d", address, shown(key), revoked.Revoked.Filename, revoked.Revoked.Line),
 			"give the host a new key; this one must not be trusted any more")
-	case !errors.As(err, &unknown): // what is wrong with a certificate
+	case !errors.As(err, &unknown): // an invalid certificate
 	case len(plain) > 0:
 		var known []string
 		for _, k := range plain {

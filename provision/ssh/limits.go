@@ -7,12 +7,12 @@ import (
 	gossh "golang.org/x/crypto/ssh"
 )
 
-// SessionsNeeded is how many sessions at a time kinstall can't do without on a connection: one
-// that holds the lock, one for uploads, and one for a script.
+// SessionsNeeded is the minimum number of concurrent sessions per connection: one for the lock, one
+// for uploads and one for a script.
 const SessionsNeeded = 3
 
-// Forwards reports whether sshd opens connections to addr, whether or not anything listens
-// there. Only its own word is taken for a no.
+// Forwards reports whether sshd allows forwarding to addr, whether or not anything listens there.
+// It returns false only for an explicit refusal.
 func (c *Client) Forwards(ctx context.Context, addr string) bool {
 	conn, err := c.conn.DialContext(ctx, "tcp", addr)
 	if err == nil {
@@ -22,8 +22,8 @@ func (c *Client) Forwards(ctx context.Context, addr string) bool {
 	return !errors.As(err, &refused) || refused.Reason != gossh.Prohibited
 }
 
-// Prohibited returns why sshd refused a tunnel by its settings, nil if it has refused none.
-// Settings hold for as long as a connection lives.
+// Prohibited returns the error of a tunnel that sshd's configuration refused, or nil. That
+// configuration is fixed for the life of the connection.
 func (c *Client) Prohibited() error {
 	if e := c.prohibited.Load(); e != nil {
 		return e
@@ -31,8 +31,8 @@ func (c *Client) Prohibited() error {
 	return nil
 }
 
-// SpareSessions returns how many of n sessions sshd allows beside those that there are. Nothing
-// is run in them. Only a refusal counts as one.
+// SpareSessions returns how many of n additional sessions sshd allows. It runs nothing in them.
+// Only an explicit refusal lowers the result.
 func (c *Client) SpareSessions(ctx context.Context, n int) int {
 	type attempt struct {
 		session *gossh.Session
@@ -50,7 +50,7 @@ func (c *Client) SpareSessions(ctx context.Context, n int) int {
 		select {
 		case a := <-attempts:
 			if a.err == nil {
-				defer a.session.Close() // not before the others are open
+				defer a.session.Close() // keep it open until all are tried
 			} else if errors.As(a.err, new(*gossh.OpenChannelError)) {
 				spare--
 			}

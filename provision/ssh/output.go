@@ -8,22 +8,21 @@ import (
 )
 
 const (
-	// defaultMaxOutput is how much standard output of a command is taken, in bytes.
+	// defaultMaxOutput is the default limit for a command's standard output, in bytes.
 	defaultMaxOutput = 1 << 20
-	// maxLogin is how much may come before the mark: what login scripts and sudo
-	// print.
+	// maxLogin limits the output before the mark, which comes from login scripts and sudo.
 	maxLogin = 64 << 10
-	// halfKept is how much of a standard error is kept from its beginning, and from
-	// its end again, and maxErrors how much may arrive.
+	// halfKept is how much is kept from each end of standard error. maxErrors limits how much may
+	// arrive in total.
 	halfKept  = 32 << 10
 	maxErrors = 64 << 20
 )
 
-// An OutputError says that a host sent more than there is any use for, and was
-// disconnected for it. What the command did is unknown.
+// An OutputError reports that a host was disconnected because it sent too much output. The
+// command's effect is unknown.
 type OutputError struct {
 	Host, Op string
-	Err      error // which limit was passed
+	Err      error // the limit that was exceeded
 }
 
 func (e *OutputError) Error() string {
@@ -32,13 +31,12 @@ func (e *OutputError) Error() string {
 
 func (e *OutputError) Unwrap() error { return e.Err }
 
-// Hint implements the interface behind the function Hint.
+// Hint tells the user what to do.
 func (e *OutputError) Hint() string {
 	return "log in with ssh and look at what the host prints: login scripts, sudo, or a program in place of the one that was meant"
 }
 
-// An output collects a stream of a command. Memory is bounded: see the limits
-// above. It can be read while it is written.
+// An output collects one stream of a command in bounded memory. It can be read while it is written.
 type output struct {
 	mark    string
 	name    string
@@ -47,16 +45,15 @@ type output struct {
 	tailing bool // drop from the middle
 
 	mu     sync.Mutex
-	kept   []byte // all of it, or its beginning
-	tail   []byte // the latest bytes, halfKept of them at least if there were so many
+	kept   []byte // the whole stream, or its beginning
+	tail   []byte // the last bytes; at least halfKept if that many arrived
 	total  int
 	marked bool
 	over   bool
-	err    error // the limit that was passed
+	err    error // the limit that was exceeded
 }
 
-// newOutput keeps everything up to a limit, and calls excess at most once, when
-// there is more.
+// newOutput keeps all output up to a limit. It calls excess once if the limit is exceeded.
 func newOutput(mark string, limit int, excess func(error)) *output {
 	if limit <= 0 {
 		limit = defaultMaxOutput
@@ -69,7 +66,7 @@ func newErrorOutput(mark string, excess func(error)) *output {
 	return &output{mark: mark, name: "standard error", max: maxErrors, excess: excess, tailing: true}
 }
 
-// Write never fails: that would leave what arrives in the connection's buffers.
+// Write never fails, because unread data would pile up in the connection's buffers.
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -106,20 +103,20 @@ func (o *output) keep(p []byte) {
 	}
 }
 
-// stop forgets what came: there is no use for it.
+// stop discards the output and reports the exceeded limit.
 func (o *output) stop(err error) {
 	o.over, o.kept, o.tail, o.err = true, nil, nil, err
 	go o.excess(err)
 }
 
-// exceeded returns which limit was passed, nil if none was.
+// exceeded returns the exceeded limit as an error, or nil.
 func (o *output) exceeded() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.err
 }
 
-// discard forgets what came, and whatever else will come.
+// discard drops all past and future output.
 func (o *output) discard() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

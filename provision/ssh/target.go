@@ -15,8 +15,7 @@ const (
 	defaultTimeout = 15 * time.Second
 )
 
-// Target says how one host is reached and how it proves its identity. It is
-// plain data; the zero value of a field means its default.
+// Target describes how to reach one host and verify its identity. A zero field selects its default.
 type Target struct {
 	// Name is the host's name in the inventory. Errors begin with it.
 	Name string
@@ -28,23 +27,22 @@ type Target struct {
 	// User is the login user. Required.
 	User string
 
-	// KeyFiles are private keys in any format ssh-keygen writes, tried in
-	// order. A leading "~/" is the operator's home directory.
+	// KeyFiles are private keys in any format that ssh-keygen writes, tried in order. A leading
+	// "~/" is the user's home directory.
 	KeyFiles []string
 	// Agent also offers the keys of the SSH agent, after KeyFiles. A key file
 	// with a passphrase is usable only through the agent.
 	Agent bool
-	// Identities are more key files, after KeyFiles, as an operator's own configuration
-	// names them: those that can't be used are passed over, and a public key stands for
-	// the agent's private one.
+	// Identities are key files from the user's SSH configuration, tried after KeyFiles. Unusable
+	// ones are skipped, and a public key selects the matching key in the agent.
 	Identities []string
-	// IdentitiesOnly offers of the agent's keys only those that KeyFiles and Identities name.
+	// IdentitiesOnly limits the agent's keys to those named in KeyFiles and Identities.
 	IdentitiesOnly bool
 
-	// Exactly one of the next two says how the host key is verified.
+	// Set exactly one of KnownHosts and Fingerprint.
 
-	// KnownHosts is the path of an OpenSSH known_hosts file, "~/" allowed. A host
-	// certificate signed by one of its authorities counts.
+	// KnownHosts is the path of an OpenSSH known_hosts file; "~/" is allowed. Host certificates
+	// signed by its CAs are accepted.
 	KnownHosts string
 	// Fingerprint is a pinned host key, as printed by ssh-keygen -l: "SHA256:…".
 	Fingerprint string
@@ -54,14 +52,14 @@ type Target struct {
 	// Bastion is the host through which this one is reached, or nil. All hosts
 	// with an equal Bastion share one connection to it.
 	Bastion *Target
-	// Timeout bounds one attempt to connect and authenticate, 15 s by default.
+	// Timeout limits one attempt to connect and authenticate. The default is 15 s.
 	Timeout time.Duration
-	// Untaken are lines of the operator's own configuration that are not followed, for
-	// the advice when the host can't be reached; see Settings.
+	// Untaken lists the unsupported lines of the user's SSH configuration, for the hint on a
+	// connection error. See Settings.
 	Untaken []string
 }
 
-// maxBastions bounds a chain of bastions; a longer one is a cycle.
+// maxBastions limits a chain of bastions. A longer chain is treated as a cycle.
 const maxBastions = 8
 
 func (t *Target) name() string {
@@ -87,8 +85,8 @@ func (t *Target) timeout() time.Duration {
 	return defaultTimeout
 }
 
-// validate refuses a target without any way to verify the host, and bastions without
-// end. All else the inventory has checked.
+// validate rejects a target that can't verify its host key or has too many bastions. The inventory
+// has validated everything else.
 func (t *Target) validate() error {
 	depth := 0
 	for b := t; b != nil; b = b.Bastion {
@@ -102,8 +100,7 @@ func (t *Target) validate() error {
 	return nil
 }
 
-// key identifies everything about a target that matters for sharing its
-// connection.
+// key returns a string that is equal for targets that can share a connection.
 func (t *Target) key() string {
 	if t == nil {
 		return ""
@@ -112,7 +109,7 @@ func (t *Target) key() string {
 		t.IdentitiesOnly, t.Agent, t.KnownHosts, t.Fingerprint, t.timeout(), t.Bastion.key())
 }
 
-// expandHome replaces a leading "~/" by the operator's home directory.
+// expandHome replaces a leading "~/" with the user's home directory.
 func expandHome(path string) (string, error) {
 	rest, ok := strings.CutPrefix(path, "~/")
 	if !ok {

@@ -41,9 +41,8 @@ func (c *Client) DialContext(ctx context.Context, network, addr string) (net.Con
 	return nil, fmt.Errorf("%s: %s: %w", c.Host(), op, err)
 }
 
-// tunnel makes a net.Conn of an SSH channel. Channels know no deadlines, and
-// closing one doesn't wake a blocked Read before the peer has answered; the pipe
-// in front of it does both at once.
+// tunnel wraps an SSH channel as a net.Conn. Channels have no deadlines, and closing one does not
+// unblock a Read until the peer responds. A net.Pipe in front of the channel solves both problems.
 type tunnel struct {
 	net.Conn // the near end of the pipe
 	remote   tunnelAddr
@@ -51,8 +50,7 @@ type tunnel struct {
 
 func (c *Client) newTunnel(channel net.Conn, network, addr string) net.Conn {
 	near, far := net.Pipe()
-	// Each direction ends with its source; the end of one ends both, as there is
-	// no half-close through a pipe.
+	// When one direction ends, both end, because a pipe has no half-close.
 	c.onPanic.Go(func() {
 		_, _ = io.Copy(far, channel)
 		far.Close()

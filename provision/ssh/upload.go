@@ -15,21 +15,21 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// abortTimeout bounds the removal of a partial file after ctx has ended.
+// abortTimeout limits the removal of a partial file after ctx is done.
 const abortTimeout = 5 * time.Second
 
-// File is one to upload.
+// File is a file to upload.
 type File struct {
 	Path    string // on the host
 	Content io.Reader
-	Size    int64 // so many bytes are read
-	// Progress, if set, is called with the number of bytes read so far, from one goroutine
-	// at a time; some 2 MB of them may not have arrived yet.
+	Size    int64 // number of bytes to read from Content
+	// Progress, if set, receives the number of bytes read so far. About 2 MB of them may still be
+	// in transit. It is never called concurrently.
 	Progress func(sent int64)
 }
 
-// uploadScript takes PATH SIZE of each file as arguments, and their contents, one after the
-// other, as input. With these flags dd reads no byte of the next file.
+// uploadScript takes PATH SIZE for each file as arguments, and the concatenated contents as input.
+// The dd flags prevent it from reading into the next file.
 const uploadScript = `umask 077
 set -C
 receive() {
@@ -47,11 +47,11 @@ receive() {
 others() { shift 2; receive "$@"; }
 receive`
 
-// Upload writes new files of mode 0600 on the host, as the login user, by one command. An
-// existing file is an error; on any error none of the new ones is left. Contents may
-// still be read from for a moment after ctx has ended.
+// Upload creates files with mode 0600 on the host, as the login user and with one command. An
+// existing file is an error. On any error, all new files are removed. Content may still be read
+// briefly after ctx is done.
 func (c *Client) Upload(ctx context.Context, files ...File) error {
-	// The largest goes last: if it has arrived whole, all have.
+	// Send the largest file last. If it is complete, all are.
 	files = slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Size, b.Size) })
 	source := &source{ctx: ctx, files: files}
 	var arguments []string
@@ -63,8 +63,8 @@ func (c *Client) Upload(ctx context.Context, files ...File) error {
 	if len(files) > 1 {
 		cmd.Label += fmt.Sprintf(" and %d more", len(files)-1)
 	}
-	// With ctx the source ends, which has the script remove the file. It is killed if it
-	// does not end by that.
+	// When ctx is done, the source ends and the script removes the files. The script is killed only
+	// if it does not exit in time.
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, kill) })()
@@ -78,12 +78,12 @@ func (c *Client) Upload(ctx context.Context, files ...File) error {
 	return err
 }
 
-// source is what is uploaded. It ends with ctx.
+// source concatenates the files to upload. It fails when ctx is done.
 type source struct {
 	ctx   context.Context
 	size  int64  // of all files
-	files []File // that are left
-	sent  int64  // of the first of them
+	files []File // the remaining files
+	sent  int64  // bytes read from files[0]
 	err   error
 }
 
@@ -107,8 +107,8 @@ func (s *source) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// StagingDir returns a directory on the host that only the login user can
-// enter, to upload into. It is made on first use and removed by Close.
+// StagingDir returns a directory for uploads that only the login user can access. It is created on
+// first use and removed by Close.
 func (c *Client) StagingDir(ctx context.Context) (string, error) {
 	const label = "make staging directory"
 	if err := c.making.Acquire(ctx, 1); err != nil {
@@ -118,8 +118,8 @@ func (c *Client) StagingDir(ctx context.Context) (string, error) {
 	if c.staging != "" {
 		return c.staging, nil
 	}
-	// /var/tmp is on disk; /tmp often is memory, too small for images. What lost
-	// connections left behind there is removed when it is a day old.
+	// Use /var/tmp, because /tmp is often a tmpfs that is too small for images. Also remove
+	// directories that lost connections left more than a day ago.
 	result, err := c.Run(ctx, Command{
 		Label: label,
 		Script: `umask 077
@@ -131,7 +131,7 @@ mktemp -d /var/tmp/kinstall.XXXXXXXXXX
 		return "", err
 	}
 	dir := string(bytes.TrimSuffix(result.Stdout, []byte("\n")))
-	// Close removes it recursively, so it must be what was asked for.
+	// Close removes the directory recursively, so verify its name.
 	if ok, _ := path.Match("/var/tmp/kinstall.??????????", dir); !ok {
 		return "", fmt.Errorf("%s: %s: mktemp answered %q", c.Host(), label, dir)
 	}

@@ -7,14 +7,14 @@ import (
 	"sync/atomic"
 )
 
-// faults are what a Server does wrong. All of it can change at any time.
+// faults are a Server's injected faults. They can change at any time.
 type faults struct {
 	refuse       int  // dials still to refuse
 	silent       bool // accept connections, never answer
-	dropAfter    int  // bytes of output until the connection drops; -1 is never
+	dropAfter    int  // bytes of output before the connection drops; -1 means never
 	dropArmed    bool
 	noExitStatus bool
-	frozen       chan struct{} // closed when the network is whole again; nil if it is
+	frozen       chan struct{} // closed by Thaw; nil unless the network is frozen
 }
 
 func (f *faults) release() {
@@ -32,7 +32,7 @@ func (s *Server) RefuseDials(n int) {
 	s.faults.refuse = n
 }
 
-// Silent makes the server accept connections without ever saying a word.
+// Silent makes the server accept connections and never respond.
 func (s *Server) Silent(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,16 +47,15 @@ func (s *Server) DropAfterOutput(n int) {
 	s.faults.dropAfter, s.faults.dropArmed = n, true
 }
 
-// NoExitStatus makes commands end without an exit status, over a connection that
-// stays.
+// NoExitStatus makes commands end without an exit status. The connection stays open.
 func (s *Server) NoExitStatus(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults.noExitStatus = on
 }
 
-// Freeze makes the network swallow everything, in both directions, without
-// closing anything, like a cut cable. Thaw lets it all through again.
+// Freeze blocks all traffic in both directions without closing anything, like a cut cable. Thaw
+// resumes it.
 func (s *Server) Freeze() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,10 +71,8 @@ func (s *Server) Thaw() {
 	s.faults.release()
 }
 
-// SwallowConnections makes the network forget the connections that there are: what
-// is sent over them is lost in both directions, and neither end is told, as behind a
-// firewall that was started anew. New ones are carried as ever. They end with
-// DropConnections.
+// SwallowConnections silently drops all traffic on the existing connections, like a restarted
+// firewall. New connections work normally. DropConnections ends the affected connections.
 func (s *Server) SwallowConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +86,7 @@ func (s *Server) DropConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if c.swallowed.Load() { // its end would be swallowed, too
+		if c.swallowed.Load() { // a swallowed connection would not notice the close
 			c.Close()
 		}
 		c.Conn.Close()
@@ -125,7 +122,7 @@ func (w *dropWriter) Write(b []byte) (int, error) {
 	return n, net.ErrClosed
 }
 
-// conn is the server's end of a connection, with the network's faults in it.
+// conn is the server's end of a connection, with injected network faults.
 type conn struct {
 	net.Conn
 	s         *Server
@@ -142,7 +139,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		case !c.swallowed.Load():
 			return n, err
 		case err != nil:
-			<-c.closed // the end of the connection is swallowed as well
+			<-c.closed // hide the end of the connection too
 			return 0, net.ErrClosed
 		}
 	}
@@ -156,7 +153,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Close ends the connection, of which the client learns when the network is whole.
+// Close closes the connection. The client notices only when the network is not frozen.
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		close(c.closed)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A Session is an exec request to a host that misbehaves, in the terms of package
-// ssh: its standard input began with a mark and a script.
+// A Session is an exec request to a misbehaving host. Its standard input started with a mark and a
+// script, as package ssh sends them.
 type Session struct {
 	Mark, Script   string
 	Stdout, Stderr io.Writer
@@ -19,7 +19,7 @@ type Session struct {
 	Drop func()
 }
 
-// Begin says on both streams that the script begins.
+// Begin writes the mark to both streams, which signals that the script has started.
 func (s *Session) Begin() {
 	_, _ = io.WriteString(s.Stdout, s.Mark+" 1\n")
 	_, _ = io.WriteString(s.Stderr, s.Mark+"\n")
@@ -32,19 +32,19 @@ type Misbehaviour func(*Session) (code int)
 // NoStatus ends a session without an exit status.
 const NoStatus = -1
 
-// Silent lets the client in and never says anything.
+// Silent accepts the command and never responds.
 func Silent(s *Session) int {
 	<-s.Done
 	return NoStatus
 }
 
-// SilentAfterMark begins the script and says nothing more.
+// SilentAfterMark writes the mark and nothing more.
 func SilentAfterMark(s *Session) int {
 	s.Begin()
 	return Silent(s)
 }
 
-// Drip says one byte at a time, without end.
+// Drip writes one byte at a time, forever.
 func Drip(every time.Duration) Misbehaviour {
 	return func(s *Session) int {
 		s.Begin()
@@ -63,8 +63,7 @@ func Drip(every time.Duration) Misbehaviour {
 	}
 }
 
-// Flood writes without end to standard output or standard error, before the
-// mark or behind it.
+// Flood writes endless output to standard output or standard error, before or after the mark.
 func Flood(toStderr, afterMark bool) Misbehaviour {
 	return func(s *Session) int {
 		if afterMark {
@@ -83,7 +82,7 @@ func Flood(toStderr, afterMark bool) Misbehaviour {
 	}
 }
 
-// Say answers with a text.
+// Say responds with the given output and exit code.
 func Say(stdout, stderr string, code int) Misbehaviour {
 	out, errOut := []byte(stdout), []byte(stderr)
 	return func(s *Session) int {
@@ -94,7 +93,7 @@ func Say(stdout, stderr string, code int) Misbehaviour {
 	}
 }
 
-// DropAfter answers with a text and drops the connection.
+// DropAfter writes stdout and then drops the connection.
 func DropAfter(stdout string) Misbehaviour {
 	out := []byte(stdout)
 	return func(s *Session) int {

@@ -103,7 +103,7 @@ func (s *Server) count(f func(*Counts)) {
 	f(&s.counts)
 }
 
-// session serves one session channel. ended is called when it no longer counts.
+// session serves one session channel. It calls ended when the session's slot is free.
 func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	channel, requests, err := nc.Accept()
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	// The slot is free before the client can know that the session has ended.
+	// Free the slot before the client can see that the session has ended.
 	var once sync.Once
 	closeChannel := func() {
 		once.Do(func() {
@@ -259,8 +259,7 @@ func (s *Server) start(cmd *exec.Cmd) error {
 	return nil
 }
 
-// killProcesses ends the process groups that still run: only ones that start
-// put into the table, and that have not been waited for.
+// killProcesses kills the process groups that start registered and that are still running.
 func (s *Server) killProcesses() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -316,8 +315,7 @@ func (s *Server) forward(nc gossh.NewChannel) {
 	go gossh.DiscardRequests(requests)
 	go func() {
 		_, _ = io.Copy(target, channel)
-		// Nothing half-closes through this package; the end of one direction is
-		// the end of both.
+		// This package does not support half-close, so the end of one direction ends both.
 		target.Close()
 	}()
 	_, _ = io.Copy(channel, target)

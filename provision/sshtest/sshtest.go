@@ -1,11 +1,10 @@
-// Package sshtest is an SSH host inside a test: a real server side of the
-// protocol on a loopback port, with a host key of its own, that runs commands
-// through the machine's /bin/sh and forwards TCP connections. It serves tests of
-// scale, of faults and of what is built on package ssh; it is no substitute for a
-// test against real machines.
+// Package sshtest provides an in-process SSH server for tests. It listens on a loopback port, has
+// its own host key, runs commands with the local /bin/sh and forwards TCP connections. It is meant
+// for scale tests, fault injection and code built on package ssh. It does not replace tests on real
+// machines.
 //
-// Any user name may log in with the server's client key. What runs, runs as the
-// test's own user. Everything ends with the test.
+// Any user name can log in with the server's client key. Commands run as the test's own user.
+// Everything is stopped when the test ends.
 package sshtest
 
 import (
@@ -29,23 +28,22 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A Handler stands for the host's shell: it is given the command line of an
-// exec request and returns the exit code, 0 to 255.
+// A Handler replaces the host's shell. It receives the command line of an exec request and returns
+// the exit code, 0 to 255.
 type Handler func(cmd string, stdin io.Reader, stdout, stderr io.Writer) int
 
 // Options configure a Server. The zero value is a well-behaved host.
 type Options struct {
 	// Handler answers exec requests. nil runs them with /bin/sh -c.
 	Handler Handler
-	// Misbehave, if set, answers them in its stead.
+	// Misbehave, if set, answers exec requests in place of Handler.
 	Misbehave Misbehaviour
 	// RefuseSessions refuses every session, as administratively prohibited.
 	RefuseSessions bool
 	// Dir is the working directory of commands, a fresh one by default.
 	Dir string
-	// Env is the whole environment of commands, "NAME=value" each; by default
-	// the PATH of the test and HOME=Dir. The host's sudo, for one, is whatever a
-	// directory put in front of this PATH holds.
+	// Env is the complete environment of commands, as "NAME=value". The default is the test's PATH
+	// and HOME=Dir. To fake a program such as sudo, prepend a directory to PATH.
 	Env []string
 	// HostKeys are the server's host keys or certificates; one Ed25519 key by
 	// default.
@@ -53,14 +51,13 @@ type Options struct {
 	// MaxSessions is how many sessions a connection may have, 10 by default as
 	// with sshd.
 	MaxSessions int
-	// MaxAuthTries ends a login after so many keys that may not log in, 6 by default as with
-	// sshd.
+	// MaxAuthTries ends a login after this many rejected keys. The default is 6, as in sshd.
 	MaxAuthTries int
 	// NoForwarding refuses to forward TCP connections.
 	NoForwarding bool
 }
 
-// Counts says what a Server saw so far.
+// Counts holds a Server's statistics.
 type Counts struct {
 	Dials       int // TCP connections accepted, refused ones included
 	Connections int // authenticated connections
@@ -75,7 +72,7 @@ type Server struct {
 	// Host and Port are where it listens.
 	Host string
 	Port int
-	// HostKey is the first of its host keys; of a certificate, the certified key.
+	// HostKey is the first host key. For a certificate, it is the certified key.
 	HostKey gossh.PublicKey
 	// Fingerprint is the SHA-256 fingerprint of HostKey.
 	Fingerprint string
@@ -94,7 +91,7 @@ type Server struct {
 	mu        sync.Mutex
 	closed    bool
 	conns     map[*conn]bool
-	processes map[int]bool // process groups that run
+	processes map[int]bool // running process groups
 	counts    Counts
 	sessions  int
 	faults    faults
@@ -152,7 +149,7 @@ func start(t testing.TB, opts Options) (*Server, error) {
 			}
 			return nil, nil
 		},
-		// Before the client learns that it is let in, so that what it sees is counted.
+		// This runs before the client learns of its login, so the count is never behind.
 		AuthLogCallback: func(_ gossh.ConnMetadata, _ string, err error) {
 			if err == nil {
 				s.count(func(n *Counts) { n.Connections++ })
@@ -194,7 +191,7 @@ func (s *Server) Target(name string) ssh.Target {
 	}
 }
 
-// Counts returns what the server saw so far.
+// Counts returns the current statistics.
 func (s *Server) Counts() Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,8 +205,7 @@ func (s *Server) Commands() []string {
 	return append([]string(nil), s.commands...)
 }
 
-// Close ends the server with all its connections and processes. New arranges for
-// it to be called.
+// Close stops the server, its connections and its processes. New registers it as a test cleanup.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true
