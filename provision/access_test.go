@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// What this machine lacks is said once for all hosts, and none is dialled.
+// A local problem is reported once for all hosts, and no host is dialed.
 func TestCheckAccess(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	names := []string{"shaolin", "wudang", "emei"}

@@ -12,8 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every kind is applied by something, and removed by something exactly when its
-// descriptor says that it is removed.
+// Every kind has an applier. It has a remover exactly if its descriptor is Removable.
 func TestEveryKindIsCarriedOut(t *testing.T) {
 	known := map[resource.Kind]bool{}
 	for kind, d := range resource.Kinds() {
@@ -37,7 +36,7 @@ func TestEveryKindIsCarriedOut(t *testing.T) {
 	}
 }
 
-// A kind that is declared in plan/resource/NAME.go is carried out in apply_NAME.go.
+// A kind that is declared in plan/resource/NAME.go has its applier in apply_NAME.go.
 func TestAppliersAreNamedAsTheirKinds(t *testing.T) {
 	applier := regexp.MustCompile(`(?m)^func apply\w+\(.* resource\.(\w+)\) \(fact\.Record`)
 	files, _ := filepath.Glob("*.go")
@@ -60,15 +59,15 @@ func TestAppliersAreNamedAsTheirKinds(t *testing.T) {
 	}
 }
 
-// impostor is a resource with another one's kind.
+// impostor is a resource whose ID has the kind of another type.
 type impostor struct{}
 
 func (impostor) ID() resource.ID                              { return resource.NewID(resource.KindFile, "/x") }
 func (impostor) Queries() []fact.Query                        { return nil }
 func (impostor) Diff(fact.Set) (c resource.Change, err error) { return }
 
-// A step that holds something else than its kind says is an error, not a panic:
-// in the middle of an apply the other hosts go on.
+// A resource of the wrong type is an error, not a panic, so that the apply continues on other
+// hosts.
 func TestApplierRefusesAnotherType(t *testing.T) {
 	for name, do := range map[string]applier{"apply": appliers[resource.KindFile], "remove": removers[resource.KindFile]} {
 		item := plan.Item{Step: &plan.Step{Host: "shaolin", Resource: impostor{}}, Change: &resource.Change{Action: resource.Create}}

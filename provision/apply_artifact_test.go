@@ -26,12 +26,12 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// localReleases are releases that were fetched already.
+// localReleases implements Releases with local files.
 type localReleases struct {
 	mu      sync.Mutex
 	files   map[string]string // by location
 	fetched []string
-	server  string // that hosts can ask themselves, "" for none
+	server  string // URL from which hosts can download, or ""
 }
 
 func (*localReleases) Packages(context.Context, string) (string, error) { return "", nil }
@@ -55,7 +55,7 @@ func (r *localReleases) Fetch(_ context.Context, location, _ string, progress fu
 	return file, nil
 }
 
-// release makes a release of the given bytes and returns its digest.
+// release adds a release with the given content and returns its digest.
 func (r *localReleases) release(t *testing.T, location string, content []byte) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), path.Base(location))
@@ -66,7 +66,7 @@ func (r *localReleases) release(t *testing.T, location string, content []byte) s
 	return resource.SHA256(content)
 }
 
-// archive packs files in a gzipped tar, as releases are.
+// archive packs files in a gzipped tar, like a release archive.
 func archive(t *testing.T, files map[string]string) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -92,7 +92,7 @@ func (f *testFleet) withReleases(r *localReleases) *Executor {
 	return e
 }
 
-// uploads lists what lies in a connection's staging directory.
+// uploads lists the files in a connection's staging directory.
 func uploads(t *testing.T, f *testFleet, host string) []string {
 	t.Helper()
 	dir, err := f.Machines[host].SSH().StagingDir(t.Context())
@@ -152,8 +152,8 @@ func TestArtifacts(t *testing.T) {
 		t.Errorf("record: %+v", record)
 	}
 
-	// What is there is never fetched or sent again, nor is it read again: its
-	// digest was recorded.
+	// An installed artifact is not fetched, uploaded or hashed again, because its digest is
+	// recorded.
 	f.connectAnew(t, fleet.Options{})
 	fetched := len(releases.fetched)
 	h.program(t, "sha256sum", "echo \"$@\" >>\"$HOST/hashed\"\nexec /usr/bin/sha256sum \"$@\"\n")
@@ -171,8 +171,8 @@ func TestArtifacts(t *testing.T) {
 		t.Errorf("fetched %d artifacts again", n)
 	}
 
-	// A release that is not what its digest says: refused on the host, removed,
-	// and what was installed stays.
+	// The host rejects and removes an upload with the wrong digest, and keeps the installed
+	// version.
 	f.connectAnew(t, fleet.Options{})
 	describe(strings.Repeat("0", 64))
 	_, err := f.withReleases(releases).Apply(t.Context(), f.survey(t))
@@ -191,7 +191,7 @@ func TestArtifacts(t *testing.T) {
 	}
 }
 
-// A large file takes longest to arrive, and so is what a lost connection mostly meets.
+// Uploads take longest, so they are the most likely to be hit by a connection loss.
 func TestConnectionLostDuringAnUpload(t *testing.T) {
 	needRoot(t)
 	releases := &localReleases{files: map[string]string{}}
@@ -265,8 +265,7 @@ func TestArtifactThatCannotBeFetched(t *testing.T) {
 
 const contentDigest = "5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"
 
-// Images are imported, named as the plan wants, and pinned; what the name stands
-// for is remembered.
+// Images are imported, tagged and pinned, and their digests are recorded.
 func TestImages(t *testing.T) {
 	needRoot(t)
 	const location = "example.org/pause.tar"
@@ -332,7 +331,7 @@ esac
 	}
 }
 
-// Hosts download binaries themselves where they are to, and get those that they can't.
+// Hosts download binaries if the inventory enables that. Failed downloads fall back to uploads.
 func TestHostsDownload(t *testing.T) {
 	needRoot(t)
 	releases := &localReleases{files: map[string]string{}}
@@ -384,7 +383,7 @@ func TestHostsDownload(t *testing.T) {
 		t.Errorf("left behind %v", left)
 	}
 
-	// With wget alone.
+	// Without curl, the script uses wget.
 	bin, file := t.TempDir(), filepath.Join(t.TempDir(), "file")
 	for _, program := range []string{"rm", "sha256sum"} {
 		if err := os.Symlink("/usr/bin/"+program, filepath.Join(bin, program)); err != nil {

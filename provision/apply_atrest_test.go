@@ -25,10 +25,10 @@ func (c *fakeChecks) hasRead(_ context.Context, host, digest string, _ time.Time
 	return c.reads(digest)
 }
 
-// encryptionFile is moved below the host's directory by its scripts.
+// encryptionFile is a path that the test host remaps into its own directory.
 const encryptionFile = "/etc/kubernetes/encryption/config.yaml"
 
-// withStorageKeys is a host, with two keys on the operator's machine.
+// withStorageKeys returns a fleet with one host and two local encryption keys.
 func withStorageKeys(t *testing.T) (f *testFleet, path string) {
 	t.Helper()
 	needRoot(t)
@@ -68,8 +68,8 @@ func (f *testFleet) applyWith(t *testing.T, checks *fakeChecks) error {
 	return err
 }
 
-// The file is written for root alone, counts when the API server has read it, and is
-// then as it is to be; its keys go nowhere else.
+// The file is readable only by root, and is recorded once the API server has loaded it. Its keys
+// appear nowhere else.
 func TestEncryptionFileIsRead(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]
@@ -86,7 +86,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	const secret = "b29vb29vb29vb29vb29v" // 32 times o, the beginning
+	const secret = "b29vb29vb29vb29vb29v" // the start of 32 × "o" in base64
 	if text := h.read(t, path); !strings.Contains(text, secret) || !strings.Contains(text, "name: old") {
 		t.Errorf("the file:\n%s", text)
 	}
@@ -104,8 +104,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	}
 }
 
-// A stage is recorded as what the file holds; one that the API server does not read is
-// taken back.
+// A stage is recorded under the file's ID. It is rolled back if the API server does not load it.
 func TestEncryptionStageIsTakenBack(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]
@@ -115,7 +114,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	}
 	before := h.read(t, path)
 	stage := resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("old", "new"), Before: ring("old"), Read: true}, Stage: "read"}
-	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // has its facts asked for
+	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // makes the probe query the file
 
 	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
@@ -124,7 +123,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	delta := f.survey(t)
 	e := f.executor()
 	e.checks = &fakeChecks{reads: func(string) error {
-		cancel(context.DeadlineExceeded) // no further look
+		cancel(context.DeadlineExceeded) // stop polling
 		return cluster.ErrNotRead
 	}}
 	task := &task{executor: e, machine: f.Machines["shaolin"], item: delta.Items[0], report: func(string) {}}
@@ -153,7 +152,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 		t.Errorf("found %v, seen %v, %v", found, seen, err)
 	}
 
-	// What somebody else wrote meanwhile is not written over.
+	// A file that someone else has changed is not overwritten.
 	stage.Keyring, stage.Before, stage.Stage = ring("new", "old"), ring("new"), "write"
 	f.steps = nil
 	f.step("shaolin", stage)
@@ -162,7 +161,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	}
 }
 
-// A key that the plan does not know is not written.
+// A key whose fingerprint differs from the plan's is not written.
 func TestEncryptionKeyIsAnother(t *testing.T) {
 	f, path := withStorageKeys(t)
 	other := ring("old")
@@ -176,7 +175,7 @@ func TestEncryptionKeyIsAnother(t *testing.T) {
 	}
 }
 
-// Keys are made once.
+// Keys are created only once.
 func TestEncryptionKeyIsMade(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step(plan.Operator, resource.EncryptionKey{Name: "new"})

@@ -16,15 +16,15 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// settled is a fleet of two hosts, the first of which keeps what is known of the
-// cluster, with a file and a unit on each, all of it applied.
+// settled returns an applied fleet of two hosts, each with a file and a unit. The first host stores
+// the cluster-wide state.
 func settled(t *testing.T) *testFleet {
 	t.Helper()
 	needRoot(t)
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.inventory.SSH = f.inventory.Hosts[1].SSH
-	f.inventory.SSH.KnownHosts = "" // the key that it had is what counts
+	f.inventory.SSH.KnownHosts = "" // the recorded host key must be used
 	f.connectAnew(t, fleet.Options{})
 	for name, h := range f.hosts {
 		h.program(t, "systemctl", systemctl)
@@ -39,7 +39,7 @@ func settled(t *testing.T) *testFleet {
 	return f
 }
 
-// leave takes a host out of the inventory, as another run finds it.
+// leave removes a host from the inventory and starts a new run.
 func (f *testFleet) leave(t *testing.T, name string) {
 	t.Helper()
 	f.inventory.Hosts = f.inventory.Hosts[:1]
@@ -53,8 +53,8 @@ func (f *testFleet) leave(t *testing.T, name string) {
 	f.connectAnew(t, fleet.Options{})
 }
 
-// A host that left the inventory is still known: it is reached where it was, its
-// services stop, its files go, and then it is forgotten.
+// A host that was removed from the inventory is reached at its recorded address. Its services are
+// stopped, its files are deleted, and then its record is dropped.
 func TestHostLeaves(t *testing.T) {
 	f := settled(t)
 	h := f.hosts["huashan"]
@@ -96,8 +96,8 @@ func TestHostLeaves(t *testing.T) {
 	}
 }
 
-// What a run that died left unconfirmed on a host that leaves stands, too: put back while
-// the host is dismantled, its files would stay.
+// A dead run's unconfirmed changes are confirmed on a removed host too. A rollback during the
+// removal would leave files behind.
 func TestHostLeavesAfterARunThatDied(t *testing.T) {
 	f := settled(t)
 	h := f.hosts["huashan"]
@@ -116,7 +116,7 @@ func TestHostLeavesAfterARunThatDied(t *testing.T) {
 	}
 }
 
-// Plan and apply are told what is in the way of a departure, and nothing is done.
+// If a host can't be removed, plan and apply report why and change nothing.
 func TestHostLeavesUnreached(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit func(t *testing.T, f *testFleet)
@@ -147,7 +147,7 @@ func TestHostLeavesUnreached(t *testing.T) {
 			if !strings.Contains(said, c.want) || !strings.Contains(said, "-forget huashan") {
 				t.Errorf("problems: %s", said)
 			}
-			// It is gone for good.
+			// The host is permanently gone.
 			p = p.Forget([]string{"huashan"})
 			if observed, err = f.Observe(t.Context(), p); err != nil {
 				t.Fatal(err)
@@ -169,7 +169,7 @@ func TestHostLeavesUnreached(t *testing.T) {
 	}
 }
 
-// remember changes what the master remembers of huashan.
+// remember edits the control-plane node's record of huashan.
 func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 	t.Helper()
 	h := f.hosts["shaolin"]
@@ -178,8 +178,8 @@ func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 	h.file(t, fact.StatePath, string(state.Format()))
 }
 
-// A new host is remembered before anything is done on it, where the cluster
-// lives: a run that dies leaves no host behind that nobody knows.
+// In a running cluster, a new host is recorded before it is changed, so an interrupted run leaves
+// no untracked host.
 func TestHostsAreRememberedFirst(t *testing.T) {
 	f := settled(t)
 	next := newHost(t)
@@ -208,8 +208,8 @@ func TestHostsAreRememberedFirst(t *testing.T) {
 	}
 }
 
-// fakeRuntime is a ctr and a docker of a few lines: what runs lies in a directory,
-// and one container only ends by force.
+// fakeRuntime is a minimal ctr and docker. Running containers are files in a directory, and one of
+// them ignores SIGTERM.
 const fakeRuntime = `
 case "$0 $*" in
 *docker" ps "*"label=io.kubernetes.pod.uid"*) ls "$HOST/tasks" ;;
@@ -221,7 +221,7 @@ case "$0 $*" in
 esac
 `
 
-// On a host that leaves, nothing that its kubelet had started runs on.
+// All of the kubelet's containers are stopped on a removed host.
 func TestContainersEnd(t *testing.T) {
 	needRoot(t)
 	for _, runtime := range []string{"containerd.service", plan.DockerUnit} {

@@ -16,13 +16,13 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// etcdutl makes data of a snapshot, and notes what it was asked.
+// etcdutl is a fake that builds a data directory from a snapshot and logs its arguments.
 const etcdutl = `echo "$*" | sed "s#$HOST##g; s#/[^ ]*/etcd-snapshot.db#SNAPSHOT#" >>"$HOST/journal"
 mkdir -p "$5/member/wal" && cp "$3" "$5/member/wal/data"
 `
 
-// A member's data are made ready while it runs; then it is stopped, and they take the
-// place of what it had, which is kept.
+// The restored data is prepared while the member runs. The member is then stopped and its data is
+// swapped. The old data is kept.
 func TestRestore(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -71,7 +71,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// A snapshot that can't be used stops nothing.
+// An unusable snapshot does not stop etcd.
 func TestRestoreOfBadData(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

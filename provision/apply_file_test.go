@@ -15,11 +15,11 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A program's data changes hands with all that is in it and nothing else, while
-// nobody else's process works on it.
+// A data directory changes owner recursively, after any process of another user has stopped.
+// Nothing outside it changes.
 func TestDirectoryChangesHands(t *testing.T) {
 	needRoot(t)
-	const daemon = 1 // of every Debian, as its group is
+	const daemon = 1 // UID and GID of "daemon" on every Debian system
 	other := exec.Command("sleep", "600")
 	other.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: daemon, Gid: daemon}}
 	if err := other.Start(); err != nil {
@@ -93,7 +93,7 @@ esac
 			if found := changes(f.survey(t)); len(found) > 0 {
 				t.Errorf("the second plan changes %v", found)
 			}
-			// A single directory of root's in it is seen.
+			// A single root-owned subdirectory is detected.
 			if err := os.Chown(data+"/member", 0, 0); err != nil {
 				t.Fatal(err)
 			}
@@ -105,8 +105,7 @@ esac
 	}
 }
 
-// Data of a user that is no more goes back to who it was: a number has no name to be
-// made.
+// Data of a deleted user returns to its numeric owner, and no user is created.
 func TestDirectoryGoesBackToANumber(t *testing.T) {
 	needRoot(t)
 	bin, data := t.TempDir(), t.TempDir()

@@ -8,12 +8,11 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// The rules by which network policies were enforced go at once when kube-router has ended,
-// and nobody else's.
+// kube-router's network policy rules are deleted atomically after it exits. Other rules stay.
 func TestPolicyRulesGo(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
-	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // it ends meanwhile
+	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // the process exits after the first check
 	h.program(t, "sleep", "")
 	h.program(t, "iptables-save", `cat <<'END'
 *filter

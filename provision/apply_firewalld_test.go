@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A host's firewalld is asked, told, and left as it was when the host leaves.
+// firewalld is observed and configured, and is restored when the host is removed.
 func TestFirewalldZone(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "emei")
@@ -76,7 +76,7 @@ esac
 	}
 }
 
-// Where firewalld would not take the files they go: it would not start again.
+// Files that firewalld rejects are removed, because they would prevent its next start.
 func TestFirewalldRefuses(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "emei")

@@ -14,8 +14,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Data of a member that was removed is moved aside, in place of what was moved
-// there before, when nobody works with it any more.
+// A removed member's data is moved aside after etcd has stopped, and replaces an earlier copy.
 func TestEtcdDataIsMovedAside(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -51,7 +50,7 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 	}
 }
 
-// A list that is another one makes the plan stale, not wrong.
+// A changed member list is reported as a stale plan.
 func TestAnotherListIsStale(t *testing.T) {
 	err := stale(fmt.Errorf("add wudang: %w", cluster.ErrMoved))
 	if !errors.Is(err, fleet.ErrStale) || !errors.Is(err, cluster.ErrMoved) {

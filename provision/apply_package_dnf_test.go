@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// rocky makes a host one with dnf. That writes down what it is to install, and has no
-// package of the name "gone".
+// rocky makes a host use a fake dnf, which logs the packages to install and fails for the package
+// "gone".
 func (f *testFleet) rocky(t *testing.T, delta *plan.Delta, name, version string) {
 	t.Helper()
 	f.hosts[name].program(t, "dnf", `names=$*
@@ -34,8 +34,7 @@ esac
 	delta.Observed.Hosts[name] = plan.Observation{Facts: fact.NewSet(fact.Host{OS: "rocky", OSVersion: version, OSLike: []string{"rhel", "centos", "fedora"}})}
 }
 
-// Packages are installed by dnf under the names that they have there, those of the kernel
-// for the one that runs.
+// dnf installs packages under their RHEL names, and kernel packages for the running kernel.
 func TestPackagesOfRHEL(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	for _, name := range []string{"conntrack", "kmod", "nginx"} {
@@ -55,8 +54,8 @@ func TestPackagesOfRHEL(t *testing.T) {
 	}
 }
 
-// RHEL's keepalived brings a configuration, which takes no address of anybody's: it is no
-// change behind kinstall's back. Neither is a secret that a program makes for itself.
+// RHEL's keepalived package includes a harmless configuration file, which does not make the plan
+// stale. Neither does a secret that a package generates.
 func TestPackageBringsFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -79,7 +78,7 @@ func TestPackageBringsFile(t *testing.T) {
 	}
 }
 
-// One that can't be had fails alone, and says which repository is dead.
+// An unavailable package fails only its own step, and the error names the unreachable repository.
 func TestPackageThatNoRepositoryHas(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Package{Name: "socat"})
@@ -100,7 +99,7 @@ func TestPackageThatNoRepositoryHas(t *testing.T) {
 	}
 }
 
-// Who has dnf's lock is waited for.
+// The step waits for the holder of dnf's lock.
 func TestDNFIsBusy(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "huashan")
 	f.step("huashan", resource.Package{Name: "socat"})
@@ -119,7 +118,7 @@ echo done >>"$HOST/dnf"
 	}
 }
 
-// Files that a family has elsewhere are written there, and remembered by where they are.
+// A file with another path on a distribution family is written and recorded under that path.
 func TestFileElsewhere(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]

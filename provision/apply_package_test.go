@@ -14,14 +14,13 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// apt is a package manager that writes down what it is to install, and has no
-// package of the name "gone".
+// apt is a fake that logs the packages to install and fails for the package "gone".
 const apt = `for name; do case $name in install) names= ;; *) names="${names-} $name" ;; esac; done
 case "$*" in *" install "*) echo "$names" >>"$HOST/apt" ;; esac
 case " $names " in *" gone "*) echo "E: Unable to locate package gone" >&2; exit 100 ;; esac
 `
 
-// More packages than a host has slots are installed by one call.
+// One call installs all packages, even if there are more than the host has slots.
 func TestPackagesAreInstalledTogether(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -41,8 +40,7 @@ func TestPackagesAreInstalledTogether(t *testing.T) {
 	}
 }
 
-// On Ubuntu needrestart would restart whatever uses a library that came along, on all hosts
-// at once.
+// On Ubuntu, needrestart would restart all users of an updated library, on all hosts at once.
 func TestNothingElseIsRestarted(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -54,8 +52,7 @@ func TestNothingElseIsRestarted(t *testing.T) {
 	}
 }
 
-// A package that can't be had says so in its own step, and keeps no other from being
-// installed.
+// An unavailable package fails its own step and does not block other packages.
 func TestPackageThatIsMissing(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.hosts["shaolin"].program(t, "apt-get", apt)
@@ -76,7 +73,7 @@ func TestPackageThatIsMissing(t *testing.T) {
 	}
 }
 
-// What another program has under its lock is waited for, and who that is is told.
+// The step waits for another program's lock and reports the holder.
 func TestPackageManagerIsBusy(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "huashan")
 	h := f.hosts["huashan"]
@@ -93,8 +90,8 @@ func TestPackageManagerIsBusy(t *testing.T) {
 	}
 }
 
-// Services that kinstall configures are not started by their package, whose policy goes
-// again; others are, and a policy of the user's stays.
+// Packages start only the services that kinstall does not configure. kinstall's policy-rc.d is
+// removed afterwards, and a user's own is kept.
 func TestServicesAreHeldBack(t *testing.T) {
 	for _, own := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own policy %v", own), func(t *testing.T) {
@@ -127,8 +124,8 @@ done
 	}
 }
 
-// Where a distribution has several packages in one's place, all are installed, and the
-// step fails with any of them.
+// If a package maps to several on a distribution, all are installed, and any failure fails the
+// step.
 func TestPackagesHaveOtherNames(t *testing.T) {
 	for _, missing := range []bool{false, true} {
 		f := newFleet(t, fleet.Options{}, "emei")

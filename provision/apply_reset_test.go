@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// contents are the files and directories of a host, by path: their modes and what is in
-// them; without those of the test itself, and those in memory.
+// contents returns the mode and content of a host's files and directories, by path. It omits the
+// test's own files and in-memory files.
 func (h *testHost) contents(t *testing.T) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -45,8 +45,8 @@ func (h *testHost) contents(t *testing.T) map[string]string {
 	return found
 }
 
-// used is a fleet of a master and a worker that their users have worked on: with a file
-// that kinstall replaces, a disk for etcd, a parameter of the kernel.
+// used returns a control-plane node and a worker with existing customizations: a file that kinstall
+// replaces, a disk for etcd and a kernel parameter.
 func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	t.Helper()
 	needRoot(t)
@@ -81,7 +81,7 @@ func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
 		t.Fatal(err)
 	}
-	for _, h := range f.hosts { // what programs write
+	for _, h := range f.hosts { // files that running services write
 		for _, path := range []string{"/disk/wal", "/var/lib/data/object"} {
 			if err := os.WriteFile(h.path(path), []byte("data"), 0o600); err != nil {
 				t.Fatal(err)
@@ -91,7 +91,7 @@ func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	return f, before
 }
 
-// dismantle is a run of `kinstall reset` for the whole cluster.
+// dismantle runs `kinstall reset` for the whole cluster.
 func (f *testFleet) dismantle(t *testing.T) (*plan.Delta, error) {
 	t.Helper()
 	f.connectAnew(t, fleet.Options{Standalone: true})
@@ -108,8 +108,8 @@ func (f *testFleet) dismantle(t *testing.T) (*plan.Delta, error) {
 	return delta, err
 }
 
-// Each host of a cluster that goes is as it was; a second reset finds nothing to do, and an
-// apply installs it again.
+// A reset restores every host. A second reset has nothing to do, and an apply installs the cluster
+// again.
 func TestResetCluster(t *testing.T) {
 	f, before := used(t)
 	if _, err := f.dismantle(t); err != nil {
@@ -135,7 +135,7 @@ func TestResetCluster(t *testing.T) {
 	}
 }
 
-// A reset that is killed anywhere is gone on with by the next one.
+// The next reset resumes one that was killed at any point.
 func TestResetKilled(t *testing.T) {
 	f, before := used(t)
 	h := f.hosts["huashan"]
@@ -160,7 +160,7 @@ func TestResetKilled(t *testing.T) {
 	}
 }
 
-// One host leaves as it was, while its block is there, and the other forgets it.
+// One host is reset while its block is still in the inventory, and the other host drops its record.
 func TestResetHost(t *testing.T) {
 	f, before := used(t)
 	block := f.inventory.Hosts[1]
@@ -194,8 +194,8 @@ func TestResetHost(t *testing.T) {
 	}
 }
 
-// An installation that died before the host's state named anything, and whose inventory
-// changed then, leaves no file of kinstall's that is taken for the user's.
+// kinstall's own files are never saved as originals, even if an installation died before it wrote
+// any state and the inventory then changed.
 func TestOriginalsAreNotedOnce(t *testing.T) {
 	f, before := used(t)
 	h := f.hosts["huashan"]
@@ -215,7 +215,7 @@ func TestOriginalsAreNotedOnce(t *testing.T) {
 	}
 }
 
-// What is neither file nor directory is noted and brought back by the host's own programs.
+// Originals other than files and directories are saved and restored with the host's own tools.
 func TestOriginalsOfEachKind(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
@@ -293,7 +293,7 @@ systemctl start -- docker.service
 	}
 }
 
-// With dnf, what came with kinstall's packages goes as well, and what was there stays.
+// With dnf, the dependencies of kinstall's packages are removed too, and existing packages stay.
 func TestOriginalsOfRHEL(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]

@@ -14,9 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A kubelet's certificate comes with its key behind the link where the kubelet
-// looks for it: a new one, or the one that the node has; nothing stays of it when
-// it leaves.
+// A kubelet's certificate and key, new or existing, are placed behind the symlink that the kubelet
+// reads. Removing the resource deletes all of its files.
 func TestRotatedCertificateEndToEnd(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -80,8 +79,8 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		t.Errorf("the second plan changes %v", found)
 	}
 
-	// The kubelet puts another one in its place: nothing is to be done. What it
-	// could not have made is replaced.
+	// The kubelet renews the certificate, which needs no change. An invalid certificate is
+	// replaced.
 	other := h.path("/var/lib/kubelet/pki/kubelet-client-2026-06-01-12-00-00.pem")
 	if err := os.WriteFile(other, []byte(whole("before")), 0o600); err != nil {
 		t.Fatal(err)
@@ -109,12 +108,12 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		t.Error("the certificate was not made anew")
 	}
 
-	// What its services were like before is noted once.
+	// The original state of the services is saved once.
 	if told := h.read(t, h.path("/systemctl")); told != "show --property=ActiveState,UnitFileState -- containerd.service\nis-active --quiet -- kubelet.service\nrestart -- kubelet.service\n" {
 		t.Errorf("systemctl was told %q", told)
 	}
 
-	// And back.
+	// Turn rotation off again.
 	again(false)
 	f.mustApply(t, f.survey(t))
 	left, err := filepath.Glob(h.path("/var/lib/kubelet/pki/*"))
@@ -123,7 +122,7 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 	}
 }
 
-// What has become another certificate since the plan is not taken over.
+// A certificate that has changed since the plan is not taken over.
 func TestRotatedCertificateIsStale(t *testing.T) {
 	needRoot(t)
 	m, h := machineOf(t)
@@ -138,8 +137,8 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 	}
 }
 
-// A kubelet that runs with what kinstall issued is left alone until its turn, when
-// it asks for what it serves with; one that can't use what it has is made to ask.
+// A kubelet with a certificate from kinstall keeps it until its rolling update, and then requests a
+// serving certificate. A kubelet with an unusable certificate is made to request one.
 func TestRequestedCertificate(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

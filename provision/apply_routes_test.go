@@ -19,8 +19,7 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// namespace is a network of its own with an interface on 10.88.0.0/24 and
-// fd00:27::/64.
+// namespace is a network namespace with an interface on 10.88.0.0/24 and fd00:27::/64.
 type namespace struct {
 	t    *testing.T
 	name string
@@ -52,7 +51,7 @@ func (n namespace) run(script string, stdin []byte) string {
 	return string(out)
 }
 
-// routes are those with a metric or a next hop, sorted.
+// routes returns the sorted routes that have a metric or a next hop.
 func (n namespace) routes() []string {
 	var routes []string
 	for _, line := range strings.Split(n.run("ip -o -4 route show table main; ip -o -6 route show table main", nil), "\n") {
@@ -69,7 +68,7 @@ func (n namespace) routes() []string {
 	return routes
 }
 
-// judge asks for the routes as a plan does, and judges them.
+// judge observes and diffs the routes as a plan does.
 func (n namespace) judge(r resource.StaticRoutes, record fact.Record) resource.Change {
 	n.t.Helper()
 	script, err := probe.Script(r.Queries(), "10.88.0.11")
@@ -88,7 +87,7 @@ func (n namespace) judge(r resource.StaticRoutes, record fact.Record) resource.C
 	return change
 }
 
-// A tunnel that is deleted at the same time takes its routes along.
+// Deleting routes succeeds even if their tunnel is deleted concurrently.
 func TestRoutesGoWithTheirTunnel(t *testing.T) {
 	n := newNamespace(t)
 	n.run("set -e\nip link add tunnel type vxlan id 1 dstport 8472 dev kin0\nip link set tunnel up\nip route add 10.244.1.0/24 via 10.244.1.0 dev tunnel onlink\nip route add 10.244.2.0/24 via 10.88.0.2 metric 64\n", nil)
@@ -99,9 +98,8 @@ func TestRoutesGoWithTheirTunnel(t *testing.T) {
 	}
 }
 
-// In a network of the kernel's own: all routes come at once and are found as
-// wanted by their digest, hosts that come and go change theirs only, what is
-// somebody else's stays, and the script of the boot sets the very same.
+// In a real network namespace: all routes are set at once and match by digest. Adding or removing a
+// host changes only its routes. Other routes stay, and the boot script sets the same routes.
 func TestStaticRoutesInTheKernel(t *testing.T) {
 	n := newNamespace(t)
 	table := func(hosts ...int) resource.StaticRoutes {
@@ -136,7 +134,7 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 		t.Errorf("three hosts (-want +got):\n%s", diff)
 	}
 
-	// The boot sets the same, whatever is there already.
+	// The boot script sets the same routes, regardless of the existing ones.
 	set := templates.New()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "routes")
@@ -154,7 +152,7 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 		}
 	}
 
-	// Host 2 left, 3 came, and 1 has another address.
+	// Host 2 was removed, host 3 was added, and host 1 has a new address.
 	next := table(1, 3, 11)
 	for i := range next.Table.Routes {
 		if next.Table.Routes[i].Via == "10.88.0.1" {
@@ -169,7 +167,7 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 		t.Errorf("other hosts (-want +got):\n%s", diff)
 	}
 
-	// Another network follows; once more finds nothing to do.
+	// Switch to another network. Removing the routes is idempotent.
 	for range 2 {
 		n.run(fleet.ScriptHeader+removeRoutesScript(record.Ranges), nil)
 		if diff := cmp.Diff(theirs, n.routes()); diff != "" {
@@ -178,7 +176,7 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 	}
 }
 
-// A route that can't be set is an error with the kernel's words.
+// A route that can't be set fails with the kernel's error message.
 func TestStaticRouteRefused(t *testing.T) {
 	n := newNamespace(t)
 	cmd := exec.Command("ip", "netns", "exec", n.name, "sh", "-c", staticRoutesScript(nil))

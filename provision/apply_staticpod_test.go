@@ -17,13 +17,12 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// The new manifest is taken out and put back after the old pod's end, and not
-// before; it is there in the end.
+// The new manifest is moved out and back only after the old pod is gone, and ends up in place.
 func TestRenewPod(t *testing.T) {
 	const uid = "pod38f99970bfda0ef97e052486fdade2d6"
 	for _, c := range []struct {
 		name    string
-		process string // its /proc/PID/cgroup; "" if there is no such program
+		process string // content of /proc/PID/cgroup; "" if there is no such process
 		cgroup  string // of the pod, below /sys/fs/cgroup
 		want    string // what was done to the manifest
 	}{
@@ -97,8 +96,7 @@ exec /bin/mv "$@"
 	}
 }
 
-// A host that loses its power while the manifest is aside keeps no file of that: the
-// next run removes it.
+// If the host loses power while the manifest is moved aside, the next run removes that file.
 func TestRenewPodLosesPower(t *testing.T) {
 	dir := t.TempDir()
 	pod := resource.StaticPod{Name: "kube-apiserver", Path: filepath.Join(dir, "kube-apiserver.yaml")}
@@ -126,7 +124,7 @@ func TestRenewPodLosesPower(t *testing.T) {
 	}
 }
 
-// The process that was looked at is ended, and waited for; another one goes on.
+// Only the observed process is stopped and waited for.
 func TestRestartPod(t *testing.T) {
 	program := exec.CommandContext(t.Context(), "sleep", "600")
 	if err := program.Start(); err != nil {
@@ -163,8 +161,8 @@ func TestRestartPod(t *testing.T) {
 	}
 }
 
-// A static pod that is on the disk as wanted and does not run is in every plan,
-// until it runs; carrying that out writes nothing and records nothing.
+// A static pod with the right manifest that is not running appears in every plan. Applying that
+// step writes and records nothing.
 func TestCheckWritesNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -19,8 +19,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A unit is restarted for what changed since it was last started, however the
-// run ended in which that was written.
+// A unit is restarted if its inputs changed since its last start, even if the run that wrote them
+// crashed.
 func TestRestartSurvivesACrash(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -42,7 +42,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 		t.Fatalf("the second plan changes %v", found)
 	}
 
-	// Written, and then the end: neither the restart nor the state was reached.
+	// Simulate a crash after the file was written, before the restart and the state update.
 	describe("two\n")
 	h.file(t, "/etc/nginx.conf", "two\n")
 	f.connectAnew(t, fleet.Options{})
@@ -50,7 +50,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
 	}
-	// The restart fails, too: it is not forgotten.
+	// A failed restart stays pending.
 	h.file(t, "/broken", "")
 	_, err := f.executor().Apply(t.Context(), delta)
 	var exit *ssh.ExitError
@@ -63,8 +63,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
 	}
-	// The restart is recorded at once: the connection breaks right after it,
-	// before anything else could be written.
+	// The restart's own script records it, in case the connection breaks right afterwards.
 	f.mustApply(t, delta)
 	last := h.ran()[len(h.ran())-1]
 	if !strings.Contains(last, fact.StatePath) {
@@ -75,7 +74,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 		t.Errorf("the last plan changes %v", found)
 	}
 
-	// It leaves the inventory: stopped before its file goes.
+	// When the unit is removed from the inventory, it is stopped before its file is deleted.
 	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/etc")})
@@ -89,8 +88,8 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	}
 }
 
-// What must not be repeated after a crash is on the host's disk before
-// anything else begins, and is not written twice.
+// A restart must not repeat after a crash, so it is recorded before any later step starts, and only
+// once.
 func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -105,7 +104,7 @@ func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 		switch {
 		case strings.Contains(script, "/proc/sys/net/test"):
 			known = h.stateFile(t).Resources["unit:member.service"] != nil
-			return 1, true // the end: nothing more to remember
+			return 1, true // last step: nothing more to record
 		case strings.Contains(script, fact.StatePath):
 			written++
 		}
@@ -137,7 +136,7 @@ func TestUnitReload(t *testing.T) {
 	}
 }
 
-// What changes the system itself: the commands, as the host would run them.
+// Steps that change the system run exactly these commands.
 func TestSystemCommands(t *testing.T) {
 	needRoot(t)
 	orphan := func(id string) resource.Resource { return resource.Orphan{Was: resource.ID(id)} }
@@ -182,7 +181,7 @@ case "$*" in *' -C '*) exit 1 ;; *show*) printf '10.244.1.0/24 via 10.0.0.2%s\n'
 exit 0
 `)
 			}
-			// What begins its session comes before, and is tested elsewhere.
+			// Skip the commands that begin the rollback session, which other tests cover.
 			h.program(t, "systemd-run", `rm -f "$HOST/commands"`)
 			f.step("shaolin", c.resource)
 			f.mustApply(t, f.everything(t))
@@ -197,12 +196,12 @@ exit 0
 	}
 }
 
-// One balancer takes the place of another: beside it where that lets it, else after
-// it; and the old one is back when the new one does not start at all.
+// A new load balancer starts next to the old one if they can share the port, and otherwise after
+// it. The old one is restarted if the new one does not start.
 func TestReplace(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		fails int // how often the new unit does not start
+		fails int // number of failed starts of the new unit
 		want  string
 		err   bool
 	}{
@@ -235,8 +234,7 @@ esac
 	}
 }
 
-// Units are read anew where systemd may know other files than there are: always, but
-// for one that was not there when the host was observed, and that it found by itself.
+// systemd is always reloaded, except for a new unit that it has already loaded.
 func TestUnitsAreReadAnew(t *testing.T) {
 	const known = "LoadState=loaded\\nUnitFileState=enabled\\nNeedDaemonReload=no\\n"
 	for _, c := range []struct {
@@ -272,8 +270,8 @@ esac
 	}
 }
 
-// A balancer that takes another's place and can't be enabled has not been started as
-// it must be: it would be away after the next boot.
+// Replacing a load balancer fails if the new one can't be enabled, because it would be missing
+// after the next boot.
 func TestReplaceSeesEveryFailure(t *testing.T) {
 	for _, fails := range []string{"daemon-reload", "enable", "disable"} {
 		dir := t.TempDir()

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// backedUp is a member of etcd whose tools are programs that answer as they are told.
+// backedUp is an etcd member with scripted fakes for etcd's tools.
 type backedUp struct {
 	t   *testing.T
 	dir string
@@ -54,7 +54,7 @@ func (h backedUp) file(name, text string) {
 	}
 }
 
-// leads says who leads, and how many KiB the database has.
+// leads sets the leader and the database size in KiB.
 func (h backedUp) leads(leader string, size int) {
 	h.program("etcdctl", fmt.Sprintf(`#!/bin/sh
 if [ "$1" = endpoint ]; then
@@ -70,7 +70,7 @@ esac
 `, size*1024, leader, h.dir))
 }
 
-// snapshot is what etcd serves: content, with the checksum of "database".
+// snapshot sets the snapshot that etcd serves: content, with the checksum of "database".
 func (h backedUp) snapshot(content string, revision int) {
 	h.t.Helper()
 	sum := sha256.Sum256([]byte("database"))
@@ -126,7 +126,7 @@ func TestBackupKeepsTheLast(t *testing.T) {
 		t.Errorf("%v, mode %v", err, info.Mode())
 	}
 
-	// One that is not sent is a failure, and kept as others are.
+	// A snapshot that can't be sent off the host is a failure, but is kept like the others.
 	if err := os.WriteFile(filepath.Join(h.dir, "backups", "refuse"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestBackupThatFailsRemovesNothing(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		change func(backedUp)
-		says   string // "": all is well
+		says   string // "" means success
 	}{
 		{"another leads", func(h backedUp) { h.leads("8", 100) }, ""},
 		{"etcd is down", func(h backedUp) { h.program("systemctl", "#!/bin/sh\nexit 3\n") }, ""},

@@ -18,8 +18,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// joinedStep is found once for each script that goes with others, joinedMark once for
-// all of them; the mark is its submatch.
+// joinedStep matches once for each part of a batch script. joinedMark matches once per batch
+// script, and captures the mark.
 var (
 	joinedStep = regexp.MustCompile(`(?m)^step\d+\(\) \{$`)
 	joinedMark = regexp.MustCompile(`echo "(kinstall_\w+) \$1"`)
@@ -27,8 +27,8 @@ var (
 
 const awkward = "it's $HOME `x` \\c \\0101 %s \x81\x88\xff1 …\\\n"
 
-// Files that are to be written at the same time go to the host together; one that can't
-// be written keeps none of the others from it, and says why.
+// Files that are ready together share a script. A failing file reports its own error and does not
+// block the others.
 func TestBatchedStepsShareScripts(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -60,7 +60,7 @@ func TestBatchedStepsShareScripts(t *testing.T) {
 	}
 }
 
-// Steps of whose end the host says nothing are not done.
+// A step fails if the host does not report its result.
 func TestBatchedStepsWithoutAnEnd(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	joined := 0
@@ -77,7 +77,7 @@ func TestBatchedStepsWithoutAnEnd(t *testing.T) {
 	}
 }
 
-// When a script is killed, the steps that it has not reached fail, and say how it ended.
+// When a script is killed, its remaining steps fail and report how it ended.
 func TestBatchedStepsThatAreKilled(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	killed := 0
@@ -105,8 +105,8 @@ func TestBatchedStepsThatAreKilled(t *testing.T) {
 	}
 }
 
-// Programs that are ready start by one script, after the host's files. Each has its own
-// outcome, and the host's state has those that started.
+// Ready services start in one script, after the host's files. Each has its own result, and those
+// that started are recorded.
 func TestProgramsShareAScript(t *testing.T) {
 	needRoot(t)
 	for _, broken := range []string{"none", "b.service"} {
@@ -144,7 +144,7 @@ if [ "$3" = `+broken+` ]; then echo "$3 is broken" >&2; exit 1; fi`)
 	}
 }
 
-// A program that hangs takes nothing from those that the same script has started before it.
+// A hanging service does not affect those that the same script started before it.
 func TestProgramHangsInABatch(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 5 * time.Second}}, "shaolin")
@@ -161,7 +161,7 @@ func TestProgramHangsInABatch(t *testing.T) {
 	}
 }
 
-// A file that does not fit keeps no other of its upload from the host.
+// A file that is too large does not block the other files of its upload.
 func TestUploadFailsInABatch(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// trusting are authorities that vouch for a server of the test.
+// trusting is an Authorities that trusts a test server.
 type trusting struct {
 	fleet.Authorities
 	roots *x509.CertPool
@@ -25,8 +25,8 @@ func (a trusting) ClientTLS(string, string, []string, time.Duration) (*tls.Confi
 	return &tls.Config{RootCAs: a.roots, MinVersion: tls.VersionTLS12}, nil
 }
 
-// A load balancer that has not had its turn is asked where it listens until then;
-// one that has had it, and one whose port stays, where it is to listen.
+// A load balancer is probed at its old port until its rolling update, and at the configured port
+// afterwards.
 func TestEndpointAtTheOldPort(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()

@@ -33,8 +33,7 @@ func TestCanDoWithout(t *testing.T) {
 	}
 }
 
-// The gate of etcd lets pass what a quorum serves, when it is said who is away;
-// nobody else may be ill.
+// The etcd gate passes if a quorum is healthy and all unhealthy members are explicitly excluded.
 func TestServesWithout(t *testing.T) {
 	health := func(leader string, ill ...string) cluster.Health {
 		h := cluster.Health{Leader: leader}

@@ -16,7 +16,7 @@ func TestReachAll(t *testing.T) {
 	refused := errors.New("connection refused")
 	for _, c := range []struct {
 		name    string
-		answers []string // in turn, "" for a connection that fails
+		answers []string // in order; "" for a failed connection
 		missing []string
 		asked   int
 		failed  int
@@ -58,7 +58,7 @@ func TestReachAll(t *testing.T) {
 	}
 }
 
-// What ends the asking is told as what it is.
+// A cancellation is reported as such, not as unreached servers.
 func TestReachAllInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	err := new(UnreachedError).reachAll(ctx, "api.example.com:6443", map[string]string{"a": "shaolin"}, []string{"shaolin"}, func(context.Context, string) (string, error) {
@@ -70,7 +70,7 @@ func TestReachAllInterrupted(t *testing.T) {
 	}
 }
 
-// A server that never answers holds up the others, and is named when the time is up.
+// A server that never answers delays the probes, and is named after the timeout.
 func TestReachAllSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), tryTimeout)
@@ -93,8 +93,7 @@ func TestReachAllSilence(t *testing.T) {
 	})
 }
 
-// An attempt whose time is over, as where connections are slow, says what it did not
-// reach, and the next one goes on where it was.
+// An attempt that times out reports the unreached servers, and the next attempt resumes from there.
 func TestReachAllGoesOn(t *testing.T) {
 	search := &UnreachedError{}
 	waiting := map[string]string{"a": "shaolin", "b": "wudang", "c": "emei"}

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// fakePing answers as the file "reach" of its host says: a line for each
-// address, and what comes through from there.
+// fakePing answers from the host's file "reach", which has a line for each address with its
+// connectivity.
 const fakePing = `for target; do :; done
 found=$(sed -n "s/^$target //p" "$HOST/reach")
 case "$*" in
@@ -54,8 +54,8 @@ func TestReachable(t *testing.T) {
 	wait := func(kind resource.CheckKind, host string) error {
 		return gates.gate(t.Context(), resource.Gate{Check: resource.Check{Kind: kind, Host: host}}, silent)
 	}
-	// emei and huashan see each other, wudang takes small packets only, and
-	// nobody has heard of it on huashan.
+	// emei and huashan reach each other. wudang accepts only small packets, and huashan can't reach
+	// it.
 	f.hosts["emei"].reaches(t, "10.244.1.1 full\n10.244.2.1 small\n")
 	f.hosts["huashan"].reaches(t, "10.244.0.1 full\n")
 	f.hosts["wudang"].reaches(t, "10.244.0.1 small\n")
@@ -72,7 +72,7 @@ func TestReachable(t *testing.T) {
 			t.Errorf("nothing has changed: %v", err)
 		}
 	}
-	// What is asked is asked from the bridge's own address, with a whole packet.
+	// The ping is sent from the bridge's address, with a full-size packet.
 	asked := strings.Join(f.hosts["emei"].ran(), "\n")
 	for _, want := range []string{"-I '10.244.0.1' -M do -s 1472 \"$2\"", "ask 'wudang' '10.244.2.1' &"} {
 		if !strings.Contains(asked, want) {
@@ -88,7 +88,7 @@ func TestReachable(t *testing.T) {
 	if err := wait(resource.CheckReachable, "huashan"); err == nil || !strings.Contains(err.Error(), "don't reach those on emei; no further host was changed") {
 		t.Errorf("all packets are lost: %v", err)
 	}
-	// Without the previous network, whole packets come through to wudang, too.
+	// Once the previous network is removed, full-size packets must reach wudang too.
 	if err := wait(resource.CheckStillReachable, "emei"); err == nil || !strings.Contains(err.Error(), "don't reach those on wudang with packets of 1500 bytes") {
 		t.Errorf("only small packets come through: %v", err)
 	}

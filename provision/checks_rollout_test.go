@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What is to hold after a rollback is what held before the change.
+// After a rollback, only the checks that passed before the change must pass.
 func TestChecksOfARollback(t *testing.T) {
 	runs := resource.Check{Kind: resource.CheckProcess, Process: resource.Process{Host: "emei", Unit: "nginx.service"}}
 	held, newPort := resource.Check{Kind: resource.CheckHealthz, URL: "http://127.0.0.1:1/"}, resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}

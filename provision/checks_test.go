@@ -15,8 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A kubelet of another version may begin static pods anew, a moment after it says
-// that its node is Ready.
+// After a version change, a kubelet may restart static pods shortly after its node becomes Ready.
 func TestStaticPodsAreTakenUp(t *testing.T) {
 	begun := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 	kubelet := status{identity: "1", since: begun, age: 2 * time.Second}
@@ -39,8 +38,8 @@ func TestStaticPodsAreTakenUp(t *testing.T) {
 	}
 }
 
-// While one master after the other gets certificates with another chain, those whose
-// turn is yet to come serve what was written to them, and that is as it must be.
+// While a new certificate chain is rolled out, nodes that are not updated yet may serve the old
+// chain.
 func TestMastersOfBothChainsServe(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	issue := func(name string) (*x509.Certificate, []byte) {
@@ -82,7 +81,7 @@ func TestMastersOfBothChainsServe(t *testing.T) {
 	}
 }
 
-// Whoever only looks gets each check's own answer, at once and without a lock.
+// A read-only caller gets the result of each check at once, without a lock.
 func TestLook(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()

@@ -35,8 +35,8 @@ func TestHolder(t *testing.T) {
 	}
 }
 
-// The host that has the address may be changed while keepalived runs on another;
-// one that has it not, always.
+// The host that holds the VIP may be changed only if keepalived runs on another host. Other hosts
+// may always be changed.
 func TestVirtualAddressWithout(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "wudang", "emei")
 	f.inventory.LoadBalancer = &inventory.LoadBalancer{Hosts: []string{"wudang", "emei"}, VirtualAddress: netip.MustParseAddr("10.88.0.40")}
@@ -80,7 +80,7 @@ func TestVirtualAddressWithout(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
-	// Two hosts that have it are one too many.
+	// Two hosts that hold the VIP are an error.
 	set("wudang", "address", true)
 	set("emei", "address", true)
 	e.delta.Unreachable = nil

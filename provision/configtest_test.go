@@ -15,8 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// nginxTest is a program that reads all of a directory, notes what it saw, and
-// refuses what has a line "bad".
+// nginxTest is a fake that reads all files in a directory, logs them, and rejects a line "bad".
 const nginxTest = `cat >"$HOST/input"
 echo "$*" >>"$HOST/asked"
 cat "$HOST"/etc/conf.d/*.conf >"$HOST/seen"
@@ -97,8 +96,7 @@ func TestConfigurationIsTestedBeforeItReplacesTheOldOne(t *testing.T) {
 	}
 }
 
-// Where a file can't be tried out, it is not written: nobody knows whether the
-// program would take it.
+// A file is not written if its configuration test can't run.
 func TestConfigurationThatCannotBeTested(t *testing.T) {
 	needRoot(t)
 	m, h := machineOf(t)
@@ -115,8 +113,8 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 	}
 }
 
-// In a turn, a refusal of the member's only file is no change to be taken back:
-// the member is not started anew, and the others of its group are not touched.
+// If a member's only file is rejected, there is nothing to roll back. The member is not restarted,
+// and the rest of its group is not changed.
 func TestTurnLeavesARefusedFileAlone(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}

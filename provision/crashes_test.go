@@ -16,9 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// How the pod before crashed is no word about the one that follows it: after a
-// rollback the pod of the bad manifest is still seen until the kubelet takes
-// up the good one.
+// Crashes of the previous pod don't count for its replacement. After a rollback, the bad pod is
+// still visible until the kubelet picks up the good manifest.
 func TestCrashesOfThePodBefore(t *testing.T) {
 	p := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}
 	bad := status{pod: "b", crashes: 7, trouble: "does not run: restarted 7 times"}
@@ -37,8 +36,8 @@ func TestCrashesOfThePodBefore(t *testing.T) {
 	}
 }
 
-// A container that was started again and does not run for a while waits for the
-// kubelet's back-off: it has crashed once more than it was started again.
+// A restarted container that stays down is in the kubelet's back-off, so it has one more crash than
+// restarts.
 func TestBackOffCounts(t *testing.T) {
 	p, unit := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}, resource.Process{Host: "shaolin", Unit: "etcd.service"}
 	begin := time.Now()
@@ -48,12 +47,12 @@ func TestBackOffCounts(t *testing.T) {
 		at     time.Duration
 		status status
 	}{
-		{0, status{pod: "a", crashes: 0}},                                 // has not begun
-		{5 * time.Second, status{pod: "a", crashes: 0}},                   // takes long to begin
-		{6 * time.Second, status{pod: "a", crashes: 1}},                   // started again, or about to be
+		{0, status{pod: "a", crashes: 0}},                                 // not started yet
+		{5 * time.Second, status{pod: "a", crashes: 0}},                   // slow to start
+		{6 * time.Second, status{pod: "a", crashes: 1}},                   // restarted, or about to be
 		{8 * time.Second, status{pod: "a", crashes: 1}},                   //
 		{8500 * time.Millisecond, status{pod: "a", crashes: 1}},           //
-		{9 * time.Second, status{pod: "a", crashes: 1}},                   // it waits
+		{9 * time.Second, status{pod: "a", crashes: 1}},                   // in back-off
 		{10 * time.Second, status{pod: "a", crashes: 1, identity: "a 1"}}, // runs
 		{11 * time.Second, status{pod: "a", crashes: 1}},                  //
 		{13 * time.Second, status{pod: "b", crashes: 1}},                  // another pod
@@ -71,8 +70,7 @@ func TestBackOffCounts(t *testing.T) {
 	}
 }
 
-// A member that is only looked at is not given up for how often it has crashed before:
-// it is if it crashes once more.
+// A member that is only verified fails on a new crash, not on earlier ones.
 func TestCrashesBeforeALook(t *testing.T) {
 	p := resource.Process{Host: "emei", Pod: "kube-scheduler"}
 	runs := func(crashes int) map[resource.Process]status {
@@ -98,8 +96,8 @@ func TestCrashesBeforeALook(t *testing.T) {
 	}
 }
 
-// What is waited for in vain is not waited for until the time is up, and whoever waits
-// is told what the host says of the program.
+// A wait ends early if a watched process has failed permanently, and the error includes the host's
+// diagnosis.
 func TestWaitingEndsWithAProgram(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	dead := resource.Process{Host: "wudang", Unit: "kubelet.service"}
@@ -134,8 +132,8 @@ func TestWaitingEndsWithAProgram(t *testing.T) {
 	}
 }
 
-// One that may come up yet is waited for as long as there is time, and is named then:
-// it has crashed once, or is to be changed by the same run.
+// A process that may still recover is waited for until the timeout, and then named. It has crashed
+// only once, or this run will change it.
 func TestWaitingInVainNamesTheProgram(t *testing.T) {
 	kubelet := resource.Process{Host: "wudang", Unit: "kubelet.service"}
 	for _, c := range []struct {

@@ -11,14 +11,14 @@ import (
 	"testing"
 )
 
-// A reload is over when the processes of before take no more clients, not when
-// systemctl has returned.
+// A reload is complete when the old processes stop accepting connections, not when systemctl
+// returns.
 func TestReloadWaitsForOldProcesses(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("needs bash, to give a process another name")
 	}
-	// A main process with two children, of which one takes clients.
+	// A main process with two children, one of which looks like an nginx worker.
 	main := exec.Command(bash, "-c", `bash -c 'exec -a "nginx: worker process" sleep 300' & worker=$!
 sleep 300 & other=$!
 echo $worker $other
@@ -40,7 +40,7 @@ while :; do wait; done`)
 		t.Fatal(err)
 	}
 	worker, other, _ := strings.Cut(strings.TrimSpace(line), " ")
-	for { // until it has its name
+	for { // wait until the worker has its process title
 		if name, err := os.ReadFile("/proc/" + worker + "/cmdline"); err != nil {
 			t.Fatal(err)
 		} else if strings.HasPrefix(string(name), "nginx: worker process") {

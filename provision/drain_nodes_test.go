@@ -14,11 +14,11 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// fakeNodes are nodes whose cordons a test looks at.
+// fakeNodes implements nodes and records the calls.
 type fakeNodes struct {
-	checks *fakeChecks                                  // what is asked of nodes is noted there
-	theirs bool                                         // somebody else has cordoned them
-	drains func(ctx context.Context, node string) error // what becomes of a drain
+	checks *fakeChecks                                  // records the calls
+	theirs bool                                         // someone else has cordoned the nodes
+	drains func(ctx context.Context, node string) error // result of a drain
 }
 
 func (n *fakeNodes) cordon(_ context.Context, node, why string) (bool, error) {
@@ -44,8 +44,8 @@ func (n *fakeNodes) remove(_ context.Context, node string) error {
 	return nil
 }
 
-// evacuated is a fleet with a member on each host whose node is drained for its
-// turn, and the delta in which all of them change.
+// evacuated returns a fleet with one member per host, and a delta that drains and changes each of
+// them.
 func evacuated(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.Delta) {
 	t.Helper()
 	f := newFleet(t, fleet.Options{}, hosts...)
@@ -61,14 +61,14 @@ func evacuated(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.Del
 	return f, s, delta
 }
 
-// A node is drained before its member is touched, and takes pods again when the
-// member was seen to work, or nothing has come of its turn.
+// A node is drained before its member is changed. It is uncordoned when the member is healthy, or
+// if the member was left unchanged.
 func TestTurnEvacuatesItsNode(t *testing.T) {
 	broken, forbidden := errors.New("no answer"), errors.New("the disruption budget web needs 2 healthy pods")
 	for _, c := range []struct {
 		name    string
 		theirs  bool
-		works   []error // of each look at the member
+		works   []error // result of each health check
 		drains  error
 		want    []string
 		touched int
@@ -79,7 +79,7 @@ func TestTurnEvacuatesItsNode(t *testing.T) {
 		{name: "it does not and is rolled back", works: []error{broken, nil},
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "after kubelet-workers", "uncordon huashan from a turn"},
 			touched: 1},
-		{name: "it can't be put back", works: []error{broken, broken}, // pods would go where none can run
+		{name: "it can't be put back", works: []error{broken, broken}, // stays cordoned, because pods can't run there
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "after kubelet-workers"},
 			touched: 1},
 		{name: "a budget forbids it", drains: forbidden,
@@ -131,8 +131,7 @@ func TestTurnEvacuatesItsNode(t *testing.T) {
 	}
 }
 
-// One that does not serve has nothing to lose: its kubelet could not even end
-// its pods.
+// A node that is down is not drained, because its kubelet could not stop its pods.
 func TestTurnEvacuatesNoNodeThatIsDown(t *testing.T) {
 	f, _, delta := evacuated(t, "huashan")
 	delta.Turns[0].Down = true
@@ -147,8 +146,7 @@ func TestTurnEvacuatesNoNodeThatIsDown(t *testing.T) {
 	}
 }
 
-// An interrupt ends a drain that waits: the node takes pods again, and nothing
-// was touched.
+// An interrupt cancels a waiting drain. The node is uncordoned and nothing is changed.
 func TestDrainIsGivenUp(t *testing.T) {
 	f, s, delta := evacuated(t, "huashan", "hengshan")
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -180,8 +178,7 @@ func TestDrainIsGivenUp(t *testing.T) {
 	}
 }
 
-// A node that was drained in vain, because another member's change failed
-// meanwhile, takes pods again.
+// A drained node is uncordoned if its update is skipped because another member failed.
 func TestDrainedInVain(t *testing.T) {
 	f, s, delta := evacuated(t, "huashan", "hengshan", "songshan")
 	f.inventory.Rollout.Workers = inventory.Batch{Hosts: 2}

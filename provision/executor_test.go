@@ -20,18 +20,17 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// named is a step's resource of which tests want to know only when it is done: one of a kind
-// that goes to the host by itself.
+// named returns an unbatched resource for tests that only check when a step runs.
 func named(name string) resource.PodMTU { return resource.PodMTU{Bridge: "/test/" + name} }
 
-// fakeHosts are hosts whose scripts do nothing but what a test says.
+// fakeHosts are hosts whose scripts are simulated by the test.
 type fakeHosts struct {
 	mu    sync.Mutex
-	order []string // the named steps, as they began
+	order []string // the named steps, in start order
 
-	fail  map[string]string        // steps that fail, and what they say
+	fail  map[string]string        // error output of the steps that fail
 	hold  map[string]chan struct{} // steps that wait
-	free  []func()                 // ends all waiting
+	free  []func()                 // releases the blocked steps
 	began map[string]chan struct{} // closed when a step begins
 
 	active, peak map[string]int // named steps at a time, by host
@@ -45,7 +44,7 @@ func fakes(f *testFleet) *fakeHosts {
 	return s
 }
 
-// block makes a step wait until release is called, and tells when it begins.
+// block makes a step wait until release is called. began is closed when the step starts.
 func (s *fakeHosts) block(name string) (began <-chan struct{}, release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +55,7 @@ func (s *fakeHosts) block(name string) (began <-chan struct{}, release func()) {
 	return s.began[name], release
 }
 
-// holds returns the release of every step that block was called for.
+// holds returns the release functions of all blocked steps.
 func (s *fakeHosts) holds() []func() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +92,7 @@ func (s *fakeHosts) run(host, script string, stderr io.Writer) int {
 	return 0
 }
 
-// most is how many steps ran at a time on a host.
+// most returns the peak number of concurrent steps on a host.
 func (s *fakeHosts) most(host string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +108,7 @@ func (s *fakeHosts) begun() []string {
 func TestApplyKeepsTheOrderOfEdges(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
-	// Written down last to first, so that only the edges can bring it about.
+	// Add the steps in reverse, so that only the edges can produce the right order.
 	d := plan.NewStepID("shaolin", named("d").ID())
 	c := plan.NewStepID("wudang", named("c").ID())
 	b := plan.NewStepID("shaolin", named("b").ID())
@@ -146,8 +145,7 @@ func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
 		f.step("shaolin", named(name))
 	}
 	go func() {
-		// All that may run at a time do so: were it fewer, the test would end
-		// with its time.
+		// Wait until all slots are in use. If they never are, the test times out.
 		for s.most("shaolin") < stepsPerHost {
 			runtime.Gosched()
 		}
@@ -194,7 +192,7 @@ func TestApplyGoesOnAfterAFailure(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode != 7 || exit.Host != "shaolin" || exit.Command != "create podmtu:/test/bad" || string(exit.Stderr) != "no such device\n" {
 		t.Errorf("the error does not carry the failed command: %+v", exit)
 	}
-	// The host and the step once each.
+	// The error names the host and the step only once.
 	if got, want := failed.First.Error(), "shaolin: create podmtu:/test/bad: exit code 7: no such device"; got != want {
 		t.Errorf("error:\n got %s\nwant %s", got, want)
 	}
@@ -209,7 +207,7 @@ func TestApplyInterrupted(t *testing.T) {
 	began, release := s.block("slow")
 	slow := f.step("shaolin", named("slow"))
 	next := f.step("shaolin", named("next"), slow)
-	// More than may run at a time: those that wait for their turn don't get it.
+	// Add more steps than slots. The queued ones must never start.
 	var running []<-chan struct{}
 	for i := range 2 * stepsPerHost {
 		name := fmt.Sprintf("w%d", i)
@@ -271,7 +269,7 @@ func TestApplyBeforeAnythingBegan(t *testing.T) {
 	}
 }
 
-// What depends on a host that could not be reached does not happen.
+// A step that depends on an unreachable host is skipped.
 func TestApplySkipsWhatWaitsForAnAbsentStep(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
@@ -305,8 +303,8 @@ func TestApplyRefuses(t *testing.T) {
 	}
 }
 
-// The state is one file, written once for many steps, and again for what must
-// survive a crash.
+// The state file is written once for many steps, and additionally for records that must survive a
+// crash.
 func TestApplyWritesStateOnce(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -333,12 +331,12 @@ func TestApplyWritesStateOnce(t *testing.T) {
 	}
 }
 
-// A delta without changes: what is as desired is managed from then on.
+// A delta without changes still adopts the resources that are already as desired.
 func TestApplyWithoutChanges(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
-	// etc is there already: nothing to change, though kinstall never made it.
+	// /etc already exists, although kinstall did not create it.
 	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
 	delta := f.survey(t)
 	if n := len(changes(delta)); n != 0 {
@@ -346,7 +344,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 	}
 	before := len(h.ran())
 	f.mustApply(t, delta)
-	if n := len(h.ran()) - before; n != 2 { // what was there before is noted, then the state
+	if n := len(h.ran()) - before; n != 2 { // one script saves the originals, one writes the state
 		t.Errorf("adoption took %d execs", n)
 	}
 	if h.stateFile(t).Resources["directory:"+h.path("/etc")] == nil {
@@ -361,7 +359,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 		t.Errorf("adoption of what is adopted took %d execs", n)
 	}
 
-	// What is only forgotten when it leaves the inventory is so here, too.
+	// It also drops the records of resources that left the inventory and need no removal.
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run"), Ownership: self(t, 0o755)})
 	f.connectAnew(t, fleet.Options{})
@@ -372,7 +370,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 	}
 }
 
-// Apply adopts what is as it should be beside what it changes.
+// Apply adopts unchanged resources alongside its changes.
 func TestApplyAdopts(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -385,8 +383,7 @@ func TestApplyAdopts(t *testing.T) {
 	}
 }
 
-// Without a member of etcd in the inventory there is nobody to be asked to
-// delete keys; whoever remembers them forgets them.
+// If the inventory has no etcd member, keys can't be deleted, so only their records are dropped.
 func TestEtcdLeavesWithItsKeys(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -408,7 +405,7 @@ func TestEtcdLeavesWithItsKeys(t *testing.T) {
 	}
 }
 
-// What most waits for comes first.
+// The step with the longest chain of dependents starts first.
 func TestApplyBeginsWithTheLongestChain(t *testing.T) {
 	f := newFleet(t, fleet.Options{Parallelism: 1}, "shaolin")
 	s := fakes(f)
@@ -424,7 +421,7 @@ func TestApplyBeginsWithTheLongestChain(t *testing.T) {
 	}
 }
 
-// A lock that is given back on purpose is not lost, and another can be had.
+// A released lock does not count as lost, and can be taken again.
 func TestLock(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 	free, err := f.Lock(t.Context(), []string{"shaolin", "wudang"}, "first")

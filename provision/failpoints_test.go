@@ -12,36 +12,36 @@ import (
 	"syscall"
 )
 
-// traced are the commands before each of which a script that changes a host can be
-// stopped. Shell functions of these names stand in front of them.
+// traced lists the commands before which a script can be paused. Shell functions with these names
+// wrap them.
 var traced = []string{"base64", "cat", "chmod", "chown", "cp", "install", "ln", "mkdir", "mktemp", "mv", "openssl", "rm", "sha256sum", "sync", "timeout"}
 
-// failpoints are the boundaries between the commands of all scripts that change
-// hosts. Those of one host are counted, in the order in which they are come to. At one
-// of them a fault is brought about, while the script waits.
+// failpoints are the boundaries between the commands of all scripts that change hosts. The
+// boundaries of one host are counted in order. At the chosen one, the script pauses while a fault
+// is injected.
 type failpoints struct {
 	on    *testHost
-	at    int // the number of the boundary, from 1; 0 for none
+	at    int // number of the boundary, from 1; 0 for none
 	fault func(h *testHost)
 	// look, if set, is called at each boundary.
 	look func()
 
 	mu       sync.Mutex
 	passed   int
-	commands []string // what comes after each boundary
+	commands []string // the command after each boundary
 	scripts  map[*exec.Cmd]*script
-	overlaps int // scripts that began while those of another lock ran
+	overlaps int // scripts that started while scripts of another lock holder ran
 }
 
-// script is one that runs on a host.
+// script is a script that is running on a host.
 type script struct {
 	on    *testHost
-	token string // of its lock; "" for one that changes nothing
+	token string // the lock's token; "" for a read-only script
 	pid   int    // of its process group, 0 while it is being started
-	begun bool   // it is past the look at its lock
+	begun bool   // it has passed the fence
 }
 
-// where names a boundary that was passed.
+// where describes a boundary that was passed.
 func (f *failpoints) where(n int) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -51,18 +51,17 @@ func (f *failpoints) where(n int) string {
 	return f.commands[n-1]
 }
 
-// count is how many boundaries were passed.
+// count returns the number of boundaries passed.
 func (f *failpoints) count() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.passed
 }
 
-// watch prepares a command that will run a script: it returns the script with
-// boundaries in it, if it is one that changes the host, and what is to be called
-// when the command has ended.
+// watch instruments a script that changes the host with boundaries. It returns the script and a
+// function to call when the command has ended.
 func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, func()) {
-	const fence = "trap - HUP INT TERM\n" // behind it, the script itself begins
+	const fence = "trap - HUP INT TERM\n" // the fenced script starts after this line
 	before, behind, changes := strings.Cut(text, fence)
 	s := &script{on: h}
 	if changes {
@@ -96,7 +95,7 @@ func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, fun
 	b.WriteString("boundary() { echo \"$*\" >&3; IFS= read -r go_on <&4 || exit 1; }\n")
 	for _, name := range traced {
 		run := "command " + name + ` "$@"`
-		if name == "sync" { // whose disks are in memory
+		if name == "sync" { // the disks are in memory
 			run = ":"
 		}
 		b.WriteString(name + "() { boundary " + name + ` "$@"; ` + run + "; }\n")
@@ -120,14 +119,14 @@ func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, fun
 	return before + fence + b.String() + behind, func() {
 		ask.Close()
 		answers.Close()
-		<-done // what the script left running has ended, too
+		<-done // wait for the script's background processes too
 		asked.Close()
 		answer.Close()
 		ended()
 	}
 }
 
-// begin is called when a script that changes a host is past the look at its lock.
+// begin is called when a script that changes a host has passed the fence.
 func (f *failpoints) begin(s *script) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -140,7 +139,7 @@ func (f *failpoints) begin(s *script) {
 	}
 }
 
-// runs reports whether a script has not ended, whoever has taken note of that.
+// runs reports whether a script's process is still alive.
 func (s *script) runs() bool {
 	if s.pid == 0 {
 		return true
@@ -149,14 +148,14 @@ func (s *script) runs() bool {
 	return err == nil && !bytes.Contains(stat, []byte(") Z "))
 }
 
-// started is called when the command runs.
+// started is called once the command has started.
 func (f *failpoints) started(cmd *exec.Cmd) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.scripts[cmd].pid = cmd.Process.Pid
 }
 
-// pass is called when a script has come to a boundary.
+// pass is called when a script reaches a boundary.
 func (f *failpoints) pass(h *testHost, command string) {
 	if h.node != "" {
 		h.kubelet()
@@ -177,21 +176,21 @@ func (f *failpoints) pass(h *testHost, command string) {
 	}
 }
 
-// postpone has the fault come about at the next boundary.
+// postpone moves the fault to the next boundary.
 func (f *failpoints) postpone() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.at = f.passed + 1
 }
 
-// disarm has no fault come about any more.
+// disarm cancels the fault.
 func (f *failpoints) disarm() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.at = 0
 }
 
-// cutPower ends all that runs on a host.
+// cutPower kills all scripts on a host.
 func (f *failpoints) cutPower(h *testHost) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

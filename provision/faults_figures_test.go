@@ -16,12 +16,12 @@ import (
 
 var update = flag.Bool("update", false, "write what the suite of faults has counted to docs/concepts/reliability.md")
 
-// allFaults reports whether everything is to be tried, and not a part that is drawn.
+// allFaults reports whether all combinations are tested, in place of a random sample.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
 
-// drawFaults are the faults that are tried with a story, and at how many boundaries each:
-// three at one. With KINSTALL_FAULTS=all, and with a number, each is tried, at all
-// boundaries or at so many.
+// drawFaults returns the faults to test with a story, and the number of boundaries for each. The
+// default is three faults at one boundary. KINSTALL_FAULTS=all tests every fault at every boundary,
+// and a number tests every fault at that many.
 func drawFaults(random *rand.Rand, boundaries int) (kinds []mishap, points int) {
 	kinds = slices.Clone(mishaps)
 	if allFaults() {
@@ -34,14 +34,14 @@ func drawFaults(random *rand.Rand, boundaries int) (kinds []mishap, points int) 
 	return kinds[:3], 1
 }
 
-// figures are what the suite has counted.
+// figures holds the suite's statistics.
 type figures struct {
 	mu         sync.Mutex
 	begin      time.Time
 	boundaries map[string]int    // by story
 	tried      map[[2]string]int // by story and mishap
 	recovered  map[[2]string]int
-	overlaps   int // of scripts of two applies
+	overlaps   int // overlapping scripts of two applies
 	unexpected int // files that were neither old nor new, or not in the delta
 }
 
@@ -49,21 +49,21 @@ func newFigures() *figures {
 	return &figures{begin: time.Now(), boundaries: map[string]int{}, tried: map[[2]string]int{}, recovered: map[[2]string]int{}}
 }
 
-// story notes how many boundaries one has.
+// story records a story's number of boundaries.
 func (f *figures) story(s story, boundaries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.boundaries[s.name] = boundaries
 }
 
-// begun counts a combination before it is tried: one that ends the test counts, too.
+// begun counts a combination before it runs, so that a fatal one counts too.
 func (f *figures) begun(s story, m mishap) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tried[[2]string{s.name, m.name}]++
 }
 
-// add counts how a combination went.
+// add records the result of a combination.
 func (f *figures) add(s story, m mishap, w *faultWorld) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -107,7 +107,7 @@ func (f *figures) String() string {
 
 var publishing sync.Mutex
 
-// publish puts what a test has counted between two lines of the documentation.
+// publish writes a test's statistics between two markers in the documentation.
 func publish(t *testing.T, text string) {
 	t.Helper()
 	t.Log("\n" + text)
@@ -116,7 +116,7 @@ func publish(t *testing.T, text string) {
 	}
 	publishing.Lock()
 	defer publishing.Unlock()
-	const page, end = "../docs/concepts/reliability.md", "<!-- end of " // what was counted
+	const page, end = "../docs/concepts/reliability.md", "<!-- end of " // start of the closing marker
 	begin := "<!-- counted by " + t.Name() + " -->\n"
 	old, err := os.ReadFile(page)
 	if err != nil {

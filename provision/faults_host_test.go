@@ -26,13 +26,13 @@ const (
 	podManifest = plan.ManifestDirectory + "/" + faultPod + ".yaml"
 )
 
-// memberFiles are what each member is started with; without the first there is none.
+// memberFiles lists each member's input files. The member exists only if the first file does.
 var memberFiles = map[string][]string{
 	memberUnit: {"/etc/member.env", "/usr/bin/member", "/etc/tls.crt"},
 	faultPod:   {podManifest, "/etc/tls.crt"},
 }
 
-// onDisk is what a member would be started with now.
+// onDisk returns the current content of a member's input files.
 func (h *testHost) onDisk(member string) []byte {
 	var all []byte
 	for i, file := range memberFiles[member] {
@@ -45,8 +45,8 @@ func (h *testHost) onDisk(member string) []byte {
 	return all
 }
 
-// seen is where it is noted with what a member was seen to work last: not on the host,
-// whose disk may be full, and which may lose its power.
+// seen returns the file that records a member's last healthy inputs. It is outside the host, whose
+// disk may be full or lose power.
 func (h *testHost) seen(member string) string { return h.dir + "." + member }
 
 func (h *testHost) noteSeen(member string) error {
@@ -57,14 +57,14 @@ func (h *testHost) noteSeen(member string) error {
 	return os.Rename(file+".new", file)
 }
 
-// away reports whether a member is being changed: it was not seen to work yet with what
-// is on the disk.
+// away reports whether a member is being changed: its current inputs have not passed a health check
+// yet.
 func (h *testHost) away(member string) bool {
 	seen, _ := os.ReadFile(h.seen(member))
 	return !bytes.Equal(seen, h.onDisk(member))
 }
 
-// podPaths leads scripts to what kubelet shows of pods.
+// podPaths redirects scripts to the simulated kubelet's pod files.
 func (h *testHost) podPaths() *strings.Replacer {
 	return strings.NewReplacer(
 		"pod_logs=/var/log/pods", "pod_logs="+h.path("/run/kubelet/logs"), "/var/log/pods/*", h.path("/run/kubelet/logs/*"),
@@ -73,12 +73,12 @@ func (h *testHost) podPaths() *strings.Replacer {
 	)
 }
 
-// pidof is the program of that name, for the processes of kubelet.
+// pidof is a fake that lists the simulated kubelet's processes.
 const pidof = `ls "$HOST/run/kubelet/processes"` + "\n"
 
-// kubelet does at once what one does within seconds: a pod ends whose manifest is gone,
-// or is another one by now, and each manifest gets a pod. Of pods there is what kinstall
-// knows them by: the directory of their logs, a process and a cgroup.
+// kubelet simulates one immediate kubelet sync. It stops pods whose manifest was removed or
+// changed, and starts a pod for each manifest. A pod has only what kinstall inspects: a log
+// directory, a process and a cgroup.
 func (h *testHost) kubelet() {
 	h.pods.Lock()
 	defer h.pods.Unlock()
@@ -113,15 +113,15 @@ func (h *testHost) kubelet() {
 		}
 		_ = os.WriteFile(logs+"/"+name+"/0.log", []byte("it runs\n"), 0o600)
 		_ = os.WriteFile(process+"/cgroup", []byte("0::/kubepods/pod"+uid+"/container\n"), 0o600)
-		// Its 22nd field is when it began.
+		// Field 22 is the start time.
 		_ = os.WriteFile(process+"/stat", []byte(filepath.Base(process)+" ("+name+") S"+strings.Repeat(" 0", 18)+" 100\n"), 0o600)
 	}
 }
 
-// diskSize is what a host's disk holds, in bytes.
+// diskSize is the size of a host's disk, in bytes.
 const diskSize = 8 << 20
 
-// ownDisk gives a host a disk and a memory file system, with what is there now.
+// ownDisk gives a host its own disk and in-memory file system, with its current files.
 func (h *testHost) ownDisk(t *testing.T) {
 	t.Helper()
 	before := t.TempDir()
@@ -149,8 +149,8 @@ func copyTree(t *testing.T, from, to string) {
 	}
 }
 
-// boot is a host's start after a power cut: nothing is left in /run, and units that
-// were enabled run with what is on the disk.
+// boot simulates a boot after a power loss. /run is empty, and enabled units start with the files
+// on disk.
 func (h *testHost) boot(t *testing.T) {
 	h.pods.Lock() // the kubelet is gone, too
 	defer h.pods.Unlock()
@@ -170,14 +170,14 @@ func (h *testHost) boot(t *testing.T) {
 	}
 }
 
-// tree is what lies on a host: owner, mode and content of each file. What differs from
-// run to run is left out.
+// tree returns the owner, mode and content of each file on a host. It omits details that vary
+// between runs.
 func (h *testHost) tree(t *testing.T) map[string]string {
 	t.Helper()
 	found := map[string]string{}
 	err := filepath.WalkDir(h.dir, func(p string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // a script is at work
+			return nil // a running script removed it
 		}
 		if err != nil {
 			return err

@@ -13,16 +13,16 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mishap is something that happens to a host while an apply is at work there.
+// mishap is a fault that hits a host during an apply.
 type mishap struct {
 	name   string
 	strike func(t *testing.T, w *faultWorld, h *testHost)
-	// mend ends what strike began, when the apply has ended.
+	// mend undoes strike after the apply has ended.
 	mend func(t *testing.T, w *faultWorld)
-	// keepAlive, if set, is the pause between signs of life over the apply's
-	// connections: it has to find out by itself that one is dead.
+	// keepAlive, if set, is the apply's keepalive interval, for faults that it must detect by
+	// itself.
 	keepAlive time.Duration
-	// kills says that the apply is killed: it is a process of its own.
+	// kills means that the apply is killed, so it must run in a separate process.
 	kills bool
 }
 

@@ -17,10 +17,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// lockText is what the lock file is to hold.
+// lockText is the desired content of the lock file.
 var lockText = []byte(strings.Repeat("digest = \"0123456789abcdef\"\n", 1000))
 
-// describeOperator adds the steps that write beside the inventory.
+// describeOperator adds the steps that write local files next to the inventory.
 func (f *testFleet) describeOperator(t *testing.T) {
 	t.Helper()
 	for name, commonName := range map[string]string{"kubernetes": "kubernetes", "etcd": "etcd", "service-account": ""} {
@@ -36,8 +36,8 @@ func (f *testFleet) describeOperator(t *testing.T) {
 	f.step(plan.Operator, resource.LockFile{Path: path, Before: before, After: lockText})
 }
 
-// TestKilledWhileWritingBesideTheInventory has an apply killed at each thing that
-// happens to a file of the operator's machine.
+// TestKilledWhileWritingBesideTheInventory kills an apply at each file system event on the local
+// machine.
 func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
 	needRoot(t)
 	t.Parallel()
@@ -57,7 +57,7 @@ func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
 	for at := 1; at <= events; at += step {
 		w.killAtEvent(t, at)
 		tried++
-		w.openAuthorities(t) // fails for what is half written
+		w.openAuthorities(t) // fails if a file is half written
 		w.connectFor(t, 0)
 		if _, err := w.applyVersion(t, founding, false); err != nil {
 			t.Errorf("killed at event %d: the next apply: %v", at, err)
@@ -85,8 +85,8 @@ func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
 	}
 }
 
-// killAtEvent has an apply write to an empty directory, kills it at an event there, and
-// returns how many there were. With 0 it is left alone.
+// killAtEvent runs an apply in an empty directory, kills it at the given file system event, and
+// returns the number of events. With 0, the apply is not killed.
 func (w *faultWorld) killAtEvent(t *testing.T, at int) int {
 	t.Helper()
 	w.Close()
@@ -140,7 +140,7 @@ func (w *faultWorld) killAtEvent(t *testing.T, at int) int {
 	if at == 0 && err != nil {
 		t.Fatalf("without being killed: %v", err)
 	}
-	// The last event says that there are no more.
+	// A final event marks the end.
 	end := filepath.Join(dir, "end")
 	if err := os.WriteFile(end, nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -17,27 +17,27 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// version is what an inventory wants at one time.
+// version names one desired state of an inventory.
 type version string
 
-// The versions that are named outside of the table.
+// The versions that are used outside the table.
 const (
 	bare     version = "bare"
 	leaving  version = "leaving"
-	founding version = "founding" // nothing but what is written on the operator's machine
+	founding version = "founding" // only the local files
 )
 
-// desired is what a version has on each host; the second one has the members alone.
+// desired is a version's state on each host. The second host has only the members.
 type desired struct {
 	text        string   // plain files
-	member      string   // with which member.service is configured
-	program     string   // the release that it runs
+	member      string   // configuration of member.service
+	program     string   // the release that member.service runs
 	pod         string   // the manifest of a static pod
-	certificate []string // what members are started with: its names, behind that of the host
-	keys        []string // which API servers encrypt with
-	etcd        bool     // hosts are members of it
-	restored    bool     // which begin anew with a backup
-	givenBack   bool     // all is as it was before kinstall
+	certificate []string // name suffixes in the members' certificate
+	keys        []string // keys for encryption at rest
+	etcd        bool     // the hosts are etcd members
+	restored    bool     // etcd is restored from a backup
+	givenBack   bool     // the hosts are reset
 }
 
 var versions = map[version]desired{
@@ -58,11 +58,11 @@ var versions = map[version]desired{
 	"given back":          {givenBack: true},
 }
 
-// story is a change that faults hit.
+// story is a change into which faults are injected.
 type story struct {
 	name      string
 	from, to  version
-	upgrade   bool // large files are brought to all hosts first
+	upgrade   bool // large files are transferred to all hosts first
 	rollsBack bool
 }
 
@@ -112,8 +112,7 @@ func (f *testFleet) describe(t *testing.T, v version) {
 	}
 }
 
-// The etcd of stories that restore a backup. Its directory is one that tests move below
-// that of their host.
+// The etcd for stories that restore a backup. Test hosts remap its directory into their own.
 const (
 	faultEtcd     = "etcd.service"
 	faultEtcdData = "/etc/kubernetes/etcd"
@@ -122,13 +121,13 @@ const (
 
 var faultBackup = []byte("all that the cluster stored\n")
 
-// faultEtcdutl makes the log of a member whose cluster etcdBegins has named.
+// faultEtcdutl is a fake that writes the WAL that etcdBegins prepared.
 const faultEtcdutl = `mkdir -p "$5/member/wal"
 cp "$HOST/bin/etcd.wal" "$5` + faultEtcdLog + `"
 cp "$3" "$5/member/db"
 `
 
-// logOf is the beginning of a member's log, which says what cluster it is of.
+// logOf returns the start of a member's WAL, which holds the cluster ID.
 func logOf(t *testing.T, cluster uint64) []byte {
 	t.Helper()
 	metadata, err := (&etcdserverpb.Metadata{NodeID: 1, ClusterID: cluster}).Marshal()
@@ -149,8 +148,8 @@ func writeLog(t *testing.T, file string, cluster uint64) {
 	}
 }
 
-// keepsData expects that what members had before a restoration is still there. Of one that
-// began twice there are two directories.
+// keepsData checks that the members' data from before a restore still exists. A restore that
+// started twice leaves two directories.
 func (w *faultWorld) keepsData(t *testing.T, here string) {
 	t.Helper()
 	for name, h := range w.hosts {
@@ -161,7 +160,7 @@ func (w *faultWorld) keepsData(t *testing.T, here string) {
 	}
 }
 
-// etcdBegins tells hosts' etcdutl what cluster a delta makes of a backup.
+// etcdBegins gives each host's etcdutl the cluster ID that the delta's restore will use.
 func (f *testFleet) etcdBegins(t *testing.T, delta *plan.Delta) {
 	t.Helper()
 	for _, item := range delta.Items {
@@ -216,15 +215,15 @@ func (f *testFleet) describeHost(t *testing.T, host string, w desired) {
 	}
 }
 
-// seen is the rollout of a member that is seen to work by its process alone.
+// seen returns a rollout whose only health check is the member's process.
 func (f *testFleet) seen(group string, process resource.Process) *plan.Rollout {
 	return &plan.Rollout{Group: group, After: []resource.Check{{Kind: resource.CheckProcess, Host: process.Host, Process: process}}}
 }
 
-// releaseOf is where a program is fetched from.
+// releaseOf returns the location of a program's release.
 func releaseOf(program string) string { return "example.org/" + resource.SHA256([]byte(program))[:8] }
 
-// releases are those of all versions, fetched already.
+// releases returns the local releases of all versions.
 func (f *testFleet) releases(t *testing.T) *localReleases {
 	t.Helper()
 	dir := filepath.Join(filepath.Dir(f.inventory.PKI.Dir), "releases")

@@ -12,16 +12,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The suite of faults: an apply is hit by a fault at a boundary between two commands
-// of its scripts, which real shells carry out on real files. Then another one follows,
-// and ends with what an apply without a fault would have left. Two hosts are simulated;
-// what systemd and kubelets do is, too.
+// The fault injection suite. A fault hits an apply at a boundary between two commands of its
+// scripts, which run in real shells on real files. A second apply must then produce the same result
+// as an apply without a fault. Two hosts are simulated, including systemd and the kubelet.
 //
-// What is changed stands in faults_stories_test.go, what happens meanwhile in
-// faults_mishaps_test.go.
+// faults_stories_test.go defines the changes, and faults_mishaps_test.go the faults.
 
-// TestFaults has each story hit by faults and at boundaries of one host that are drawn
-// at random, see drawFaults.
+// TestFaults injects random faults into each story, at random boundaries of one host. See
+// drawFaults.
 func TestFaults(t *testing.T) {
 	needRoot(t)
 	seed := uint64(time.Now().UnixNano())
@@ -59,7 +57,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// recover has a fault strike at a boundary, and applies again.
+// recover injects a fault at a boundary and applies again.
 func (w *faultWorld) recover(t *testing.T, s story, kind mishap, at int, wanted map[string]map[string]string) {
 	t.Helper()
 	w.trouble, w.unexpected = 0, 0
@@ -88,7 +86,7 @@ func (w *faultWorld) recover(t *testing.T, s story, kind mishap, at int, wanted 
 	}
 	if !s.rollsBack {
 		w.describe(t, s.to)
-		if versions[s.to].restored { // once more would be another restoration
+		if versions[s.to].restored { // another apply would restore again
 			w.goal = nil
 		}
 		if found := changes(w.survey(t)); len(found) > 0 {

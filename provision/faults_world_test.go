@@ -30,11 +30,10 @@ import (
 // faultHosts are the simulated hosts.
 var faultHosts = []string{"shaolin", "wudang"}
 
-// patientDial is how long an attempt to connect may take: slow machines are not the matter
-// here.
+// patientDial is a generous connection timeout, so that slow machines don't fail the test.
 const patientDial = time.Minute
 
-// memberChecks see of a member what it was started with.
+// memberChecks judges a member by the files that it was started with.
 type memberChecks struct {
 	fakeChecks
 	hosts map[string]*testHost
@@ -58,7 +57,7 @@ func (c *memberChecks) after(_ context.Context, r plan.Rollout, _ processes, _ f
 	return processes{}, nil
 }
 
-// attempt is what a process that applies is told.
+// attempt is the input for an apply in a child process.
 type attempt struct {
 	Hosts     map[string]reachedHost
 	PKI       string
@@ -72,10 +71,10 @@ type reachedHost struct {
 	Port                             int
 }
 
-// attemptVariable names the file with the attempt, for the test's own program.
+// attemptVariable is the environment variable with the path of the attempt file.
 const attemptVariable = "KINSTALL_TEST_ATTEMPT"
 
-// TestFaultsApply is no test: it is the apply that TestFaults has killed.
+// TestFaultsApply is the child process that TestFaults kills. It is not a test by itself.
 func TestFaultsApply(t *testing.T) {
 	file := os.Getenv(attemptVariable)
 	if file == "" {
@@ -104,7 +103,7 @@ func TestFaultsApply(t *testing.T) {
 	}
 }
 
-// try applies as a run of its own does.
+// try applies with a new fleet, like a separate run.
 func (f *testFleet) try(t *testing.T, a attempt) error {
 	t.Helper()
 	f.connectFor(t, a.KeepAlive)
@@ -113,7 +112,7 @@ func (f *testFleet) try(t *testing.T, a attempt) error {
 	return err
 }
 
-// connectFor makes a fleet that waits for scripts of the one before.
+// connectFor creates a fleet that waits for the previous fleet's scripts.
 func (f *testFleet) connectFor(t *testing.T, keepAlive time.Duration) {
 	t.Helper()
 	if f.Fleet != nil {
@@ -142,7 +141,7 @@ func (f *testFleet) applyVersion(t *testing.T, v version, upgrade bool) (*Report
 	return e.Apply(t.Context(), delta)
 }
 
-// openAuthorities reads them as a new process does.
+// openAuthorities opens the pki directory as a new process would.
 func (f *testFleet) openAuthorities(t *testing.T) {
 	t.Helper()
 	store, err := pki.Open(f.inventory.PKI.Dir, pki.Options{})
@@ -152,21 +151,21 @@ func (f *testFleet) openAuthorities(t *testing.T) {
 	f.authorities = store
 }
 
-// faultWorld is hosts whose files can be put back to how they once were.
+// faultWorld is a set of hosts whose files can be reset to a saved state.
 type faultWorld struct {
 	*testFleet
 	points *failpoints
-	from   string // where hosts' files are kept as they were before
+	from   string // directory with the saved state
 	apply  *exec.Cmd
 
 	mu     sync.Mutex
-	passed map[string]map[string]bool // by path, with its host: all that it is while an apply without a fault is at work
-	// Of one combination: what was not as it should be, and the files among that which
-	// were neither old nor new, or not in the delta.
+	passed map[string]map[string]bool // by host and path: every state of a file during an apply without faults
+	// Counts for one combination: all failures, and the files that were neither old nor new or were
+	// not in the delta.
 	trouble, unexpected int
 }
 
-// newFaultWorld is hosts on which a version was applied.
+// newFaultWorld returns hosts with version v applied.
 func newFaultWorld(t *testing.T, v version) *faultWorld {
 	t.Helper()
 	needRoot(t)
@@ -192,7 +191,7 @@ func newFaultWorld(t *testing.T, v version) *faultWorld {
 		h.program(t, "pidof", pidof)
 		h.program(t, "etcdutl", faultEtcdutl)
 		h.program(t, "chown", `case $* in *etcd:etcd*) ;; *) exec /bin/chown "$@" ;; esac`)
-		for _, name := range []string{"iptables-save", "ip6tables-save", "nft"} { // a reset finds nothing there
+		for _, name := range []string{"iptables-save", "ip6tables-save", "nft"} { // a reset finds no rules
 			h.program(t, name, "exit 1")
 		}
 		h.program(t, "ip", `case "$1 $2" in 'link show') exit 1 ;; esac; PATH=/usr/sbin:/sbin:/usr/bin:/bin exec ip "$@"`)
@@ -213,11 +212,11 @@ func newFaultWorld(t *testing.T, v version) *faultWorld {
 	return w
 }
 
-// restore puts back how the hosts' files were before.
+// restore resets the hosts' files to the saved state.
 func (w *faultWorld) restore(t *testing.T) {
 	t.Helper()
 	for name, h := range w.hosts {
-		// The directories of mounts stay.
+		// Keep the mount points.
 		if out, err := exec.Command("find", h.dir, "-mindepth", "1", "-not", "-path", h.path("/run"), "-delete").CombinedOutput(); err != nil {
 			t.Fatalf("find: %v\n%s", err, out)
 		}
@@ -230,7 +229,7 @@ func (w *faultWorld) restore(t *testing.T) {
 	}
 }
 
-// errorf tells of something that is not as it should be after a fault.
+// errorf reports and counts a failure after a fault.
 func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Helper()
 	w.mu.Lock()
@@ -239,9 +238,8 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Errorf(format, a...)
 }
 
-// strike has an apply run from one version to another, and brings about a fault at a
-// boundary; with 0 there is none, and it is noted what the hosts pass through. It
-// returns when the apply has ended.
+// strike applies a story and injects a fault at a boundary. With 0, it injects none and records the
+// hosts' intermediate states. It returns when the apply has ended.
 func (w *faultWorld) strike(t *testing.T, s story, at int, kind mishap) (err error) {
 	t.Helper()
 	w.Close()
@@ -263,7 +261,7 @@ func (w *faultWorld) strike(t *testing.T, s story, at int, kind mishap) (err err
 	a := attempt{To: s.to, Upgrade: s.upgrade, KeepAlive: kind.keepAlive}
 	if kind.kills {
 		err = w.begin(t, a)()
-	} else { // a process of its own would only take longer
+	} else { // a child process would only be slower
 		f := &testFleet{hosts: w.hosts, inventory: w.inventory}
 		f.openAuthorities(t)
 		err = f.try(t, a)
@@ -274,13 +272,13 @@ func (w *faultWorld) strike(t *testing.T, s story, at int, kind mishap) (err err
 		if had == 0 || err != nil && !s.rollsBack {
 			t.Fatalf("it ended after %d boundaries, before the fault: %v", had, err)
 		}
-		// More steps shared a script this time: the fault comes at the last boundary.
+		// More steps shared a script this time, so inject the fault at the last boundary.
 		return w.strike(t, s, had, kind)
 	}
 	return err
 }
 
-// begin starts a process that applies; what it returns waits for its end.
+// begin starts an apply in a child process. wait waits for it to exit.
 func (w *faultWorld) begin(t *testing.T, a attempt) (wait func() error) {
 	t.Helper()
 	a.Hosts, a.PKI = map[string]reachedHost{}, w.inventory.PKI.Dir
@@ -310,8 +308,7 @@ func (w *faultWorld) begin(t *testing.T, a attempt) (wait func() error) {
 	}
 }
 
-// free waits until nobody holds a host's lock any more: for a moment after an apply was
-// killed, its host does not know.
+// free waits until a host's lock is free. A host needs a moment to notice that an apply was killed.
 func (h *testHost) free(t *testing.T) {
 	t.Helper()
 	file, err := os.Open(h.path(fleet.LockPath))
@@ -329,8 +326,7 @@ func (h *testHost) free(t *testing.T) {
 	}
 }
 
-// endsAll waits for all that was started on a host to end, now that nobody is connected,
-// and reports whether it did.
+// endsAll waits for all processes on a disconnected host to exit, and reports whether they did.
 func (h *testHost) endsAll() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -347,8 +343,8 @@ func (h *testHost) endsAll() bool {
 	return h.active == 0
 }
 
-// oneAtATime holds a run to its promise: no member is touched while another one of its
-// group was not seen to work.
+// oneAtATime checks that no member is changed while another member of its group has not passed its
+// health check.
 func (w *faultWorld) oneAtATime(t *testing.T, s story) {
 	if s.from == bare || s.to == leaving || versions[s.to].givenBack {
 		return
@@ -366,16 +362,15 @@ func (w *faultWorld) oneAtATime(t *testing.T, s story) {
 	}
 }
 
-// temporary reports whether a path is that of a file on its way to its place: in the end
-// there is none.
+// temporary reports whether path is a temporary file. None may remain at the end.
 func temporary(path string) bool {
 	return strings.HasPrefix(filepath.Base(path), ".kinstall.") || strings.HasSuffix(path, ".new")
 }
 
-// nothing is how a path is where there is none.
+// nothing is the state of a path that does not exist.
 const nothing = "nothing"
 
-// pass notes how everything on the hosts is.
+// pass records the current state of all files on the hosts.
 func (w *faultWorld) pass(t *testing.T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -398,8 +393,8 @@ func (w *faultWorld) pass(t *testing.T) {
 	}
 }
 
-// findLeftovers finds what lies on the hosts as no apply without a fault ever has it: files
-// that are neither old nor new, and whatever is not in the delta.
+// findLeftovers reports file states that an apply without faults never produces: files that are
+// neither old nor new, and files outside the delta.
 func (w *faultWorld) findLeftovers(t *testing.T, here string) {
 	t.Helper()
 	trees := w.trees(t)
@@ -431,8 +426,8 @@ func (w *faultWorld) trees(t *testing.T) map[string]map[string]string {
 
 var uploadDirectory = regexp.MustCompile(`/var/tmp/kinstall\.[A-Za-z0-9]{10}`)
 
-// tidy removes what a killed apply left of its uploads, which the next one would a day
-// later, and forgets what scripts have said.
+// tidy removes the uploads of a killed apply, which a later apply would remove after a day. It also
+// clears the recorded script output.
 func (w *faultWorld) tidy(t *testing.T) {
 	for _, h := range w.hosts {
 		for _, dir := range uploadDirectory.FindAllString(h.printed(), -1) {

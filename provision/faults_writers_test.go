@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// TestTwoAppliesAtOnce begins two applies at the same time, again and again, which want
-// other things of the same hosts: one writes after the other.
+// TestTwoAppliesAtOnce repeatedly starts two conflicting applies on the same hosts. Their writes
+// must not interleave.
 func TestTwoAppliesAtOnce(t *testing.T) {
 	needRoot(t)
 	t.Parallel()
@@ -44,7 +44,7 @@ func TestTwoAppliesAtOnce(t *testing.T) {
 	}
 }
 
-// applyTwice has two applies begin at the same time, and wants the files of one of them.
+// applyTwice starts two applies at the same time, and expects the files of exactly one of them.
 func (f *testFleet) applyTwice(t *testing.T, texts ...string) {
 	t.Helper()
 	done := make(chan error, len(texts))

@@ -85,8 +85,8 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// A reader that opened the file before keeps the old bytes, one that opens it
-// later gets the new ones, and a hard link shows that it is another file.
+// A reader that opened the file earlier keeps the old content, and a later reader gets the new
+// content. A hard link shows that the inode was replaced.
 func TestWriteFileIsAtomic(t *testing.T) {
 	m, h := machineOf(t)
 	file := h.path("/etc/file")
@@ -109,9 +109,8 @@ func TestWriteFileIsAtomic(t *testing.T) {
 	}
 }
 
-// From its first byte on a new file is for its owner's eyes alone: looked at
-// by a sha256sum that stands in for the host's, which runs before owner and
-// mode are set.
+// A new file is private from its first byte. A fake sha256sum checks the mode, because it runs
+// before the owner and mode are set.
 func TestWriteFileIsPrivateFromTheFirstByte(t *testing.T) {
 	m, h := machineOf(t)
 	h.program(t, "sha256sum", `for f in "$HOST"/etc/.kinstall.*; do stat -c '%a %s' "$f" >>"$HOST/seen"; done
@@ -167,7 +166,7 @@ func TestWriteFileGuard(t *testing.T) {
 	}
 }
 
-// What arrives is not what was sent: refused, and nothing is left.
+// A file that was corrupted in transit is rejected, and nothing is left behind.
 func TestWriteFileRefusesDamage(t *testing.T) {
 	m, h := machineOf(t)
 	file := h.path("/etc/file")
@@ -231,7 +230,7 @@ func TestWriteFileFailsCleanly(t *testing.T) {
 	}
 }
 
-// Scripts of another kind may end with any code.
+// Other scripts may use any exit code.
 func TestExitCodeOfOtherScriptsIsNotStale(t *testing.T) {
 	m, _ := machineOf(t)
 	err := m.Script(t.Context(), "other", fmt.Sprintf("exit %d\n", fleet.ExitStale))
@@ -283,7 +282,7 @@ exec /usr/bin/sha256sum "$@"
 	}
 }
 
-// Several files in one exec: either all are as planned, or none is written.
+// Of several files in one command, none is written unless all are unchanged since the plan.
 func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 	m, h := machineOf(t)
 	key, cert := h.path("/etc/x.key"), h.path("/etc/x.crt")
@@ -312,8 +311,7 @@ func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 	}
 }
 
-// Files of every kind, from nothing to as they should be, and the second time
-// nothing; then away again.
+// Files of every kind are created, are unchanged on a second apply, and are then removed.
 func TestFilesEndToEnd(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -372,7 +370,7 @@ func TestFilesEndToEnd(t *testing.T) {
 		t.Errorf("the second plan changes %v", found)
 	}
 
-	// A mode changed by hand: repaired without a new key.
+	// A manually changed mode is repaired without issuing a new key.
 	if err := os.Chmod(h.path("/etc/pki/server.key"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -388,7 +386,7 @@ func TestFilesEndToEnd(t *testing.T) {
 		t.Error("the certificate was made anew for a mode")
 	}
 
-	// Everything leaves the inventory.
+	// Remove everything from the inventory.
 	f.connectAnew(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run")})
@@ -418,8 +416,7 @@ func fits(cert, key []byte) error {
 	return err
 }
 
-// Secrets travel as payload and nowhere else: no command line, no script, no
-// output, no error holds a line of them.
+// Secrets are sent only as payload. They appear in no command line, script, output or error.
 func TestSecretsStayInThePayload(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -454,7 +451,7 @@ func TestSecretsStayInThePayload(t *testing.T) {
 	secrets = append(secrets, strings.Fields(h.read(t, keyFile))...)
 	secrets = append(secrets, h.read(t, h.path("/etc/cookie")))
 
-	// And once more, observed with all of it there, and with every write failing.
+	// Repeat with existing files, and with every write failing.
 	f.connectAnew(t, fleet.Options{})
 	for _, name := range []string{"/etc/pki/ca.key", "/etc/token"} {
 		if err := os.WriteFile(h.path(name), []byte("tampered"), 0o600); err != nil {
@@ -497,7 +494,7 @@ func TestSecretsStayInThePayload(t *testing.T) {
 	}
 }
 
-// The state stands for root alone, beside what others may look at.
+// The state file is readable only by root, in a directory that others may read.
 func TestStateFile(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -508,7 +505,7 @@ func TestStateFile(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
-	// A state that can't be written is an error, though every step went well.
+	// A failure to write the state is an error, even if all steps succeeded.
 	f.connectAnew(t, fleet.Options{})
 	f.step("shaolin", resource.File{Path: h.path("/etc/y"), Content: "y"})
 	delta := f.survey(t)

@@ -27,20 +27,18 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// testHost is a host of a test: an SSH server whose scripts are looked at, and
-// run by the machine's own /bin/sh with the host's fixed paths (its state, its
-// backups, its lock, the kubelet's manifests) moved below dir.
+// testHost is an SSH server that records its scripts and runs them with the local /bin/sh. It
+// remaps the host's fixed paths (state, backups, lock, the kubelet's manifests) below dir.
 type testHost struct {
 	*sshtest.Server
 	dir string
-	bin string // stands first in PATH; programs of the system are replaced here
+	bin string // first in PATH; holds fakes of system programs
 
-	// answer, if set, is asked first; it may block. Of a script it takes on, it
-	// returns the exit code.
+	// answer, if set, can intercept a script and return its exit code. It may block.
 	answer func(script string, stdout, stderr io.Writer) (code int, taken bool)
-	// faults, if set, stop scripts that change the host between two of their commands.
+	// faults, if set, pauses scripts that change the host between two commands.
 	faults *failpoints
-	// node, if set, is the name of the node whose kubelet is simulated, see kubelet.
+	// node, if set, is the node name for the simulated kubelet. See kubelet.
 	node string
 	pods sync.Mutex
 
@@ -49,7 +47,7 @@ type testHost struct {
 	output  bytes.Buffer // standard output and standard error of all scripts
 	active  int
 	peak    int
-	ended   *sync.Cond // of mu, told of each script that has ended
+	ended   *sync.Cond // uses mu; signaled when a script ends
 }
 
 func newHost(t *testing.T) *testHost {
@@ -60,23 +58,23 @@ func newHost(t *testing.T) *testHost {
 			t.Fatal(err)
 		}
 	}
-	// No timer of a test may run on the machine of the test.
+	// A test must not start real timers on the local machine.
 	h.program(t, "systemd-run", `echo "$*" >>"$HOST/timers"`)
 	h.Server = sshtest.New(t, sshtest.Options{Handler: h.serve})
 	return h
 }
 
-// hostAt is a host whose files lie below a directory.
+// hostAt returns a host whose files are below dir.
 func hostAt(dir string) *testHost {
 	h := &testHost{dir: dir, bin: filepath.Join(dir, "bin")}
 	h.ended = sync.NewCond(&h.mu)
 	return h
 }
 
-// path returns where a path of the host lies.
+// path returns the local path for a path on the host.
 func (h *testHost) path(p string) string { return h.dir + p }
 
-// program puts a program of the host in place: a script for sh.
+// program installs a shell script as a program on the host.
 func (h *testHost) program(t *testing.T, name, script string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(h.bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
@@ -84,7 +82,7 @@ func (h *testHost) program(t *testing.T, name, script string) {
 	}
 }
 
-// sentText is what a script writes to files, see withText.
+// sentText matches the file content embedded in a script. See withText.
 var sentText = regexp.MustCompile(`kinstall_text='(?:[^']|'\\'')*'`)
 
 // serve is the sshtest.Handler. Standard input is what package ssh sends: a
@@ -139,7 +137,7 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		moved = h.podPaths().Replace(moved)
 		h.kubelet()
 	}
-	moved = sentText.ReplaceAllStringFunc(moved, func(string) string { // what is written to files stays as it is
+	moved = sentText.ReplaceAllStringFunc(moved, func(string) string { // don't remap paths in file content
 		text := texts[0]
 		texts = texts[1:]
 		return text
@@ -183,13 +181,13 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	return 255
 }
 
-// atOnce is a script that the shell is given as it is, for hosts that run very many: what
-// brings it there otherwise takes four processes, and is for the tests of package ssh.
+// atOnce returns a script that bypasses the SSH bootstrap, for hosts that run very many scripts.
+// The bootstrap takes four processes and is tested in package ssh.
 func atOnce(mark string, payload int, script string) string {
 	return fmt.Sprintf("echo \"%[1]s $$\"; echo %[1]s >&2; kinstall_stdin=%[2]d\nss() { :; }\n%[3]s\n# kinstall_script\n", mark, payload, script)
 }
 
-// marked writes the mark that says that a script has begun before anything else.
+// marked writes the script's start mark before any other output.
 type marked struct {
 	w    io.Writer
 	mark string
@@ -213,7 +211,7 @@ func (l *locked) Write(b []byte) (int, error) {
 	return l.h.output.Write(b)
 }
 
-// ran returns the scripts that were run so far, without what they read.
+// ran returns the scripts run so far, without their input.
 func (h *testHost) ran() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -250,7 +248,7 @@ func (h *testHost) stateFile(t *testing.T) fact.State {
 	return state
 }
 
-// leftovers lists temporary files anywhere on the host.
+// leftovers lists the temporary files on the host.
 func (h *testHost) leftovers(t *testing.T) []string {
 	t.Helper()
 	var found []string
@@ -266,18 +264,18 @@ func (h *testHost) leftovers(t *testing.T) []string {
 	return found
 }
 
-// testFleet is a fleet of testHosts and what is needed to work on it.
+// testFleet is a fleet of testHosts, with its inventory and CAs.
 type testFleet struct {
 	*fleet.Fleet
 	hosts       map[string]*testHost
 	inventory   *inventory.Inventory
 	authorities *pki.Store
 	steps       []plan.Step
-	goal        func(*plan.Plan) *plan.Plan // what becomes of their plan, nil for nothing
+	goal        func(*plan.Plan) *plan.Plan // transforms the plan; may be nil
 	unlock      func()
 }
 
-// newFleet is a fleet that holds all locks, as apply does.
+// newFleet returns a fleet that holds all locks, as apply does.
 func newFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 	t.Helper()
 	f := newUnlockedFleet(t, options, names...)
@@ -285,7 +283,7 @@ func newFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 	return f
 }
 
-// newUnlockedFleet is a fleet that has not dialled yet.
+// newUnlockedFleet returns a fleet that has not connected yet.
 func newUnlockedFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 	t.Helper()
 	store, err := pki.Open(filepath.Join(t.TempDir(), "pki"), pki.Options{})
@@ -307,7 +305,7 @@ func newUnlockedFleet(t *testing.T, options fleet.Options, names ...string) *tes
 	return f
 }
 
-// connectAnew is another run of the program: nothing is remembered but by the hosts.
+// connectAnew simulates a new run of kinstall. Only the hosts keep their state.
 func (f *testFleet) connectAnew(t *testing.T, options fleet.Options) {
 	t.Helper()
 	f.Close()
@@ -345,7 +343,7 @@ func (f *testFleet) plan() *plan.Plan {
 	return p
 }
 
-// survey observes and compares.
+// survey observes the hosts and returns the delta.
 func (f *testFleet) survey(t *testing.T) *plan.Delta {
 	t.Helper()
 	p := f.plan()
@@ -357,13 +355,13 @@ func (f *testFleet) survey(t *testing.T) *plan.Delta {
 	for host, err := range delta.Unreachable {
 		t.Fatalf("%s: %v", host, err)
 	}
-	// What the test's own machine lacks for a cluster is not the matter here.
+	// Ignore preflight problems of the test machine.
 	delta.Problems = nil
 	return delta
 }
 
-// everything is a delta in which each step creates its resource, of hosts that
-// were not looked at: for tests of the executor alone.
+// everything returns a delta in which each step creates its resource, without observing the hosts.
+// It is for tests of the executor alone.
 func (f *testFleet) everything(t *testing.T) *plan.Delta {
 	t.Helper()
 	p := f.plan()
@@ -383,7 +381,7 @@ func (f *testFleet) executor() *Executor {
 	return &Executor{Fleet: f.Fleet}
 }
 
-// mustApply applies a delta of which everything succeeds.
+// mustApply applies a delta and fails the test on any error.
 func (f *testFleet) mustApply(t *testing.T, delta *plan.Delta) *Report {
 	t.Helper()
 	report, err := f.executor().Apply(t.Context(), delta)
@@ -404,7 +402,7 @@ func changes(delta *plan.Delta) map[plan.StepID]resource.Action {
 	return found
 }
 
-// outcomes maps each step of a report to how it ended.
+// outcomes maps each step of a report to its result.
 func outcomes(report *Report) map[plan.StepID]EventKind {
 	found := map[plan.StepID]EventKind{}
 	for _, r := range report.Results {
@@ -413,7 +411,7 @@ func outcomes(report *Report) map[plan.StepID]EventKind {
 	return found
 }
 
-// self owns what tests make: with it, tests need not be root.
+// self returns the current user's ownership, so that tests need not run as root.
 func self(t *testing.T, mode uint32) resource.Ownership {
 	t.Helper()
 	u, err := user.Current()
@@ -427,8 +425,8 @@ func self(t *testing.T, mode uint32) resource.Ownership {
 	return resource.Ownership{Mode: mode, Owner: u.Username, Group: g.Name}
 }
 
-// needRoot skips tests of what is always given to root: the hosts' states,
-// certificates, binaries.
+// needRoot skips tests of files that are always owned by root, such as state files, certificates
+// and binaries.
 func needRoot(t *testing.T) {
 	t.Helper()
 	if os.Getuid() != 0 {

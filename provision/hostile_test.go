@@ -26,7 +26,7 @@ import (
 // missing is a step that every host of these tests has.
 var missing = resource.File{Path: "/nonexistent/kinstall", Content: "x"}
 
-// honestAnswer is what a real host answers when it is asked for missing.
+// honestAnswer returns a real host's probe output for missing.
 func honestAnswer(t *testing.T) string {
 	t.Helper()
 	f := newUnlockedFleet(t, fleet.Options{}, "template")
@@ -41,7 +41,7 @@ func honestAnswer(t *testing.T) string {
 	return "BEGIN kinstall probe" + text[:end+1] + last + "\n"
 }
 
-// retold is an answer with another text for one label.
+// retold replaces the text of one label in a probe output.
 func retold(t *testing.T, answer, label, text string) string {
 	t.Helper()
 	before, rest, found := strings.Cut(answer, "\n"+label+" ok ")
@@ -53,8 +53,8 @@ func retold(t *testing.T, answer, label, text string) string {
 	return fmt.Sprintf("%s\n%s ok %d\n%s%s", before, label, len(text), text, rest[size:])
 }
 
-// peak samples what the process takes from the system until stop is called,
-// which returns how much it grew at most, in bytes.
+// peak samples the process's memory use until stop is called. stop returns the peak growth in
+// bytes.
 func peak() (stop func() uint64) {
 	runtime.GC()
 	var stats runtime.MemStats
@@ -85,7 +85,7 @@ func peak() (stop func() uint64) {
 	}
 }
 
-// newMixedFleet has a server for each host, each with a step.
+// newMixedFleet returns a fleet with the given server and one step for each host.
 func newMixedFleet(t *testing.T, options fleet.Options, servers map[string]*sshtest.Server) *testFleet {
 	t.Helper()
 	f := newUnlockedFleet(t, options)
@@ -107,8 +107,8 @@ func misbehaving(t *testing.T, how sshtest.Misbehaviour) *sshtest.Server {
 
 const escapes = "\x1b[2J\x1b]0;owned\x07\r\u202eevil\x00\x9b"
 
-// A host is unreachable with a reason, in time, whatever it does; it costs little
-// memory, what is said of it is short and harmless, and others are not affected.
+// However a host misbehaves, it is reported as unreachable in time and with little memory. The
+// error is short and safe to print, and other hosts are not affected.
 func TestHostileHosts(t *testing.T) {
 	honest := honestAnswer(t)
 	garbage := make([]byte, 100<<10)
@@ -149,7 +149,7 @@ func TestHostileHosts(t *testing.T) {
 				}
 				limit := time.Second
 				if strings.Contains(tt.want, "standard error") {
-					limit = 30 * time.Second // so much takes a moment to come
+					limit = 30 * time.Second // this much data takes a while to arrive
 				}
 				f := newMixedFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Observe: limit}}, servers)
 				stop, began := peak(), time.Now()
@@ -187,7 +187,7 @@ func labels(n int) []string {
 	return all
 }
 
-// checkRefused holds an error to what may be said of a host.
+// checkRefused checks the content and form of a host's error.
 func checkRefused(t *testing.T, o plan.Observation, want string) {
 	t.Helper()
 	if o.Err == nil || !strings.HasPrefix(o.Err.Error(), "emei: ") || !strings.Contains(o.Err.Error(), want) {
@@ -206,8 +206,8 @@ func checkRefused(t *testing.T, o plan.Observation, want string) {
 	}
 }
 
-// Hosts that all answer with as much as they may, or flood, don't take the
-// operator's memory, the servers of this test included.
+// Memory stays bounded if all hosts send the maximum output or flood. The measurement includes the
+// test's servers.
 func TestHundredHostileHostsInMemory(t *testing.T) {
 	honest := honestAnswer(t)
 	var sysctls strings.Builder
@@ -219,7 +219,7 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 	modes := []sshtest.Misbehaviour{
 		sshtest.Flood(false, false), sshtest.Flood(false, true), sshtest.Flood(true, true),
 		sshtest.Say(lie, "", 0), sshtest.DropAfter(lie), sshtest.SilentAfterMark,
-		func(s *sshtest.Session) int { // as much as it may, and then nothing
+		func(s *sshtest.Session) int { // the maximum output, then silence
 			s.Begin()
 			_, _ = s.Stdout.Write(most)
 			<-s.Done
@@ -249,7 +249,7 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 	}
 }
 
-// Large files in place of small ones are compared by their digests.
+// Unexpectedly large files are compared by digest.
 func TestObserveLargeFiles(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
@@ -276,7 +276,7 @@ func TestObserveLargeFiles(t *testing.T) {
 	}
 }
 
-// Who is waited for is said, with the time.
+// Slow hosts are reported with their waiting time.
 func TestObserveNamesSlowHosts(t *testing.T) {
 	var mu sync.Mutex
 	var said []string
@@ -304,7 +304,7 @@ func TestObserveNamesSlowHosts(t *testing.T) {
 	}
 }
 
-// A host that says nothing when its lock is taken is left out.
+// A host that does not respond to the lock request is left out.
 func TestLockHasADeadline(t *testing.T) {
 	for name, how := range map[string]sshtest.Misbehaviour{
 		"silent": sshtest.Silent, "drip": sshtest.Drip(5 * time.Millisecond), "flood": sshtest.Flood(false, true),
@@ -329,8 +329,7 @@ func TestLockHasADeadline(t *testing.T) {
 	}
 }
 
-// A step that hangs on its host fails in time, and says that its outcome is not
-// known; other hosts go on.
+// A hanging step times out and reports that its outcome is unknown. Other hosts continue.
 func TestStepHasADeadline(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 3 * time.Second}}, "emei", "wudang")
@@ -353,7 +352,7 @@ func TestStepHasADeadline(t *testing.T) {
 	}
 }
 
-// What a script asks of daemons has a deadline on the host, too.
+// Calls to daemons also have a timeout on the host.
 func TestScriptsBoundDaemons(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]

@@ -24,8 +24,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// What a first installation may cost a host, from its first change to its last. A master takes
-// 20 scripts, and one or two more where a gate opens while a batch runs.
+// The budget of a first installation on one host, from its first change to its last. A
+// control-plane node takes 20 scripts, and one or two more if a gate opens during a batch.
 const (
 	mostScripts   = 22
 	mostProcesses = 720
@@ -33,12 +33,11 @@ const (
 
 var traces = flag.String("traces", "", "a directory for what strace says of the processes of each script")
 
-// bareHost is a copy of the test's own machine that keeps what is written to it in
-// memory, and has processes and a network of its own. Programs whose work would show
-// elsewhere do nothing.
+// bareHost is a copy of the test machine with in-memory writes and its own processes and network.
+// Programs with effects outside it are replaced by no-ops.
 type bareHost struct {
 	*sshtest.Server
-	init string // the ID of its first process
+	init string // PID of its init process
 
 	mu      sync.Mutex
 	scripts []string
@@ -59,7 +58,8 @@ mount --bind /var/tmp var/tmp # where uploads go
 rm -f usr/bin/systemctl bin/systemctl
 exec chroot . sh -c 'echo up; exec sleep infinity'
 `
-	// idlePrograms come when the host was looked at. What tar unpacks is empty.
+	// idlePrograms installs the no-op programs after the host was observed. The fake tar unpacks
+	// empty files.
 	idlePrograms = `cd /usr/local/bin
 for name in apt-get ctr hostname ip iptables ip6tables journalctl modprobe swapoff systemctl systemd-run; do
 	echo '#!/bin/sh' >$name
@@ -146,7 +146,7 @@ func (h *bareHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	return 0
 }
 
-// run runs a script that is no part of an apply.
+// run runs a script outside the apply.
 func (h *bareHost) run(t *testing.T, script string) string {
 	t.Helper()
 	out, err := h.command(script).CombinedOutput()
@@ -156,7 +156,7 @@ func (h *bareHost) run(t *testing.T, script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// processes is how many there have been.
+// processes returns the number of processes started so far.
 func (h *bareHost) processes(t *testing.T) int {
 	n, err := strconv.Atoi(h.run(t, "echo $$"))
 	if err != nil {
@@ -165,7 +165,7 @@ func (h *bareHost) processes(t *testing.T) int {
 	return n
 }
 
-// about is what a script begins with, and how many steps it is for.
+// about returns a script's first line and its number of steps.
 func about(script string) string {
 	script = sentText.ReplaceAllString(script, "")
 	if steps := len(joinedStep.FindAllString(script, -1)); steps > 0 {
@@ -184,8 +184,8 @@ func about(script string) string {
 	return fmt.Sprintf("%.100s", own)
 }
 
-// A first installation of a master and a worker, of which all is real but the programs
-// that are installed: it takes few scripts and processes.
+// A first installation of a control-plane node and a worker stays within the budget of scripts and
+// processes. Only the installed programs are faked.
 func TestInstallationTakesFewScripts(t *testing.T) {
 	needRoot(t)
 	others := regexp.MustCompile(`(?s)host "(shaolin|wudang)" \{.*?\n\}`)

@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// countedTokens are made by nobody.
+// countedTokens is a fake that counts created and removed tokens.
 type countedTokens struct {
 	mu            sync.Mutex
 	made, removed int
@@ -39,8 +39,8 @@ func (c *countedTokens) remove(context.Context, cluster.Token) error {
 	return nil
 }
 
-// A hundred workers join with one token, which is gone in the end; one whose
-// kubelet does not work holds up no other.
+// A hundred workers join with one token, which is deleted at the end. A broken kubelet does not
+// block the others.
 func TestManyWorkersJoin(t *testing.T) {
 	needRoot(t)
 	const workers, ill = 100, "worker-042"
@@ -62,14 +62,14 @@ func TestManyWorkersJoin(t *testing.T) {
 			CommonName: "system:node:" + name, Organization: []string{"system:nodes"}, Client: true, Validity: 12 * time.Hour, RenewBefore: time.Hour,
 		}
 		if name < "worker-050" {
-			taken.Issuer = nil // planned before there was an authority
+			taken.Issuer = nil // planned before the CA existed
 		}
 		wanted := taken
 		wanted.Path, wanted.KeyPath = h.path("/kubelet-client-current.pem"), h.path("/kubelet-client-current.pem")
 		rotated := resource.RotatedCertificate{Wanted: wanted, Takes: resource.Pair{Path: taken.Path, KeyPath: taken.KeyPath}, Unit: "kubelet.service",
 			Join: &resource.Join{Server: "https://api.example.com:6443", Authority: "/ca.crt", File: h.path("/bootstrap.conf")}}
 		asked := f.step(name, rotated)
-		// In the place of the kubelet, somebody who has a certificate.
+		// A file step stands in for starting the kubelet.
 		start := h.path("/started")
 		if name == ill {
 			start = h.path("/a-file/started")
@@ -88,7 +88,7 @@ func TestManyWorkersJoin(t *testing.T) {
 	made := &countedTokens{}
 	executor := f.executor()
 	executor.tokens = made
-	// The kubelets, whose tokens are looked at before they are taken away.
+	// Simulate the kubelets, and check their tokens before they are removed.
 	stop := make(chan struct{})
 	var kubelets sync.WaitGroup
 	for _, name := range names {
@@ -143,7 +143,7 @@ func TestManyWorkersJoin(t *testing.T) {
 	}
 }
 
-// A token that can't be made fails the step, and what waits for it, with the reason.
+// If the token can't be created, the step fails with the reason and blocks its dependents.
 func TestNoToken(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

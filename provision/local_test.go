@@ -19,8 +19,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// wantUntouched checks that apply refused for something local, before any host
-// was asked to do anything.
+// wantUntouched checks that apply failed with a local error before it ran anything on a host.
 func wantUntouched(t *testing.T, f *testFleet, e *Executor, delta *plan.Delta, parts ...string) error {
 	t.Helper()
 	before := map[string]int{}
@@ -46,7 +45,7 @@ func wantUntouched(t *testing.T, f *testFleet, e *Executor, delta *plan.Delta, p
 }
 
 func TestApplyWantsToWriteFirst(t *testing.T) {
-	// Nobody can make files there, root included.
+	// Even root can't create files there.
 	const readOnly = "/proc/self"
 	for name, r := range map[string]resource.Resource{
 		"lock file":       resource.LockFile{Path: readOnly + "/lab.lock.hcl", After: []byte("new")},
@@ -63,7 +62,7 @@ func TestApplyWantsToWriteFirst(t *testing.T) {
 	}
 }
 
-// TestMayWrite leaves nothing behind and makes no directory.
+// mayWrite leaves nothing behind and creates no directory.
 func TestMayWrite(t *testing.T) {
 	dir := t.TempDir()
 	if err := mayWrite(filepath.Join(dir, "a", "b")); err != nil {
@@ -82,8 +81,7 @@ func TestMayWrite(t *testing.T) {
 	}
 }
 
-// TestApplyFetchesFirst: one release that can't be had stops everything, and all
-// of them are named.
+// An unavailable release stops the apply before it starts, and all such releases are named.
 func TestApplyFetchesFirst(t *testing.T) {
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
@@ -108,8 +106,7 @@ func TestApplyFetchesFirst(t *testing.T) {
 	}
 }
 
-// TestApplyWantsRoom: hosts whose disks are too small for what will be sent
-// are named before anything is.
+// Hosts with too little disk space are reported before anything is uploaded.
 func TestApplyWantsRoom(t *testing.T) {
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
@@ -137,7 +134,7 @@ func TestApplyWantsRoom(t *testing.T) {
 	wantUntouched(t, f, f.withReleases(releases), delta, "emei: /var/tmp has 5 MiB free, and 9 MiB are needed for uploads")
 }
 
-// TestApplyInterruptedWhileFetching: that is an interrupt, and no failure.
+// A cancellation during a fetch is reported as an interrupt, not as a failure.
 func TestApplyInterruptedWhileFetching(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
@@ -152,7 +149,7 @@ func TestApplyInterruptedWhileFetching(t *testing.T) {
 	}
 }
 
-// cancelling releases are interrupted in their transfer.
+// cancelling is a Releases that is interrupted during a fetch.
 type cancelling func()
 
 func (cancelling) URL(string) string { return "" }
@@ -163,8 +160,7 @@ func (c cancelling) Fetch(ctx context.Context, _, _ string, progress func(done, 
 	return "", ctx.Err()
 }
 
-// TestNothingWithoutTheLockFile: the lock file is stale, so that no host is
-// touched.
+// If the lock file is stale, no host is changed.
 func TestNothingWithoutTheLockFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
@@ -182,7 +178,7 @@ func TestNothingWithoutTheLockFile(t *testing.T) {
 	}
 }
 
-// silent authorities are with a signer that does not answer.
+// silent is an Authorities whose external signer does not answer.
 type silent struct{ fleet.Authorities }
 
 func (silent) Exists(string) bool { return true }
@@ -191,7 +187,7 @@ func (silent) ClientTLS(authority, _ string, _ []string, _ time.Duration) (*tls.
 	return nil, fmt.Errorf("the signer of %s gave no answer", authority)
 }
 
-// A signer that does not work is found before a host is changed.
+// A broken signer is detected before any host is changed.
 func TestApplyAsksSignersFirst(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", named("a"))

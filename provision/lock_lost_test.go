@@ -17,8 +17,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A connection that breaks takes the lock with it. When nobody had it meanwhile,
-// the run goes on over the next connection.
+// A lost connection releases the lock. If no one else took it in between, the run continues over a
+// new connection.
 func TestLockIsTakenBack(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	path := f.directory(t, "shaolin")
@@ -36,8 +36,8 @@ func TestLockIsTakenBack(t *testing.T) {
 	}
 }
 
-// A gate, and whatever waits beside the cable that is plugged in again: connect
-// waits for the lock, for as long as it may be had.
+// During a network outage, Connect waits for as long as the lock may be reacquired. Gates rely on
+// that.
 func TestConnectWaitsForTheLock(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -97,8 +97,8 @@ func TestLockNotTakenBack(t *testing.T) {
 	}
 }
 
-// When too few locks are left, other hosts are not written to either: another
-// run may have a majority.
+// After the majority of locks is lost, no host is written to, because another run may have the
+// majority.
 func TestMajorityLost(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
@@ -139,7 +139,7 @@ func TestLockLost(t *testing.T) {
 		fake := h.answer
 		h.answer = func(script string, stdout, stderr io.Writer) (int, bool) {
 			if !strings.Contains(script, "'/test/") {
-				return 0, false // all but the steps is real, locks too
+				return 0, false // everything except the steps is real, including the locks
 			}
 			return fake(script, stdout, stderr)
 		}

@@ -24,8 +24,7 @@ import (
 // many is more dials than any test makes.
 const many = 1 << 30
 
-// steal has the host lose its connections, and somebody else take the lock before
-// anybody can connect again.
+// steal drops the host's connections and takes the lock before anyone can reconnect.
 func (h *testHost) steal(t *testing.T, by string) {
 	h.RefuseDials(many)
 	h.DropConnections()
@@ -42,14 +41,14 @@ func (h *testHost) steal(t *testing.T, by string) {
 	h.RefuseDials(0)
 }
 
-// claim writes into the lock's file as somebody does who takes it.
+// claim writes another holder's claim to the lock file.
 func (h *testHost) claim(t *testing.T, by string) {
 	if err := os.WriteFile(h.path(fleet.LockPath), []byte(by+"\nanother token\n"), 0o644); err != nil {
 		t.Error(err)
 	}
 }
 
-// other is a second run of the program on the same hosts.
+// other returns a second run of kinstall on the same hosts.
 func (f *testFleet) other(t *testing.T, options fleet.Options) *fleet.Fleet {
 	other := fleet.New(f.inventory, f.authorities, options)
 	t.Cleanup(func() { other.Close() })
@@ -67,7 +66,7 @@ func (f *testFleet) roles(roles map[string]string) {
 	}
 }
 
-// directory is a step that needs no root.
+// directory adds a step that does not need root.
 func (f *testFleet) directory(t *testing.T, host string) string {
 	path := f.hosts[host].path("/etc/made")
 	f.step(host, resource.Directory{Path: path, Ownership: self(t, 0o755)})
@@ -81,7 +80,7 @@ func absent(t *testing.T, path string) {
 	}
 }
 
-// Two runs that change different hosts change one cluster.
+// Two runs on different hosts still exclude each other, because they change the same cluster.
 func TestLockOfDisjointHosts(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "emei": inventory.RoleEtcd})
@@ -132,7 +131,7 @@ func TestLockWithoutSomeMasters(t *testing.T) {
 	if !errors.As(err, &few) || few.Locked != 1 || few.Of != 3 || few.Failed["wudang"] == nil || few.Failed["emei"] == nil {
 		t.Fatalf("with one of three masters: %v", err)
 	}
-	for _, name := range []string{"shaolin", "huashan"} { // given back
+	for _, name := range []string{"shaolin", "huashan"} { // these were released
 		if text := f.hosts[name].read(t, f.hosts[name].path(fleet.LockPath)); text != "" {
 			t.Errorf("%s: the lock's file holds %q", name, text)
 		}
@@ -183,8 +182,7 @@ func TestLockTimeoutInterrupted(t *testing.T) {
 	}
 }
 
-// A host that could not be locked is not written to, even if it can be reached by
-// the time it is observed.
+// A host that could not be locked is not written to, even if it is reachable when it is observed.
 func TestNotLockedIsNotWritten(t *testing.T) {
 	for _, c := range []struct {
 		name, reason string
@@ -218,7 +216,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 			defer free()
 			c.mend(t, f.hosts["wudang"])
 			h := f.hosts["wudang"]
-			for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) { // a failure is remembered for some seconds
+			for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) { // a connection error is cached for a few seconds
 				conn, err := f.DialFrom("wudang")(t.Context(), "tcp", net.JoinHostPort(h.Host, strconv.Itoa(h.Port)))
 				if err == nil {
 					conn.Close()
@@ -245,7 +243,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 				t.Error(err)
 			}
 			absent(t, bad)
-			// Nor by any other way.
+			// Direct scripts are refused too.
 			if err := f.Machines["wudang"].Script(t.Context(), "write", "mkdir "+bad); err == nil {
 				t.Error("a script was run on a host that is not locked")
 			}
@@ -267,7 +265,7 @@ func TestNothingIsWrittenWithoutLocks(t *testing.T) {
 	absent(t, path)
 }
 
-// How to get at a host is said, too: a first apply is often the first contact.
+// The hint includes login advice, because a first apply is often the first contact with a host.
 func TestNoMajorityHint(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster})
@@ -282,7 +280,7 @@ func TestNoMajorityHint(t *testing.T) {
 	}
 }
 
-// Two runs that begin at the same moment: one gets all locks.
+// Of several simultaneous runs, one gets all locks.
 func TestLockAtTheSameTime(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})

@@ -18,8 +18,8 @@ import (
 
 var mirrorAddress = netip.AddrPortFrom(netip.MustParseAddr("127.0.0.77"), inventory.MirrorPort)
 
-// mirrored gives two files to some hosts, of which the first is the mirror, and counts the
-// uploads and warnings. meanwhile is called when a host has a file.
+// mirrored transfers two files to several hosts, the first of which is the mirror. It counts the
+// uploads and warnings, and calls meanwhile when a host has a file.
 func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int32) {
 	t.Helper()
 	var names []string

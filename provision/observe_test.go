@@ -20,7 +20,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// tree lists everything below a directory with what a change would show in.
+// tree lists all files below a directory, with the metadata that reveals a change.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -36,8 +36,8 @@ func tree(t *testing.T, dir string) map[string]string {
 	return found
 }
 
-// What is promised of plan: one connection and one exec a host, however much
-// is asked, and not a byte changed. Nothing is run in the sessions that are tried.
+// plan uses one connection and one command per host, regardless of the number of queries, and
+// changes nothing. The sessions that probe MaxSessions run nothing.
 func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	var names []string
 	for i := range 30 {
@@ -86,16 +86,16 @@ func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	}
 }
 
-// replay answers observations with what a real host said once.
+// replay answers probes with a real host's recorded output.
 type replay struct {
 	mu     sync.Mutex
 	answer []byte
 	active int
 	peak   int
-	gate   chan struct{} // closed when as many as allowed are at it
+	gate   chan struct{} // closed when the parallelism limit is reached
 	limit  int
-	dialed func() int // on all hosts
-	early  int        // of them, when the gate was closed
+	dialed func() int // number of dials on all hosts
+	early  int        // number of dials when gate was closed
 }
 
 func (r *replay) serve(_ string, stdout, _ io.Writer) (int, bool) {
@@ -138,7 +138,7 @@ func TestObserveManyHosts(t *testing.T) {
 	if !found || script == "" {
 		t.Fatalf("the probe printed %q", template.hosts["template"].printed())
 	}
-	// Standard error, empty here, may have been recorded before or after.
+	// Standard error, which is empty here, may be recorded before or after the output.
 	end := strings.LastIndex(text, "\nEND ")
 	line, _, _ := strings.Cut(text[end+1:], "\n")
 	answer.WriteString("BEGIN kinstall probe" + text[:end+1] + line + "\n")
@@ -168,7 +168,7 @@ func TestObserveManyHosts(t *testing.T) {
 	}
 }
 
-// A host that can't be reached is named; the rest is observed all the same.
+// An unreachable host is reported, and the others are still observed.
 func TestObserveNamesUnreachableHosts(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 	for name, h := range f.hosts {
@@ -192,7 +192,7 @@ func TestObserveNamesUnreachableHosts(t *testing.T) {
 	}
 }
 
-// An answer that was cut off is an error, never "absent".
+// Truncated output is an error, never "absent".
 func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -210,8 +210,8 @@ func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 	}
 }
 
-// A limited plan asks etcd's members all the same, once each; and everybody
-// where one of them has no data and etcd does not answer.
+// A limited plan still observes each etcd member once. It observes all hosts if a member has no
+// data and etcd does not answer.
 func TestObserveAsksForMembersLeftOut(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "huashan", "hengshan")
 	for i := range 2 {

@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// faulty authorities panic where they should issue.
+// faulty is an Authorities that panics in Issue.
 type faulty struct{ fleet.Authorities }
 
 func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []byte, err error) {
@@ -20,7 +20,7 @@ func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []b
 	return nil, nil, errors.New(string(rune(none[3])))
 }
 
-// TestApplyOutlivesAPanic: a step's panic fails that step; others go on.
+// A panic fails only its own step. Other steps continue.
 func TestApplyOutlivesAPanic(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	fakes(f)
@@ -52,7 +52,7 @@ func TestApplyOutlivesAPanic(t *testing.T) {
 	}
 }
 
-// A panic while what was started is looked at is an error, with the trace of where it was.
+// A panic in the final health check is an error with a stack trace.
 func TestPanicsBesideSteps(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
@@ -80,5 +80,5 @@ func withDelta(e *Executor, d *plan.Delta) *Executor {
 	return e
 }
 
-// faultyChecks panic wherever they are asked.
+// faultyChecks panics in every method.
 type faultyChecks struct{ checker }

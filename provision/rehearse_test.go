@@ -18,7 +18,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// What is told beforehand is what hosts are given to run.
+// The rehearsed scripts are the scripts that hosts run.
 func TestRehearsedIsWhatRuns(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	var mu sync.Mutex
@@ -32,7 +32,7 @@ func TestRehearsedIsWhatRuns(t *testing.T) {
 		}
 		return 0, true
 	}
-	var before []plan.StepID // each for itself: what goes together is one script
+	var before []plan.StepID // chain the steps, so that they are not batched
 	for _, r := range []resource.Resource{
 		resource.Directory{Path: "/etc/cni", Ownership: resource.Ownership{Mode: 0o700}},
 		resource.File{Path: "/etc/cni/net.conf", Content: "{}\n"},
@@ -64,7 +64,7 @@ func TestRehearsedIsWhatRuns(t *testing.T) {
 	}
 }
 
-// Of every step of a first installation something is told, and no secret.
+// Every step of a first installation has a rehearsal, and none shows a secret.
 func TestRehearseAllSteps(t *testing.T) {
 	inv, _, diags := inventory.Load(filepath.Join("..", "inventories", "lab.hcl"), inventory.Options{HomeDir: "/home/user", ReadFile: func(p string) ([]byte, error) {
 		if strings.HasSuffix(p, ".lock.hcl") {
@@ -87,7 +87,7 @@ func TestRehearseAllSteps(t *testing.T) {
 	for _, h := range inv.Hosts {
 		delta.Observed.Hosts[h.Name] = plan.Observation{Facts: fact.NewSet(fact.Host{})}
 	}
-	silent := map[resource.Kind]bool{resource.KindHost: true} // which is only remembered
+	silent := map[resource.Kind]bool{resource.KindHost: true} // has only a state record
 	for i := range p.Steps {
 		item := plan.Item{Step: &p.Steps[i], Change: &resource.Change{Action: resource.Create, Text: &resource.Text{After: "planned\n"}}}
 		scripts := Rehearse(delta).Scripts(t.Context(), item)
@@ -108,7 +108,7 @@ func TestRehearseAllSteps(t *testing.T) {
 	}
 }
 
-// The digest of a secret may tell it, if that is short.
+// The digest of a short secret could reveal it.
 func TestRehearsedKeepsSecrets(t *testing.T) {
 	const secret = "open sesame\n"
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
@@ -125,7 +125,7 @@ func TestRehearsedKeepsSecrets(t *testing.T) {
 	}
 }
 
-// Of what is judged again just before it is carried out, it is told what may be run.
+// A deferred step shows the scripts that it may run.
 func TestRehearsedWhenDeferred(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Image{Reference: "registry.k8s.io/pause:3.10.1"})
@@ -142,7 +142,7 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 	}
 }
 
-// What depends on a host's answer is said to.
+// A rehearsal says so when the next script depends on a host's answer.
 func TestRehearsedUpToAnAnswer(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Joined{File: "/etc/kubernetes/bootstrap.conf"})

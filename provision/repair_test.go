@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// repairedHost is a host with its files below a directory, its routes in a network
-// namespace, and an iptables that keeps its rules in a file.
+// repairedHost is a host with its files in a directory, its routes in a network namespace, and a
+// fake iptables that stores rules in a file.
 type repairedHost struct {
 	namespace
 	dir string
@@ -26,7 +26,7 @@ func newRepairedHost(t *testing.T) repairedHost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A bridge and a VXLAN of flannel's, which knows another host.
+	// A bridge, and a flannel VXLAN with one peer.
 	h.run(`ip link add kin9 type bridge && ip link set kin9 up
 ip link add flannel.1 type vxlan id 1 dstport 8472 nolearning && ip link set flannel.1 up
 ip neighbour add 10.244.3.0 lladdr 0a:58:0a:f4:03:00 dev flannel.1 nud permanent`, nil)
@@ -61,13 +61,13 @@ ip neighbour add 10.244.3.0 lladdr 0a:58:0a:f4:03:00 dev flannel.1 nud permanent
 	return h
 }
 
-// podResult is what libcni notes of a pod's network.
+// podResult returns libcni's cached result for a pod's network.
 func podResult(id, name, namespace, capabilities string) string {
 	return fmt.Sprintf(`{"kind":"cniCacheV1","containerId":%q,"config":"e30=","ifName":"eth0","networkName":"kinstall","netns":%q,`+
 		`"cniArgs":[["K8S_POD_NAME",%q],["K8S_POD_NAMESPACE","default"]],"capabilityArgs":{"dns":{},%s},"result":{"cniVersion":"1.0.0","ips":[{"address":"10.244.11.2/24"}]}}`, id, namespace, name, capabilities)
 }
 
-// moved is a script with the system's paths below the host's directory.
+// moved remaps the system paths in a script into the host's directory.
 func (h repairedHost) moved(script string) string {
 	return strings.NewReplacer("/etc/", h.dir+"/etc/", "/run/", h.dir+"/run/", "/usr/local/", h.dir+"/usr/local/", "/var/lib/", h.dir+"/var/lib/", "/opt/", h.dir+"/opt/").Replace(script)
 }
@@ -93,7 +93,7 @@ func (h repairedHost) read(path string) string {
 	return string(content)
 }
 
-// repair runs the script as the timer does, and returns what it says.
+// repair runs the script as the timer does, and returns its output.
 func (h repairedHost) repair() string {
 	h.t.Helper()
 	return h.run("cd "+h.dir+"; export HOST="+h.dir+" PATH="+h.dir+"/usr/local/lib/kinstall:$PATH; exec usr/local/lib/kinstall/repair.sh 2>&1", nil)
@@ -147,7 +147,7 @@ func TestRepairSetsAgainWhatIsMissing(t *testing.T) {
 		t.Errorf("the plugin of host ports was run with\n%s\nwant\n%s", got, mapped)
 	}
 
-	// What others have around the block stays; half a block is for a person to look at.
+	// Lines around the block are kept. An incomplete block is left for manual repair.
 	h.write("etc/hosts", "10.0.0.1 before\n# BEGIN kinstall hosts\n10.88.0.11 old\n# END kinstall hosts\n\n10.0.0.2 after")
 	h.repair()
 	want := "10.0.0.1 before\n" + strings.TrimPrefix(all, "127.0.0.1 localhost\n") + "\n10.0.0.2 after\n"
@@ -162,7 +162,7 @@ func TestRepairSetsAgainWhatIsMissing(t *testing.T) {
 	}
 }
 
-// While somebody changes the host, it is theirs to say how it is to be.
+// The repair does nothing while an apply changes the host.
 func TestRepairWaitsForChanges(t *testing.T) {
 	h := newRepairedHost(t)
 	idle := func(when string) {

@@ -20,8 +20,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// revertible gives a host what it takes to revert: a timer that fires, and programs
-// that leave the test's own machine alone.
+// revertible prepares a host for rollbacks with a working timer, and with fakes that don't change
+// the test machine.
 func (h *testHost) revertible(t *testing.T) {
 	t.Helper()
 	h.program(t, "ip", "exit 0")
@@ -53,7 +53,7 @@ func (h *testHost) file(t *testing.T, path, content string) {
 	}
 }
 
-// sessions are the marks of the host's sessions: confirmed, reverted.
+// sessions returns the states of the host's sessions, such as "confirmed" and "reverted".
 func (h *testHost) sessions(t *testing.T) []string {
 	t.Helper()
 	var marks []string
@@ -69,7 +69,7 @@ func (h *testHost) sessions(t *testing.T) []string {
 	return marks
 }
 
-// comesAbout waits for a condition, for half a minute at most.
+// comesAbout waits up to 30 s for a condition.
 func comesAbout(ctx context.Context, holds func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -85,8 +85,8 @@ func comesAbout(ctx context.Context, holds func() bool) bool {
 	return true
 }
 
-// cutOff has no new connection come through once a script with a certain text has
-// begun, until the host has put back what it changed.
+// cutOff refuses new connections from the start of a script that contains text until the host has
+// rolled back.
 func (h *testHost) cutOff(t *testing.T, text string) {
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, text) && !strings.Contains(script, "systemd-run") {
@@ -121,7 +121,7 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 	if n := after.Connections - before.Connections; n != 1 {
 		t.Errorf("%d new connections, not 1", n)
 	}
-	// What was there before is noted; the beginning, the step itself, confirm, the state.
+	// Expected commands: save the originals, begin, the step, confirm, write the state.
 	if n := after.Execs - before.Execs; n != 5 {
 		t.Errorf("%d execs, not 5", n)
 	}
@@ -139,7 +139,7 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 	}
 }
 
-// Two steps that each wait for the other can only end in one session.
+// Two steps that wait for each other can only finish if they share a session.
 func TestRevertibleStepsShareASession(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -190,8 +190,8 @@ func TestHostThatIsCutOffUndoesItself(t *testing.T) {
 	}
 }
 
-// A step whose connection broke before it began is sent again, and must not begin when
-// the host has given up waiting meanwhile: nothing would undo it.
+// A step that is resent after a connection loss must not start once the session has expired,
+// because nothing would roll it back.
 func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: time.Second}, "shaolin")
@@ -223,7 +223,7 @@ func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 	}
 }
 
-// The files of a unit are written by steps before the unit's own.
+// A rollback also restores a unit's files, which earlier steps wrote.
 func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
@@ -257,19 +257,19 @@ func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 	}
 }
 
-// A step may take longer than the host waits.
+// A step may take longer than the confirmation timeout.
 func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
-	// It ends when it was put off a second time: later than the first time limit.
+	// The step ends after the second postponement, which is past the original deadline.
 	puts := 0
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, "until.$$") {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if puts++; puts == 5 { // the step itself does so first
+			if puts++; puts == 5 { // the step's own guard comes first
 				go func() { _ = os.WriteFile(h.path("/enough"), nil, 0o644) }()
 			}
 		}
@@ -290,7 +290,7 @@ echo "$2" >"$HOST/name"
 	}
 }
 
-// crashUnconfirmed is a run that dies between the beginning and confirming.
+// crashUnconfirmed simulates a run that dies after it begins a session and before it confirms.
 func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 	t.Helper()
 	h := f.hosts["shaolin"]
@@ -308,7 +308,7 @@ func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 	f.Close()
 }
 
-// The operator's machine dies before it can confirm, and nobody comes in time.
+// kinstall dies before it can confirm, and no other run arrives in time.
 func TestCrashBeforeConfirming(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -327,8 +327,8 @@ func TestCrashBeforeConfirming(t *testing.T) {
 	}
 }
 
-// A run that comes before the time is up has reached the host, which is what
-// the host waits for: the change stands, and the run goes on from there.
+// A new run that arrives before the timeout proves that the host is reachable. It confirms the
+// change and continues from there.
 func TestNextRunConfirms(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -339,7 +339,7 @@ func TestNextRunConfirms(t *testing.T) {
 	if got := h.read(t, h.path(ipForward)); got != "1\n" {
 		t.Errorf("ip_forward is %q", got)
 	}
-	if diff := cmp.Diff([]string{"confirmed"}, h.sessions(t)); diff != "" { // this run's own
+	if diff := cmp.Diff([]string{"confirmed"}, h.sessions(t)); diff != "" { // this run's own session
 		t.Errorf("sessions (-want +got):\n%s", diff)
 	}
 	if _, err := os.Stat(h.path(confirm.Directory + "/session-dead")); !errors.Is(err, os.ErrNotExist) {
@@ -347,8 +347,7 @@ func TestNextRunConfirms(t *testing.T) {
 	}
 }
 
-// It does so before it looks at the host: a plan that finds everything as it should
-// be begins nothing.
+// A new run confirms before it observes the host, because a plan without changes begins no session.
 func TestNextRunConfirmsBeforeItLooks(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -363,8 +362,8 @@ func TestNextRunConfirmsBeforeItLooks(t *testing.T) {
 	}
 }
 
-// Who is refused one lock has not found out that a run is dead: it may have lost no
-// more than the lock of the host that it cut itself off from.
+// A run that fails to get one lock confirms nothing. The other run may be alive, and may have lost
+// only the lock of the host that it cut off.
 func TestRefusedRunConfirmsNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
@@ -385,9 +384,8 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 	}
 }
 
-// What was put aside by a run that never came to start the unit counts no more when
-// a later one has, which found the files as they should be: a change to come must
-// not be put back to that.
+// Confirming a unit discards the copies that an interrupted run saved, even if the files needed no
+// change. A later rollback must not restore these copies.
 func TestConfirmedUnitSettlesFilesOfARunBefore(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A script finds out itself that the lock has passed to somebody else.
+// A script detects by itself that another run has taken the lock.
 func TestFencedWrite(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -31,7 +31,7 @@ func TestFencedWrite(t *testing.T) {
 		t.Errorf("outcomes %v", outcomes(report))
 	}
 	absent(t, path)
-	// Neither a rollback nor the host's state.
+	// Rollbacks and state writes are refused too.
 	before := len(h.ran())
 	m := f.Machines["shaolin"]
 	if err := m.Script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
@@ -46,8 +46,8 @@ func TestFencedWrite(t *testing.T) {
 	}
 }
 
-// What changed the host when the connection broke is not run again; the host is asked
-// how it ended.
+// A script that was running when the connection broke is not run again. Its result is read from the
+// host.
 func TestConnectionLostDuringAChange(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
@@ -79,7 +79,7 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 			h.read(t, begun)
 			h.DropConnections()
 			<-asked
-			<-asked // it was answered once that the script runs
+			<-asked // the script was reported as running once
 			if err := os.WriteFile(goOn, nil, 0); err != nil {
 				t.Fatal(err)
 			}
@@ -94,7 +94,7 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 	}
 }
 
-// A script whose input was cut off is not run with a part of it.
+// A script does not run with truncated input.
 func TestConnectionLostWithInput(t *testing.T) {
 	f := newFleet(t, fleet.Options{KeepAlive: 500 * time.Millisecond}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
@@ -107,11 +107,11 @@ func TestConnectionLostWithInput(t *testing.T) {
 		}
 		return 0, false
 	}
-	input := bytes.Repeat([]byte("line\n"), 1<<20) // more than is sent unasked
+	input := bytes.Repeat([]byte("line\n"), 1<<20) // more than the SSH window
 	if err := m.Write(t.Context(), ssh.Command{Label: "write", Root: true, Stdin: input, Script: "wc -l >>" + path + "\n"}); err != nil {
 		t.Error(err)
 	}
-	h.DropConnections() // the end of the first one's input
+	h.DropConnections() // truncates the first attempt's input
 	f.Close()
 	if !h.endsAll() {
 		t.Error("something still runs")
@@ -121,7 +121,7 @@ func TestConnectionLostWithInput(t *testing.T) {
 	}
 }
 
-// What never arrived is sent again.
+// A script that never arrived is sent again.
 func TestConnectionLostBeforeAChange(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
@@ -151,8 +151,8 @@ func TestConnectionLostBeforeAChange(t *testing.T) {
 	absent(t, path+"/more")
 }
 
-// What a host printed is not lost with the connection, be it by a script that changes
-// something, and so is not run again, or by one that only reads.
+// Output survives a connection loss, both for scripts that change the host and can't be repeated,
+// and for read-only scripts.
 func TestConnectionLostWithOutput(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]

@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// selinux gives a host the programs of SELinux, which write down what they are told.
+// selinux installs fake SELinux tools that log their arguments.
 func (h *testHost) selinux(t *testing.T) {
 	t.Helper()
 	h.program(t, "selinuxenabled", "exit 0\n")
@@ -31,8 +31,8 @@ esac
 	h.program(t, "systemctl", "")
 }
 
-// What is put in its place has the context of that place; the policy is told of data that
-// lie elsewhere, and of what load balancers do.
+// Files get the SELinux context of their destination. The policy is extended for custom data
+// directories and for load balancers.
 func TestSELinuxStaysEnforcing(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
@@ -59,7 +59,7 @@ func TestSELinuxStaysEnforcing(t *testing.T) {
 	}
 }
 
-// Programs that were there before the policy for containers get their contexts with it.
+// Binaries that were installed before the container policy are relabeled when it is installed.
 func TestPolicyComesWithPackages(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	f.step("emei", resource.Package{Name: "kmod"})

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A host that is down is left for later, and the others are changed, also what
-// would wait for that host.
+// An unreachable host is skipped. The other hosts are changed, including steps that depend on that
+// host.
 func TestSkipUnreachable(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster, "huashan": inventory.RoleWorker})
@@ -33,7 +33,7 @@ func TestSkipUnreachable(t *testing.T) {
 		t.Fatal(err)
 	}
 	delta := p.Diff(observed)
-	delta.Problems = nil // what the test's own machine lacks
+	delta.Problems = nil // ignore preflight problems of the test machine
 	if diff := cmp.Diff([]string{"huashan"}, delta.Skipped()); diff != "" {
 		t.Fatalf("left for later (-want +got):\n%s", diff)
 	}

@@ -21,8 +21,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// etcdData puts the data of a cluster into a directory of a host, as a member keeps them:
-// the database is its revision, and a name.
+// etcdData writes a fake etcd data directory on a host. The database holds its revision and a name.
 func etcdData(t *testing.T, directory string, cluster uint64, revision int, name string) {
 	t.Helper()
 	metadata, err := (&pb.Metadata{NodeID: 1, ClusterID: cluster}).Marshal()
@@ -44,11 +43,11 @@ func etcdData(t *testing.T, directory string, cluster uint64, revision int, name
 	}
 }
 
-// Which data were there before the last restoration follows from whose data a member has:
-// the names of what was moved aside say which cluster took its place.
+// The member's current cluster ID identifies the data from before the last restore. Replaced data
+// is named after the cluster that replaced it.
 func TestBeforeARestoration(t *testing.T) {
 	needRoot(t)
-	const older, first, second, third = 0xa, 0xb, 0xc, 0xd // clusters, one after the other
+	const older, first, second, third = 0xa, 0xb, 0xc, 0xd // cluster IDs, oldest first
 	type data struct {
 		cluster  uint64
 		revision int
@@ -127,7 +126,7 @@ func TestBeforeARestoration(t *testing.T) {
 	}
 }
 
-// A member that can't be asked may have later data than the others.
+// An unreachable member may have newer data than the others.
 func TestBeforeARestorationWithoutAMember(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// failingReleases fetches each location once, before an apply, and then no more
-// what is missing.
+// failingReleases fetches each location successfully once, before the apply. Later fetches of
+// missing fail.
 type failingReleases struct {
 	localReleases
 	missing string
@@ -32,8 +32,8 @@ func (r *failingReleases) Fetch(ctx context.Context, location, sha256 string, pr
 	return r.localReleases.Fetch(ctx, location, sha256, progress)
 }
 
-// With new versions, large files are on all hosts before any member is touched,
-// and none is where some can't be brought there.
+// In an upgrade, large files reach all hosts before any member is changed. If a transfer fails, no
+// member is changed.
 func TestUpgradesAreStagedFirst(t *testing.T) {
 	needRoot(t)
 	for _, c := range []struct {
@@ -48,7 +48,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
-			for _, h := range f.hosts { // all but the members themselves is real
+			for _, h := range f.hosts { // everything except the members is real
 				h.answer = func(script string, _, _ io.Writer) (int, bool) { return 0, strings.Contains(script, "'/test/") }
 			}
 			releases := &failingReleases{localReleases: localReleases{files: map[string]string{}}, missing: c.missing}
@@ -106,8 +106,8 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 	}
 }
 
-// A balancer that a run before left without a member is mended, and then told of
-// the member's turn as ever.
+// If an earlier run left a member drained from a load balancer, the configuration is fixed first.
+// The member is then drained as usual.
 func TestTurnDrainsABalancerThatWasMended(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "emei")

@@ -18,15 +18,15 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// fakeChecks is a cluster of which a test says how it is.
+// fakeChecks is a checker whose results the test controls.
 type fakeChecks struct {
 	mu    sync.Mutex
 	asked []string
-	runs  map[resource.Process]string                  // what runs now
-	ill   error                                        // of before
-	works func(r plan.Rollout, before processes) error // of after
-	opens func(g resource.Gate) error                  // of gate
-	reads func(digest string) error                    // of hasRead
+	runs  map[resource.Process]string                  // the running processes
+	ill   error                                        // result of before
+	works func(r plan.Rollout, before processes) error // result of after
+	opens func(g resource.Gate) error                  // result of gate
+	reads func(digest string) error                    // result of hasRead
 }
 
 func (c *fakeChecks) note(what string) {
@@ -66,7 +66,7 @@ func (c *fakeChecks) gate(_ context.Context, g resource.Gate, _ func(string)) er
 	return c.opens(g)
 }
 
-// turn has a step of the delta carried out in a turn.
+// turnOf makes item i of the delta a rolling update.
 func turnOf(delta *plan.Delta, i int) *plan.Turn {
 	item := delta.Items[i]
 	delta.Turns = append(delta.Turns, plan.Turn{Step: item.Step.ID(), Group: item.Step.Rollout.Group})
@@ -82,7 +82,7 @@ func TestTurnsOneAtATimeWhereItServes(t *testing.T) {
 			checks := &fakeChecks{}
 			for _, host := range hosts {
 				f.add(plan.Step{Host: host, Resource: named(host), Rollout: &plan.Rollout{Group: "apiserver"}})
-				if !living { // all are there at a time, or the test would not end
+				if !living { // all must run concurrently, or the test would hang
 					_, release := s.block(host)
 					defer release()
 				}
@@ -122,8 +122,7 @@ func TestTurnsOneAtATimeWhereItServes(t *testing.T) {
 	}
 }
 
-// Where the others can't do without a member, it is not touched, and nor is
-// any other of its group.
+// If the cluster can't tolerate a member's downtime, no member of its group is changed.
 func TestTurnLeavesAnIllClusterAlone(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
@@ -148,8 +147,7 @@ func TestTurnLeavesAnIllClusterAlone(t *testing.T) {
 	}
 }
 
-// An interrupt keeps the next member of a group from being changed; the turn
-// under way is finished.
+// After an interrupt, the running update finishes and the next member is not changed.
 func TestTurnsInterrupted(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
@@ -183,8 +181,7 @@ func TestTurnsInterrupted(t *testing.T) {
 	}
 }
 
-// A member that is restarted with the files it had has none to be put back, and its error
-// doesn't speak of any.
+// A member that is restarted with unchanged files has none to restore, and its error mentions none.
 func TestRollBackWithoutFiles(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
@@ -200,8 +197,7 @@ func TestRollBackWithoutFiles(t *testing.T) {
 	}
 }
 
-// systemctl is a systemd of a few lines: units that were started are active,
-// and log what was done to them.
+// systemctl is a minimal fake systemd. Started units are active, and all actions are logged.
 const systemctl = `
 run=$HOST/run/units
 [ -d "$run" ] || mkdir -p "$run"
@@ -234,7 +230,7 @@ restart | reload | reload-or-restart)
 esac
 `
 
-// journal returns what was done to the host's units so far.
+// journal returns the actions on the host's units so far.
 func (h *testHost) journal(t *testing.T) []string {
 	t.Helper()
 	data, err := os.ReadFile(h.path("/journal"))
@@ -244,7 +240,7 @@ func (h *testHost) journal(t *testing.T) []string {
 	return strings.Split(strings.TrimSuffix(string(data), "\n"), "\n")
 }
 
-// member is a unit with its configuration, in a group.
+// member adds a unit and its configuration file to a rollout group.
 func (f *testFleet) member(t *testing.T, host, content string) (config resource.File, unit plan.StepID) {
 	t.Helper()
 	config = resource.File{Path: f.hosts[host].path("/etc/member.env"), Content: content, Ownership: self(t, 0o640)}
@@ -255,8 +251,8 @@ func (f *testFleet) member(t *testing.T, host, content string) (config resource.
 	})
 }
 
-// asked about, changed, seen: a member's file reaches its place in its turn,
-// is put back when it is not seen to work, and nothing of it is recorded.
+// A member's file is written during its rolling update. If the health check fails, the file is
+// restored and nothing is recorded.
 func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
@@ -346,8 +342,8 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 	if info, err := os.Stat(f.hosts[failed].path(backupPath)); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("%s: backups: %v, %v", failed, info, err)
 	}
-	// Started, restarted with the new file, restarted with the old one; the
-	// other was never touched.
+	// The failed member was started, restarted with the new file, and restarted with the old one.
+	// The other member was never restarted.
 	if n := len(f.hosts[failed].journal(t)); n != 3 {
 		t.Errorf("%s: %v", failed, f.hosts[failed].journal(t))
 	}
@@ -364,7 +360,7 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 		t.Errorf("why the other was not begun: %q", why)
 	}
 
-	// The next plan sees a change of the inventory, not of the host's.
+	// The next plan sees an inventory change, not drift.
 	f.connectAnew(t, fleet.Options{})
 	for _, item := range f.survey(t).Items {
 		for _, reason := range item.Change.Reasons {
@@ -375,8 +371,8 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 	}
 }
 
-// A run that dies after a member was changed and before it was seen to work
-// has recorded nothing: the next one looks, and takes back what does not work.
+// A run that dies between changing a member and its health check records nothing. The next run
+// checks the member and rolls it back if it is unhealthy.
 func TestRollBackAcrossRuns(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -392,7 +388,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 	file := h.path("/etc/member.env")
 	for i, c := range []struct {
 		content string
-		crash   bool // the run ends when the member has been changed
+		crash   bool // the run dies after the member is changed
 		want    string
 	}{
 		{"bad 1\n", true, "bad 1\n"},
@@ -411,7 +407,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 		e.checks = &fakeChecks{works: func(plan.Rollout, processes) error {
 			if c.crash {
 				close(crashed)
-				<-ctx.Done() // the program is gone: nothing more happens
+				<-ctx.Done() // simulates the death of kinstall
 				runtime.Goexit()
 			}
 			if h.read(t, file) != "good\n" {
@@ -485,7 +481,7 @@ func TestTurnThatFailsPutsBackAManifest(t *testing.T) {
 			if got := h.read(t, h.path(manifest)); got != "good\n" {
 				t.Errorf("the manifest holds %q", got)
 			}
-			// What is waited for is another process than the one before, each time.
+			// Each check waits for a new process.
 			want := []string{"before apiserver", "after apiserver kube-apiserver=uid 1", "after apiserver kube-apiserver=uid 1"}
 			if diff := cmp.Diff(want, checks.asked); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
@@ -494,7 +490,7 @@ func TestTurnThatFailsPutsBackAManifest(t *testing.T) {
 	}
 }
 
-// A file that somebody else changed is neither overwritten nor put back.
+// A file that someone else changed is neither overwritten nor restored.
 func TestTurnLeavesAStaleFileAlone(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -522,8 +518,8 @@ func TestTurnLeavesAStaleFileAlone(t *testing.T) {
 	}
 }
 
-// A balancer sends a member nothing new while it is changed, and clients again
-// however that ends.
+// A member is drained from the load balancer during its change, and is added again whatever the
+// result.
 func TestTurnDrainsTheBalancers(t *testing.T) {
 	needRoot(t)
 	for name, works := range map[string]error{"it works": nil, "it does not": errors.New("no answer")} {
@@ -559,7 +555,7 @@ func TestTurnDrainsTheBalancers(t *testing.T) {
 				t.Errorf("Apply: %v", err)
 			}
 			want := []string{"wudang\n"}
-			if works != nil { // and once more when it was put back
+			if works != nil { // and again after the rollback
 				want = append(want, "wudang\n")
 			}
 			if diff := cmp.Diff(want, during); diff != "" {
@@ -575,7 +571,7 @@ func TestTurnDrainsTheBalancers(t *testing.T) {
 	}
 }
 
-// A unit that is only enabled runs on: no other process is waited for.
+// A unit that is only enabled keeps running, so no new process is expected.
 func TestGoesOn(t *testing.T) {
 	unit, pod := resource.Unit{Name: "kubelet.service"}, resource.StaticPod{Name: "kube-apiserver"}
 	for _, c := range []struct {
@@ -595,8 +591,8 @@ func TestGoesOn(t *testing.T) {
 	}
 }
 
-// A member that was only looked at and does not work may have a copy of a version
-// before: what it has is what served last, and stays.
+// A member that fails verification may have a backup of an older version. Its current file is the
+// last known good one, and is kept.
 func TestPuttingBackWhatServedLast(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -624,14 +620,14 @@ func TestPuttingBackWhatServedLast(t *testing.T) {
 	if got := h.read(t, file); got != "two\n" {
 		t.Errorf("it holds %q", got)
 	}
-	write("three\n") // nobody knows where that came from
+	write("three\n") // unknown content
 	if err := putBack(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not what was replaced") {
 		t.Errorf("another file: %v", err)
 	}
 }
 
-// Where bringing a member's files fails before it was started with any, they
-// are put back and it is not started anew.
+// If writing a member's files fails before its restart, the files are restored and the member is
+// not restarted.
 func TestRollBackOfWhatWasNotStarted(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -674,7 +670,7 @@ func TestRollBackOfWhatWasNotStarted(t *testing.T) {
 	if done := h.journal(t); len(done) != 1 {
 		t.Errorf("the unit was started anew: %v", done)
 	}
-	// It goes on running: no other process is waited for.
+	// The member keeps running, so no new process is expected.
 	if diff := cmp.Diff([]string{"before etcd", "after etcd"}, checks.asked); diff != "" {
 		t.Errorf("checks (-want +got):\n%s", diff)
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// database is a snapshot as etcd sends it: what begins like a database, and its checksum.
+// database returns a fake etcd snapshot: a bbolt magic number, filler and a checksum.
 func database(size int) []byte {
 	content := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 	copy(content[16:], []byte{0xed, 0xda, 0x0c, 0xed})

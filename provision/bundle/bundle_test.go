@@ -23,8 +23,8 @@ func storeOf(t *testing.T, source string) *release.Store {
 	return store
 }
 
-// The second archive has what changed, both together have all, and a file that is altered
-// then is refused although no lock file knows it.
+// The second archive has only the changed files, and both together have all. A file that is altered
+// later is rejected, even without a lock file.
 func TestArchives(t *testing.T) {
 	ctx, store := t.Context(), storeOf(t, "")
 	var archives, packed []string

@@ -17,7 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// How a value begins tells under which key it lies, and nothing else of it.
+// The prefix identifies a value's encryption key and reveals nothing else.
 func TestBeginning(t *testing.T) {
 	for value, want := range map[string]string{
 		"":                                      "",
@@ -35,7 +35,7 @@ func TestBeginning(t *testing.T) {
 	}
 }
 
-// An API server tells what it has read; one before 1.34 tells when.
+// An API server reports the digest that it has loaded. Before 1.34, it reports only the time.
 func TestHasRead(t *testing.T) {
 	const (
 		reloads = `apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds{apiserver_id_hash="sha256:1",status="%s"} %d` + "\n"
@@ -45,7 +45,7 @@ func TestHasRead(t *testing.T) {
 	since := time.Unix(1000, 0)
 	for _, tt := range []struct {
 		name, metrics string
-		want          string // "" for read
+		want          string // "" if the file was loaded
 	}{
 		{"it tells", fmt.Sprintf(info, "abc"), ""},
 		{"another file", fmt.Sprintf(info, "def"), "not read it yet"},
@@ -68,8 +68,7 @@ func TestHasRead(t *testing.T) {
 	}
 }
 
-// TestRealEncryption has a real API server encrypt what lies in a real etcd, more than
-// one page of it.
+// TestRealEncryption rewrites more than one page of objects with a real API server and etcd.
 func TestRealEncryption(t *testing.T) {
 	etcd, apiserver := binary(t, "KINSTALL_ETCD"), binary(t, "KINSTALL_KUBE_APISERVER")
 	ca := newAuthority(t)
@@ -160,7 +159,7 @@ func TestRealEncryption(t *testing.T) {
 	if found := stored(); !found.All(key.Prefix()) || found.Count < many {
 		t.Errorf("rewritten: %+v", found)
 	}
-	// What is stored as it is to be is left alone.
+	// Objects that are already encrypted correctly are not written again.
 	before, err := c.secrets.Get(ctx, "s1", metav1.GetOptions{})
 	if err == nil {
 		err = c.Rewrite(ctx, "secrets", func(string) {})

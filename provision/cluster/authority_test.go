@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// authority issues certificates for one test.
+// authority is a CA for one test.
 type authority struct {
 	dir  string
 	cert *x509.Certificate
@@ -116,7 +116,7 @@ func (a *authority) serverTLS(t *testing.T, sans ...string) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{pair}}
 }
 
-// clientTLS is what an administrator of the cluster holds.
+// clientTLS returns a cluster administrator's credentials.
 func (a *authority) clientTLS(t *testing.T) *tls.Config {
 	t.Helper()
 	pair, err := tls.X509KeyPair(a.issue(t, pkix.Name{CommonName: "admin", Organization: []string{"system:masters"}}))

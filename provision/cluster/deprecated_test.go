@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// What an API server says of deprecated APIs, among all its other metrics.
+// Deprecated APIs are extracted from among an API server's other metrics.
 func TestDeprecatedAPIs(t *testing.T) {
 	const metrics = `# HELP apiserver_requested_deprecated_apis [STABLE] Gauge of deprecated APIs that have been requested
 # TYPE apiserver_requested_deprecated_apis gauge

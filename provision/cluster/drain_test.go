@@ -23,15 +23,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// podServer is the part of an API server that a drain needs: one node, emei, and
-// the pods on it.
+// podServer is a fake API server for drains, with one node, emei, and its pods.
 type podServer struct {
 	mu      sync.Mutex
 	node    corev1.Node
 	pods    []corev1.Pod
 	budgets []policyv1.PodDisruptionBudget
-	evicted []string // in the order in which evictions were asked for
-	// onEvict decides on an eviction: nil lets the pod end at once.
+	evicted []string // in request order
+	// onEvict decides an eviction. A nil result terminates the pod at once.
 	onEvict func(s *podServer, pod *corev1.Pod) *metav1.Status
 	onList  func(s *podServer)
 	asked   string // the last list's field selector
@@ -105,7 +104,7 @@ func (s *podServer) evict(w http.ResponseWriter, r *http.Request, body []byte) {
 	respond(w, http.StatusCreated, metav1.Status{Status: "Success"})
 }
 
-// pod is one on the node, made by a controller of that kind ("": by nobody).
+// pod returns a pod on the node, owned by a controller of the given kind, or by none for "".
 func pod(name, controller string, edit ...func(*corev1.Pod)) corev1.Pod {
 	p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("uid of " + name)}, Status: corev1.PodStatus{Phase: corev1.PodRunning}}
 	if controller != "" {
@@ -118,7 +117,7 @@ func pod(name, controller string, edit ...func(*corev1.Pod)) corev1.Pod {
 	return p
 }
 
-// budget refuses an eviction.
+// budget returns the status with which a disruption budget refuses an eviction.
 func budget(message string) *metav1.Status {
 	return &metav1.Status{TypeMeta: metav1.TypeMeta{Kind: "Status", APIVersion: "v1"}, Status: "Failure", Reason: metav1.StatusReasonTooManyRequests, Code: http.StatusTooManyRequests,
 		Message: "Cannot evict pod as it would violate the pod's disruption budget.",
@@ -144,7 +143,7 @@ func TestDrain(t *testing.T) {
 	api := &podServer{pods: []corev1.Pod{
 		pod("web-1", "ReplicaSet"),
 		pod("store-0", "StatefulSet", func(p *corev1.Pod) { p.Namespace = "data" }),
-		pod("agent", "ReplicaSet", tolerant), // comes back, under another name
+		pod("agent", "ReplicaSet", tolerant), // is recreated under another name
 		pod("flannel", "DaemonSet"),
 		pod("kube-apiserver-emei", "Node", func(p *corev1.Pod) { p.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "x"} }),
 		pod("job", "Job", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
@@ -152,7 +151,7 @@ func TestDrain(t *testing.T) {
 	}}
 	lists := 0
 	api.onList = func(s *podServer) {
-		if lists++; lists == 2 { // bound to the node before it was cordoned; and what no cordon keeps away
+		if lists++; lists == 2 { // add a pod that was bound before the cordon, and one that tolerates it
 			s.pods = append(s.pods, pod("late", "ReplicaSet"), pod("agent-2", "ReplicaSet", tolerant))
 		}
 	}
@@ -172,7 +171,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// A pod counts as gone when it has ended, not when it was told to.
+// A pod counts as gone when it has terminated, not when it is evicted.
 func TestDrainWaitsForPodsToEnd(t *testing.T) {
 	ca := newAuthority(t)
 	api := &podServer{pods: []corev1.Pod{pod("web-1", "ReplicaSet")}}
@@ -201,8 +200,8 @@ func TestDrainWaitsForPodsToEnd(t *testing.T) {
 	}
 }
 
-// What a budget forbids is asked for again, and said, until it is allowed or
-// given up.
+// An eviction that a budget forbids is reported and retried until it succeeds or the drain is
+// canceled.
 func TestDrainWaitsForBudgets(t *testing.T) {
 	const needs = "The disruption budget web needs 2 healthy pods and has 2 currently"
 	for name, allowed := range map[string]bool{"allowed later": true, "given up": false} {
@@ -224,7 +223,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 			err := client.Drain(ctx, "emei", func(text string) {
 				said = text
 				if strings.Contains(text, "other") {
-					return // it goes all the same
+					return // the pod terminates anyway
 				}
 				if !allowed {
 					giveUp(tired)
@@ -249,7 +248,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 	}
 }
 
-// A drain that is given up while it asks says what it was told before.
+// A drain that is canceled during a request reports the previous result.
 func TestDrainGivenUpWhileItAsks(t *testing.T) {
 	for asked, want := range map[int]string{
 		1: "node emei was not drained: given up",
@@ -271,7 +270,7 @@ func TestDrainGivenUpWhileItAsks(t *testing.T) {
 	}
 }
 
-// Where a pod would be gone for good, none is evicted.
+// If any pod has no controller, no pod is evicted.
 func TestDrainLeavesBarePods(t *testing.T) {
 	ca := newAuthority(t)
 	api := &podServer{pods: []corev1.Pod{pod("a", "ReplicaSet"), pod("by-hand", ""), pod("z", "ReplicaSet")}}
@@ -323,14 +322,13 @@ func TestObserveEvictedPods(t *testing.T) {
 	if got := look(false); got != nil {
 		t.Errorf("without being asked: %v", got)
 	}
-	api.node.Spec.Unschedulable = true // the agent has come in spite of it, and would again
+	api.node.Spec.Unschedulable = true // the agent tolerates the cordon and would return
 	if diff := cmp.Diff([]fact.NodePod{byHand, web}, look(true)); diff != "" {
 		t.Errorf("cordoned (-want +got):\n%s", diff)
 	}
 }
 
-// kinstall lifts the cordons that it has set, for the reason for which it has
-// set them, and no others.
+// kinstall removes only its own cordons, and only for the reason that it set them.
 func TestCordon(t *testing.T) {
 	by := func(manager string) []metav1.ManagedFieldsEntry {
 		return []metav1.ManagedFieldsEntry{{Manager: manager, FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:unschedulable":{}}}`)}}
@@ -346,8 +344,8 @@ func TestCordon(t *testing.T) {
 		name string
 		node corev1.Node
 		own  bool
-		mark string // once it was cordoned for a turn
-		lift bool   // whether a turn's end lifts it
+		mark string // annotation after a cordon for a rolling update
+		lift bool   // whether the end of the update removes the cordon
 	}{
 		{"free", corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "emei"}}, true, "turn", true},
 		{"left by a turn", cordoned("turn", FieldManager), true, "turn", true},
@@ -399,7 +397,7 @@ func canceled(t *testing.T) context.Context {
 	return ctx
 }
 
-// What a host's state says is patched with the rest of the node.
+// The host's state attribute is applied in the same patch as the rest of the node.
 func TestApplyNodeSchedules(t *testing.T) {
 	ca := newAuthority(t)
 	api := &podServer{node: corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "emei"}}}
@@ -414,10 +412,10 @@ func TestApplyNodeSchedules(t *testing.T) {
 		{resource.Cordoned, func() {}, true, "state"},
 		{resource.Drained, func() {}, true, "state"},
 		{resource.Active, func() {}, false, ""},
-		{resource.Active, func() { api.node.Spec.Unschedulable = true }, true, ""},                             // by somebody else
-		{resource.Drained, func() {}, true, ""},                                                                // it stays theirs
+		{resource.Active, func() { api.node.Spec.Unschedulable = true }, true, ""},                             // cordoned by someone else
+		{resource.Drained, func() {}, true, ""},                                                                // the cordon stays theirs
 		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "turn" }, false, ""},      // left by a run that died
-		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "departure" }, false, ""}, // a cordon that somebody has lifted
+		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "departure" }, false, ""}, // someone has removed the cordon
 	}
 	for i, s := range steps {
 		s.edit()

@@ -92,8 +92,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// While members join and leave, those count on whom others rely: who has a vote,
-// and a learner that has started.
+// While members are added or removed, only voters and started learners count.
 func TestJudgeMembersThatMove(t *testing.T) {
 	const leader = 1
 	entry := func(id uint64, name string, learner bool) fact.EtcdMember {
@@ -166,7 +165,7 @@ func binary(t *testing.T, variable string) string {
 	return path
 }
 
-// start runs a program until the test ends. The result ends it earlier.
+// start runs a program until the test ends or stop is called.
 func start(t *testing.T, name string, args ...string) (stop func()) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
@@ -196,7 +195,7 @@ func start(t *testing.T, name string, args ...string) (stop func()) {
 	return stop
 }
 
-// freePorts returns TCP ports of the loopback that nothing uses.
+// freePorts returns unused loopback TCP ports.
 func freePorts(t *testing.T, n int) []int {
 	t.Helper()
 	var ports []int
@@ -289,7 +288,7 @@ func TestRealEtcd(t *testing.T) {
 	}
 
 	stops[1]()
-	// Keys go through the members that are left.
+	// Key operations use the remaining members.
 	keysOfNetwork(ctx, t, []Member{members[1], members[0], members[2]}, tlsConfig)
 	health, err = EtcdHealth(ctx, members, tlsConfig)
 	if err != nil || health.Healthy() || health.count() == 3 || !strings.Contains(health.Problems()[0], "refused") {

@@ -23,8 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// TestRealEtcdAccess has an etcd that serves take up roles, and looks what each
-// certificate opens.
+// TestRealEtcdAccess enables roles on a running etcd and checks the access of each certificate.
 func TestRealEtcdAccess(t *testing.T) {
 	etcd := binary(t, "KINSTALL_ETCD")
 	ca := newAuthority(t)
@@ -78,7 +77,7 @@ func TestRealEtcdAccess(t *testing.T) {
 		},
 	}
 	end := busy(ctx, t, servers)
-	// Who could not undo it does not switch it on.
+	// A client that would lock itself out does not enable authentication.
 	unable := wanted
 	unable.Own = "somebody"
 	if err := WriteEtcdAccess(ctx, members, own, unable, true); err == nil || !strings.Contains(err.Error(), "somebody") {
@@ -100,7 +99,7 @@ func TestRealEtcdAccess(t *testing.T) {
 	gateway(ctx, t, url, as("flannel"))
 	comesAndGoes(ctx, t, etcd, ca, members[0], peer, own, as("flannel"))
 
-	// Drift: a stranger with all rights, and a role that is too large.
+	// Drift: an unknown user with full access, and a role with too many permissions.
 	root := client("kinstall")
 	for _, do := range []func() error{
 		func() error {
@@ -127,7 +126,7 @@ func TestRealEtcdAccess(t *testing.T) {
 	write(wanted)
 	opens(ctx, t, client)
 
-	// And back, and on once more.
+	// Disable authentication, and enable it again.
 	write(resource.EtcdAccess{Own: "kinstall"})
 	if got, err := client("flannel").Get(ctx, "/registry/secrets/default/s"); err != nil || got.Count != 1 {
 		t.Errorf("it was not taken back: %v, %v", got, err)
@@ -141,7 +140,7 @@ func TestRealEtcdAccess(t *testing.T) {
 	}
 }
 
-// opens looks what the certificates are good for.
+// opens checks the access of each certificate.
 func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Client) {
 	t.Helper()
 	get := func(key string, options ...clientv3.OpOption) func(*clientv3.Client) error {
@@ -179,7 +178,7 @@ func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Clie
 			return err
 		}
 	}
-	// The etcd of the test may be one with the hole.
+	// The etcd under test may be a version that does not fully enforce roles.
 	status, err := client("kinstall").Status(ctx, client("kinstall").Endpoints()[0])
 	if err != nil {
 		t.Fatal(err)
@@ -229,9 +228,9 @@ func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Clie
 	}
 }
 
-// gateway asks by etcd's HTTP gateway, which dials the member with the member's own
-// certificate, with and without the header by which etcd tells that it does. etcd
-// refuses whoever has a name.
+// gateway sends requests through etcd's HTTP gateway, with and without the header that identifies
+// the gateway. The gateway dials the member with the member's own certificate. etcd rejects any
+// client with a common name.
 func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) {
 	t.Helper()
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
@@ -253,8 +252,8 @@ func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) 
 	}
 }
 
-// busy asks etcd all the time as an API server does. The result ends that, and
-// says how many requests were made and what became of those that failed.
+// busy sends continuous requests to etcd, like an API server. The returned function stops it, and
+// returns the number of requests and their errors.
 func busy(ctx context.Context, t *testing.T, c *clientv3.Client) func() (int, []error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
@@ -300,8 +299,7 @@ func busy(ctx context.Context, t *testing.T, c *clientv3.Client) func() (int, []
 	}
 }
 
-// comesAndGoes has a member join, which holds clients to their roles, too, and
-// leave.
+// comesAndGoes adds a member, checks that it enforces roles too, and removes it.
 func comesAndGoes(ctx context.Context, t *testing.T, etcd string, ca *authority, first Member, firstPeer string, own, flannel *tls.Config) {
 	t.Helper()
 	ca.issueFiles(t, "wudang", "127.0.0.1")

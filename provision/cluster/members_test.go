@@ -23,8 +23,8 @@ func TestEtcdMembersWithoutEtcd(t *testing.T) {
 	}
 }
 
-// What etcd says of its members at each stage of a bring-up, and later: the
-// plan tells members that never started from members that lost their data by it.
+// Checks etcd's member list during and after bootstrap. The plan uses it to distinguish members
+// that never started from members that lost their data.
 func TestRealEtcdMembers(t *testing.T) {
 	etcd := binary(t, "KINSTALL_ETCD")
 	dir := t.TempDir()
@@ -45,7 +45,7 @@ func TestRealEtcdMembers(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	// seen waits for a list that is as wanted.
+	// seen waits for a list that satisfies ok.
 	seen := func(what string, ok func(fact.EtcdMembers) bool) fact.EtcdMembers {
 		t.Helper()
 		for {
@@ -66,7 +66,7 @@ func TestRealEtcdMembers(t *testing.T) {
 	}
 
 	stop := run(0)
-	// A member that waits for a quorum to begin with listens and says nothing.
+	// A member that waits for its first quorum listens but does not answer.
 	if _, err := EtcdMembers(ctx, members, nil); err == nil {
 		t.Error("one member of three that never had a quorum answered")
 	}
@@ -83,7 +83,7 @@ func TestRealEtcdMembers(t *testing.T) {
 	run(2)
 	seen("all", func(f fact.EtcdMembers) bool { return slices.Contains(named(f), "emei served=true") })
 
-	// Added by hand.
+	// Add a member manually.
 	conn, err := connect(members[0], nil)
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestRealEtcdMembers(t *testing.T) {
 		t.Errorf("a member that was added: %+v", m)
 	}
 
-	// Without a quorum, what is left says what it knew.
+	// Without a quorum, the remaining member returns its last known list.
 	stop()
 	stopSecond()
 	found = seen("no quorum", func(f fact.EtcdMembers) bool { return !f.Quorum })

@@ -18,22 +18,22 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// fakeEtcd is an etcd of members that agree at once; each listens by itself.
+// fakeEtcd is a cluster whose members agree instantly. Each has its own listener.
 type fakeEtcd struct {
 	mu       sync.Mutex
 	members  []*pb.Member
 	leader   uint64
-	index    map[uint64]uint64 // raft entries that each has; no entry: it does not run
-	refuse   []error           // the answers to the next changes
-	lose     bool              // make the next change, and lose the answer
+	index    map[uint64]uint64 // raft index by member; missing if the member is down
+	refuse   []error           // errors for the next changes
+	lose     bool              // apply the next change, but lose the response
 	calls    []string
-	database []byte // what a snapshot holds
-	sum      []byte // and what is sent as its checksum; nil: nothing
+	database []byte // content of a snapshot
+	sum      []byte // checksum sent after the snapshot; nil sends none
 }
 
 func peerOf(id uint64) string { return fmt.Sprintf("https://10.0.0.%d:2380", id) }
 
-// newFakeEtcd has members 1, 2 … that run, and the first leads.
+// newFakeEtcd returns running members with IDs 1, 2 …. The first is the leader.
 func newFakeEtcd(names ...string) *fakeEtcd {
 	f := &fakeEtcd{leader: 1, index: map[uint64]uint64{}}
 	for i, name := range names {
@@ -105,7 +105,7 @@ func (m *fakeMember) MemberList(context.Context, *pb.MemberListRequest) (*pb.Mem
 	return &pb.MemberListResponse{Members: slices.Clone(m.f.members)}, nil
 }
 
-// change makes one change, as the leader only may.
+// change applies one change. Only the leader accepts it.
 func (m *fakeMember) change(call string, do func()) error {
 	m.f.mu.Lock()
 	defer m.f.mu.Unlock()
@@ -150,7 +150,7 @@ func (m *fakeMember) MoveLeader(_ context.Context, r *pb.MoveLeaderRequest) (*pb
 	return &pb.MoveLeaderResponse{}, m.change(fmt.Sprint("lead ", r.TargetID), func() { m.f.leader = r.TargetID })
 }
 
-// entries are those of members 1, 2 … by name; "*" marks a learner.
+// entries returns a list of members with IDs 1, 2 …. "*" before a name marks a learner.
 func entries(names ...string) resource.EtcdList {
 	var list resource.EtcdList
 	for i, name := range names {
@@ -161,8 +161,8 @@ func entries(names ...string) resource.EtcdList {
 	return list
 }
 
-// A change is made once, as long as the list is the one that the plan saw; what
-// an interrupted run left is taken for done.
+// A change is made once, and only if the list is the one that the plan saw. A change that an
+// interrupted run made counts as done.
 func TestMembershipChanges(t *testing.T) {
 	names := []string{"shaolin", "wudang", "emei"}
 	entry := func(id uint64, name string) resource.EtcdEntry {
@@ -176,7 +176,7 @@ func TestMembershipChanges(t *testing.T) {
 	remove := resource.EtcdRemoval{Entry: entry(1, "shaolin"), List: entries(names...)}
 	for _, tt := range []struct {
 		name    string
-		begin   []string // the members listed
+		begin   []string // the initial members
 		prepare func(*fakeEtcd)
 		do      resource.Resource
 		calls   []string
@@ -227,7 +227,7 @@ func TestMembershipChanges(t *testing.T) {
 			waits := strings.Contains(tt.fails, "last answer") || strings.Contains(tt.fails, "needed")
 			report := func(text string) {
 				told += text + "\n"
-				if waits { // in vain: the time is up now
+				if waits { // end the wait with a timeout
 					cancel(context.DeadlineExceeded)
 				}
 			}

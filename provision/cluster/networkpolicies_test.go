@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Policies are told of with their namespaces, and with whether a program enforces them.
+// The result lists the policies' namespaces, and whether a controller enforces them.
 func TestNetworkPolicies(t *testing.T) {
 	object := func(namespace, name string, labels map[string]string) metav1.PartialObjectMetadata {
 		return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: labels}}

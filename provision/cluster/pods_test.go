@@ -13,8 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Why a pod does not start or run is taken from its events and its log, which nobody
-// asks for where all is well.
+// A pod's problem is taken from its events and its log. Neither is requested for healthy pods.
 func TestPods(t *testing.T) {
 	pod := func(name, node string, change func(*corev1.Pod)) corev1.Pod {
 		p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "kube-system"}, Spec: corev1.PodSpec{NodeName: node}}

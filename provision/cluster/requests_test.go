@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// requestServer is the part of an API server that certificate requests need.
+// requestServer is a fake API server for CSRs.
 type requestServer struct {
 	mu       sync.Mutex
 	requests map[string]*certificatesv1.CertificateSigningRequest
@@ -97,7 +97,7 @@ func TestRequests(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, done, err)
 		}
 	}
-	// What took the name of a request that was judged is nothing that was judged.
+	// A new CSR with the name of the checked one is not decided.
 	if found := server.requests["replaced"].Status.Conditions; len(found) > 0 {
 		t.Errorf("another request of that name: %+v", found)
 	}

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Snapshot serves a database in blocks, and then what its checksum is meant to be.
+// Snapshot streams the database in blocks, followed by the configured checksum.
 func (m *fakeMember) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
 	m.f.mu.Lock()
 	content, sum := m.f.database, m.f.sum

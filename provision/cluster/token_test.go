@@ -17,13 +17,13 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// secretServer is the part of an API server that tokens need. It holds one Secret.
+// secretServer is a fake API server for bootstrap tokens. It holds one Secret.
 type secretServer struct {
 	mu     sync.Mutex
 	clock  time.Time
 	secret *corev1.Secret
-	usable []bool // whether the token counted, after each write
-	lose   int    // answers to lose
+	usable []bool // whether the token was enabled, after each write
+	lose   int    // number of responses to lose
 	refuse string // method that is forbidden
 }
 
@@ -81,8 +81,8 @@ func (s *secretServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, s.secret)
 }
 
-// A token counts for nothing before it has an end, which is reckoned by the API
-// server's clock, however wrong the operator's is; and it is shown nowhere.
+// A token is disabled until it has an expiry, which is based on the API server's clock and not the
+// local one. Its secret is never shown.
 func TestToken(t *testing.T) {
 	for name, lose := range map[string]int{"at once": 0, "with an answer lost": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestToken(t *testing.T) {
 	}
 }
 
-// One that can't be made good is not left behind.
+// A token that can't be enabled is deleted.
 func TestTokenThatIsNoneYet(t *testing.T) {
 	ca := newAuthority(t)
 	server := &secretServer{clock: time.Now(), refuse: http.MethodPatch}

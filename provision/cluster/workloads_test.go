@@ -16,13 +16,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// workloadServer is an API server with pods, and a Deployment that brings them anew in
-// two steps.
+// workloadServer is a fake API server with pods, and a Deployment that replaces them in two steps.
 type workloadServer struct {
 	mu      sync.Mutex
 	pods    []corev1.Pod
-	told    string // of the API's authority
-	asked   int    // for the ConfigMap
+	told    string // the published CA
+	asked   int    // number of requests for the ConfigMap
 	web     appsv1.Deployment
 	patched string
 }
@@ -53,7 +52,7 @@ func (s *workloadServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		respond(w, http.StatusOK, s.web)
 	case strings.HasSuffix(path, "/deployments/web"):
 		respond(w, http.StatusOK, s.web)
-		if s.patched != "" { // its controller comes along, pod by pod
+		if s.patched != "" { // the controller replaces one pod at a time
 			s.web.Status.ObservedGeneration, s.web.Status.UpdatedReplicas = 2, min(s.web.Status.UpdatedReplicas+1, 2)
 		}
 	case strings.HasSuffix(path, "/statefulsets/db"):

@@ -15,17 +15,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// host is a machine of files: scripts run in /bin/sh with fakes of the programs
-// that change a machine, and with the paths of the system moved below a
-// directory.
+// host is a simulated machine. Scripts run in /bin/sh with fakes of the programs that change a
+// machine, and with system paths remapped into a directory.
 type host struct {
 	t        *testing.T
 	dir      string
 	programs string   // directory of fakes
-	enter    []string // a command in front of each script
+	enter    []string // command prefix for each script
 }
 
-// before is how a host is in most tests, by file.
+// before is a host's initial state in most tests, by file.
 var before = map[string]string{
 	"net/routes.4": "default via 10.0.0.1 dev eth0 \n10.0.0.0/24 dev eth0 proto kernel scope link src 10.0.0.5 \n" +
 		"local 10.0.0.5 dev eth0 table local proto kernel scope host src 10.0.0.5\n",
@@ -84,7 +83,7 @@ func (h *host) read(name string) string {
 	return string(content)
 }
 
-// moved is a script with the system's paths below the host's directory.
+// moved remaps the system paths in a script into the host's directory.
 func (h *host) moved(script string) string {
 	return strings.NewReplacer(
 		Directory, h.dir+Directory,
@@ -120,13 +119,13 @@ func (h *host) must(script string, args ...string) string {
 	return out
 }
 
-// fire runs what the timer, or the boot, would.
+// fire runs the rollback script, as the timer or a boot would.
 func (h *host) fire(s Session, args ...string) string {
 	h.t.Helper()
 	return h.must("", append([]string{filepath.Join(h.dir, s.directory(), "revert.sh")}, args...)...)
 }
 
-// answer confirms and returns how the session stands.
+// answer confirms a session and returns its state.
 func (h *host) answer(s Session, settled ...string) Answer {
 	h.t.Helper()
 	answer, err := ParseAnswer(h.must(s.Confirm(settled)))
@@ -136,7 +135,7 @@ func (h *host) answer(s Session, settled ...string) Answer {
 	return answer
 }
 
-// differences compares the host with how it was.
+// differences compares the host with its initial state.
 func (h *host) differences() string {
 	h.t.Helper()
 	found, want := map[string][]string{}, map[string][]string{}
@@ -146,9 +145,8 @@ func (h *host) differences() string {
 	return cmp.Diff(want, found)
 }
 
-// canonical are the lines of a text without what may differ: their order, the
-// space between words, for how long addresses and routes are there, and the table
-// local, which a fake does not have.
+// canonical normalizes lines for comparison. It ignores their order, whitespace, the lifetimes of
+// addresses and routes, and the table "local", which the fake lacks.
 func canonical(text string) []string {
 	var lines []string
 	for line := range strings.Lines(text) {
@@ -181,7 +179,7 @@ var (
 	}
 )
 
-// breakIt changes everything there is.
+// breakIt changes everything that a session saves.
 func breakIt(h *host) {
 	h.write("net/routes.4", "default via 10.0.0.66 dev eth0\n10.0.0.0/24 via 10.0.0.7 dev eth0 metric 64\n10.0.3.0/24 dev veth1 proto kernel scope link\n")
 	h.write("net/routes.6", "")
@@ -201,7 +199,7 @@ func breakIt(h *host) {
 	h.write("units/flanneld.service", "ActiveState=activating\nUnitFileState=enabled\nInvocationID=f1\n")
 }
 
-// The kernel's own files are not read as others are.
+// Files in /proc/sys can't be read like regular files.
 func TestKernelParametersAreTakenDown(t *testing.T) {
 	const parameter = "/proc/sys/kernel/pid_max"
 	want, err := os.ReadFile(parameter)
@@ -244,7 +242,7 @@ func TestRevertPutsEverythingBack(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("not as before (-want +got):\n%s", diff)
 	}
-	// A connected route that somebody has added meanwhile is left alone.
+	// A connected route that was added during the session is kept.
 	const veth = "10.0.3.0/24 dev veth1 proto kernel scope link\n"
 	routes := h.read("net/routes.4")
 	if !strings.Contains(routes, veth) {
@@ -279,7 +277,7 @@ func TestRevertPutsEverythingBack(t *testing.T) {
 		t.Errorf("the host says:\n%s", said)
 	}
 
-	// Once more, as after a power cut in the middle of it.
+	// Run it again, as after a power loss during the rollback.
 	dir := filepath.Join(h.dir, session.directory())
 	if err := os.Rename(filepath.Join(dir, "reverted"), filepath.Join(dir, "reverting")); err != nil {
 		t.Fatal(err)
@@ -303,7 +301,7 @@ func TestConfirmedChangesStay(t *testing.T) {
 	if got := h.read("systemctl"); got != "stop kinstall-revert-a1b2.timer kinstall-revert-a1b2.service\n" {
 		t.Errorf("the timer: %s", got)
 	}
-	// A timer that fires at that moment comes too late.
+	// A timer that fires right after the confirmation changes nothing.
 	late := filepath.Join(h.dir, session.directory(), "revert.sh")
 	if err := os.WriteFile(late, []byte(revert), 0o700); err != nil {
 		t.Fatal(err)
@@ -312,7 +310,7 @@ func TestConfirmedChangesStay(t *testing.T) {
 	if h.read("etc/bird.conf") != "router id 10.0.0.8;\n" || h.read("proc/sys/net/ipv4/ip_forward") != "1\n" {
 		t.Error("what was confirmed was put back")
 	}
-	// The answer got lost, and is asked for again.
+	// The response was lost, so confirm again.
 	if got := h.answer(session); got.State != Confirmed {
 		t.Errorf("asked again: %+v", got)
 	}
@@ -341,7 +339,7 @@ func TestTheTimerWaitsWhenPutOff(t *testing.T) {
 	select {
 	case out := <-ended:
 		t.Fatalf("it did not wait: %s", out)
-	case <-time.After(1500 * time.Millisecond): // longer than the first time limit
+	case <-time.After(1500 * time.Millisecond): // longer than the original timeout
 	}
 	if h.read("proc/sys/net/ipv4/ip_forward") != "1\n" {
 		t.Error("put back ahead of time")
@@ -352,7 +350,7 @@ func TestTheTimerWaitsWhenPutOff(t *testing.T) {
 	}
 }
 
-// A step that arrives late has time of its own, or is refused.
+// A late step extends the timeout, or is refused.
 func TestGuard(t *testing.T) {
 	h := newHost(t)
 	s := Session{Token: "d5", Timeout: time.Hour}
@@ -412,7 +410,7 @@ func TestKeptFilesAreThoseOfBefore(t *testing.T) {
 		wantBird, wantNew := before["etc/bird.conf"], "(absent)"
 		if confirmed {
 			h.answer(session, files...)
-			// Whatever comes next finds new files of before.
+			// The next session saves the confirmed files.
 			wantBird, wantNew = "router id 10.0.0.9;\n", "new\n"
 			h.must(Keep(files))
 			h.write("etc/bird.conf", "broken\n")
@@ -432,7 +430,7 @@ func TestKeptFilesAreThoseOfBefore(t *testing.T) {
 	}
 }
 
-// The connection broke when it was decided, and before the rest was done.
+// The connection broke after the confirmation and before the cleanup.
 func TestConfirmedAgainSettlesFiles(t *testing.T) {
 	h := newHost(t)
 	h.must(Keep([]string{"/etc/bird.conf"}))
@@ -472,8 +470,7 @@ func TestBootPutsFilesBackAndNothingElse(t *testing.T) {
 	}
 }
 
-// A network namespace of the test's own, with the kernel's and iproute2's word
-// for what routes look like.
+// Uses a real network namespace, with routes as the kernel and iproute2 report them.
 func TestRevertOfARealKernelsNetwork(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root has network namespaces")

@@ -21,8 +21,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// A member of etcd on a host that leaves is asked as all others are: whether a
-// quorum stays depends on it.
+// The etcd member on a removed host is queried like the others, because the quorum depends on it.
 func TestLeavingMembersAreAsked(t *testing.T) {
 	f := oneHost(t, Options{}, sshtest.Options{})
 	f.Inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
@@ -59,7 +58,7 @@ func TestSlowHostsAreListed(t *testing.T) {
 	}
 }
 
-// The fleet's owner is told of a panic that no error can tell of.
+// OnPanic receives panics that can't be returned as errors.
 func TestPanicsAreTold(t *testing.T) {
 	t.Run("while it is said who is slow", func(t *testing.T) {
 		told := make(chan *panics.Error, 1)
@@ -94,8 +93,8 @@ func TestPanicsAreTold(t *testing.T) {
 	})
 }
 
-// oneHost is a fleet of the host shaolin, for what changes nothing. Locks, scripts and files are
-// tested in package provision, whose hosts keep them apart from the test's own machine.
+// oneHost returns a fleet with the host shaolin, for read-only tests. Locks, scripts and files are
+// tested in package provision, whose hosts isolate them from the test machine.
 func oneHost(t *testing.T, options Options, server sshtest.Options) *Fleet {
 	t.Helper()
 	store, err := pki.Open(filepath.Join(t.TempDir(), "pki"), pki.Options{})

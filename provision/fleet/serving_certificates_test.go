@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// heldRequests are requests that nobody has decided on.
+// heldRequests is a fake API with pending CSRs.
 type heldRequests struct {
 	held    []resource.CertificateRequest
 	decided map[string][]string // misfits by name
@@ -38,8 +38,8 @@ func (h *heldRequests) Decide(_ context.Context, r resource.CertificateRequest, 
 	return true, nil
 }
 
-// Requests of the inventory's nodes are decided on; those of others are left alone,
-// and one that fails holds up no other. What was not decided on here is not told of.
+// Only CSRs of the inventory's nodes are decided, and one failure does not block the others. CSRs
+// that were decided elsewhere are not reported.
 func TestDecide(t *testing.T) {
 	api := &heldRequests{decided: map[string][]string{}, fails: "csr-b", gone: "csr-e", held: []resource.CertificateRequest{
 		{Name: "csr-a", Username: "system:node:emei"}, {Name: "csr-b", Username: "system:node:emei"}, {Name: "csr-c", Username: "system:node:mallory"}, {Name: "csr-d", Username: "system:node:emei"},
@@ -65,7 +65,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// Where no API server answers, approving ends, and says why.
+// If no API server answers, approving stops and reports why.
 func TestApproveWithoutAPI(t *testing.T) {
 	f := oneHost(t, Options{}, sshtest.Options{})
 	if err := f.Authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}); err != nil {
@@ -83,7 +83,7 @@ func TestApproveWithoutAPI(t *testing.T) {
 	}
 }
 
-// When the time is up, that is said once, not of each request.
+// A timeout is reported once, not for each CSR.
 func TestDecideGivesUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	api := &heldRequests{decided: map[string][]string{}, fails: "csr-a"}

@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// What a member has that can't serve is read from its disk, and ends like any snapshot.
+// The database of a member that is not serving is read from disk, and ends with a checksum like any
+// snapshot.
 func TestDatabaseOfASurvivor(t *testing.T) {
 	bin := t.TempDir()
 	f := oneHost(t, Options{}, sshtest.Options{Env: []string{"PATH=" + bin + ":/usr/local/bin:" + os.Getenv("PATH")}})
@@ -40,7 +41,7 @@ func TestDatabaseOfASurvivor(t *testing.T) {
 		t.Errorf("%d bytes, %v, %+v", len(got), err, s)
 	}
 
-	// Somebody writes to it meanwhile.
+	// The file changes while it is read.
 	if s, err = f.database(t.Context(), "shaolin", f.memberDirectory()); err != nil {
 		t.Fatal(err)
 	}

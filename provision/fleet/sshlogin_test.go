@@ -45,8 +45,8 @@ permitopen any
 	}
 }
 
-// What the inventory says stays, and what it does not is taken from the operator's own
-// configuration; a host that left the inventory is reached likewise.
+// The inventory's settings take precedence over the user's SSH configuration, also for a removed
+// host.
 func TestTarget(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config")
 	if err := os.WriteFile(path, []byte("Host emei 10.0.0.1\n  HostName 192.0.2.1\n  User operator\n  Port 2222\n  ProxyJump gate\n"), 0o600); err != nil {
@@ -88,7 +88,7 @@ func TestTarget(t *testing.T) {
 	}
 }
 
-// A line in the operator's configuration that leads elsewhere breaks nothing.
+// A wrong entry in the user's SSH configuration does not prevent the connection.
 func TestConfigLeadsAstray(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(t.TempDir(), "config")

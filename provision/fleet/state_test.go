@@ -6,7 +6,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// What differs in a record is written, and what does not is not.
+// The state is written only if a record has changed.
 func TestStateIsWrittenWhenARecordDiffers(t *testing.T) {
 	record := fact.Record{Digest: "d", Files: map[string]string{"/a": "1"}, Inputs: map[string]string{"file:/a": "1"}, Started: "boot/1"}
 	for name, test := range map[string]struct {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A device that a file took the place of, as /dev/null, would be missed by the whole
-// machine. A pipe stands for it.
+// Replacing a device such as /dev/null would break the whole machine. The test uses a pipe in its
+// place.
 func TestReplaceLeavesDevices(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -23,7 +23,7 @@ func TestReplaceLeavesDevices(t *testing.T) {
 	}
 }
 
-// A file that is replaced has the new content and mode, and nothing lies beside it.
+// A replaced file has the new content and mode, and no temporary file remains.
 func TestReplace(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "kubeconfig")

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// apt's twenty lines are two: what it is, and what to do.
+// apt's long output is reduced to a cause and a hint.
 func TestPackagesAreExplained(t *testing.T) {
 	const lists = `Err:5 file:/srv/gone ./ Release
   File not found - /srv/gone/./Release (2: No such file or directory)
@@ -66,7 +66,7 @@ E: Sub-process /usr/bin/dpkg returned an error code (1)
 	}
 }
 
-// dnf's words are two lines: what it is, and what to do.
+// dnf's output is reduced to a cause and a hint.
 func TestDNFIsExplained(t *testing.T) {
 	for _, tt := range []struct{ name, said, text, hint string }{
 		{"not registered", "This system is not registered with an entitlement server. You can use subscription-manager to register.\nError: There are no enabled repositories in \"/etc/yum.repos.d\".\n",

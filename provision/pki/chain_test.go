@@ -24,7 +24,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// node is an authority that an organisation of the test's keeps.
+// node is a CA in a test hierarchy.
 type node struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -32,7 +32,7 @@ type node struct {
 
 func (n node) pem() []byte { return encodeCertificate(n.cert.Raw) }
 
-// below makes an authority that n signs, a root where n is nil.
+// below creates a CA signed by n, or a root CA if n is nil.
 func (n *node) below(t *testing.T, name string, edit func(*x509.Certificate)) *node {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -59,7 +59,7 @@ func (n *node) below(t *testing.T, name string, edit func(*x509.Certificate)) *n
 	return &node{cert, key}
 }
 
-// placed puts an authority's files into a new directory; without a key where it is nil.
+// placed writes a CA's files to a new directory. It writes no key if key is nil.
 func placed(t *testing.T, name string, key *ecdsa.PrivateKey, certs ...[]byte) string {
 	t.Helper()
 	dir := private(t, t.TempDir())
@@ -82,8 +82,8 @@ func placed(t *testing.T, name string, key *ecdsa.PrivateKey, certs ...[]byte) s
 	return dir
 }
 
-// An intermediate's certificates are served with what leads to the root; hosts
-// verify clients by the intermediate alone.
+// Certificates of an intermediate CA are served with their chain. Hosts verify clients against the
+// intermediate alone.
 func TestIntermediate(t *testing.T) {
 	var none *node
 	root := none.below(t, "Root", nil)
@@ -107,7 +107,7 @@ func TestIntermediate(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Who knows the root alone verifies what is served.
+	// A client that trusts only the root can verify the served chain.
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
 		t.Fatal(err)
@@ -144,7 +144,7 @@ func TestIntermediate(t *testing.T) {
 		t.Errorf("with the root as anchor: %v", err)
 	}
 
-	// What another authority below the same root signs is nobody's here.
+	// Certificates of another CA under the same root are rejected.
 	sibling := policy.below(t, "Kubernetes of others", nil)
 	others, err := open(t, placed(t, "kubernetes", sibling.key, sibling.pem(), policy.pem(), root.pem())).ClientTLS("kubernetes", "evil", []string{"system:masters"}, time.Hour)
 	if err != nil {
@@ -155,7 +155,7 @@ func TestIntermediate(t *testing.T) {
 		t.Error("a client of another authority below the root was accepted")
 	}
 
-	// The specification's own judgement of the certificate.
+	// Check the certificate with the resource's own Diff.
 	judge := func(content []byte) resource.Change {
 		facts := fact.NewSet(fact.Host{Time: time.Now(), State: fact.State{Resources: map[string]*fact.Record{
 			string(spec.ID()): {Files: map[string]string{spec.Path: resource.SHA256(content), spec.KeyPath: resource.SHA256(keyPEM)}}}}})
@@ -178,7 +178,7 @@ func TestIntermediate(t *testing.T) {
 	}
 }
 
-// What else stands in the file of a root is trusted beside it, as it stands.
+// Additional certificates in a root CA's file are trusted unchanged.
 func TestRootWithItsSuccessor(t *testing.T) {
 	var none *node
 	own, next := none.below(t, "etcd", nil), none.below(t, "etcd next", nil)
@@ -188,7 +188,7 @@ func TestRootWithItsSuccessor(t *testing.T) {
 	}
 }
 
-// The authority's own certificate is that of its key, wherever it stands in the file.
+// The CA's own certificate is the one that matches its key, at any position in the file.
 func TestOwnCertificateLast(t *testing.T) {
 	root := (*node)(nil).below(t, "Root", nil)
 	own := root.below(t, "Own", nil)
@@ -228,22 +228,22 @@ func TestBadChains(t *testing.T) {
 			}
 		})
 	}
-	// Names that an authority above does not allow are found before a host has them.
+	// Names that a parent CA forbids are rejected before they reach a host.
 	s := open(t, placed(t, "kubernetes", named.key, named.pem(), root.pem()))
 	if _, _, err := s.Issue(context.Background(), apiserver); err == nil || !strings.Contains(err.Error(), "would not be accepted as a server's") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// Whatever stands above an authority, by whichever way and however often it is in
-// the file, never verifies clients: other authorities below it could sign some.
+// A parent CA is never trusted for clients, whatever its paths and copies in the file. Its other
+// intermediates could otherwise issue client certificates.
 func TestNothingAboveVerifiesClients(t *testing.T) {
 	var none *node
 	root, other := none.below(t, "Root", nil), none.below(t, "Other Root", nil)
 	policy := root.below(t, "Policy", nil)
 	own := policy.below(t, "Kubernetes", nil)
 	next := policy.below(t, "Kubernetes 2", nil)
-	// again certifies an authority's key once more.
+	// again issues another certificate for a CA's key.
 	again := func(n, by *node, algorithm x509.SignatureAlgorithm) *node {
 		template := *n.cert
 		template.SerialNumber, template.SignatureAlgorithm = big.NewInt(time.Now().UnixNano()), algorithm
@@ -261,8 +261,8 @@ func TestNothingAboveVerifiesClients(t *testing.T) {
 	weak := again(policy, other, x509.ECDSAWithSHA1)
 	for _, tt := range []struct {
 		name   string
-		file   []*node // after the authority's own
-		served []*node // after it
+		file   []*node // after the CA's own certificate
+		served []*node // after the CA's own certificate
 		beside []*node
 	}{
 		{"once", []*node{policy, root}, []*node{policy}, nil},
@@ -298,8 +298,7 @@ func TestNothingAboveVerifiesClients(t *testing.T) {
 	}
 }
 
-// A root's own signature vouches for nothing: by which algorithm it was made is of
-// no account, as it is to all who verify.
+// The algorithm of a root's self-signature is ignored, as in every verifier.
 func TestOldRoot(t *testing.T) {
 	var none *node
 	root := none.below(t, "Root", func(c *x509.Certificate) { c.SignatureAlgorithm = x509.ECDSAWithSHA1 })

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every algorithm that an inventory may name makes an authority and certificates.
+// Every key algorithm of the inventory works for CAs and certificates.
 func TestKeyAlgorithms(t *testing.T) {
 	for _, algorithm := range resource.KeyAlgorithms() {
 		t.Run(string(algorithm), func(t *testing.T) {
@@ -35,7 +35,7 @@ func TestKeyAlgorithms(t *testing.T) {
 			if err := cert.CheckSignatureFrom(authority); err != nil {
 				t.Error(err)
 			}
-			// RFC 5480 and RFC 3279 on what keys of each kind are used for.
+			// RFC 5480 and RFC 3279 define the usages for each key type.
 			if enciphers := cert.KeyUsage&x509.KeyUsageKeyEncipherment != 0; enciphers != algorithm.IsRSA() {
 				t.Errorf("key usage %b", cert.KeyUsage)
 			}
@@ -43,7 +43,7 @@ func TestKeyAlgorithms(t *testing.T) {
 	}
 }
 
-// Tokens are verified by those who know RS256 only.
+// Some token verifiers support only RS256.
 func TestTokensAreSignedWithRSA(t *testing.T) {
 	for algorithm, want := range map[resource.KeyAlgorithm]resource.KeyAlgorithm{
 		"": resource.KeyRSA2048, resource.KeyECDSAP384: resource.KeyRSA2048, resource.KeyRSA3072: resource.KeyRSA3072,

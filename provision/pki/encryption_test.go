@@ -19,7 +19,7 @@ import (
 
 const privateKey = "PRIVATE KEY-----"
 
-// phrase answers with a passphrase, and counts how often it was asked.
+// phrase returns options with a fixed passphrase, and records each prompt in asked.
 func phrase(text string, asked *[]bool) Options {
 	return Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(isNew bool) (string, error) {
 		*asked = append(*asked, isNew)
@@ -27,7 +27,7 @@ func phrase(text string, asked *[]bool) Options {
 	}}}
 }
 
-// recipient returns how keys are encrypted for a new identity, and read by others.
+// recipient returns options that encrypt keys to a new identity and to additional readers.
 func recipient(t *testing.T, readers ...*age.X25519Identity) Options {
 	t.Helper()
 	identity, err := age.GenerateX25519Identity()
@@ -48,8 +48,7 @@ func recipient(t *testing.T, readers ...*age.X25519Identity) Options {
 	return Options{Encryption: &Encryption{Recipients: []string{identity.Recipient().String()}, IdentityFile: file}}
 }
 
-// inTheClear are the files of a directory that hold a private key which anybody
-// could read who has the file.
+// inTheClear returns the files in a directory that hold an unencrypted private key.
 func inTheClear(t *testing.T, dir string) []string {
 	t.Helper()
 	var found []string
@@ -64,7 +63,7 @@ func inTheClear(t *testing.T, dir string) []string {
 	return found
 }
 
-// Keys that are made are encrypted from the first byte on, and read again.
+// New keys are never written unencrypted, and can be read back.
 func TestCreateEncrypted(t *testing.T) {
 	var asked []bool
 	for name, options := range map[string]Options{"passphrase": phrase("correct horse", &asked), "recipient": recipient(t)} {
@@ -107,7 +106,7 @@ func TestCreateEncrypted(t *testing.T) {
 	}
 }
 
-// Keys that lie in the clear are encrypted in their places, and stay the same keys.
+// Unencrypted keys are encrypted in place and stay the same keys.
 func TestEncrypt(t *testing.T) {
 	dir := filled(t)
 	plain := open(t, dir)
@@ -144,7 +143,7 @@ func TestEncrypt(t *testing.T) {
 	}
 }
 
-// A plan needs no passphrase for keys that are yet to be encrypted.
+// A plan needs no passphrase for keys that are not encrypted yet.
 func TestNoPassphraseYet(t *testing.T) {
 	dir := filled(t)
 	before := tree(t, dir)
@@ -161,7 +160,7 @@ func TestNoPassphraseYet(t *testing.T) {
 	}
 }
 
-// What can't be read is said before anything is touched, and nothing is told of it.
+// An unreadable key is reported before any change, without revealing its content.
 func TestEncryptedAndUnreadable(t *testing.T) {
 	other, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -240,7 +239,7 @@ func TestEncryptedAndUnreadable(t *testing.T) {
 	}
 }
 
-// A key that somebody else wrote since the plan was made stays as it is.
+// A key that someone else changed since the plan is not overwritten.
 func TestEncryptStale(t *testing.T) {
 	dir := filled(t, "etcd")
 	s, err := Open(dir, recipient(t))
@@ -259,7 +258,7 @@ func TestEncryptStale(t *testing.T) {
 	}
 }
 
-// A key that a link leads to would stay in the clear where it is.
+// A symlinked key is rejected, because its target would stay unencrypted.
 func TestEncryptALink(t *testing.T) {
 	dir := filled(t, "etcd")
 	key, elsewhere := filepath.Join(dir, "etcd-ca.key"), filepath.Join(t.TempDir(), "etcd-ca.key")
@@ -283,7 +282,7 @@ func TestEncryptALink(t *testing.T) {
 	}
 }
 
-// While somebody is asked for the passphrase, others may write to the directory.
+// The directory is not locked during a passphrase prompt.
 func TestAskingLocksNobodyOut(t *testing.T) {
 	dir := filled(t)
 	options := Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(bool) (string, error) {

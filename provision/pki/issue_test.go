@@ -112,7 +112,7 @@ func TestIssue(t *testing.T) {
 	}
 }
 
-// What was issued satisfies the specification, by the specification's own judgement.
+// An issued certificate passes the resource's own Diff.
 func TestIssueSatisfiesDiff(t *testing.T) {
 	s := open(t, filled(t, "kubernetes"))
 	spec := apiserver
@@ -156,8 +156,8 @@ func TestIssueEndsWithItsAuthority(t *testing.T) {
 	}
 }
 
-// The way out that a plan names for an authority near its end: a certificate
-// for the same key. What the authority signed before stays valid.
+// For an expiring CA, the plan recommends a new certificate for the same key. Existing certificates
+// stay valid.
 func TestAuthorityRenewedWithItsKey(t *testing.T) {
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {
@@ -190,7 +190,7 @@ func TestAuthorityRenewedWithItsKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Hosts trust the old or the new one, as far as they have been changed yet.
+	// During the rollout, a host trusts either the old or the new CA certificate.
 	for name, trusted := range map[string]*x509.Certificate{"old": old, "new": renewed} {
 		roots := x509.NewCertPool()
 		roots.AddCert(trusted)
@@ -242,7 +242,7 @@ func TestClientTLS(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, r.TLS.PeerCertificates[0].Subject.String())
 	}))
-	server.Config.ErrorLog = log.New(io.Discard, "", 0) // refused handshakes are the test
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // the test expects failed handshakes
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{serverCert}, ClientCAs: clients, ClientAuth: tls.RequireAndVerifyClientCert}
 	server.StartTLS()
 	defer server.Close()
@@ -277,7 +277,7 @@ func TestClientTLS(t *testing.T) {
 		t.Error("a client of another authority was accepted")
 	}
 
-	// The same configuration serves on when its first certificate has aged.
+	// The configuration keeps working after its first certificate is due for renewal.
 	first, err := config.GetClientCertificate(nil)
 	if err != nil {
 		t.Fatal(err)

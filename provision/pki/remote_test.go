@@ -22,13 +22,13 @@ import (
 	"github.com/kinstall/kinstall/provision/signer"
 )
 
-// signing answers as a function does.
+// signing adapts a function to Signer.
 type signing func(context.Context, signer.Request) ([]byte, error)
 
 func (f signing) Sign(ctx context.Context, r signer.Request) ([]byte, error) { return f(ctx, r) }
 func (f signing) String() string                                             { return "test signer" }
 
-// honest signs what it is asked to, edited, as the authority n.
+// honest returns a signer that signs requests with the CA n, after applying edit.
 func honest(t *testing.T, n *node, edit func(*x509.Certificate)) signing {
 	return func(_ context.Context, r signer.Request) ([]byte, error) {
 		block, _ := pem.Decode(r.CSR)
@@ -56,7 +56,7 @@ func honest(t *testing.T, n *node, edit func(*x509.Certificate)) signing {
 	}
 }
 
-// kept opens a store whose Kubernetes authority is with a signer.
+// kept opens a store whose Kubernetes CA has an external signer.
 func kept(t *testing.T, n *node, s Signer) *Store {
 	t.Helper()
 	store, err := Open(placed(t, "kubernetes", nil, n.pem()), Options{Signers: map[string]Signer{"kubernetes": s}})
@@ -77,7 +77,7 @@ func TestSignerSigns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// What is asked for stands in the request: key usage, critical, and the extended one.
+		// The CSR requests the key usage, as a critical extension, and the extended key usage.
 		var usages []string
 		for _, e := range request.Extensions {
 			usages = append(usages, e.Id.String())
@@ -100,7 +100,7 @@ func TestSignerSigns(t *testing.T) {
 	if err := certificate(t, certPEM).CheckSignatureFrom(ca.cert); err != nil {
 		t.Error(err)
 	}
-	// One client certificate serves all who ask for that name.
+	// All configurations with the same name share one client certificate.
 	asked = 0
 	for range 3 {
 		if _, err := s.ClientTLS("kubernetes", "kinstall", []string{"system:masters"}, time.Hour); err != nil {
@@ -112,7 +112,7 @@ func TestSignerSigns(t *testing.T) {
 	}
 }
 
-// Whatever comes that was not asked for is refused, with what was asked and what came.
+// A response that does not match the request is rejected, and the error shows both.
 func TestSignerAnswers(t *testing.T) {
 	var none *node
 	ca, other := none.below(t, "kubernetes", nil), none.below(t, "kubernetes", nil)
@@ -175,7 +175,7 @@ func TestSignerAnswers(t *testing.T) {
 	}
 }
 
-// The directory and the inventory must agree on who has which key.
+// The directory and the inventory must agree on which CAs have an external signer.
 func TestSignerAndDirectory(t *testing.T) {
 	var none *node
 	ca := none.below(t, "kubernetes", nil)
@@ -196,8 +196,7 @@ func TestSignerAndDirectory(t *testing.T) {
 	}
 }
 
-// Signers date certificates back as they please, beyond the beginning of a young
-// authority, too.
+// A signer may backdate a certificate to before its CA's own start.
 func TestSignerDatesBack(t *testing.T) {
 	var none *node
 	ca := none.below(t, "kubernetes", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(-time.Minute) })

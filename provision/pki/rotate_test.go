@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Each stage is planned in memory, written, and read again by the next run. Whatever one
-// stage signs is trusted in it and in the next.
+// Each stage is planned in memory, saved, and read by the next run. A certificate from one stage is
+// trusted in that stage and the next.
 func TestRotate(t *testing.T) {
 	for _, options := range []Options{{}, phrase("correct horse", new([]bool))} {
 		dir := filepath.Join(t.TempDir(), "pki")
@@ -109,8 +109,7 @@ func TestRotate(t *testing.T) {
 	}
 }
 
-// trusts checks that who has the authority's file of one store takes a certificate that
-// another one signs.
+// trusts checks that the CA file of host accepts a certificate that signer issues.
 func trusts(t *testing.T, host *Store, name string, signer *Store) {
 	t.Helper()
 	text, _, err := signer.Issue(t.Context(), resource.Certificate{Authority: name, CommonName: "x", Client: true, Validity: year})
@@ -124,7 +123,7 @@ func trusts(t *testing.T, host *Store, name string, signer *Store) {
 	}
 }
 
-// A run that is killed while it writes the first stage has begun nothing.
+// A run that is killed while it writes the first stage has not started the rotation.
 func TestRotateKilled(t *testing.T) {
 	dir, etcd := filled(t, "etcd"), all[1]
 	s := open(t, dir)

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What the hosts of a step share is made once, for its owner's eyes, and found again.
+// A step's shared secret is created once, is private, and can be read back.
 func TestShared(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "pki")
 	s := open(t, dir)
@@ -43,7 +43,7 @@ func TestShared(t *testing.T) {
 	if again.SHA256(other.Name, resource.PartShared) == again.SHA256(registry.Name, resource.PartShared) {
 		t.Error("two steps have one secret")
 	}
-	// It is encrypted where authorities are, and read again.
+	// It is encrypted if the CA keys are, and can be read back.
 	options := Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(bool) (string, error) { return "correct horse", nil }}}
 	encrypting, err := Open(dir, options)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Keys are made once, readable by nobody else, and read again as they were.
+// Keys are created once, are private, and are read back unchanged.
 func TestStorageKeys(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "pki")
 	s := open(t, dir)
@@ -57,7 +57,7 @@ func TestStorageKeys(t *testing.T) {
 	}
 }
 
-// Keys are encrypted with age as those of authorities are.
+// Keys are encrypted with age, like CA keys.
 func TestStorageKeysEncrypted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "pki")
 	if err := open(t, dir).CreateEncryptionKey("old", nil); err != nil {
@@ -90,7 +90,7 @@ func TestStorageKeysEncrypted(t *testing.T) {
 	}
 }
 
-// What is no key is reported by its file, without what is in it.
+// An invalid key file is reported by name, without its content.
 func TestStorageKeysDamaged(t *testing.T) {
 	for name, text := range map[string]string{"no base64": "hush!", "two lines": "aHVzaA==\naHVzaA==\n"} {
 		t.Run(name, func(t *testing.T) {

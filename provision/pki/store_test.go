@@ -20,7 +20,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The interface that package plan asks of a store.
+// The interface that package plan requires of a store.
 var _ interface {
 	Certificate(name string) []byte
 	SHA256(name string, part resource.Part) string
@@ -36,7 +36,7 @@ var all = []resource.Authority{
 	{Name: "service-account"},
 }
 
-// filled returns a directory with the named authorities in it, all if none is named.
+// filled returns a directory with the named CAs and keys, or with all if none is named.
 func filled(t *testing.T, names ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "pki")
@@ -64,7 +64,7 @@ func open(t *testing.T, dir string) *Store {
 	return s
 }
 
-// private gives a directory the mode that a store's has.
+// private sets the mode that a pki directory requires.
 func private(t *testing.T, dir string) string {
 	t.Helper()
 	if err := os.Chmod(dir, 0o700); err != nil {
@@ -198,7 +198,7 @@ func TestBytesAndDigests(t *testing.T) {
 			}
 		})
 	}
-	// What a caller does to the bytes it got is its own business.
+	// Modifying the returned bytes does not affect the store.
 	got, _ := s.Bytes("etcd", resource.PartPrivateKey)
 	clear(got)
 	if again, _ := s.Bytes("etcd", resource.PartPrivateKey); string(again) == string(got) {
@@ -255,7 +255,7 @@ func TestNeverOverwritesWhatAppearedSince(t *testing.T) {
 		t.Errorf("files changed (-before +after):\n%s", diff)
 	}
 
-	// Half a pair, even a dangling link, is no less in the way.
+	// Half a pair, even a dangling symlink, also prevents creation.
 	for _, file := range []string{"etcd-ca.key", "etcd-ca.crt"} {
 		path := filepath.Join(dir, file)
 		if err := os.Symlink("/nonexistent", path); err != nil {
@@ -289,7 +289,7 @@ func TestConcurrentCreate(t *testing.T) {
 				}
 			})
 		}
-		wg.Go(func() { // a reader meanwhile sees whole pairs or none
+		wg.Go(func() { // a concurrent reader sees complete pairs or none
 			<-start
 			if _, err := Open(dir, Options{}); err != nil {
 				t.Errorf("open meanwhile: %v", err)
@@ -312,11 +312,11 @@ func TestConcurrentCreate(t *testing.T) {
 	}
 }
 
-// A process may be killed at any time while it writes a pair: the
-// pair is there as a whole or not at all, and nothing beside it.
+// If a process is killed while it writes a pair, the pair is either complete or absent, and no
+// temporary file remains.
 func TestKilledWhileAPairIsWritten(t *testing.T) {
 	for name, c := range map[string]struct {
-		files map[string]string // names in the directory, by the staged file that they are of
+		files map[string]string // maps names in the directory to their temporary files
 		there bool
 	}{
 		"before it has a name": {nil, false},

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The password is as long as VRRP allows, plain to keepalived, the same each time
-// and another with another key; and nothing of the key stands in it.
+// The password has VRRP's maximum length and no special characters. It is deterministic, differs
+// between keys, and reveals nothing of the key.
 func TestVRRPPassword(t *testing.T) {
 	form := regexp.MustCompile(`^auth_pass [A-Za-z0-9_-]{8}\n$`)
 	seen := map[string]bool{}

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Of a file with a certificate and its key the certificate alone comes.
+// From a file with a certificate and its key, only the certificate is sent.
 func TestCertificates(t *testing.T) {
 	const (
 		cert  = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// sample returns queries and what the script really prints about them.
+// sample returns queries and the script's real output for them.
 func sample(t testing.TB) ([]fact.Query, string) {
 	t.Helper()
 	m := newMachine(t, shells(t)["sh"])
@@ -91,7 +91,7 @@ func TestCorruption(t *testing.T) {
 	}
 }
 
-// TestFileAnswers covers what no honest script prints about a file.
+// TestFileAnswers covers malformed answers about a file.
 func TestFileAnswers(t *testing.T) {
 	d := digest("x")
 	const times = " 2026-11-21 15:04:45.5 +0000 2026-11-21 15:04:46 +0000"
@@ -113,7 +113,7 @@ func TestFileAnswers(t *testing.T) {
 			t.Errorf("%q: got error %v, want %q", tt.text, err, tt.want)
 		}
 	}
-	// A file that changed between being hashed and being read is as it was read.
+	// If a file changed between hashing and reading, the content that was read counts.
 	got, err := parseFile([]byte("content "+digest("old")+" 3 81a4 0 root 0 root"+times+"\neA=="), fact.Query{Content: true})
 	if f, ok := got.(fact.File); err != nil || !ok || f.SHA256 != d || f.Size != 1 || string(f.Content) != "x" || f.CTime.Sub(f.MTime) != time.Second/2 {
 		t.Errorf("got %+v, %v", got, err)
@@ -149,8 +149,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// BenchmarkProbe compares 120 unchanged files with an exec that does nothing.
-// Over SSH each costs the round trips of one exec on top.
+// BenchmarkProbe compares a probe of 120 unchanged files with an empty command. Over SSH, both also
+// cost the round trips of one command.
 func BenchmarkProbe(b *testing.B) {
 	m := newMachine(b, shells(b)["sh"])
 	var queries []fact.Query

@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// uptime is how many ticks ago this machine began to run.
+// uptime returns this machine's uptime in ticks.
 func uptime(t testing.TB) int {
 	t.Helper()
 	out, err := exec.Command("cat", "/proc/self/stat").Output()
@@ -47,7 +47,7 @@ func (m *machine) program(t testing.TB, name, text string) {
 	write(t, filepath.Join(bin, name), "#!/bin/sh\n"+text+"\n", 0o755)
 }
 
-// systemctl answers with these blocks of properties, whatever it is asked.
+// systemctl installs a fake that always prints these blocks of properties.
 func (m *machine) systemctl(t testing.TB, blocks ...string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "units")
@@ -55,7 +55,7 @@ func (m *machine) systemctl(t testing.TB, blocks ...string) {
 	m.program(t, "systemctl", "cat "+file)
 }
 
-// justNow ignores what moves from one run to the next; tests look at it themselves.
+// justNow ignores the fields that vary between runs. Tests check them separately.
 var justNow = cmpopts.IgnoreFields(fact.Unit{}, "StartedTime", "Age")
 
 func TestUnitsInTrouble(t *testing.T) {
@@ -147,8 +147,7 @@ esac`)
 	}
 }
 
-// Healthy units cost one systemctl for all of them and nothing else; a journal
-// that hangs costs its patience once.
+// All healthy units together cost one systemctl call. A hanging journalctl costs only one timeout.
 func TestHealthyUnitsCostNothing(t *testing.T) {
 	m := newMachine(t, shells(t)["sh"])
 	m.program(t, "journalctl", "echo called")
@@ -160,7 +159,7 @@ func TestHealthyUnitsCostNothing(t *testing.T) {
 		t.Errorf("the log of a healthy unit came:\n%s", out)
 	}
 
-	m.program(t, "timeout", `case $* in *journalctl*) echo so far; exit 124 ;; esac; shift 3; exec "$@"`) // as if that was all that came in time
+	m.program(t, "timeout", `case $* in *journalctl*) echo so far; exit 124 ;; esac; shift 3; exec "$@"`) // simulates partial output before the timeout
 	failed := "LoadState=loaded\nActiveState=failed\nSubState=failed"
 	m.systemctl(t, failed, failed)
 	set, err := m.probe(t, queries)
@@ -174,7 +173,7 @@ func TestHealthyUnitsCostNothing(t *testing.T) {
 	}
 }
 
-// podMachine is a machine with a kubelet's directory of logs and a /proc of its own.
+// podMachine is a machine with its own pod log directory and /proc.
 type podMachine struct {
 	*machine
 	logs, processes string
@@ -186,7 +185,7 @@ func newPodMachine(t testing.TB, shell []string) *podMachine {
 	return &podMachine{machine: m, logs: filepath.Join(m.root, "pods"), processes: filepath.Join(m.root, "proc")}
 }
 
-// process is a process in the cgroup of a pod.
+// process adds a process in a pod's cgroup.
 func (m *podMachine) process(t testing.TB, pid int, comm, state, cgroup string, began int) {
 	t.Helper()
 	dir := filepath.Join(m.processes, strconv.Itoa(pid))
@@ -194,7 +193,7 @@ func (m *podMachine) process(t testing.TB, pid int, comm, state, cgroup string, 
 	write(t, filepath.Join(dir, "stat"), fmt.Sprintf("%d (%s) %s 1 1 1 0 -1 4194560 1 0 0 0 1 2 3 4 20 0 9 0 %d 1 2 3\n", pid, comm, state, began), 0o644)
 }
 
-// log is a container's log, written so long ago.
+// log writes a container's log with the given age.
 func (m *podMachine) log(t testing.TB, path, text string, ago time.Duration) {
 	t.Helper()
 	path = filepath.Join(m.logs, path)
@@ -244,33 +243,34 @@ func testStaticPods(t *testing.T, m *podMachine) {
 		return fact.Query{Kind: fact.KindStaticPod, Name: name, Args: []string{"kube-system", "emei"}}
 	}
 
-	// Runs as it should; the pod of the manifest before has left its log.
+	// A healthy pod. The previous manifest's pod has left its log.
 	m.log(t, "kube-system_kube-apiserver-emei_"+uid("a")+"/kube-apiserver/0.log", line("old"), time.Hour)
 	m.log(t, "kube-system_kube-apiserver-emei_"+uid("b")+"/kube-apiserver/2.log", line("new"), time.Second)
 	m.process(t, 100, "pause", "S", slice(uid("b"), "00"), now-90000)
 	m.process(t, 101, "kube-apiserver", "S", slice(uid("b"), "01"), now-80000)
-	m.process(t, 1009, "sh) S (x", "S", slice(uid("b"), "01"), now-100) // a probe inside the container, with a trap for a name
+	m.process(t, 1009, "sh) S (x", "S", slice(uid("b"), "01"), now-100) // a probe inside the container, with a name that could confuse the parser
 	m.process(t, 7, "kube-apiserver", "Z", slice(uid("b"), "01"), now-90000)
 	m.process(t, 8, "etcd", "S", "0::/system.slice/etcd.service", now-90000)
-	// Crashes: the log of its last attempt.
+	// A crashing pod: the log of its last attempt is used.
 	m.log(t, "kube-system_kube-scheduler-emei_"+uid("c")+"/kube-scheduler/6.log", line("attempt 6"), time.Minute)
 	m.log(t, "kube-system_kube-scheduler-emei_"+uid("c")+"/kube-scheduler/7.log",
 		line("attempt 7")+"2026-11-21T15:04:46+01:00 stdout P unknown flag: --no-such-flag\n", 10*time.Second)
 	m.log(t, "kube-system_kube-scheduler-emei_"+uid("c")+"/kube-scheduler/7.log.20261121-150445", line("rotated"), time.Second)
 	m.process(t, 102, "pause", "S", slice(uid("c"), "00"), now-5000)
-	// Was started again a moment ago, below cgroupfs and by Docker.
+	// A recently restarted pod, with cgroupfs and Docker.
 	m.log(t, "kube-system_kube-controller-manager-emei_"+uid("d")+"/kube-controller-manager/2.log",
 		`{"log":"begin\n","stream":"stderr","time":"2026-11-21T15:04:25Z"}`+"\n"+`{"log":"it \u003cwas\u003e me\n","stream":"stderr","time":"2026-11-21T15:04:45.5Z"}`+"\n", time.Minute)
 	m.log(t, "kube-system_kube-controller-manager-emei_"+uid("d")+"/kube-controller-manager/3.log", `{"log":"now\n","stream":"stderr"}`+"\n", time.Second)
 	m.process(t, 103, "kube-controller", "S", "12:cpu:/kubepods/burstable/pod"+uid("d")+"/0123\n0::/kubepods/burstable/pod"+uid("d")+"/0123", now-500)
-	// The same, but the one before it had run for long; its log does not say all of that.
+	// Also restarted, but the previous container ran for a long time. The end of its log does not
+	// show that.
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/1.log", "2026-11-21T10:00:00.5Z stdout F hello\n"+line("and goodbye"), time.Minute)
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/2.log", line("now"), time.Second)
 	m.process(t, 104, "etcd", "S", slice(uid("9"), "01"), now-500)
-	// Has another node's name, belongs to the API, or is another pod's.
+	// Pods that belong to another node, to the API or to another name.
 	m.log(t, "kube-system_proxy-other_"+uid("e")+"/proxy/0.log", line("x"), 0)
 	m.log(t, "kube-system_proxy-emei_01234567-0123-0123-0123-0123456789ab/proxy/0.log", line("x"), 0)
-	// Has a sandbox and no container; the pod before it does not count any more.
+	// A pod with a sandbox and no container. The previous pod no longer counts.
 	m.log(t, "kube-system_waiting-emei_"+uid("0")+"/waiting/0.log", line("before"), time.Minute)
 	m.log(t, "kube-system_waiting-emei_"+uid("f"), "", time.Second)
 	m.program(t, "journalctl", `case $* in *" kubelet.service") ;; *) exit 1 ;; esac
@@ -314,7 +314,7 @@ echo 'E1121 "Error syncing pod" err="else" pod="kube-system/another-emei"'`)
 	}
 }
 
-// Before there is a kubelet, nothing is asked of anybody.
+// Without a kubelet, the probe runs no further commands.
 func TestStaticPodsOfABareHost(t *testing.T) {
 	m := newPodMachine(t, shells(t)["sh"])
 	m.program(t, "journalctl", "echo 'kube-apiserver: not to be asked'")

@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Of a file with keys the line comes that says whose they are, and nothing else.
+// From a file with keys, only the line that identifies them is sent.
 func TestKeyrings(t *testing.T) {
 	const line = `# keys: {"secrets":[{"provider":"secretbox","name":"it's"}]}`
 	for name, tt := range map[string]struct {

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// On hosts with rpm packages are asked for by the names that they have there: one is there
-// when all are that stand in its place.
+// On rpm hosts, packages are queried by their RHEL names. A package is installed if all its
+// equivalents are.
 func TestPackagesOfRHEL(t *testing.T) {
 	queries := []fact.Query{
 		{Kind: fact.KindPackage, Name: "conntrack"}, {Kind: fact.KindPackage, Name: "kmod"},
@@ -44,7 +44,7 @@ exit 9
 			got[q.Name], _ = set.Package(q.Name)
 		}
 		there := fact.Package{Installed: true, Version: "1.4-3.el10"}
-		want := map[string]fact.Package{"conntrack": there, "nginx": there, "socat": {}, "kmod": {}} // without its extra modules
+		want := map[string]fact.Package{"conntrack": there, "nginx": there, "socat": {}, "kmod": {}} // kmod lacks its extra modules
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", shellName, diff)
 		}

@@ -25,8 +25,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// machine is a scratch host: a directory tree and the programs a minimal test
-// system may lack, faked with what the real ones print.
+// machine is a scratch host: a directory tree, and fakes with realistic output for programs that a
+// minimal test system may lack.
 type machine struct {
 	shell []string // how to start sh
 	root  string   // the tree that must not change
@@ -34,7 +34,7 @@ type machine struct {
 	uid   uint32
 }
 
-// tools are what the fakes print; a tool that is not listed is the system's own.
+// tools holds the fakes. Other programs are the system's own.
 var tools = map[string]string{
 	"ip": `case "$*" in
 "addr show") cat <<'E'
@@ -92,8 +92,8 @@ done`,
 	"dpkg-query": `printf '%s\n' 'nginx installed 1.22.1-9+deb12u2' 'bird2 config-files 2.0.12-7'
 echo 'dpkg-query: no packages found matching socat' >&2
 exit 1`,
-	// Packets of up to 1400 bytes come back from 10.88.0.13, all from 10.88.0.12
-	// and fd00::12, none from others.
+	// 10.88.0.13 answers packets of up to 1400 bytes. 10.88.0.12 and fd00::12 answer all packets,
+	// and other addresses none.
 	"ping": `for peer; do :; done
 case "$*" in "-n -q -M do -c "*) ;; "-n -q -c 1 -W 1 "*) exit 1 ;; *) exit 2 ;; esac
 while [ "$1" != -s ]; do shift; done
@@ -212,7 +212,7 @@ func (m *machine) run(t testing.TB, script string) []byte {
 	return out
 }
 
-// probe asks and reads, and checks that nothing changed.
+// probe runs and parses a probe, and checks that nothing changed.
 func (m *machine) probe(t testing.TB, queries []fact.Query) (fact.Set, error) {
 	t.Helper()
 	before := listing(t, m.root)
@@ -368,7 +368,7 @@ func testFiles(t *testing.T, m *machine) {
 			continue
 		}
 		if got.Type == "directory" || got.Type == "link" {
-			got.Size = 0 // the file system's affair
+			got.Size = 0 // depends on the file system
 		}
 		if got.Exists {
 			info, err := os.Lstat(tt.query.Name)
@@ -390,7 +390,7 @@ func testFiles(t *testing.T, m *machine) {
 	}
 }
 
-// TestUnreadable: what may not be read is an error with a name, never absent.
+// An unreadable file is an error that names it, never "absent".
 func TestUnreadable(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("dropping to an unprivileged user needs root")
@@ -455,8 +455,7 @@ func TestTooLarge(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "17825792 bytes") {
 		t.Errorf("got error %v", err)
 	}
-	// Where the whole content is wanted, its digest is enough to compare; where a
-	// part of it is, it is not.
+	// A digest is enough to compare a whole file, but not a block within it.
 	wanted := fact.Query{Kind: fact.KindFile, Name: path, Content: true, WantSHA256: digest("x")}
 	set, err := m.probe(t, []fact.Query{wanted})
 	if err != nil {
@@ -469,7 +468,7 @@ func TestTooLarge(t *testing.T) {
 	if _, err := m.probe(t, []fact.Query{wanted}); err == nil || !strings.Contains(err.Error(), "more than can be compared") {
 		t.Errorf("a block: got error %v", err)
 	}
-	// What each may have, all together may not.
+	// Each file is within the limit, but their total is not.
 	var queries []fact.Query
 	for i := range 4 {
 		p := filepath.Join(m.root, fmt.Sprintf("part-%d", i))
@@ -486,7 +485,7 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// A systemd that hangs is asked once, and for so long.
+// A hanging systemd is queried only once, with a timeout.
 func TestUnitsHaveADeadline(t *testing.T) {
 	m := newMachine(t, shells(t)["sh"])
 	m.systemctl(t, "LoadState=loaded")
@@ -563,7 +562,7 @@ func TestTrustedDigests(t *testing.T) {
 				t.Errorf("a broken record was used: %s", a)
 			}
 			forge("zz"+marked[2:], marked)
-			// Same size, same mtime: only the inode's change time tells.
+			// Size and mtime are the same, so only the ctime reveals the change.
 			info, err := os.Stat(binary)
 			if err != nil {
 				t.Fatal(err)
@@ -575,7 +574,7 @@ func TestTrustedDigests(t *testing.T) {
 			if a, _ := ask(true); a != digest("THE BINARY") {
 				t.Errorf("a changed file was trusted: %s", a)
 			}
-			// The next record forgets files that are gone.
+			// The next update drops the lines of deleted files.
 			if err := os.Remove(other); err != nil {
 				t.Fatal(err)
 			}
@@ -661,7 +660,7 @@ func testOtherKinds(t *testing.T, m *machine) {
 		{fact.Query{Kind: fact.KindNeighbor, Name: "10.88.0.40"}, fact.Neighbor{MAC: "02:42:0a:58:00:40"}},
 		{fact.Query{Kind: fact.KindNeighbor, Name: "10.88.0.41"}, fact.Neighbor{}},
 		{fact.Query{Kind: fact.KindNeighbor, Name: "10.88.0.11"}, fact.Neighbor{}},
-		// Whoever was silent once is not asked again.
+		// A daemon that did not answer once is not queried again.
 		{fact.Query{Kind: fact.KindDockerImage, Name: "kinstall.example/there:1@sha256:0"}, fact.Image{}},
 	}
 	var queries []fact.Query
@@ -695,7 +694,7 @@ func testOtherKinds(t *testing.T, m *machine) {
 	}
 }
 
-// TestParseImages covers a containerd that is there; its absence is covered above.
+// TestParseImages covers a running containerd. Its absence is covered above.
 func TestParseImages(t *testing.T) {
 	const ref = "registry.k8s.io/pause:3.10.1"
 	table := "REF TYPE DIGEST SIZE PLATFORMS LABELS\n" +
@@ -849,7 +848,7 @@ func TestRealTools(t *testing.T) {
 	}
 }
 
-// The order in which systemd-sysctl reads (sysctl.d(5)), and what hides what.
+// Covers the read order of systemd-sysctl (sysctl.d(5)), and files that override others.
 func TestSysctlFiles(t *testing.T) {
 	got := parseSysctlFiles(strings.Join([]string{
 		"/etc/sysctl.d/50-empty.conf:",
@@ -965,8 +964,7 @@ func TestScriptGolden(t *testing.T) {
 	}
 }
 
-// A file's content stays where it is when kinstall's block in it is as wanted,
-// and comes whenever there is anything to say about that block.
+// A file's content is sent only if kinstall's block in it needs attention.
 func TestBlock(t *testing.T) {
 	const block = "# BEGIN kinstall hosts\n10.0.0.1 a\n10.0.0.2 b\n# END kinstall hosts\n"
 	for shellName, shell := range shells(t) {
@@ -1014,8 +1012,8 @@ func TestBlock(t *testing.T) {
 	}
 }
 
-// TestOtherWording: that a file is absent is not told by the words of coreutils, of
-// which there is more than one.
+// A missing file is detected without relying on error text, which differs between coreutils
+// implementations.
 func TestOtherWording(t *testing.T) {
 	m := newMachine(t, shells(t)["sh"])
 	bin, _, _ := strings.Cut(m.path, ":")
@@ -1036,7 +1034,7 @@ func TestOtherWording(t *testing.T) {
 	}
 }
 
-// TestConditions: scripts that package plan puts to a host.
+// TestConditions covers the condition scripts that package plan runs on a host.
 func TestConditions(t *testing.T) {
 	for name, shell := range shells(t) {
 		m := newMachine(t, shell)

@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// nameService answers each question with these addresses, over TCP at a port of its own.
+// nameService starts a DNS server on a TCP port that answers every query with these addresses.
 func nameService(t *testing.T, compressed bool, addresses ...string) (port int) {
 	t.Helper()
 	return listen(t, func(conn net.Conn) {
@@ -41,7 +41,7 @@ func nameService(t *testing.T, compressed bool, addresses ...string) (port int) 
 		}
 		_ = binary.Write(conn, binary.BigEndian, uint16(len(reply)))
 		_, _ = conn.Write(reply)
-		time.Sleep(time.Second) // it keeps connections for more questions
+		time.Sleep(time.Second) // keep the connection open, like a real server
 	})
 }
 
@@ -73,8 +73,8 @@ func viewQuery(peers ...string) []fact.Query {
 	return []fact.Query{{Kind: fact.KindPodView, Name: checkedPod, Args: append([]string{"10.96.0.1", "10.96.0.10", "network-check.kube-system.svc.cluster.local"}, peers...)}}
 }
 
-// viewMachine has a pod whose network namespace is this test's own, where the
-// cluster's addresses stand for ports.
+// viewMachine returns a machine with a pod in the test's own network namespace. Cluster addresses
+// are mapped to local ports.
 func viewMachine(t *testing.T, shell []string, ports map[string]int) *podMachine {
 	t.Helper()
 	m := newPodMachine(t, shell)
@@ -108,8 +108,8 @@ func viewMachine(t *testing.T, shell []string, ports map[string]int) *podMachine
 	return m
 }
 
-// What a pod sees is told by connections from its own network namespace: of other
-// pods, the next by address that the name service tells of.
+// Pod connectivity is tested from the pod's network namespace. The peer is the next pod by address
+// in the DNS response.
 func TestPodView(t *testing.T) {
 	open := listen(t, func(net.Conn) {})
 	closed := 0
@@ -135,7 +135,7 @@ func TestPodView(t *testing.T) {
 	}
 }
 
-// A host without a pod, or without the programs that it takes, has nothing to say.
+// A host without a pod, or without the required programs, reports no results.
 func TestPodViewOfNothing(t *testing.T) {
 	m := newPodMachine(t, shells(t)["sh"])
 	set, err := m.probe(t, viewQuery())

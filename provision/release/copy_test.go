@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A directory that was filled by Copy is a source by itself, also after a second time,
-// and when a file was altered meanwhile.
+// A directory that Copy filled works as a source, also after a second copy and after a file was
+// altered in between.
 func TestCopy(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	files := map[string]string{"example.org/v1/program": "one", "example.org/v1/other": "two", "example.org/image/1.tar": "three"}

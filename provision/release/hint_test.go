@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestNoInternet: who can't reach the official locations is told of mirrors.
+// If the source is unreachable, the hint mentions mirrors.
 func TestNoInternet(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,8 +29,7 @@ func TestNoInternet(t *testing.T) {
 	}
 }
 
-// TestMissingVersion: who asks for a version that a directory lacks is told which
-// it has.
+// If a directory lacks the wanted version, the hint lists the available ones.
 func TestMissingVersion(t *testing.T) {
 	dir := t.TempDir()
 	for _, version := range []string{"v1.35.4", "v1.36.3", "stable"} {
@@ -46,7 +45,7 @@ func TestMissingVersion(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		w    Wanted
-		hint string // beginning
+		hint string // prefix of the hint
 	}{
 		{"another version", Wanted{Name: "kubelet", Version: "1.36.9", Location: "dl.k8s.io/release/v1.36.9/bin/kubelet"}, "the source has 1.35.4, 1.36.3: set one of these versions in the inventory, or put the file there"},
 		{"nothing of it", Wanted{Name: "kube-proxy", Version: "1.36.9", Location: "dl.k8s.io/release/v1.36.9/bin/kube-proxy"}, "put the file there"},

@@ -28,7 +28,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// hub is a registry in this process that counts the layers it hands out.
+// hub is an in-process registry that counts the layers it serves.
 type hub struct {
 	host   string
 	layers atomic.Int64
@@ -120,16 +120,16 @@ func TestPull(t *testing.T) {
 		t.Errorf("archive has image %s, want the one for amd64, %s", got, want)
 	}
 
-	// Asked again, it is not transferred again.
+	// A second request transfers no layers.
 	before := h.layers.Load()
 	if again, err := s.Digest(t.Context(), wanted); again != digest || err != nil {
 		t.Errorf("digest is now %s (%v)", again, err)
 	}
-	if after := h.layers.Load(); after > before+1 { // its configuration may be
+	if after := h.layers.Load(); after > before+1 { // the config blob may be transferred again
 		t.Errorf("%d blobs were transferred again", after-before)
 	}
 
-	// Elsewhere, with the digest from a lock file: the same bytes.
+	// Another machine with the digest from a lock file gets the same bytes.
 	other := newStore(t, pulled)
 	var last, total int64
 	path, err = other.Fetch(t.Context(), pauseAt, digest, func(d, n int64) { last, total = d, n })
@@ -140,7 +140,7 @@ func TestPull(t *testing.T) {
 		t.Errorf("cache holds %v", left)
 	}
 
-	// The tag moves on: what is there stays good, what isn't is refused.
+	// After the tag moves, a cached archive stays valid, and a new pull is rejected.
 	h.push(t, image, "amd64")
 	if _, err := other.Fetch(t.Context(), pauseAt, digest, nil); err != nil {
 		t.Errorf("cached archive: %v", err)
@@ -163,7 +163,7 @@ func TestPullByDigest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.push(t, h.host+"/pause:3.10.1", "amd64") // the tag moves on, the digest stays
+	h.push(t, h.host+"/pause:3.10.1", "amd64") // the tag moves, the digest stays
 	s := newStore(t, func(c *Config) {
 		c.Images = map[string]Image{pauseAt: {h.host + "/pause:3.10.1@" + digest.String(), "amd64"}}
 	})

@@ -40,7 +40,7 @@ const (
 	otherDigest = "0000000000000000000000000000000000000000000000000000000000000000"
 )
 
-// official is what a server or directory with the official layout holds.
+// official returns the files of a source with the official layout.
 func official() map[string]string {
 	return map[string]string{
 		kubeletAt:  kubelet,
@@ -50,7 +50,7 @@ func official() map[string]string {
 	}
 }
 
-// server is an https server of files that counts what it is asked.
+// server is an HTTPS file server that counts its requests.
 type server struct {
 	*httptest.Server
 	caFile string
@@ -60,7 +60,7 @@ type server struct {
 	counts map[string]int
 }
 
-// newServer serves files by HOST/PATH; prefix is what a mirror's URL has before it.
+// newServer serves files by HOST/PATH, both as a mirror and as the official host.
 func newServer(t *testing.T, files map[string]string) *server {
 	t.Helper()
 	s := &server{files: map[string]http.HandlerFunc{}, counts: map[string]int{}}
@@ -68,7 +68,7 @@ func newServer(t *testing.T, files map[string]string) *server {
 		s.files[name] = func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, content) }
 	}
 	s.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// A request for a host of its own is one for the official location.
+		// A request for example.com is for the official location.
 		name := strings.TrimPrefix(r.URL.Path, "/mirror/")
 		if r.Host == "example.com" {
 			name = r.Host + r.URL.Path
@@ -83,7 +83,7 @@ func newServer(t *testing.T, files map[string]string) *server {
 		}
 		handle(w, r)
 	}))
-	s.Config.ErrorLog = log.New(io.Discard, "", 0) // refused handshakes are the test
+	s.Config.ErrorLog = log.New(io.Discard, "", 0) // the test expects failed handshakes
 	s.StartTLS()
 	t.Cleanup(s.Close)
 	s.caFile = filepath.Join(t.TempDir(), "ca.pem")
@@ -103,8 +103,8 @@ func (s *server) count(name string) int {
 	return s.counts[name]
 }
 
-// mirrored returns a store whose mirror is the server; official one that
-// finds the server where it looks for example.com.
+// mirrored returns a store that uses the server as its mirror. official returns one that reaches
+// the server as example.com.
 func (s *server) mirrored(t *testing.T, change ...func(*Config)) *Store {
 	return newStore(t, append([]func(*Config){func(c *Config) { c.Source, c.CAFile = s.URL+"/mirror", s.caFile }}, change...)...)
 }
@@ -152,7 +152,7 @@ func write(t *testing.T, path, content string) {
 	}
 }
 
-// fetched reads what a Fetch returned.
+// fetched reads the file that Fetch returned.
 func fetched(t *testing.T, path string, err error) string {
 	t.Helper()
 	if err != nil {
@@ -165,7 +165,7 @@ func fetched(t *testing.T, path string, err error) string {
 	return string(data)
 }
 
-// downloads lists what lies among the cached downloads, whole or not.
+// downloads lists the cached downloads, complete or partial.
 func downloads(t *testing.T, s *Store) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(s.cacheDir, "sha256"))
@@ -240,7 +240,7 @@ func TestDigestWithoutChecksumFile(t *testing.T) {
 		store  *Store
 		wanted Wanted
 		want   string
-		err    string // or what the error says
+		err    string // or the expected error
 		hint   string
 	}{
 		"directory without a checksum file":  {directory, kubeletWanted, digestOf(kubelet), "", ""},
@@ -274,7 +274,7 @@ func TestDigestWithoutChecksumFile(t *testing.T) {
 	}
 }
 
-// GitHub has a digest of each file of a release, also where its project publishes none.
+// GitHub has a digest for each release asset, even if the project publishes none.
 func TestDigestListedByGitHub(t *testing.T) {
 	web := newServer(t, map[string]string{
 		"/repos/flannel-io/flannel/releases/tags/v0.28.4": `{"tag_name": "v0.28.4", "assets": [
@@ -511,7 +511,7 @@ func TestFetchFollowsHTTPS(t *testing.T) {
 	}
 }
 
-// A server that marks a .tar.gz as gzip-encoded must not have it unpacked.
+// A .tar.gz that the server marks as gzip-encoded must not be decompressed.
 func TestFetchTakesBytesAsTheyAre(t *testing.T) {
 	web := newServer(t, nil)
 	packed := string(gzipped(t, []byte(etcd)))
@@ -590,7 +590,7 @@ func TestFetchDetectsDamagedCache(t *testing.T) {
 				t.Errorf("asked %d times, want 2", n)
 			}
 
-			// Removed even if there is nothing to replace it with.
+			// A damaged file is removed even if it can't be downloaded again.
 			damage(t, path)
 			web.Close()
 			if _, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil); err == nil {
@@ -603,7 +603,7 @@ func TestFetchDetectsDamagedCache(t *testing.T) {
 	}
 }
 
-// A file that was touched but is as it was is hashed again, and kept.
+// A touched but unchanged file is hashed again and kept.
 func TestFetchKeepsTouchedCache(t *testing.T) {
 	web := newServer(t, official())
 	s := web.mirrored(t)
@@ -623,7 +623,7 @@ func TestFetchOnceAtATime(t *testing.T) {
 	web := newServer(t, official())
 	cache := filepath.Join(t.TempDir(), "cache")
 	var wg sync.WaitGroup
-	for range 3 { // as many processes
+	for range 3 { // like three processes
 		s := web.mirrored(t, func(c *Config) { c.CacheDir = cache })
 		for range 4 {
 			wg.Go(func() {
@@ -655,8 +655,7 @@ func TestFetchCancelled(t *testing.T) {
 	if _, err := s.Fetch(ctx, kubeletAt, digestOf(kubelet), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got error %v, want context.Canceled", err)
 	}
-	// The download that was cancelled stands in nobody's way, not even that of
-	// a caller who shares it.
+	// A canceled download blocks no later one, not even for a caller that shares it.
 	web.handle(kubeletAt, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, kubelet) })
 	path, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil)
 	fetched(t, path, err)
@@ -665,7 +664,7 @@ func TestFetchCancelled(t *testing.T) {
 	}
 }
 
-// What a killed run left of a download takes no space for ever.
+// Partial downloads of a killed run are eventually removed.
 func TestFetchClearsUp(t *testing.T) {
 	s := newServer(t, official()).mirrored(t)
 	old, young := filepath.Join(s.cacheDir, "sha256", "1.part"), filepath.Join(s.cacheDir, "sha256", "2.part")
@@ -719,8 +718,7 @@ func TestFetchFromDirectory(t *testing.T) {
 	}
 }
 
-// An unchanged file is not read again. That it was not is seen by giving it
-// other bytes behind the stamp's back, in the stamp itself.
+// An unchanged file is not read again. The test proves that by forging the digest in its stamp.
 func TestHashIsRemembered(t *testing.T) {
 	s := newStore(t)
 	path := filepath.Join(t.TempDir(), "big")
@@ -781,7 +779,7 @@ func TestURL(t *testing.T) {
 	for source, want := range map[string]string{
 		"":                              "https://dl.k8s.io/v1/kubelet",
 		"https://mirror.example/k8s/":   "https://mirror.example/k8s/dl.k8s.io/v1/kubelet",
-		"https://me:key@mirror.example": "", // the password is for this machine
+		"https://me:key@mirror.example": "", // the password must stay on this machine
 		t.TempDir():                     "",
 	} {
 		s, err := New(Config{Source: source, Images: images, CacheDir: t.TempDir()})

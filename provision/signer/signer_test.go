@@ -116,7 +116,7 @@ func TestCFSSL(t *testing.T) {
 	})
 }
 
-// timeoutFor is short only for who is meant to run out of it.
+// timeoutFor returns a short timeout only for cases that are meant to time out.
 func timeoutFor(err string) time.Duration {
 	if strings.HasPrefix(err, "gave no answer") {
 		return time.Second
@@ -134,7 +134,7 @@ func check(t *testing.T, got []byte, err error, want, wantErr string) {
 	}
 }
 
-// A server whose authority is not known is not asked.
+// No request is sent to a server with an untrusted CA.
 func TestCFSSLOverTLS(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"success":true,"result":{"certificate":"PEM"}}`)
@@ -190,7 +190,7 @@ func TestCommand(t *testing.T) {
 	}
 }
 
-// What is not there, or open to others, is found before anybody is asked.
+// Missing files and unsafe permissions are detected before any request.
 func TestBadSigners(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

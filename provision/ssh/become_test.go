@@ -78,7 +78,7 @@ func TestBecomeWithoutNeed(t *testing.T) {
 	}
 }
 
-// Sudo wants the password when it is asked, and no longer when the command comes.
+// sudo requires the password during the check, but no longer when the command runs.
 func TestBecomePasswordLeftOver(t *testing.T) {
 	s := sudoServer(t, `[ "$1" != -n ] || exit 1
 while [ "$1" != -- ]; do shift; done; shift; exec "$@"`)

@@ -153,8 +153,7 @@ func TestHostKey(t *testing.T) {
 	}
 }
 
-// The line in the hint is the one that makes the host known.
-// A connection knows the key it was made with, of a certificate the key in it.
+// A client reports the host key that it verified. For a certificate, that is the certified key.
 func TestClientKnowsTheHostKey(t *testing.T) {
 	ca, key := sshtest.NewEd25519(t), sshtest.NewEd25519(t)
 	plain := sshtest.New(t, sshtest.Options{HostKeys: []gossh.Signer{key}})
@@ -202,7 +201,7 @@ func TestTrustOnFirstUse(t *testing.T) {
 
 	var trusted []string
 	d := newDialer(t, ssh.Options{TrustOnFirstUse: true, OnTrust: func(text string) { trusted = append(trusted, text) }})
-	// Several first connections at once write one line.
+	// Concurrent first connections write only one line.
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -227,7 +226,7 @@ func TestTrustOnFirstUse(t *testing.T) {
 		t.Errorf("known_hosts (-want +got):\n%s", diff)
 	}
 
-	// What is written holds without the flag, and a changed key is refused with it.
+	// The added key is accepted without the flag, and a changed key is rejected even with it.
 	dial(t, target)
 	changed := knownhosts.Line([]string{s.Addr()}, sshtest.NewEd25519(t).PublicKey())
 	target.KnownHosts = write(t, changed)
@@ -339,7 +338,7 @@ func TestAgent(t *testing.T) {
 	target.KeyFiles, target.Agent = nil, true
 	dialWith(t, d, target)
 
-	// A key file under a passphrase stands for the agent's key.
+	// A key file with a passphrase selects the matching key in the agent.
 	block, err := gossh.MarshalPrivateKeyWithPassphrase(key, "", []byte("secret"))
 	if err != nil {
 		t.Fatal(err)
@@ -443,8 +442,8 @@ func TestBastion(t *testing.T) {
 		t.Errorf("counts = %+v", got)
 	}
 
-	// When the bastion goes, its hosts go, with errors that may be retried, and
-	// the next dial makes a new connection.
+	// When the bastion's connection drops, its hosts fail with temporary errors, and the next dial
+	// reconnects.
 	inner.DropConnections()
 	_, err := clients[0].Run(t.Context(), ssh.Command{Label: "probe", Script: "true"})
 	if !ssh.IsTransient(err) {
@@ -526,7 +525,7 @@ func TestKeepAlive(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	d := newDialer(t, ssh.Options{KeepAlive: 200 * time.Millisecond})
 	c := dialWith(t, d, s.Target("emei"))
-	// A connection in order survives many intervals.
+	// A healthy connection survives many keepalive intervals.
 	mustRun(t, c, "sleep 1")
 	if err := c.Err(); err != nil {
 		t.Fatal(err)
@@ -566,7 +565,7 @@ func TestCounts(t *testing.T) {
 	}
 }
 
-// sshd ends a login after some keys, before it was offered the right one.
+// sshd ends a login after MaxAuthTries keys, before the right one is offered.
 func TestTooManyKeys(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{MaxAuthTries: 3})
 	target := s.Target("emei")

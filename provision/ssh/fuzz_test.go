@@ -8,8 +8,8 @@ import (
 	gossh "golang.org/x/crypto/ssh"
 )
 
-// FuzzKnownHosts verifies a key by a known_hosts file of any content: it is
-// accepted only where a line of the file has it.
+// FuzzKnownHosts verifies a key against arbitrary known_hosts content. The key may be accepted only
+// if a line contains it.
 func FuzzKnownHosts(f *testing.F) {
 	const key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDtqJ7zOtqQtYqOo0CpvDXNlMhV3HeJDpjrASKGLWdop"
 	for _, line := range []string{

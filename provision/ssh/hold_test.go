@@ -58,7 +58,7 @@ func TestHold(t *testing.T) {
 		t.Errorf("the lock file holds %q", text)
 	}
 
-	// The lock goes with the connection, without any farewell.
+	// A lost connection frees the lock without a release.
 	s.DropConnections()
 	<-lock.Lost()
 	third := dial(t, s.Target("emei"))
@@ -69,7 +69,7 @@ func TestHold(t *testing.T) {
 	lock.Release()
 }
 
-// When the network dies without a word, the host frees the lock by itself.
+// When the network fails silently, the host frees the lock by itself.
 func TestHoldDeadNetwork(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(s.Dir, "lock")
@@ -79,14 +79,14 @@ func TestHoldDeadNetwork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Heartbeats keep it well beyond the host's patience.
+	// Heartbeats keep the lock well beyond the host's timeout.
 	select {
 	case <-lock.Lost():
 		t.Fatal("lost in spite of heartbeats")
 	case <-time.After(time.Second):
 	}
 	s.Freeze()
-	other := sshtest.New(t, sshtest.Options{}) // the same machine by another way
+	other := sshtest.New(t, sshtest.Options{}) // a second path to the same machine
 	c = dial(t, other.Target("emei"))
 	waitFor(t, "the lock to be free", func() bool {
 		lock, err := c.Hold(t.Context(), path, claim("bob"))
@@ -126,7 +126,7 @@ func TestHoldFailures(t *testing.T) {
 	}
 }
 
-// held fails the test unless the lock is held for as long as a round trip takes.
+// held fails the test unless the lock is still held after one round trip.
 func held(t *testing.T, c *ssh.Client, lock *ssh.Lock) {
 	t.Helper()
 	if _, err := c.Run(t.Context(), ssh.Command{Script: "true\n"}); err != nil {
@@ -139,7 +139,7 @@ func held(t *testing.T, c *ssh.Client, lock *ssh.Lock) {
 	}
 }
 
-// A lock that went with its connection is had again, as long as nobody took it.
+// A lock that was lost with its connection can be reacquired, unless someone else took it.
 func TestRetake(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(s.Dir, "it's a lock")
@@ -170,10 +170,10 @@ func TestRetake(t *testing.T) {
 	}
 }
 
-// The host may believe for a minute that a connection lives which the client
-// knows to be lost. Its lock is taken over.
+// A host may consider a lost connection alive for a minute. Retake takes over that connection's
+// lock.
 func TestRetakeFromDeadConnection(t *testing.T) {
-	s, other := sshtest.New(t, sshtest.Options{}), sshtest.New(t, sshtest.Options{}) // one machine, two ways
+	s, other := sshtest.New(t, sshtest.Options{}), sshtest.New(t, sshtest.Options{}) // two paths to one machine
 	path := filepath.Join(s.Dir, "lock")
 	c := dial(t, s.Target("emei"))
 	if _, err := c.Hold(t.Context(), path, claim("alice")); err != nil {
@@ -209,7 +209,7 @@ func TestRetakeWhatSomebodyElseTook(t *testing.T) {
 		t.Errorf("while bob has it: %v", err)
 	}
 	held(t, bob, lock)
-	bob.Close() // without a word, so that bob's claim stays where it is
+	bob.Close() // no release, so bob's claim stays in the file
 	<-lock.Lost()
 	if _, err := c.Retake(t.Context(), path, claim("alice")); !errors.As(err, &token) || token.Holder != "bob" {
 		t.Errorf("after bob: %v", err)
@@ -247,7 +247,7 @@ func TestFence(t *testing.T) {
 	if holder, is := ssh.Fenced(err); !is || holder != "bob" || len(result.Stdout) > 0 {
 		t.Errorf("with another one's lock: %q, %v, %v, %q", holder, is, err, result.Stdout)
 	}
-	for _, file := range []string{path, path + ".writers"} { // as a start of the host does
+	for _, file := range []string{path, path + ".writers"} { // as a reboot does
 		if err := os.Remove(file); err != nil {
 			t.Fatal(err)
 		}
@@ -257,8 +257,8 @@ func TestFence(t *testing.T) {
 	}
 }
 
-// How a script ended can be asked for over another connection. One that has not arrived
-// by then, because its connection broke, is not run any more.
+// A script's result can be read over another connection. A script that has not arrived by then
+// never runs.
 func TestOutcome(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(s.Dir, "lock")
@@ -312,7 +312,7 @@ func TestOutcome(t *testing.T) {
 	}
 }
 
-// What a script reads is what was sent, byte for byte, however it travels.
+// A fenced script reads exactly the bytes that were sent.
 func TestFenceWithInput(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	c := dial(t, s.Target("emei"))
@@ -334,8 +334,8 @@ func TestFenceWithInput(t *testing.T) {
 
 func second(_ ssh.Result, err error) error { return err }
 
-// Nobody takes a lock while a script of its last holder runs, be the holder gone;
-// what that left behind in the background does not count.
+// No one can take the lock while a script of the previous holder runs, even if that holder is gone.
+// Its background processes don't count.
 func TestFenceKeepsTheNextHolderOut(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path, pipe, daemon := filepath.Join(s.Dir, "lock"), filepath.Join(s.Dir, "pipe"), filepath.Join(s.Dir, "daemon")
@@ -380,7 +380,7 @@ func TestFenceKeepsTheNextHolderOut(t *testing.T) {
 	} else {
 		lock.Release()
 	}
-	if err := os.WriteFile(daemon, nil, 0); err != nil { // ends it
+	if err := os.WriteFile(daemon, nil, 0); err != nil { // ends the daemon
 		t.Error(err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// Time that is up ends the session, whatever came meanwhile; the connection stays.
+// A timeout ends the session regardless of any output. The connection stays open.
 func TestRunTimeout(t *testing.T) {
 	for name, how := range map[string]sshtest.Misbehaviour{
 		"silent": sshtest.Silent, "silent after the mark": sshtest.SilentAfterMark, "drip": sshtest.Drip(5 * time.Millisecond),
@@ -45,7 +45,7 @@ func TestRunTimeout(t *testing.T) {
 	}
 }
 
-// The end of the caller's own context is not mistaken for a deadline.
+// The caller's cancellation is not mistaken for a timeout.
 func TestRunTimeoutIsNotCancel(t *testing.T) {
 	c := dial(t, sshtest.New(t, sshtest.Options{Misbehave: sshtest.Silent}).Target("emei"))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -57,7 +57,7 @@ func TestRunTimeoutIsNotCancel(t *testing.T) {
 	}
 }
 
-// Of a long standard error, both ends are kept.
+// Both ends of a long standard error are kept.
 func TestRunLongErrors(t *testing.T) {
 	long := "first\n" + strings.Repeat("and so on\n", 1<<20) + "last\n"
 	c := dial(t, sshtest.New(t, sshtest.Options{Misbehave: sshtest.Say("out", long, 3)}).Target("emei"))
@@ -69,7 +69,7 @@ func TestRunLongErrors(t *testing.T) {
 	if len(r.Stderr) > 70<<10 || !bytes.HasPrefix(r.Stderr, []byte("first\nand so on\n")) || !bytes.HasSuffix(r.Stderr, []byte("and so on\nlast\n")) || !bytes.Contains(r.Stderr, []byte(" bytes are left out here]\n")) {
 		t.Errorf("kept %d bytes: %.40q … %.40q", len(r.Stderr), r.Stderr, r.Stderr[len(r.Stderr)-40:])
 	}
-	// What just fits is whole.
+	// Output that just fits is kept in full.
 	for _, size := range []int{32 << 10, 32<<10 + 1, 60 << 10} {
 		whole := strings.Repeat("x", size-1) + "\n"
 		c := dial(t, sshtest.New(t, sshtest.Options{Misbehave: sshtest.Say("", whole, 0)}).Target("emei"))
@@ -80,7 +80,7 @@ func TestRunLongErrors(t *testing.T) {
 	}
 }
 
-// A limit on output is exact enough to be relied on, and says what was passed.
+// The output limit is reliable, and the error names the exceeded limit.
 func TestRunMaxOutput(t *testing.T) {
 	say := func(n int) *ssh.Client {
 		return dial(t, sshtest.New(t, sshtest.Options{Misbehave: sshtest.Say(strings.Repeat("x", n), "", 0)}).Target("emei"))
@@ -95,7 +95,7 @@ func TestRunMaxOutput(t *testing.T) {
 	}
 }
 
-// What the operator can mend comes with what to do.
+// Errors that the user can fix have a hint.
 func TestHints(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	closed := sshtest.New(t, sshtest.Options{})
@@ -123,7 +123,7 @@ func TestHints(t *testing.T) {
 	}
 }
 
-// A session that is forbidden is not asked for again.
+// A prohibited session is not retried.
 func TestSessionProhibited(t *testing.T) {
 	c := dial(t, sshtest.New(t, sshtest.Options{RefuseSessions: true}).Target("emei"))
 	began := time.Now()

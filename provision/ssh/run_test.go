@@ -82,7 +82,7 @@ func TestRun(t *testing.T) {
 			if len(got.Stderr) == 0 {
 				got.Stderr = nil
 			}
-			// The exact words are the shell's affair.
+			// The exact message depends on the shell.
 			if tt.name == "syntax error" && bytes.Contains(got.Stderr, []byte("yntax error")) || tt.name == "signal" {
 				got.Stderr = tt.want.Stderr
 			}
@@ -102,7 +102,7 @@ func TestRun(t *testing.T) {
 			}
 		})
 	}
-	// Nothing of what was run is in a command line.
+	// No script appears in a command line.
 	seen := map[string]bool{}
 	for _, line := range s.Commands() {
 		seen[line] = true
@@ -139,7 +139,7 @@ func TestRunNUL(t *testing.T) {
 	}
 }
 
-// A script that arrives in part is not run.
+// A partial script is not run.
 func TestHalfScript(t *testing.T) {
 	var line string
 	var input bytes.Buffer
@@ -197,7 +197,7 @@ func TestRunLost(t *testing.T) {
 	}
 }
 
-// A login shell that runs nothing is not a script that fails.
+// A login shell that runs nothing is not reported as a failed script.
 func TestNotStarted(t *testing.T) {
 	for _, tt := range []struct {
 		name, output string
@@ -220,7 +220,7 @@ func TestNotStarted(t *testing.T) {
 	}
 }
 
-// Kinstall's own programs are found where a login, or sudo, leaves their directory out.
+// kinstall's binaries are found even if the login or sudo omits their directory from PATH.
 func TestRunFindsLocalPrograms(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{Env: []string{"PATH=/usr/bin:/bin"}})
 	r, err := dial(t, s.Target("emei")).Run(t.Context(), ssh.Command{Script: "sh -c 'echo $PATH'"})
@@ -232,7 +232,7 @@ func TestRunFindsLocalPrograms(t *testing.T) {
 	}
 }
 
-// What login scripts print is not part of the result.
+// The output of login scripts is not part of the result.
 func TestNoisyLogin(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	noisy := sshtest.New(t, sshtest.Options{Handler: func(cmd string, stdin io.Reader, stdout, stderr io.Writer) int {
@@ -286,7 +286,7 @@ func TestRunCancel(t *testing.T) {
 		t.Error("a cancelled command is not a transient error")
 	}
 	waitEnd(t, pid)
-	mustRun(t, c, "true") // the connection is as good as before
+	mustRun(t, c, "true") // the connection still works
 
 	t.Run("dead network", func(t *testing.T) {
 		s.Freeze()
@@ -299,8 +299,7 @@ func TestRunCancel(t *testing.T) {
 	})
 }
 
-// waitEnd waits until a process has ended. Its parent may have ended before, and
-// whoever inherits it may take its time to collect it.
+// waitEnd waits until a process has exited. A zombie counts, because an orphan may be reaped late.
 func waitEnd(t *testing.T, pid string) {
 	t.Helper()
 	waitFor(t, "the end of process "+pid, func() bool {
@@ -349,7 +348,7 @@ func TestSessionsAreLimited(t *testing.T) {
 	}
 }
 
-// A host that allows fewer sessions than sshd's default still serves all.
+// All commands succeed on a host that allows fewer sessions than sshd's default.
 func TestFewSessions(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{MaxSessions: 2})
 	c := dial(t, s.Target("emei"))
@@ -365,7 +364,7 @@ func TestFewSessions(t *testing.T) {
 }
 
 func TestBecome(t *testing.T) {
-	// A stand-in for sudo: what it does with "-n -- sh -c …" is the argument.
+	// A fake sudo. body handles "-n -- sh -c …".
 	sudo := func(body string) *sshtest.Server {
 		bin := t.TempDir()
 		if body != "" {
@@ -373,7 +372,7 @@ func TestBecome(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// The directories of the real commands, without a real sudo in them.
+		// Link the real commands, but not the real sudo.
 		for _, name := range []string{"sh", "env", "dd", "id", "cat", "flock", "head", "mkdir", "rm", "timeout"} {
 			for _, dir := range []string{"/usr/bin", "/bin"} {
 				if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
@@ -408,7 +407,7 @@ AS=root exec "$@"
 			target := s.Target("emei")
 			target.User, target.Become = "admin", tt.become
 			c := dial(t, target)
-			// Without Root, sudo has no part in it.
+			// Without Root, sudo is not used.
 			if r, err := c.Run(t.Context(), ssh.Command{Script: `echo "as $AS"`}); err != nil || string(r.Stdout) != "as \n" {
 				t.Errorf("Run as the login user = %q, %v", r.Stdout, err)
 			}

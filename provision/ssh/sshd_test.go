@@ -20,7 +20,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// syncBuffer is what a process logs, readable while it runs.
+// syncBuffer holds a process's log, and can be read while the process runs.
 type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -98,7 +98,7 @@ LogLevel VERBOSE
 	})
 	waitFor(t, "sshd", func() bool { return strings.Contains(log.String(), "Server listening") })
 
-	// What a user would have: the line that ssh-keyscan prints, hashed.
+	// Use the hashed ssh-keyscan line that a user would have.
 	public, err := os.ReadFile(path("host_ecdsa.pub"))
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ LogLevel VERBOSE
 	}, log
 }
 
-// TestOpenSSH holds against OpenSSH what the other tests hold against sshtest.
+// TestOpenSSH checks against real OpenSSH what the other tests check against sshtest.
 func TestOpenSSH(t *testing.T) {
 	target, log := startSSHD(t)
 	c := dial(t, target)
@@ -165,7 +165,7 @@ func TestOpenSSH(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() {
-			// As root no signal of the protocol arrives, with sudo none would help.
+			// SSH signals don't reach root sessions and don't pass through sudo.
 			_, err := c.Run(ctx, ssh.Command{Root: root, Script: "sleep 1000 & echo $! >" + shell.Quote(file+".tmp") +
 				"; mv " + shell.Join(file+".tmp", file) + "; wait"})
 			ended <- err

@@ -47,7 +47,7 @@ func upload(ctx context.Context, c *ssh.Client, r io.Reader, size int64, path st
 	return c.Upload(ctx, ssh.File{Path: path, Content: r, Size: size, Progress: progress})
 }
 
-// Several files arrive by one command, all of them or none.
+// One command uploads several files: all or none.
 func TestUploadSeveral(t *testing.T) {
 	c := dial(t, sshtest.New(t, sshtest.Options{}).Target("emei"))
 	sizes := []int{3<<20 + 1, 0, 1 << 20, 1, 2<<20 - 1}
@@ -86,7 +86,7 @@ func TestUpload(t *testing.T) {
 		content := randomBytes(t, size)
 		path := filepath.Join(s.Dir, digest(content))
 		var sent int64
-		// A reader of which the size can't be guessed.
+		// A reader whose size can't be detected.
 		src := io.MultiReader(iotest.HalfReader(bytes.NewReader(content)))
 		if err := upload(t.Context(), c, src, int64(size), path, func(n int64) { sent = n }); err != nil {
 			t.Fatal(err)
@@ -202,8 +202,7 @@ func TestStagingDir(t *testing.T) {
 	}
 }
 
-// What a lost connection left behind goes, once it is old enough to be
-// nobody's any more.
+// Staging directories of lost connections are removed once they are old enough to be unused.
 func TestStagingDirRemovesStaleOnes(t *testing.T) {
 	leave := func(age time.Duration) string {
 		dir := fmt.Sprintf("/var/tmp/kinstall.%010d", time.Now().UnixNano()%1e10)
@@ -276,7 +275,7 @@ func TestTunnelDeadlines(t *testing.T) {
 		t.Errorf("remote address %s", got)
 	}
 
-	// A deadline ends a Read, and the connection goes on after it.
+	// A deadline ends a Read, and the connection stays usable.
 	if err := conn.SetReadDeadline(time.Now().Add(20 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -295,8 +294,7 @@ func TestTunnelDeadlines(t *testing.T) {
 		t.Errorf("Read = %q, %v", buf[:n], err)
 	}
 
-	// Close ends a Read, even on a dead network, and reaches the peer after all
-	// that was written.
+	// Close ends a Read, even on a dead network. The peer sees it after all written data.
 	if _, err := conn.Write([]byte("bye")); err != nil {
 		t.Fatal(err)
 	}
