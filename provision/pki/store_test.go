@@ -474,7 +474,7 @@ func TestCreateRefusesOpenDirectory(t *testing.T) {
 }
 
 func TestOpenTakesAuthoritiesFromElsewhere(t *testing.T) {
-	// An RSA authority in PKCS#1, as kubeadm makes it.
+	// An RSA CA in PKCS#1, as kubeadm creates it.
 	dir := filepath.Join(t.TempDir(), "pki")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
