@@ -13,13 +13,13 @@ type Member struct {
 	Mode uint32 // default 0755
 }
 
-// Artifact is software from a release: one downloaded file, verified by its
-// SHA-256 on the host before use, of which some members are installed.
+// Artifact is one file downloaded from a software release. Its SHA-256 is verified on the host
+// before its Members are installed.
 type Artifact struct {
 	Name     string // "etcd"
 	Version  string
-	Location string // HOST/PATH of the official download, also its path in a mirror
-	SHA256   string // lower-case hex; of the download
+	Location string // HOST/PATH of the official download; a mirror uses the same path
+	SHA256   string // digest of the download, in lower-case hex
 	Members  []Member
 }
 
@@ -38,8 +38,8 @@ func (a Artifact) InputDigest(fact.Set) (string, bool) { return a.SHA256, true }
 // Own returns a member's ownership.
 func (m Member) Own() Ownership { return Ownership{Mode: m.Mode}.withDefaults(0o755) }
 
-// Diff knows what the members' digests must be from
-// the host's own record of unpacking this very download.
+// Diff compares the installed files with the digests that the host recorded when it unpacked this
+// download.
 func (a Artifact) Diff(facts fact.Set) (Change, error) {
 	record, known := recorded(facts, a.ID())
 	change := Change{Action: NoOp, Record: record}

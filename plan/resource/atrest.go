@@ -28,34 +28,34 @@ const (
 	providerKMS       = "kms"
 )
 
-// StorageKey is what API servers encrypt a resource with before they store it, by
-// name: its secret is no part of any plan.
+// StorageKey names a key that API servers use for encryption at rest. It does not hold the secret,
+// which never appears in a plan.
 type StorageKey struct {
-	Provider string `json:"provider"` // "identity" for none
+	Provider string `json:"provider"` // "identity" for no encryption
 	Name     string `json:"name,omitempty"`
-	// Fingerprint tells secrets of the same name apart; "" of one that is still to be
-	// made, and where there is none.
+	// Fingerprint distinguishes secrets with the same name. It is "" if the secret is not generated
+	// yet, or if the provider has no secret.
 	Fingerprint string `json:"fingerprint,omitempty"`
-	// Endpoint and Timeout are those of a KMS plugin.
+	// Endpoint and Timeout configure a KMS plugin.
 	Endpoint string        `json:"endpoint,omitempty"`
 	Timeout  time.Duration `json:"timeout,omitempty"`
 }
 
-// InTheClear is what stands for no encryption.
+// InTheClear returns the identity key, which stores objects unencrypted.
 func InTheClear() StorageKey { return StorageKey{Provider: providerIdentity} }
 
-// Is reports whether two are one and the same key, whatever is known of its secret
-// or of the way to its plugin.
+// Is reports whether both keys have the same provider and name. It ignores the fingerprint and the
+// KMS settings.
 func (k StorageKey) Is(other StorageKey) bool {
 	return k.Provider == other.Provider && k.Name == other.Name
 }
 
-// Secret reports whether the key has a secret that kinstall keeps.
+// Secret reports whether kinstall stores a secret for the key.
 func (k StorageKey) Secret() bool {
 	return k.Provider == providerSecretbox || k.Provider == providerAESCBC
 }
 
-// String is "secretbox key 2026-11".
+// String describes the key, for example "secretbox key 2026-11".
 func (k StorageKey) String() string {
 	switch k.Provider {
 	case providerIdentity:
@@ -66,7 +66,7 @@ func (k StorageKey) String() string {
 	return k.Provider + " key " + k.Name
 }
 
-// Prefix is how values in etcd begin that the key encrypted, "" of those in the clear
+// Prefix returns the prefix of the etcd values that this key encrypted, or "" for the identity key
 // (https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/).
 func (k StorageKey) Prefix() string {
 	switch k.Provider {
@@ -78,9 +78,8 @@ func (k StorageKey) Prefix() string {
 	return fact.EncryptedPrefix + k.Provider + ":v1:" + k.Name + ":"
 }
 
-// Keyring has the keys of each resource, by the resource's name. API servers write
-// objects with the first one and read them with any. A resource without keys is
-// stored in the clear.
+// Keyring maps each API resource to its keys. API servers encrypt with the first key and can
+// decrypt with any of them. A resource without keys is stored unencrypted.
 type Keyring map[string][]StorageKey
 
 // Of returns the keys of a resource.
@@ -91,7 +90,7 @@ func (r Keyring) Of(resource string) []StorageKey {
 	return []StorageKey{InTheClear()}
 }
 
-// Equal reports whether both read and write all resources in the same way.
+// Equal reports whether both keyrings have the same keys, in the same order, for every resource.
 func (r Keyring) Equal(other Keyring) bool {
 	for _, name := range slices.Concat(r.Resources(), other.Resources()) {
 		if !slices.Equal(r.Of(name), other.Of(name)) {
@@ -101,7 +100,7 @@ func (r Keyring) Equal(other Keyring) bool {
 	return true
 }
 
-// Fits is Equal but for fingerprints that are not known yet: they match any.
+// Fits is like Equal, except that an unknown fingerprint matches any fingerprint.
 func (r Keyring) Fits(other Keyring) bool {
 	fit := func(a, b StorageKey) bool {
 		if a.Fingerprint == "" || b.Fingerprint == "" {
@@ -117,10 +116,10 @@ func (r Keyring) Fits(other Keyring) bool {
 	return true
 }
 
-// Resources are those that it has, sorted.
+// Resources returns the names of the keyring's resources, sorted.
 func (r Keyring) Resources() []string { return slices.Sorted(maps.Keys(r)) }
 
-// Keys are all of them, each once, sorted.
+// Keys returns the distinct keys of all resources, sorted.
 func (r Keyring) Keys() []StorageKey {
 	var all []StorageKey
 	for _, name := range r.Resources() {
@@ -134,7 +133,7 @@ func (r Keyring) Keys() []StorageKey {
 	return all
 }
 
-// Words says with what a resource is written, and what else is read.
+// Words describes a resource's keys for display: the write key, then the read-only keys.
 func (r Keyring) Words(resource string) string {
 	var words []string
 	for i, k := range r.Of(resource) {
@@ -147,15 +146,15 @@ func (r Keyring) Words(resource string) string {
 	return strings.Join(words, ", ")
 }
 
-// keysComment begins the line of the file that says whose keys are in it: the file is
-// read on hosts for that line alone, and never for the keys.
+// keysComment starts the comment line that lists the file's keys by name. Observation reads only
+// this line from hosts, never the secrets.
 const keysComment = "# keys: "
 
-// ErrNoSecret says that a key's secret is not known.
+// ErrNoSecret means that a key's secret is not available.
 var ErrNoSecret = errors.New("is not known")
 
-// Render is the EncryptionConfiguration with the keys, of which it takes the secrets
-// by name.
+// Render returns the EncryptionConfiguration for the keyring. It calls secrets to look up each
+// key's secret by name.
 func (r Keyring) Render(secrets func(name string) ([]byte, error)) ([]byte, error) {
 	config := apiserverv1.EncryptionConfiguration{TypeMeta: metav1.TypeMeta{Kind: "EncryptionConfiguration", APIVersion: apiserverv1.SchemeGroupVersion.String()}}
 	told := Keyring{}
@@ -169,7 +168,7 @@ func (r Keyring) Render(secrets func(name string) ([]byte, error)) ([]byte, erro
 			entry.Providers = append(entry.Providers, provider)
 			told[name] = append(told[name], known)
 		}
-		// A KMS plugin may stand in one list only: equal ones are one.
+		// A KMS plugin may appear in only one provider list, so merge equal lists.
 		if i := slices.IndexFunc(config.Resources, func(other apiserverv1.ResourceConfiguration) bool {
 			return slices.Equal(told[other.Resources[0]], told[name])
 		}); i >= 0 {
@@ -189,7 +188,7 @@ func (r Keyring) Render(secrets func(name string) ([]byte, error)) ([]byte, erro
 	return slices.Concat([]byte("# Written by kinstall; changes made here will be overwritten.\n"+keysComment), line, []byte("\n"), text), nil
 }
 
-// provider is the entry of a key, and the key with what is now known of its secret.
+// provider returns the key's provider entry, and the key with its fingerprint filled in.
 func (k StorageKey) provider(secrets func(name string) ([]byte, error)) (apiserverv1.ProviderConfiguration, StorageKey, error) {
 	switch k.Provider {
 	case providerIdentity:
@@ -215,7 +214,7 @@ func (k StorageKey) provider(secrets func(name string) ([]byte, error)) (apiserv
 	return apiserverv1.ProviderConfiguration{Secretbox: &apiserverv1.SecretboxConfiguration{Keys: key}}, k, nil
 }
 
-// ParseKeyring reads the line by which a file says whose keys are in it.
+// ParseKeyring parses the comment line that lists a file's keys.
 func ParseKeyring(line string) (Keyring, error) {
 	text, ok := strings.CutPrefix(strings.TrimRight(line, "\n"), keysComment)
 	if !ok {
@@ -230,14 +229,15 @@ func ParseKeyring(line string) (Keyring, error) {
 	return r, nil
 }
 
-// Fingerprint tells keys apart and nothing of what they are: they are random.
+// Fingerprint returns a short hash that identifies a secret. Secrets are random, so the hash does
+// not reveal them.
 func Fingerprint(secret []byte) string {
 	sum := sha256.Sum256(append([]byte("kinstall encryption key\x00"), secret...))
 	return hex.EncodeToString(sum[:8])
 }
 
-// ParseStorageSecret reads the secret of a key from the text of its file: base64, as
-// `head -c 32 /dev/urandom | base64` writes it. Errors tell nothing of the content.
+// ParseStorageSecret decodes a key file, which holds base64 such as the output of `head -c 32
+// /dev/urandom | base64`. Errors never include the file's content.
 func ParseStorageSecret(text []byte) ([]byte, error) {
 	packed := bytes.TrimSpace(text)
 	secret := make([]byte, base64.StdEncoding.DecodedLen(len(packed)))
@@ -248,7 +248,7 @@ func ParseStorageSecret(text []byte) ([]byte, error) {
 	return secret[:n], nil
 }
 
-// CheckStorageSecret reports whether a provider takes a key of that length.
+// CheckStorageSecret returns an error unless the provider accepts a key of this length.
 func CheckStorageSecret(provider string, length int) error {
 	lengths, text := []int{32}, "32 bytes"
 	if provider == providerAESCBC {
@@ -260,20 +260,19 @@ func CheckStorageSecret(provider string, length int) error {
 	return fmt.Errorf("holds a key of %d bytes; %s takes %s, in base64", length, provider, text)
 }
 
-// EncryptionKey is the secret of a StorageKey on the operator's machine, beside the
-// authorities.
+// EncryptionKey is the secret of a StorageKey. It is stored on the local machine, next to the CAs.
 type EncryptionKey struct {
 	Name  string
-	Given []byte // by the user; nil for a random one
-	// Exists, Encrypt and Encrypted are as those of an Authority.
+	Given []byte // supplied by the user; nil to generate a random secret
+	// Exists, Encrypt and Encrypted have the same meaning as in Authority.
 	Exists, Encrypt, Encrypted bool
 }
 
-// EncryptionKeyFile is what is known of an EncryptionKey that is there.
+// EncryptionKeyFile describes the existing file of an EncryptionKey.
 type EncryptionKeyFile struct {
 	Fingerprint string // see Fingerprint
 	Length      int    // in bytes
-	Encrypted   bool   // in its file
+	Encrypted   bool   // the file is encrypted
 }
 
 func (k EncryptionKey) ID() ID { return NewID(KindEncryptionKey, k.Name) }
@@ -299,31 +298,30 @@ func (k EncryptionKey) Diff(fact.Set) (Change, error) {
 	return change, nil
 }
 
-// EncryptionConfig is the file from which an API server learns how it encrypts what
-// it stores. API servers read it anew when it changes: what they have read, and not
-// what lies there, is what counts.
+// EncryptionConfig is an API server's EncryptionConfiguration file. The API server reloads the file
+// when it changes, so a change takes effect only after that reload.
 type EncryptionConfig struct {
 	Path    string
 	Keyring Keyring
-	// Before is what the file must hold when it is written, where keys change in
-	// stages; nil: what the plan found.
+	// Before is the keyring that the file must contain before it is overwritten during a staged key
+	// rotation. If nil, the file must be as the plan observed it.
 	Before Keyring
-	// Read says that an API server runs with the file, and has to be seen to have read
-	// it.
+	// Read is true if a running API server uses the file. Apply must then verify that the server
+	// has reloaded it.
 	Read bool
 }
 
 func (c EncryptionConfig) ID() ID { return NewID(KindEncryptionConfig, c.Path) }
 
-// Own is who may read the file.
+// Own returns the file's ownership.
 func (c EncryptionConfig) Own() Ownership { return Ownership{}.withDefaults(0o600) }
 
 func (c EncryptionConfig) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindFile, Name: c.Path}, {Kind: fact.KindKeyring, Name: c.Path}}
 }
 
-// FoundKeyring is what a host's file holds; exists is false where there is none. seen
-// says that it is as an API server was seen to have read it.
+// FoundKeyring returns the keyring in a host's file. exists is false if the file is missing. seen
+// is true if an apply verified that the API server loaded the current content.
 func FoundKeyring(facts fact.Set, path string) (ring Keyring, exists, seen bool, err error) {
 	file, err := facts.File(path)
 	if err != nil || !file.Exists {
@@ -378,8 +376,8 @@ func (c EncryptionConfig) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Changes are the resources that are written or read otherwise than before, which is
-// nil where there was nothing.
+// Changes returns a field for each resource whose keys differ from before. before is nil if there
+// was no file.
 func (r Keyring) Changes(before Keyring) []Field {
 	var fields []Field
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(before.Resources(), r.Resources())))) {
@@ -394,7 +392,7 @@ func (r Keyring) Changes(before Keyring) []Field {
 	return fields
 }
 
-// EncryptionStage is what the file holds on the way from some keys to others.
+// EncryptionStage is an intermediate content of the file during a key rotation.
 type EncryptionStage struct {
 	EncryptionConfig
 	Stage  string // "read", "write"
@@ -405,7 +403,7 @@ func (s EncryptionStage) ID() ID { return NewID(KindEncryptionStage, s.Path+"/"+
 
 func (s EncryptionStage) Queries() []fact.Query { return s.EncryptionConfig.Queries() }
 
-// Diff is a change in any case: whether there is a stage is the plan's to say.
+// Diff always reports a change: the plan adds a stage only when it is needed.
 func (s EncryptionStage) Diff(fact.Set) (Change, error) {
 	change := Change{Action: Update, Sensitive: true, Reasons: []Reason{s.Reason}, Fields: s.Keyring.Changes(s.Before)}
 	if s.Before == nil {
@@ -414,19 +412,19 @@ func (s EncryptionStage) Diff(fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Rewrite has API servers store all objects of a resource anew, with what they write
-// with by then.
+// Rewrite rewrites all objects of a resource through the API, so that they are stored under the
+// current write key.
 type Rewrite struct {
 	Resource string // "secrets"
 	Key      StorageKey
-	Found    string // how they are stored, in words
+	Found    string // how the objects are stored now, for display
 }
 
 func (r Rewrite) ID() ID { return NewID(KindRewrite, r.Resource) }
 
 func (r Rewrite) Queries() []fact.Query { return nil }
 
-// Diff is a change in any case: whether they are rewritten is the plan's to say.
+// Diff always reports a change: the plan adds a rewrite only when it is needed.
 func (r Rewrite) Diff(fact.Set) (Change, error) {
 	return Change{Action: Update, Fields: []Field{{Name: "in etcd", Before: r.Found, After: "all " + stored(r.Key)}}}, nil
 }

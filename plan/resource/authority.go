@@ -8,44 +8,43 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// SharedPrefix begins the names of what the hosts of a step share.
+// SharedPrefix starts the name of a secret that the hosts of a custom step share.
 const SharedPrefix = "step-"
 
-// Authority is material kept on the operator's machine: a certificate
-// authority, the key pair that signs service account tokens, or a random secret that
-// the hosts of a step share.
+// Authority is key material stored on the local machine: a CA, the service account signing key
+// pair, or a random secret that the hosts of a custom step share.
 type Authority struct {
 	Name       string // "kubernetes", "etcd", "front-proxy", "service-account", "step-NAME"
-	Shared     bool   // it is such a secret
-	CommonName string // of a certificate authority; "" for a bare key pair
+	Shared     bool   // true for the shared secret of a step
+	CommonName string // common name of a CA; "" for a bare key pair
 	Subject    Subject
-	// Key is the algorithm of its key when it is made; one that exists keeps its own.
+	// Key is the algorithm for a new key. An existing key keeps its algorithm.
 	Key      KeyAlgorithm
 	Validity time.Duration
 	Exists   bool
-	// Certificate of an authority that exists, in PEM; nil of a bare key pair.
+	// Certificate is the PEM certificate of an existing CA, or nil for a bare key pair.
 	Certificate []byte
-	// Remote says that somebody else keeps its key.
+	// Remote is true if an external signer holds the private key.
 	Remote bool
-	// Encrypt says that its private key is to be encrypted in its file, and
-	// Encrypted that it is.
+	// Encrypt is true if the private key file should be encrypted. Encrypted is true if it already
+	// is.
 	Encrypt, Encrypted bool
-	// Stage is what its replacement by another one comes to, "" for none.
+	// Stage is the rotation stage to reach, or "" for none.
 	Stage Stage
 }
 
-// Stage is one of those in which an authority is replaced by a new one of its name. The
-// next may begin when all hosts have what it changes.
+// Stage is a stage in the rotation of a CA or signing key. The next stage may begin only after all
+// hosts have received the changes of this one.
 type Stage string
 
-// The stages, in their order.
+// The rotation stages, in order.
 const (
-	StageTrust  Stage = "trust"  // all trust the new one beside the old one
-	StageSign   Stage = "sign"   // the new one signs, and what the old one signed is issued anew
-	StageForget Stage = "forget" // the old one is trusted no longer
+	StageTrust  Stage = "trust"  // all components trust both the old and the new CA
+	StageSign   Stage = "sign"   // the new CA signs, and certificates from the old CA are reissued
+	StageForget Stage = "forget" // the old CA is no longer trusted
 )
 
-// fields are what a stage changes of an authority.
+// fields describes the effect of the stage for display in a plan.
 func (s Stage) fields() []Field {
 	switch s {
 	case StageTrust:
@@ -58,8 +57,8 @@ func (s Stage) fields() []Field {
 	return nil
 }
 
-// Ends returns the time at which a certificate authority ends; ok is false of
-// one that does not exist, and of a bare key pair.
+// Ends returns the CA's expiry time. ok is false if the CA does not exist yet, or if a is a bare
+// key pair.
 func (a Authority) Ends() (end time.Time, ok bool) {
 	if a.CommonName == "" || len(a.Certificate) == 0 {
 		return time.Time{}, false
@@ -71,7 +70,7 @@ func (a Authority) Ends() (end time.Time, ok bool) {
 	return cert.NotAfter, true
 }
 
-// SelfSigned reports whether an authority's certificate is its own root.
+// SelfSigned reports whether the CA is a root CA.
 func (a Authority) SelfSigned() bool {
 	cert, err := ParseCertificate(a.Certificate)
 	return err == nil && bytes.Equal(cert.RawIssuer, cert.RawSubject)
@@ -118,7 +117,7 @@ func (a Authority) Diff(fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Part is the half of an authority's material that a host holds.
+// Part selects which part of an Authority's key material a file contains.
 type Part string
 
 // The parts.
@@ -126,41 +125,41 @@ const (
 	PartCertificate Part = "certificate"
 	PartPrivateKey  Part = "private key"
 	PartPublicKey   Part = "public key"
-	// PartBundle is the certificate with those above it, up to its root: for who
-	// verifies servers and may know of no other anchor than a root. Clients are
-	// verified by PartCertificate: below the root there may be other authorities,
-	// whose certificates are nobody's here.
+	// PartBundle is the CA certificate with its chain up to the root. It is used to verify servers,
+	// because some clients accept only a root as a trust anchor. Client certificates are verified
+	// with PartCertificate instead: the root may have other intermediate CAs, which the cluster
+	// must not trust.
 	PartBundle Part = "certificate with its chain"
-	// PartOwn is the certificate alone, where others are trusted beside it.
+	// PartOwn is only the CA's own certificate, without other CAs that are also trusted.
 	PartOwn Part = "own certificate"
-	// PartVRRPPassword is derived from the private key: the line of keepalived's
-	// configuration by which hosts that share an address know each other.
+	// PartVRRPPassword is the keepalived configuration line that authenticates the hosts of a
+	// virtual IP to each other. The password is derived from the private key.
 	PartVRRPPassword Part = "VRRP password"
-	// PartShared is all of what the hosts of a step share.
+	// PartShared is the secret that the hosts of a custom step share.
 	PartShared Part = "secret"
 )
 
-// AuthorityFile is an authority's material on a host: one and the same
-// wherever it is. While the authority does not exist its bytes are unknown.
+// AuthorityFile is a copy of an Authority's key material on a host. Its content is the same on
+// every host, and is unknown until the Authority exists.
 type AuthorityFile struct {
 	Authority string
 	Part      Part
 	Path      string
 	Ownership
-	// SHA256 is the digest of the bytes, "" while the authority does not exist.
+	// SHA256 is the digest of the content, or "" if the Authority does not exist yet.
 	SHA256 string
-	// Packages may bring a file of their own to the path, see File.
+	// Packages lists packages that may install their own file at Path. See File.Packages.
 	Packages []string
 }
 
 func (f AuthorityFile) ID() ID { return NewID(KindAuthorityFile, f.Path) }
 
-// Secret reports whether it is for root's eyes only.
+// Secret reports whether the file must be readable only by root.
 func (f AuthorityFile) Secret() bool {
 	return f.Part == PartPrivateKey || f.Part == PartVRRPPassword || f.Part == PartShared
 }
 
-// Own returns the ownership with defaults: 0600 for what is secret, else 0644.
+// Own returns the ownership with defaults: mode 0600 for secrets, otherwise 0644.
 func (f AuthorityFile) Own() Ownership {
 	if f.Secret() {
 		return f.withDefaults(0o600)
@@ -169,7 +168,7 @@ func (f AuthorityFile) Own() Ownership {
 }
 
 func (f AuthorityFile) Queries() []fact.Query {
-	// A certificate or public key that differs tells which keys the host trusts.
+	// Fetch a certificate or public key that differs: it shows which keys the host trusts.
 	return []fact.Query{{Kind: fact.KindFile, Name: f.Path, WantSHA256: f.SHA256, Content: !f.Secret()}}
 }
 

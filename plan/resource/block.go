@@ -7,27 +7,27 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Block is a part of a file that others write too, between marker lines
-// "# BEGIN kinstall NAME" and "# END kinstall NAME".
+// Block is a section of a file that other programs also write. The marker lines "# BEGIN kinstall
+// NAME" and "# END kinstall NAME" enclose it.
 type Block struct {
 	Path    string
 	Name    string
 	Content string // whole lines, each with its newline
-	// Of the content, and of it with the lines that enclose it, in lower-case hex;
-	// "" to have them computed when asked for.
+	// SHA256 is the digest of Content. LinesSHA256 also covers the marker lines. Both are
+	// lower-case hex, or "" to compute them on demand.
 	SHA256, LinesSHA256 string
 }
 
 func (b Block) ID() ID { return NewID(KindBlock, b.Path+"#"+b.Name) }
 
-// WithDigests returns the block with its digests, for many hosts to share.
+// WithDigests returns the block with its digests computed, so that many hosts can share them.
 func (b Block) WithDigests() Block {
 	begin, end := b.Markers()
 	b.SHA256, b.LinesSHA256 = SHA256([]byte(b.Content)), SHA256([]byte(begin+"\n"+b.Content+end+"\n"))
 	return b
 }
 
-// Queries ask for the whole file unless the block is as wanted.
+// Queries fetches the whole file, unless the block is already up to date.
 func (b Block) Queries() []fact.Query {
 	if b.LinesSHA256 == "" {
 		b = b.WithDigests()
@@ -40,9 +40,8 @@ func (b Block) Markers() (begin, end string) {
 	return "# BEGIN kinstall " + b.Name, "# END kinstall " + b.Name
 }
 
-// Splice returns the file's content with the block in it: replaced in place,
-// appended where it is missing, removed where b.Content is empty. Everything
-// else stays byte for byte.
+// Splice returns content with the block replaced in place, or appended if it is missing. An empty
+// b.Content removes the block. All other bytes are preserved.
 func (b Block) Splice(content string) (string, error) {
 	begin, end := b.Markers()
 	before, _, after, found, err := cutBlock(content, begin, end)
@@ -104,9 +103,9 @@ func (b Block) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// cutBlock splits content around the lines between begin and end. The marker
-// lines belong to neither part. An unfinished block is an error: guessing
-// where it ends could eat lines of others.
+// cutBlock splits content at the marker lines begin and end, which it omits from the results. An
+// unterminated block is an error, because guessing its end could delete lines that kinstall does
+// not own.
 func cutBlock(content, begin, end string) (before, inside, after string, found bool, err error) {
 	const (
 		outside = iota

@@ -13,27 +13,26 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Certificate is the specification of a leaf certificate: not bytes, but what
-// they must say. Diff reads the certificate found on the host and says what is
-// wrong with it; apply mints a new key and certificate, keeps neither anywhere
-// else, and writes the key before the certificate.
+// Certificate is the specification of a leaf certificate. Diff compares the certificate on the host
+// with it. Apply generates a new key and certificate, writes the key first, and stores them only on
+// the host.
 type Certificate struct {
 	Path         string // of the PEM certificate
 	KeyPath      string // of the PEM private key
 	KeyOwnership Ownership
-	// Authority is the name of the issuing authority; Issuer its certificate
-	// in PEM, empty while the authority does not exist.
+	// Authority is the name of the issuing CA. Issuer is the CA's certificate in PEM, or empty if
+	// the CA does not exist yet.
 	Authority string
 	Issuer    []byte
-	// Chain follows the certificate in its file, in PEM: the authority's own
-	// certificate and those above it but for the root, which whoever verifies has.
-	// nil where the authority is a root itself.
+	// Chain is the PEM that follows the certificate in its file: the issuing CA and any
+	// intermediate CAs above it. It omits the root, which verifiers already have, and is nil if the
+	// issuing CA is a root.
 	Chain []byte
 
 	// Key is the algorithm of the certificate's key.
 	Key KeyAlgorithm
-	// Remote says that somebody else signs for the authority, who may give a
-	// certificate for servers and clients alike where one of the two was asked for.
+	// Remote is true if an external signer issues the certificate. Such a signer may grant both
+	// server and client usage when only one was requested.
 	Remote bool
 
 	CommonName   string
@@ -54,7 +53,7 @@ func (c Certificate) KeyOwn() Ownership { return c.KeyOwnership.withDefaults(0o6
 // Own is the certificate's ownership.
 func (c Certificate) Own() Ownership { return Ownership{}.withDefaults(0o644) }
 
-// Queries never ask for the key's content.
+// Queries never fetches the content of the private key.
 func (c Certificate) Queries() []fact.Query {
 	return []fact.Query{
 		{Kind: fact.KindFile, Name: c.Path, Content: true},
@@ -62,7 +61,7 @@ func (c Certificate) Queries() []fact.Query {
 	}
 }
 
-// InputDigest is known only while the certificate on the host is good.
+// InputDigest is known only if the certificate on the host does not need to be issued or reissued.
 func (c Certificate) InputDigest(facts fact.Set) (string, bool) {
 	change, err := c.Diff(facts)
 	if err != nil || change.Action == Create || change.Action == Replace {
@@ -71,13 +70,13 @@ func (c Certificate) InputDigest(facts fact.Set) (string, bool) {
 	return change.Record.Files[c.Path], true
 }
 
-// Text is the specification in words, one fact a line, as it is shown in a plan.
+// Text describes the specification for display in a plan, one property per line.
 func (c Certificate) Text() string {
 	return describeCertificate(c.CommonName, c.Organization, c.DNSNames, c.Addresses, c.Usages(), c.Key.Or(), c.Authority,
 		fmt.Sprintf("validity      %s, renewed %s before it ends", days(c.Validity), days(c.RenewBefore)))
 }
 
-// Usages names what the certificate is for: "server", "client".
+// Usages returns the extended key usages: "server", "client" or both.
 func (c Certificate) Usages() []string {
 	var usages []string
 	if c.Server {
@@ -96,8 +95,8 @@ func days(d time.Duration) string {
 	return d.String()
 }
 
-// describeCertificate tells of a key only where it is not what kinstall makes
-// unless asked for another.
+// describeCertificate formats a certificate's properties, one per line. It omits the key algorithm
+// if that is the default.
 func describeCertificate(cn string, organization, names, addresses, usages []string, key KeyAlgorithm, issuer, validity string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "subject       CN=%s", cn)
@@ -117,8 +116,8 @@ func describeCertificate(cn string, organization, names, addresses, usages []str
 	return b.String()
 }
 
-// describe is a certificate that was found, nil for what is none, in the words of
-// Text. The layout is that of its dates.
+// describe formats a certificate found on a host in the same way as Text. cert is nil if the file
+// could not be parsed. layout is the time format for the dates.
 func (c Certificate) describe(cert *x509.Certificate, layout string) string {
 	if cert == nil {
 		return "not a certificate\n"
@@ -129,7 +128,7 @@ func (c Certificate) describe(cert *x509.Certificate, layout string) string {
 
 func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 
-// Diff goes by the host's own clock, as observed.
+// Diff checks expiry against the host's clock at the time of observation.
 func (c Certificate) Diff(facts fact.Set) (Change, error) {
 	found, err := facts.File(c.Path)
 	if err != nil {
@@ -167,8 +166,8 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 	case record.Files[c.KeyPath] != "" && record.Files[c.KeyPath] != key.SHA256:
 		change.because(Drift, "private key changed on the host")
 	case record.Files[c.Path] != "" && record.Files[c.Path] != found.SHA256:
-		// A certificate that satisfies the specification but is not the one
-		// issued last need not fit the key.
+		// The certificate may match the specification, but kinstall did not issue it last, so it
+		// may not match the private key.
 		change.because(Drift, "certificate changed on the host")
 	case !known && len(change.Reasons) == 0:
 		change.because(Missing, "exists, but was not issued by kinstall")
@@ -191,13 +190,13 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Ended reports whether the certificate that was found has ended by the host's clock.
+// Ended reports whether the certificate on the host has expired, by the host's clock.
 func (c Certificate) Ended(facts fact.Set) bool {
 	found, err := facts.File(c.Path)
 	return err == nil && ended(found.Content, facts)
 }
 
-// Ended reports whether the certificate that the kubelet has now has ended.
+// Ended reports whether the kubelet's current certificate has expired.
 func (c RotatedCertificate) Ended(facts fact.Set) bool {
 	found, err := facts.Certificates(c.Wanted.Path)
 	return err == nil && ended(found.PEM, facts)
@@ -208,10 +207,9 @@ func ended(content []byte, facts fact.Set) bool {
 	return err == nil && cert.NotAfter.Before(facts.Host.Time)
 }
 
-// judge returns what is wrong with a certificate at the given time. One that was
-// issued here, byte for byte, is told to be of an authority by the authority's
-// key: with thousands of hosts, verifying signatures takes longer than all the
-// rest of a plan.
+// judge returns the reasons to reissue cert at the given time. issuedHere means that cert is
+// exactly the certificate that kinstall recorded. Its issuer is then checked by key ID only,
+// because with thousands of hosts, verifying signatures takes longer than the rest of the plan.
 func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere bool) []Reason {
 	var reasons []Reason
 	if cert.Subject.CommonName != c.CommonName {
@@ -238,8 +236,8 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 			reasons = append(reasons, Reason{Drift, "not issued by authority " + c.Authority})
 		}
 	} else {
-		// No certificate outlives its authority: a new one would end on the same
-		// day. That the authority ends is a problem of its own.
+		// A certificate never outlives its CA, so a renewed one would expire on the same day. The
+		// CA's expiry is reported separately.
 		withIssuer = !cert.NotAfter.Before(issuer.NotAfter)
 	}
 	switch left := cert.NotAfter.Sub(now); {
@@ -254,8 +252,8 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 	return reasons
 }
 
-// issuedBefore reports whether an authority signed a certificate that is trusted beside the
-// one which signs now.
+// issuedBefore reports whether cert was signed by a CA that is still trusted but is not the current
+// signer.
 func (c Certificate) issuedBefore(cert *x509.Certificate) bool {
 	_, rest, err := firstCertificate(c.Issuer)
 	for err == nil {
@@ -267,8 +265,8 @@ func (c Certificate) issuedBefore(cert *x509.Certificate) bool {
 	return false
 }
 
-// namesKeyOf reports whether a certificate says that it was signed with the key
-// of another one (RFC 5280, 4.2.1.1).
+// namesKeyOf reports whether cert's authority key identifier matches the issuer's key (RFC 5280,
+// 4.2.1.1).
 func namesKeyOf(cert, issuer *x509.Certificate) bool {
 	return len(issuer.SubjectKeyId) > 0 && bytes.Equal(cert.AuthorityKeyId, issuer.SubjectKeyId)
 }
@@ -288,7 +286,8 @@ func compareNames(found, want []string) []Reason {
 	return reasons
 }
 
-// issuerName is the authority's name if it issued the certificate, else the issuer's own.
+// issuerName returns c.Authority if that CA issued cert, and otherwise the common name of cert's
+// issuer.
 func (c Certificate) issuerName(cert *x509.Certificate) string {
 	if issuer, err := ParseCertificate(c.Issuer); err == nil && cert.CheckSignatureFrom(issuer) == nil {
 		return c.Authority
@@ -296,8 +295,8 @@ func (c Certificate) issuerName(cert *x509.Certificate) string {
 	return cert.Issuer.CommonName
 }
 
-// fits reports whether usages are those of the specification, or more than those
-// where somebody else decides on them.
+// fits reports whether the found usages match the specification. An external signer may add more
+// usages.
 func (c Certificate) fits(found []string) bool {
 	if c.Remote {
 		return !slices.ContainsFunc(c.Usages(), func(u string) bool { return !slices.Contains(found, u) })
@@ -305,7 +304,7 @@ func (c Certificate) fits(found []string) bool {
 	return slices.Equal(found, c.Usages())
 }
 
-// UsagesOf names what a certificate may be used for: "server", "client".
+// UsagesOf returns a certificate's extended key usages: "server", "client" or both.
 func UsagesOf(cert *x509.Certificate) []string {
 	var usages []string
 	for _, want := range []struct {
@@ -333,7 +332,7 @@ func ParseCertificate(data []byte) (*x509.Certificate, error) {
 	return cert, err
 }
 
-// firstCertificate returns what follows it, too.
+// firstCertificate parses the first PEM certificate in data and returns the remaining bytes.
 func firstCertificate(data []byte) (cert *x509.Certificate, rest []byte, err error) {
 	block, rest := pem.Decode(bytes.TrimSpace(data))
 	if block == nil || block.Type != "CERTIFICATE" {

@@ -7,15 +7,15 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Command is a shell script of the user's that is run on a host, as root.
+// Command is a user-defined shell script that runs on a host as root.
 type Command struct {
 	Name, Script string
-	// Unless is a script that only reads, and succeeds where the command need not run. With
-	// "", the command runs once, and again when its text changes.
+	// Unless is a read-only script. If it succeeds, the command is skipped. If Unless is "", the
+	// command runs once, and again whenever Script changes.
 	Unless string
 }
 
-// UnlessSeconds is how long Command.Unless may take: each plan runs it.
+// UnlessSeconds is the timeout for Command.Unless, which runs during every plan.
 const UnlessSeconds = 10
 
 func (c Command) ID() ID { return NewID(KindCommand, c.Name) }

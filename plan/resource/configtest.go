@@ -2,10 +2,9 @@ package resource
 
 import "slices"
 
-// ConfigTest names a program's own way to say whether it would take its
-// configuration as it is on the disk. A file that has one replaces what was there
-// only after the program has been asked about its whole configuration with the
-// new file in place, see File.Test.
+// ConfigTest identifies a program's command for validating its configuration on disk. Before a file
+// with a ConfigTest replaces the old file, the program validates its whole configuration with the
+// new file included. See File.Test.
 type ConfigTest string
 
 // The tests.
@@ -13,21 +12,21 @@ const (
 	NoConfigTest   ConfigTest = ""
 	NginxTest      ConfigTest = "nginx"
 	KeepalivedTest ConfigTest = "keepalived"
-	// Of HAProxy as Debian's service, and of the one that each node has for itself.
+	// HAProxyTest is for Debian's haproxy service, LocalHAProxyTest for the node-local instance.
 	HAProxyTest      ConfigTest = "haproxy"
 	LocalHAProxyTest ConfigTest = "haproxy-local"
 )
 
-// configTests has one line a test: its command, constant words. It must exit with
-// 0 for a configuration that its program would run with, and change nothing; of
-// another one it must say what is wrong (HAProxy does not with -q).
+// configTests maps each test to its command. A command must change nothing, and must exit with 0
+// for a valid configuration. For an invalid one it must print the error (so HAProxy runs without
+// -q).
 var configTests = map[ConfigTest][]string{
 	NginxTest:      {"nginx", "-t", "-q"},
 	KeepalivedTest: {"/usr/local/lib/kinstall/keepalived.sh", "test"},
-	// As the service has it, whose user may have other files in /etc/default/haproxy.
+	// Use the service's configuration files. The user may add more in /etc/default/haproxy.
 	HAProxyTest:      {"haproxy", "-c", "-f", "/etc/haproxy/haproxy.cfg", "-f", "/etc/haproxy/kinstall.cfg"},
 	LocalHAProxyTest: {"haproxy", "-c", "-f", "/etc/haproxy/kinstall-local.cfg"},
 }
 
-// Command returns the words of the test's command; none for NoConfigTest.
+// Command returns the test's command and arguments, or nil for NoConfigTest.
 func (t ConfigTest) Command() []string { return slices.Clone(configTests[t]) }

@@ -2,19 +2,19 @@ package resource
 
 import "github.com/kinstall/kinstall/plan/fact"
 
-// Host says that kinstall manages a host. Control plane hosts remember it (see
-// plan.ControlPlane), so that it is known when it leaves the inventory.
+// Host records that kinstall manages a host. Control-plane nodes store the record (see
+// plan.ControlPlane), so that kinstall notices when the host is removed from the inventory.
 type Host struct{ Name string }
 
 func (h Host) ID() ID { return NewID(KindHost, h.Name) }
 
 func (h Host) Queries() []fact.Query { return nil }
 
-// Diff finds nothing to do: what is remembered is how the host was reached, which the
-// plan knows.
+// Diff never reports a change. The record holds the host's connection settings, and the plan
+// supplies them.
 func (h Host) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }
 
-// Drain takes the pods from the node of a host that leaves. It stays cordoned.
+// Drain evicts the pods from a node that is being removed. The node stays cordoned.
 type Drain struct{ Node string }
 
 func (d Drain) ID() ID { return NewID(KindDrain, d.Node) }
@@ -43,13 +43,13 @@ func (d Drain) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Containers are those that the kubelet of a host had its runtime run. They run on
-// when kubelet and runtime are stopped; on a host that leaves they are stopped.
-// Runtime is the unit of the runtime.
+// Containers are the containers that a host's kubelet started. They keep running after the kubelet
+// and the runtime stop, so removing a host must stop them explicitly. Runtime is the name of the
+// runtime's unit.
 type Containers struct {
 	Runtime string
-	Removed bool // they are removed as well
-	All     bool // and so are all others: the runtime came with kinstall
+	Removed bool // also delete the containers
+	All     bool // include all other containers, because kinstall installed the runtime
 }
 
 func (c Containers) ID() ID { return NewID(KindContainers, "kubernetes") }

@@ -6,19 +6,19 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Directory is a directory; what lies in it is not managed by it.
+// Directory is a directory on a host. Its contents are not managed.
 type Directory struct {
 	Path string
 	Ownership
-	// Unit is the program whose data it is, "" for none. The program runs as Owner,
-	// a system user with a group of the same name, which is made if the host has
-	// none; everything in the directory belongs to it, of which Inner, directories
-	// that the program makes, are looked at. As an input of the unit it changes hands
-	// in the unit's turn, while the program is stopped.
+	// Unit is the service that stores its data here, or "". The service runs as Owner, a system
+	// user with a group of the same name, which is created if it is missing. Owner must own
+	// everything in the directory, but Diff checks only Inner, the subdirectories that the service
+	// creates. The directory is an input of the unit: its owner changes during the unit's rolling
+	// update, while the service is stopped.
 	Unit  string
 	Inner []string // "/var/lib/etcd/member"
-	// Like is where the program has its data by default: SELinux' policy knows that
-	// place, and this one is treated alike.
+	// Like is the service's default data directory. The SELinux policy covers that path, and Path
+	// is labeled in the same way.
 	Like string
 }
 
@@ -35,11 +35,10 @@ func (d Directory) Queries() []fact.Query {
 	return queries
 }
 
-// InputDigest says nothing of what is in it: a unit knows that by itself.
+// InputDigest covers only the ownership, because the unit manages the contents itself.
 func (d Directory) InputDigest(fact.Set) (string, bool) { return d.Own().digest(), true }
 
-// AsFound is the directory with the ownership that it has now; false if it is
-// not there.
+// AsFound returns the directory with its observed ownership, and false if it does not exist.
 func (d Directory) AsFound(facts fact.Set) (Directory, bool) {
 	found, err := facts.File(d.Path)
 	if err != nil || !found.Exists {
@@ -62,7 +61,7 @@ func (d Directory) Diff(facts fact.Set) (Change, error) {
 		change.Fields = own.fieldsOfNew()
 		return change, nil
 	case found.Type != "directory":
-		if found.Type == "link" { // programs don't find all that is mounted below one
+		if found.Type == "link" { // programs can miss mounts below a symbolic link
 			return Change{}, fmt.Errorf("%s: a link to %s is in the way of a directory; remove it, and have that directory mounted in its place (`mount --bind`, and a line in /etc/fstab)", d.Path, found.Target)
 		}
 		return Change{}, fmt.Errorf("%s: a %s is in the way of a directory; move it aside", d.Path, found.Type)

@@ -14,14 +14,14 @@ import (
 // EtcdKey is one key that must be in etcd. Its value is a JSON object.
 type EtcdKey struct {
 	Key   string // the whole key: "/coreos.com/network/config"
-	Value string // written when the key is missing or not as wanted
-	// Fields names the fields of the object that must be as in Value; the
-	// others belong to the program that uses the key. Empty: all fields.
+	Value string // written if the key is missing or differs
+	// Fields lists the JSON fields that must match Value. Other fields belong to the program that
+	// uses the key. If Fields is empty, all fields must match.
 	Fields []string
 }
 
-// satisfied reports whether a value found is as wanted. Objects are compared,
-// not bytes: whoever else writes the key may order its fields differently.
+// satisfied reports whether the found value matches. It compares parsed JSON, because another
+// writer may order the fields differently.
 func (k EtcdKey) satisfied(found string) bool {
 	var want, have map[string]any
 	if json.Unmarshal([]byte(k.Value), &want) != nil || json.Unmarshal([]byte(found), &have) != nil {
@@ -38,8 +38,8 @@ func (k EtcdKey) satisfied(found string) bool {
 	return true
 }
 
-// EtcdKeys is everything below a prefix of the cluster's etcd. kinstall owns
-// the prefix: a key that is not wanted is deleted.
+// EtcdKeys is the set of keys under a prefix in the cluster's etcd. kinstall owns the prefix and
+// deletes any key that is not listed.
 type EtcdKeys struct {
 	Prefix string // "/coreos.com/network/", ends with a slash
 	Keys   []EtcdKey
@@ -51,11 +51,10 @@ func (e EtcdKeys) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindEtcd, Name: e.Prefix}}
 }
 
-// EtcdWrite is a key to be written or, with After empty, deleted.
+// EtcdWrite is a write to one key. An empty After deletes the key.
 type EtcdWrite struct{ Key, Before, After string }
 
-// Writes returns what turns the keys found below the prefix into those wanted,
-// sorted by key.
+// Writes returns the writes that turn the found keys into the desired ones, sorted by key.
 func (e EtcdKeys) Writes(found map[string]string) []EtcdWrite {
 	var writes []EtcdWrite
 	wanted := map[string]bool{}

@@ -11,30 +11,28 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Names that etcd itself gives a meaning
+// Names that have a special meaning in etcd
 // (https://etcd.io/docs/v3.6/op-guide/authentication/rbac/).
 const (
-	// EtcdRootUser must be there, with the role of that name, before etcd takes up
-	// authentication.
+	// EtcdRootUser must exist and have the root role before authentication can be enabled.
 	EtcdRootUser = "root"
-	// EtcdRootRole may do everything.
+	// EtcdRootRole has all permissions.
 	EtcdRootRole = "root"
 )
 
-// EtcdAccess is who may do what in the cluster's etcd: all its users and roles,
-// and whether it asks for them. kinstall owns them: a user or role that is not
-// wanted is deleted.
+// EtcdAccess is the access control of the cluster's etcd: its users, its roles, and whether
+// authentication is enabled. kinstall deletes any user or role that is not listed.
 //
-// A user is the common name of a client certificate; none has a password. What
-// etcd has no user for may do nothing.
+// A user name is the common name of a client certificate. Users have no passwords. A certificate
+// without a matching user has no permissions.
 type EtcdAccess struct {
-	// Enabled says that etcd looks at users at all. Else every certificate that its
-	// authority signed may do everything, and there are no users.
+	// Enabled turns on authentication. Without it, there are no users, and every certificate signed
+	// by the etcd CA has full access.
 	Enabled bool
 	Users   map[string]string           // role by user
-	Roles   map[string][]fact.EtcdGrant // the root role has none, and needs none
-	// Own is the user that makes the changes: etcd is not told to look at users
-	// unless this one may do everything.
+	Roles   map[string][]fact.EtcdGrant // grants by role; the root role needs none
+	// Own is the user that kinstall connects as. Authentication is enabled only after this user has
+	// the root role.
 	Own string
 }
 
@@ -42,8 +40,8 @@ func (EtcdAccess) ID() ID { return NewID(KindEtcdAccess, "clients") }
 
 func (EtcdAccess) Queries() []fact.Query { return []fact.Query{{Kind: fact.KindEtcdAccess}} }
 
-// EtcdAccessStep is one request to etcd. The order of requests is such that
-// nobody who is to have access is without it in between, wherever they end.
+// EtcdAccessStep is one request to etcd. Requests are ordered so that no authorized client loses
+// access, even if the sequence is interrupted.
 type EtcdAccessStep struct {
 	Action EtcdAccessAction
 	User   string
@@ -54,7 +52,7 @@ type EtcdAccessStep struct {
 // EtcdAccessAction is what a request changes.
 type EtcdAccessAction string
 
-// The requests, by etcd's own names of them.
+// The actions, named after the etcd API calls.
 const (
 	EtcdRoleAdd     EtcdAccessAction = "RoleAdd"
 	EtcdRoleGrant   EtcdAccessAction = "RoleGrantPermission"
@@ -68,8 +66,8 @@ const (
 	EtcdAuthDisable EtcdAccessAction = "AuthDisable"
 )
 
-// Steps returns what turns what was found into what is wanted: what is missing,
-// then what is too much, then asking for users. To stop asking comes first.
+// Steps returns the requests that turn found into the desired state. The order is: disable
+// authentication, add missing entries, remove extra entries, enable authentication.
 func (a EtcdAccess) Steps(found fact.EtcdAccess) []EtcdAccessStep {
 	var steps []EtcdAccessStep
 	if found.Enabled && !a.Enabled {
@@ -127,7 +125,7 @@ func (a EtcdAccess) extra(found fact.EtcdAccess) (steps []EtcdAccessStep) {
 			continue
 		}
 		for _, grant := range found.Roles[role] {
-			// A grant of the same keys takes the place of the one before.
+			// A new grant for the same keys replaces the old one, which then needs no revocation.
 			if !slices.ContainsFunc(wanted, grant.SameKeys) {
 				steps = append(steps, EtcdAccessStep{Action: EtcdRoleRevoke, Role: role, Grant: grant})
 			}
@@ -136,8 +134,8 @@ func (a EtcdAccess) extra(found fact.EtcdAccess) (steps []EtcdAccessStep) {
 	return steps
 }
 
-// Locked says why etcd must not be told to look at users yet, "" if it may: who
-// would tell it to stop must be let in.
+// Locked returns the reason why enabling authentication now would lock kinstall out, or "" if it is
+// safe.
 func (a EtcdAccess) Locked(found fact.EtcdAccess) string {
 	for _, user := range []string{EtcdRootUser, a.Own} {
 		if !slices.Contains(found.Users[user], EtcdRootRole) {
@@ -175,7 +173,7 @@ func (a EtcdAccess) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// fields names what differs, a user or role each.
+// fields returns one field for each difference: authentication, a role or a user.
 func (a EtcdAccess) fields(found fact.EtcdAccess) []Field {
 	var fields []Field
 	differ := func(name, before, after string) {
@@ -207,7 +205,7 @@ func sortedKeys[A, B any](a map[string]A, b map[string]B) []string {
 	return slices.Compact(keys)
 }
 
-// grantsText is what a role may do, "" of one that is not there.
+// grantsText describes a role's permissions, or returns "" if the role does not exist.
 func grantsText(roles map[string][]fact.EtcdGrant, role string) string {
 	grants, there := roles[role]
 	var texts []string

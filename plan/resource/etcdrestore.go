@@ -12,23 +12,25 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Snapshot is a snapshot of etcd on the operator's machine.
+// Snapshot is an etcd snapshot on the local machine.
 type Snapshot struct {
 	SHA256   string
 	Size     int64  // in bytes
 	Revision int64  // 0 if it is not known
-	Taken    string // when, for people; "" if it is not known
-	// Seen is a revision that clients may have met since, 0 if none is known.
+	Taken    string // time of the snapshot, for display; "" if it is not known
+	// Seen is a revision that clients may have seen after the snapshot was taken, or 0 if none is
+	// known.
 	Seen int64
 	// Path is the backup file, for hints.
 	Path string
-	// Contents is what the data depends on; nil if the database could not be read.
+	// Contents describes the keys and versions that the data depends on. It is nil if the database
+	// could not be read.
 	Contents *SnapshotContents
 	// AllowOtherCluster accepts a backup that shares no CA with the cluster.
 	AllowOtherCluster bool
 }
 
-// String is "revision 51234, taken 2027-01-02 03:04 UTC".
+// String describes the snapshot, for example "revision 51234, taken 2027-01-02 03:04 UTC".
 func (s Snapshot) String() string {
 	revision := "an unknown revision"
 	if s.Revision != 0 {
@@ -37,23 +39,24 @@ func (s Snapshot) String() string {
 	return revision + ", taken " + cmp.Or(s.Taken, "at an unknown time")
 }
 
-// EtcdSnapshot is the data of a member that begins with a snapshot, made ready beside
-// those that it has: nothing stops for it.
+// EtcdSnapshot stages a member's restored data next to its current data. etcd keeps running
+// meanwhile.
 type EtcdSnapshot struct {
 	Snapshot Snapshot
-	Name     string              // of the member
-	Members  map[string][]string // peer URLs of all that begin with it, by name
-	Token    string              // of their cluster, which no other has
-	Bump     int64               // by how much revisions go on higher than in the snapshot
-	// Directory is the member's data directory, Owner its user, Log its write-ahead log.
+	Name     string              // name of the member
+	Members  map[string][]string // peer URLs of all restored members, by name
+	Token    string              // unique token of the restored cluster
+	Bump     int64               // amount added to the snapshot's revision
+	// Directory is the member's data directory, Owner is its user, and Log is the path of its
+	// write-ahead log.
 	Directory, Owner, Log string
 }
 
-// Ready is where the data are made ready.
+// Ready returns the directory where the restored data is staged.
 func (s EtcdSnapshot) Ready() string { return s.Directory + "/restored" }
 
-// ClusterID is that of the cluster which begins so: etcd derives it from the members'
-// URLs and the token (membership.NewClusterFromURLsMap in etcd's source).
+// ClusterID returns the ID that the restored cluster will have. etcd derives it from the peer URLs
+// and the token (membership.NewClusterFromURLsMap in etcd's source).
 func (s EtcdSnapshot) ClusterID() uint64 {
 	id := func(data []byte) uint64 {
 		sum := sha1.Sum(data) //nolint:gosec // see above
@@ -71,7 +74,7 @@ func (s EtcdSnapshot) ClusterID() uint64 {
 	return id(all)
 }
 
-// InitialCluster is the list of members as etcd's flag has it.
+// InitialCluster returns the value for etcd's --initial-cluster flag.
 func (s EtcdSnapshot) InitialCluster() string {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(s.Members)) {
@@ -88,7 +91,7 @@ func (s EtcdSnapshot) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindEtcdData, Name: s.Log}}
 }
 
-// Restored reports whether the member has the data already.
+// Restored reports whether the member already has the restored data.
 func (s EtcdSnapshot) Restored(facts fact.Set) bool {
 	found, err := facts.EtcdData(s.Log)
 	return err == nil && found.Known() && found.ClusterID == s.ClusterID()
@@ -103,19 +106,18 @@ func (s EtcdSnapshot) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// EtcdRestore puts a member's data in their place that were made ready. The member is
-// stopped, and what it had is moved aside.
+// EtcdRestore stops a member, moves its data aside and moves the staged data into place.
 type EtcdRestore struct {
 	EtcdSnapshot
-	// Now says what etcd has now, "" if that is not known.
+	// Now describes etcd's current data, or is "" if that is not known.
 	Now string
 }
 
-// Aside is where the previous data are kept.
+// Aside returns the directory where the previous data is kept.
 func (r EtcdRestore) Aside() string { return EtcdBefore(r.Directory, r.ClusterID()) }
 
-// EtcdBefore is where, in a data directory, the data lie that a member had before a
-// restoration began the cluster that is named.
+// EtcdBefore returns the path where a restore keeps a member's previous data. cluster is the ID of
+// the restored cluster.
 func EtcdBefore(directory string, cluster uint64) string {
 	return fmt.Sprintf("%s/member.before-%x", directory, cluster)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Ownership is who owns a path and who may do what with it.
+// Ownership is the owner, group and mode of a path.
 type Ownership struct {
 	Mode  uint32 // permission bits; 0 means the kind's default
 	Owner string // "" means root
@@ -29,7 +29,7 @@ func (o Ownership) withDefaults(mode uint32) Ownership {
 	return o
 }
 
-// fieldsOfNew are those of a path that is made with the ownership.
+// fieldsOfNew returns the fields to show for a new path with this ownership.
 func (o Ownership) fieldsOfNew() []Field {
 	fields := []Field{{Name: "mode", After: fmt.Sprintf("%04o", o.Mode)}}
 	if o.Owner != "root" || o.Group != "root" {
@@ -38,7 +38,7 @@ func (o Ownership) fieldsOfNew() []Field {
 	return fields
 }
 
-// fields compares ownership with what was found.
+// fields returns the differences between the desired and the observed ownership.
 func (o Ownership) fields(found fact.File) []Field {
 	var fields []Field
 	if found.Mode != o.Mode {
@@ -50,20 +50,20 @@ func (o Ownership) fields(found fact.File) []Field {
 	return fields
 }
 
-// digest of the ownership, so that a record tells a changed mode in the
-// inventory from one changed on the host.
+// digest encodes the ownership for the host's state. The record lets Diff distinguish a change in
+// the inventory from a change on the host.
 func (o Ownership) digest() string {
 	mode := strconv.FormatUint(uint64(o.Mode), 8)
 	return "0000"[min(len(mode), 4):] + mode + " " + o.Owner + ":" + o.Group
 }
 
-// Record is what a host's state says of files with that owner and mode, whose
-// digests are given by path.
+// Record returns the state record for files with this ownership. digests maps each path to its
+// content digest.
 func (o Ownership) Record(digests map[string]string) fact.Record {
 	return fact.Record{Digest: o.digest(), Files: digests}
 }
 
-// compareOwnership adds what differs in mode and owner to a change.
+// compareOwnership adds any differences in mode and owner to change.
 func compareOwnership(change *Change, facts fact.Set, id ID, want Ownership, found fact.File) {
 	fields := want.fields(found)
 	if len(fields) == 0 {
@@ -85,24 +85,22 @@ func compareOwnership(change *Change, facts fact.Set, id ID, want Ownership, fou
 type File struct {
 	Path    string
 	Content string
-	SHA256  string // of the content, in lower-case hex; "" to have it computed when asked for
+	SHA256  string // digest of Content, in lower-case hex; "" to compute it on demand
 	Ownership
 	// Sensitive content is neither fetched nor shown.
 	Sensitive bool
-	// Test is how the program that reads the file is asked whether it would take
-	// it, before it replaces what is there. The file may be a part of a
-	// configuration: other parts are as they are on the host by then. Where the
-	// program is not installed yet, nobody is asked.
+	// Test validates the new file before it replaces the old one. If the configuration has several
+	// files, the test uses the others as they are on the host at that time. The test is skipped if
+	// the program is not installed yet.
 	Test ConfigTest
-	// Packages may bring a file of their own to the path, which is replaced in the run that
-	// installs them.
+	// Packages lists packages that may install their own file at Path. The apply that installs such
+	// a package also replaces that file.
 	Packages []string
-	// Elsewhere is what takes the file's place where a family of distributions has
-	// another one, by the family's name.
+	// Elsewhere maps a distribution family to the file that is used there instead of this one.
 	Elsewhere map[string]File
 }
 
-// On is the file that a host has in its place.
+// On returns the variant of the file for the host's distribution.
 func (f File) On(facts fact.Set) File {
 	if len(f.Elsewhere) == 0 {
 		return f
@@ -152,8 +150,8 @@ func (f File) Diff(facts fact.Set) (Change, error) {
 	return change, err
 }
 
-// diffContent judges one path that must hold exactly the wanted bytes, whose
-// digest is given.
+// diffContent compares the file at path with the desired content and ownership. digest is the
+// SHA-256 of want.
 func diffContent(facts fact.Set, id ID, path, want, digest string, own Ownership, sensitive bool) (Change, error) {
 	found, err := facts.File(path)
 	if err != nil {

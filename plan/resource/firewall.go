@@ -8,15 +8,15 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// FirewallRule is a rule that must stand at the top of an iptables chain, so
-// that a policy of DROP (dockerd leaves one) does not stop pod traffic.
+// FirewallRule is a rule at the top of an iptables chain. It keeps a DROP policy, such as the one
+// that dockerd sets, from blocking pod traffic.
 type FirewallRule struct {
 	Table string   // "filter"
 	Chain string   // "FORWARD"
-	Rule  []string // words after the chain: "-s", "10.244.0.0/16", "-j", "ACCEPT"
+	Rule  []string // arguments after the chain: "-s", "10.244.0.0/16", "-j", "ACCEPT"
 }
 
-// ID is "firewall:filter/FORWARD -s 10.244.0.0/16 -j ACCEPT".
+// ID has the form "firewall:filter/FORWARD -s 10.244.0.0/16 -j ACCEPT".
 func (r FirewallRule) ID() ID {
 	return NewID(KindFirewallRule, r.Table+"/"+r.Chain+" "+strings.Join(r.Rule, " "))
 }
@@ -34,7 +34,7 @@ func ParseFirewallRule(id ID) (FirewallRule, error) {
 	return FirewallRule{Table: table, Chain: chain, Rule: words[1:]}, nil
 }
 
-// Program is the one that sets the rule: that of the addresses in it.
+// Program returns "ip6tables" if the rule contains an IPv6 address, and otherwise "iptables".
 func (r FirewallRule) Program() string {
 	for _, word := range r.Rule {
 		address, _, _ := strings.Cut(word, "/")
@@ -62,8 +62,9 @@ func (r FirewallRule) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// PolicyRules are the firewall rules by which kube-router enforces network policies. As
-// with Link, they matter when it has left: they would go on refusing packets.
+// PolicyRules are the firewall rules that kube-router creates to enforce network policies. Like
+// Link, the resource exists only for cleanup: after kube-router is removed, its rules would keep
+// rejecting packets.
 type PolicyRules struct{}
 
 func (PolicyRules) ID() ID { return NewID(KindPolicyRules, "kube-router") }

@@ -8,22 +8,22 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// FirewalldZone is what firewalld lets in for the cluster, on hosts where it runs: a zone
-// and a policy of kinstall's own, so that those of its user stay as they are. Elsewhere it
-// is nothing.
+// FirewalldZone allows the cluster's traffic through firewalld. It uses a separate zone and policy,
+// so that the user's own stay unchanged. It has no effect on hosts where firewalld is not running.
 type FirewalldZone struct {
-	Sources []string // addresses and prefixes from which everything is let in, sorted
-	Ports   []int    // TCP ports that clients from anywhere dial, sorted
+	Sources []string // addresses and prefixes from which all traffic is allowed, sorted
+	Ports   []int    // TCP ports that are open to any client, sorted
 }
 
-// The names of the zone and of the policy: firewalld refuses one that both have.
+// The names of the zone and the policy. firewalld requires them to differ.
 const (
 	FirewalldName       = "kinstall"
 	FirewalldPolicyName = "kinstall-ports"
 )
 
-// firewalldScript prints what the two have in firewalld's files, whether it has read
-// them, and which sources are in other zones: one can't be in two.
+// firewalldScript prints the sources and ports in the zone and policy files, and whether firewalld
+// has loaded the zone. It also prints the sources of other zones, because a source can be in only
+// one zone.
 const firewalldScript = `has firewall-cmd && systemctl is-active -q firewalld || exit
 echo running
 firewall-cmd --info-zone="$1" >/dev/null 2>&1 && echo loaded
@@ -40,7 +40,7 @@ func (z FirewalldZone) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindCondition, Name: "firewalld", Script: firewalldScript, Args: []string{FirewalldName, FirewalldPolicyName}}}
 }
 
-// On is the zone without the sources that are in other zones of the host.
+// On returns the zone without the sources that already belong to other zones on the host.
 func (z FirewalldZone) On(facts fact.Set) FirewalldZone {
 	lines, _ := facts.Condition("firewalld")
 	z.Sources = slices.DeleteFunc(slices.Clone(z.Sources), func(source string) bool { return slices.Contains(lines, "taken "+source) })
@@ -93,7 +93,7 @@ func (z FirewalldZone) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Files are the contents of the zone's and the policy's file (firewalld.zone(5),
+// Files returns the contents of the zone file and the policy file (firewalld.zone(5),
 // firewalld.policy(5)).
 func (z FirewalldZone) Files() (zone, policy string) {
 	var b strings.Builder

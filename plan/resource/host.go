@@ -8,12 +8,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Hostname is the machine's own name.
+// Hostname is the hostname of a machine.
 type Hostname struct{ Name string }
 
 func (h Hostname) ID() ID { return NewID(KindHostname, h.Name) }
 
-// Queries are none: the hostname is always learnt.
+// Queries returns nothing, because the hostname is always observed.
 func (h Hostname) Queries() []fact.Query { return nil }
 
 func (h Hostname) Diff(facts fact.Set) (Change, error) {
@@ -26,12 +26,11 @@ func (h Hostname) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Sysctl is the live value of a kernel parameter; a file in /etc/sysctl.d
-// keeps it over a reboot.
+// Sysctl is the runtime value of a kernel parameter. A separate file in /etc/sysctl.d makes it
+// persist across reboots.
 type Sysctl struct {
 	Key, Value string
-	// AtLeast makes Value, a whole number, a lower bound: a higher one is as
-	// good, and is never lowered.
+	// AtLeast makes Value, an integer, a minimum. A higher value is accepted and never lowered.
 	AtLeast bool
 }
 
@@ -41,8 +40,8 @@ func (s Sysctl) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindSysctl, Name: s.Key}}
 }
 
-// Allows tells whether the parameter may have a value. Values are compared word
-// by word: the kernel separates with tabs.
+// Allows reports whether value satisfies the setting. It compares field by field, because the
+// kernel separates fields with tabs.
 func (s Sysctl) Allows(value string) bool {
 	if s.AtLeast {
 		wanted, err := strconv.ParseUint(s.Value, 10, 64)
@@ -69,7 +68,8 @@ func (s Sysctl) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// compareRecord gives the reason for a kind whose record is a plain value.
+// compareRecord adds Drift or Intent as the reason for a change, for kinds whose record is a single
+// value.
 func (c *Change) compareRecord(facts fact.Set, id ID, wanted string) {
 	switch record, known := recorded(facts, id); {
 	case !known:
@@ -80,7 +80,7 @@ func (c *Change) compareRecord(facts fact.Set, id ID, wanted string) {
 	}
 }
 
-// driftOrMissing tells what was right once and is no more from what never was.
+// driftOrMissing returns Drift if kinstall has applied the resource before, and otherwise Missing.
 func driftOrMissing(facts fact.Set, id ID) Cause {
 	if _, known := recorded(facts, id); known {
 		return Drift
@@ -88,8 +88,8 @@ func driftOrMissing(facts fact.Set, id ID) Cause {
 	return Missing
 }
 
-// Module is a kernel module that must be there; a file in /etc/modules-load.d
-// keeps it over a reboot.
+// Module is a kernel module that must be loaded. A separate file in /etc/modules-load.d loads it
+// again at boot.
 type Module struct{ Name string }
 
 func (m Module) ID() ID { return NewID(KindModule, m.Name) }

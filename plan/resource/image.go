@@ -7,10 +7,10 @@ import (
 // Image is a container image imported from an archive into containerd, or
 // loaded into Docker.
 type Image struct {
-	Reference string // under which it is known: "registry.k8s.io/pause:3.10.1"
+	Reference string // image name: "registry.k8s.io/pause:3.10.1"
 	Location  string // HOST/PATH of the archive
 	SHA256    string // of the archive
-	Docker    bool   // into Docker
+	Docker    bool   // load into Docker instead of containerd
 }
 
 func (i Image) ID() ID { return NewID(KindImage, i.Reference) }
@@ -37,7 +37,7 @@ func (i Image) Diff(facts fact.Set) (Change, error) {
 	change := Change{Action: NoOp, Record: fact.Record{Digest: i.SHA256}}
 	if known && record.Digest == i.SHA256 {
 		if change.Record.Content = record.Content; record.Content == "" {
-			change.Record.Content = found.Digest // not known before: from now on
+			change.Record.Content = found.Digest // not recorded yet, so record the current digest
 		}
 	}
 	switch {

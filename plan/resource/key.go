@@ -8,11 +8,10 @@ import (
 	"strings"
 )
 
-// KeyAlgorithm is a kind of key and its size, as inventories write it; ""
-// stands for KeyDefault.
+// KeyAlgorithm is a key type and size, as written in an inventory. "" means KeyDefault.
 type KeyAlgorithm string
 
-// The algorithms that keys are made with.
+// The supported algorithms.
 const (
 	KeyECDSAP256 KeyAlgorithm = "ecdsa-p256"
 	KeyECDSAP384 KeyAlgorithm = "ecdsa-p384"
@@ -20,11 +19,11 @@ const (
 	KeyRSA3072   KeyAlgorithm = "rsa-3072"
 	KeyRSA4096   KeyAlgorithm = "rsa-4096"
 
-	// KeyDefault is what keys are made with where nobody chose.
+	// KeyDefault is used if no algorithm is specified.
 	KeyDefault = KeyECDSAP256
 )
 
-// KeyAlgorithms are all algorithms that keys are made with.
+// KeyAlgorithms returns all supported algorithms.
 func KeyAlgorithms() []KeyAlgorithm {
 	return []KeyAlgorithm{KeyECDSAP256, KeyECDSAP384, KeyRSA2048, KeyRSA3072, KeyRSA4096}
 }
@@ -37,11 +36,10 @@ func (a KeyAlgorithm) Or() KeyAlgorithm {
 	return a
 }
 
-// IsRSA reports whether keys are RSA's.
+// IsRSA reports whether a is an RSA algorithm.
 func (a KeyAlgorithm) IsRSA() bool { return strings.HasPrefix(string(a), "rsa-") }
 
-// AlgorithmOf names the algorithm of a public key, also of one that is none of
-// KeyAlgorithms.
+// AlgorithmOf returns the algorithm of a public key, even if it is not in KeyAlgorithms.
 func AlgorithmOf(public any) KeyAlgorithm {
 	switch key := public.(type) {
 	case *ecdsa.PublicKey:
@@ -54,14 +52,13 @@ func AlgorithmOf(public any) KeyAlgorithm {
 	return "unknown"
 }
 
-// Subject is what an authority's name says beside its common name; fields may
-// be empty.
+// Subject holds the optional fields of a CA's subject, other than the common name.
 type Subject struct {
 	Organization, OrganizationalUnit, Country, Province, Locality string
 }
 
-// String is the subject in the order in which OpenSSL and RFC 4514 list it
-// behind a common name, each part led by a comma; "" for none.
+// String formats the fields to follow a common name, in the order of OpenSSL and RFC 4514. Each
+// field starts with a comma. An empty subject yields "".
 func (s Subject) String() string {
 	var b strings.Builder
 	for _, part := range []struct{ name, value string }{

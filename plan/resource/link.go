@@ -10,9 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Link is a network interface that a program of the plan makes. It is part of
-// the plan only to be deleted when it leaves it: those programs leave theirs
-// behind.
+// Link is a network interface that a network daemon creates. The daemon does not remove it, so
+// kinstall tracks the interface and deletes it when it leaves the plan.
 type Link struct{ Name string }
 
 func (l Link) ID() ID { return NewID(KindLink, l.Name) }
@@ -23,9 +22,8 @@ func (l Link) Diff(fact.Set) (Change, error) {
 	return Change{Action: NoOp, Record: fact.Record{Digest: "made by its program"}}, nil
 }
 
-// PodMTU is the MTU of a bridge and of all pods' interfaces on it. The CNI
-// configuration says it for pods to come; this is about those that run, which
-// need not be made anew.
+// PodMTU is the MTU of a bridge and of all pod interfaces attached to it. The CNI configuration
+// sets the MTU for new pods. PodMTU updates running pods, so that they need no restart.
 type PodMTU struct {
 	Bridge string // "cni0"
 	MTU    int
@@ -33,10 +31,10 @@ type PodMTU struct {
 
 func (m PodMTU) ID() ID { return NewID(KindPodMTU, m.Bridge) }
 
-// Queries are none: a host's interfaces are always learnt.
+// Queries returns nothing, because a host's interfaces are always observed.
 func (m PodMTU) Queries() []fact.Query { return nil }
 
-// found is the MTU of the bridge and of each port; nothing if there is none.
+// found returns the MTUs of the bridge and its ports, or nil if the bridge does not exist.
 func (m PodMTU) found(facts fact.Set) []int {
 	var mtu []int
 	for name, link := range facts.Host.Links {
@@ -51,7 +49,7 @@ func (m PodMTU) Diff(facts fact.Set) (Change, error) {
 	wanted := strconv.Itoa(m.MTU)
 	change := Change{Action: NoOp, Record: fact.Record{Digest: wanted}}
 	ports := m.found(facts)
-	others := map[int]int{} // how many have which MTU
+	others := map[int]int{} // number of interfaces by MTU
 	for _, mtu := range ports {
 		if mtu != m.MTU {
 			others[mtu]++
@@ -70,7 +68,7 @@ func (m PodMTU) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Grows reports whether a running pod's interface has less than wanted.
+// Grows reports whether the bridge or a running pod's interface has a lower MTU than desired.
 func (m PodMTU) Grows(facts fact.Set) bool {
 	return slices.ContainsFunc(m.found(facts), func(mtu int) bool { return mtu < m.MTU })
 }

@@ -4,7 +4,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// LockFile is the lock file beside the inventory, on the operator's machine.
+// LockFile is the lock file next to the inventory, on the local machine.
 type LockFile struct {
 	Path          string
 	Before, After []byte
@@ -12,7 +12,7 @@ type LockFile struct {
 
 func (l LockFile) ID() ID { return NewID(KindLockFile, l.Path) }
 
-// Queries are none: the file was read with the inventory.
+// Queries returns nothing, because the file was read together with the inventory.
 func (l LockFile) Queries() []fact.Query { return nil }
 
 func (l LockFile) Diff(fact.Set) (Change, error) {

@@ -9,14 +9,14 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// What kinstall last set on a node stands on the node itself, in annotations
-// that are written in the same patch: so it is right whoever applied last, and
-// from wherever. It tells a change of the inventory from one on the cluster,
-// and lets what left the inventory be removed while what others set stays.
+// These annotations record the labels, taints and annotations that kinstall last set on a node.
+// They are written in the same patch, so they are correct no matter who applied last, or from which
+// machine. They let kinstall distinguish inventory changes from drift, and remove its own entries
+// without touching those set by others.
 //
-// Each is a list, comma-separated and sorted, of KEY=VALUE for labels, of
-// KEY=VALUE:EFFECT for taints, and of KEY=DIGEST for annotations, whose values
-// may hold anything. Lists of older kinstalls lack the values.
+// Each value is a sorted, comma-separated list: KEY=VALUE for labels, KEY=VALUE:EFFECT for taints,
+// and KEY=DIGEST for annotations, whose values may contain any character. Older versions of
+// kinstall omitted the values.
 const (
 	ManagedLabelsAnnotation      = "kinstall.io/managed-labels"
 	ManagedTaintsAnnotation      = "kinstall.io/managed-taints"
@@ -50,18 +50,17 @@ func joinPairs(pairs map[string]string) string {
 	return strings.Join(list, ",")
 }
 
-// annotationDigest is enough of a digest to see that a value has changed.
+// annotationDigest returns a short digest, long enough to detect a changed value.
 func annotationDigest(value string) string { return SHA256([]byte(value))[:16] }
 
-// setting is the value that kinstall set last; known is false where an older
-// kinstall noted only that it set one.
+// setting is the value that kinstall set last. known is false if an older version recorded only the
+// key.
 type setting struct {
 	value string
 	known bool
 }
 
-// settings are the last settings by name, as an annotation has them: names are
-// keys, those of taints KEY:EFFECT.
+// settings is a parsed managed-* annotation. It is indexed by key, or by KEY:EFFECT for taints.
 type settings map[string]setting
 
 func readSettings(annotation string) settings {
@@ -77,7 +76,8 @@ func readSettings(annotation string) settings {
 	return found
 }
 
-// cause tells who changed something that is not as wanted.
+// cause explains why an entry differs from the desired value: the inventory changed, the cluster
+// changed, or both.
 func (s settings) cause(name, wanted, found string, there bool) (Cause, string) {
 	last, managed := s[name]
 	switch {
@@ -99,8 +99,8 @@ func (s settings) cause(name, wanted, found string, there bool) (Cause, string) 
 	return Drift, "changed in the inventory and on the cluster"
 }
 
-// Stale returns the label keys and taints (KEY:EFFECT), sorted, that kinstall
-// once set on the node and no longer wants.
+// Stale returns the label keys and taints (KEY:EFFECT) that kinstall set on the node and that are
+// no longer desired. Both lists are sorted.
 func (n Node) Stale(found fact.Node) (labels, taints []string) {
 	for key := range readSettings(found.Annotations[ManagedLabelsAnnotation]) {
 		_, wanted := n.Labels[key]
@@ -121,7 +121,7 @@ func (n Node) Stale(found fact.Node) (labels, taints []string) {
 	return labels, taints
 }
 
-// differences adds what is not as wanted on a node that exists.
+// differences adds the label, taint and annotation changes of an existing node to change.
 func (n Node) differences(change *Change, found fact.Node) {
 	last := readSettings(found.Annotations[ManagedLabelsAnnotation])
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
@@ -172,8 +172,8 @@ func (n Node) differences(change *Change, found fact.Node) {
 	}
 }
 
-// recordOf says what is wrong with the record of what kinstall set, "" if
-// nothing is.
+// recordOf returns the reason to update the node's managed-* annotations, or "" if they are
+// current.
 func (n Node) recordOf(found fact.Node) string {
 	text := ""
 	for _, key := range slices.Sorted(maps.Keys(n.Managed())) {

@@ -9,25 +9,25 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// EtcdEntry is an entry of etcd's list of members as a change of it expects it.
+// EtcdEntry is an entry that a membership change expects in etcd's member list.
 type EtcdEntry struct {
-	// ID is 0 of a member that is added earlier in the same plan: etcd makes it up.
+	// ID is 0 for a member that is added earlier in the same plan, because etcd assigns the ID.
 	ID       uint64
 	Name     string
 	PeerURLs []string
 	Learner  bool
-	// Replaces is the ID of the member that is reached where this one will be, and
-	// removed earlier in the same plan; 0 for none.
+	// Replaces is the ID of a member with the same peer URLs that is removed earlier in the same
+	// plan, or 0.
 	Replaces uint64
 }
 
-// IsOf reports whether the entry is that of a member.
+// IsOf reports whether the entry refers to member m.
 func (e EtcdEntry) IsOf(m fact.EtcdMember) bool {
 	return (e.ID == m.ID || e.ID == 0 && m.ID != e.Replaces) &&
 		slices.Equal(slices.Sorted(slices.Values(e.PeerURLs)), slices.Sorted(slices.Values(m.PeerURLs)))
 }
 
-// String is "wudang", or "https://10.27.53.32:2380" of one that has no name yet.
+// String returns the member's name, or its peer URLs if it has no name yet.
 func (e EtcdEntry) String() string {
 	if e.Name == "" {
 		return strings.Join(e.PeerURLs, ", ")
@@ -35,11 +35,11 @@ func (e EtcdEntry) String() string {
 	return e.Name
 }
 
-// EtcdList is etcd's list of members just before a change of it.
+// EtcdList is the member list that is expected just before a membership change.
 type EtcdList []EtcdEntry
 
-// Differs says how a list that was found is not the one that the plan saw, ""
-// if it is. Names don't count: a member tells its own when it starts.
+// Differs describes how the found list differs from the planned one, or returns "" if they match.
+// It ignores names, because a member has no name until it starts.
 func (l EtcdList) Differs(found []fact.EtcdMember) string {
 	var extra, missing []string
 	left := slices.Clone(found)
@@ -69,8 +69,7 @@ func (l EtcdList) Differs(found []fact.EtcdMember) string {
 	return strings.Join(parts, "; ")
 }
 
-// EtcdLearner is a member that is added to etcd's list: without a vote, until
-// it has caught up (see EtcdVoter).
+// EtcdLearner adds a member to etcd as a non-voting learner. EtcdVoter promotes it later.
 type EtcdLearner struct {
 	Entry EtcdEntry // without an ID
 	List  EtcdList
@@ -80,7 +79,7 @@ func (l EtcdLearner) ID() ID { return NewID(KindEtcdLearner, l.Entry.Name) }
 
 func (l EtcdLearner) Queries() []fact.Query { return []fact.Query{{Kind: fact.KindEtcdMembers}} }
 
-// Done reports whether the member is listed, as a learner or with a vote.
+// Done reports whether the member is listed, as a learner or as a voting member.
 func (l EtcdLearner) Done(found []fact.EtcdMember) bool {
 	return slices.ContainsFunc(found, l.Entry.IsOf)
 }
@@ -91,8 +90,7 @@ func (l EtcdLearner) Diff(facts fact.Set) (Change, error) {
 	return judgeMember(facts, change, l.Done)
 }
 
-// EtcdVoter is a learner that gets its vote when it has caught up with the
-// leader.
+// EtcdVoter promotes a learner to a voting member after it has caught up with the leader.
 type EtcdVoter struct {
 	Entry EtcdEntry // its ID is 0 if it is added in the same plan
 	List  EtcdList
@@ -102,7 +100,7 @@ func (v EtcdVoter) ID() ID { return NewID(KindEtcdVoter, v.Entry.Name) }
 
 func (v EtcdVoter) Queries() []fact.Query { return []fact.Query{{Kind: fact.KindEtcdMembers}} }
 
-// Done reports whether the member is listed with a vote.
+// Done reports whether the member is listed as a voting member.
 func (v EtcdVoter) Done(found []fact.EtcdMember) bool {
 	i := slices.IndexFunc(found, v.Entry.IsOf)
 	return i >= 0 && !found[i].Learner
@@ -114,15 +112,15 @@ func (v EtcdVoter) Diff(facts fact.Set) (Change, error) {
 	return judgeMember(facts, change, v.Done)
 }
 
-// EtcdRemoval is a member that is taken off etcd's list.
+// EtcdRemoval removes a member from etcd.
 type EtcdRemoval struct {
 	Entry  EtcdEntry
 	Reason Reason
 	List   EtcdList
 }
 
-// ID is "etcd-member:wudang/8e9e05c52164694d", as etcdctl
-// shows it: one of the same name may join anew.
+// ID has the form "etcd-member:wudang/8e9e05c52164694d". It includes the member ID as etcdctl
+// prints it, because a new member may join under the same name.
 func (r EtcdRemoval) ID() ID {
 	return NewID(KindEtcdMember, fmt.Sprintf("%s/%x", r.Entry, r.Entry.ID))
 }
@@ -138,8 +136,8 @@ func (r EtcdRemoval) Diff(facts fact.Set) (Change, error) {
 	return judgeMember(facts, Change{Action: Delete, Reasons: []Reason{r.Reason}}, r.Done)
 }
 
-// judgeMember returns a change of etcd's list unless it is made already. Where
-// etcd does not answer, it is known after apply.
+// judgeMember returns change, or a no-op if the member list already reflects it. If etcd is
+// unreachable, the change is deferred.
 func judgeMember(facts fact.Set, change Change, done func([]fact.EtcdMember) bool) (Change, error) {
 	found, err := facts.EtcdMembers()
 	switch {
@@ -154,16 +152,15 @@ func judgeMember(facts fact.Set, change Change, done func([]fact.EtcdMember) boo
 	return change, nil
 }
 
-// EtcdData is data of etcd on a host that is to join without it: that of a
-// member which is not on etcd's list any more. It is moved aside, and what lay
-// there before is deleted.
+// EtcdData moves aside the stale data of a removed etcd member, so that the host can join again.
+// Data that was moved aside earlier is deleted.
 type EtcdData struct {
 	Directory string // "/var/lib/etcd/member"
-	Unit      string // is stopped before: it may be trying to serve this data
+	Unit      string // stopped first, because it may still be using the data
 	Reason    Reason
 }
 
-// Aside is where the data is moved to.
+// Aside returns the path that the data is moved to.
 func (d EtcdData) Aside() string { return d.Directory + ".removed" }
 
 func (d EtcdData) ID() ID { return NewID(KindEtcdData, d.Directory) }

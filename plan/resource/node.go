@@ -10,16 +10,16 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Node is what kinstall keeps on a Kubernetes node: labels, taints, pod
-// network, and whether pods may run there.
+// Node holds the settings that kinstall manages on a Kubernetes Node object: labels, taints, pod
+// CIDRs and schedulability.
 type Node struct {
 	Name   string
 	Labels map[string]string
 	Taints []fact.Taint
-	// PodCIDRs, one of each address family, are set when the node has none;
-	// without any, they are left alone.
+	// PodCIDRs has one prefix per address family. They are set only if the node has none. If
+	// PodCIDRs is empty, the node's value is not managed.
 	PodCIDRs []string
-	// Annotations are set and kept; one that leaves stays on the node.
+	// Annotations are added and updated, but never removed from the node.
 	Annotations map[string]string
 	Schedule    Schedule
 }
@@ -37,7 +37,7 @@ func formatTaint(t fact.Taint) string {
 	return t.Key + "=" + t.Value + ":" + t.Effect
 }
 
-// pair writes a key and its value, nothing for none.
+// pair returns "key=value", or "" if value is empty.
 func pair(key, value string) string {
 	if value == "" {
 		return ""
@@ -45,10 +45,10 @@ func pair(key, value string) string {
 	return key + "=" + value
 }
 
-// SetsPodCIDRs reports whether a node's pod networks are to be set, given those
-// it has. The API sets them once and for all
-// (https://kubernetes.io/docs/reference/kubernetes-api/cluster-resources/node-v1/):
-// it is an error if the node has others.
+// SetsPodCIDRs reports whether the node's pod CIDRs need to be set, given the ones it has. Pod
+// CIDRs are immutable
+// (https://kubernetes.io/docs/reference/kubernetes-api/cluster-resources/node-v1/), so different
+// ones are an error.
 func (n Node) SetsPodCIDRs(found []string) (bool, error) {
 	switch {
 	case len(n.PodCIDRs) == 0 || slices.Equal(found, n.PodCIDRs):
@@ -97,7 +97,7 @@ func (n Node) Diff(facts fact.Set) (Change, error) {
 	if trouble := found.Trouble(); trouble != "" {
 		cause := Drift
 		if _, seen := found.Annotations[ManagedLabelsAnnotation]; !seen {
-			cause = Unknown // it has just registered
+			cause = Unknown // the node has just registered
 		}
 		change.because(cause, trouble)
 		change.Hint = fact.Hint(trouble)
@@ -108,7 +108,7 @@ func (n Node) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// describe lists what a deferred node will get.
+// describe adds all desired settings to the change of a deferred node.
 func (n Node) describe(change *Change) {
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 		change.Fields = append(change.Fields, Field{Name: "label", After: key + "=" + n.Labels[key]})

@@ -10,9 +10,9 @@ import (
 
 // Package is a package of the distribution.
 type Package struct {
-	Name string // as Debian calls it
-	// Disables is a link by which the package enables a file of its own when it is
-	// installed, and which goes then; "" for none. What was there before stays.
+	Name string // the Debian package name
+	// Disables is a symbolic link that the package creates to enable one of its own files, or "".
+	// The link is removed after installation, unless it existed before.
 	Disables string
 }
 
@@ -22,7 +22,7 @@ func (p Package) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindPackage, Name: p.Name}}
 }
 
-// Names are what the host's distribution has in the package's place.
+// Names returns the equivalent packages in the host's distribution.
 func (p Package) Names(facts fact.Set) []string {
 	release, _ := distribution.Of(&facts.Host)
 	return release.Packages(p.Name)

@@ -11,9 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Where a control-plane node stores its copy of the pki directory, and the key that
-// decrypts it. They are in different trees so that an archive of either one discloses
-// nothing new.
+// The paths of a control-plane node's copy of the pki directory and of the key that decrypts it.
+// They are in different trees, so that an archive of one tree discloses no additional secrets.
 const (
 	PKICopyPath    = "/var/lib/kinstall/pki-copy"
 	PKICopyKeyPath = "/etc/kubernetes/pki/recovery.key"

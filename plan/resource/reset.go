@@ -7,11 +7,11 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Reset brings back what a host had before kinstall, when everything that kinstall
-// manages there has gone: what the host noted then (see fact.OriginalsPath). Kinstall's
-// own records go last.
+// Reset restores a host to its state before installation, using the originals that the host saved
+// (see fact.OriginalsPath). It runs after all managed resources are removed, and deletes kinstall's
+// own state last.
 type Reset struct {
-	Packages bool // those that kinstall brought go, too
+	Packages bool // also uninstall the packages that kinstall installed
 }
 
 func (r Reset) ID() ID { return NewID(KindReset, "host") }
@@ -34,7 +34,7 @@ func (r Reset) Diff(facts fact.Set) (Change, error) {
 	if err != nil {
 		return Change{}, err
 	}
-	for _, name := range []string{"removes", "uninstalls", "puts back", "sets"} { // those of one name are shown together
+	for _, name := range []string{"removes", "uninstalls", "puts back", "sets"} { // group the fields by verb
 		for _, o := range originals {
 			if verb, what := r.undone(o, originals); verb == name {
 				change.Fields = append(change.Fields, Field{Name: verb, After: what})
@@ -44,8 +44,8 @@ func (r Reset) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// undone says what becomes of an original, "" for what is not worth a word: other steps
-// have removed it, or it is a part of what is removed.
+// undone describes what the reset does with an original. It returns "" if there is nothing to show,
+// because another step removes the original or it is inside a removed directory.
 func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) {
 	switch {
 	case o.Kind == fact.OriginalDirectory && (o.Absent() || o.WasEmpty()):
@@ -69,8 +69,8 @@ func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) 
 	return "", ""
 }
 
-// Originals are what the host noted. Where an older kinstall noted nothing, directories
-// that nobody else has are taken for its own.
+// Originals returns the originals that the host saved. Older versions of kinstall saved none. For
+// their directories, kinstall assumes ownership of those that only the cluster uses.
 func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	list, err := facts.File(fact.OriginalsPath)
 	if err != nil {
@@ -97,5 +97,5 @@ func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	return append(originals, recorded...), nil
 }
 
-// ownDirectories hold nothing but what belongs to a cluster.
+// ownDirectories contain only files that belong to the cluster.
 var ownDirectories = []string{"/etc/kubernetes/", "/etc/etcd/", "/etc/flannel/", "/etc/kinstall/", "/usr/local/lib/kinstall/", "/var/lib/kubelet/", "/var/lib/kube-proxy/"}

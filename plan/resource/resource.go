@@ -1,11 +1,13 @@
-// Package resource holds the kinds of things kinstall manages on a host: each
-// kind is plain data for the desired state and a pure Diff against what was
-// observed. How a kind is carried out lives in package provision.
+// Package resource defines the kinds of resources that kinstall manages. Each kind is plain data
+// for the desired state, with a pure Diff against the observed facts. Package provision applies the
+// changes.
 //
-// A kind promises: ID is stable from run to run and readable; Queries names
-// everything Diff will look at; Diff never guesses: a fact it needs and does
-// not have is an error (fact.ErrNotObserved), and what cannot be known before
-// earlier steps have run is Deferred. A sensitive value never enters a Change.
+// Every kind follows these rules:
+//   - ID is readable and stable from run to run.
+//   - Queries lists every fact that Diff reads.
+//   - Diff never guesses. A missing fact is an error (fact.ErrNotObserved), and a change that
+//     depends on the result of earlier steps is Deferred.
+//   - A Change never contains a sensitive value.
 package resource
 
 import (
@@ -40,47 +42,47 @@ func (id ID) Name() string {
 // Resource is the desired state of one thing on one host.
 type Resource interface {
 	ID() ID
-	Queries() []fact.Query         // what Diff looks at beside what is always learnt of a host
-	Diff(fact.Set) (Change, error) // between what is desired and what was observed
+	Queries() []fact.Query         // the facts that Diff needs, besides those always observed
+	Diff(fact.Set) (Change, error) // compares the desired state with the observed facts
 }
 
 // Action is what a change does to its resource.
 type Action string
 
-// The actions, with the sign each has in a printed plan.
+// The actions, each with its symbol in a printed plan.
 const (
 	NoOp     Action = "no-op"    // nothing
 	Create   Action = "create"   // +
 	Update   Action = "update"   // ~
-	Replace  Action = "replace"  // ± made anew: a certificate, an image
+	Replace  Action = "replace"  // ± reissue a certificate, or import an image again
 	Delete   Action = "delete"   // -
 	Restart  Action = "restart"  // ↻
 	Reload   Action = "reload"   // ↻
-	Verify   Action = "check"    // ◎ as wanted on the disk, and to be seen to work: nothing is written
-	Wait     Action = "wait"     // ◷ a gate, because something before it changes
-	Deferred Action = "deferred" // ? judged again just before it runs
+	Verify   Action = "check"    // ◎ up to date on disk; only run the health check
+	Wait     Action = "wait"     // ◷ a health check that runs because an earlier step changes something
+	Deferred Action = "deferred" // ? compared again just before it runs
 )
 
-// Cause tells why reality and desire differ.
+// Cause classifies why the observed state differs from the desired state.
 type Cause string
 
 // The causes.
 const (
-	Missing Cause = "missing" // not there, and kinstall never wrote it
+	Missing Cause = "missing" // kinstall has never written it
 	Intent  Cause = "intent"  // the inventory (or kinstall) changed since the last apply
 	Drift   Cause = "drift"   // the host changed since the last apply
 	Follows Cause = "follows" // a consequence of another change
-	Expiry  Cause = "expiry"  // a certificate's time runs out
-	Unknown Cause = "unknown" // cannot be told yet
+	Expiry  Cause = "expiry"  // a certificate has expired or expires soon
+	Unknown Cause = "unknown" // cannot be determined yet
 )
 
-// Reason is one ground for a change, with the evidence read.
+// Reason is one reason for a change.
 type Reason struct {
 	Cause Cause  `json:"cause"`
 	Text  string `json:"text"` // "SAN 10.27.52.72 missing"
 }
 
-// Field is one attribute before and after; a sensitive one never holds its value.
+// Field is the old and new value of one attribute. A sensitive field never contains its value.
 type Field struct {
 	Name      string `json:"name"`
 	Before    string `json:"before,omitempty"`
@@ -88,9 +90,9 @@ type Field struct {
 	Sensitive bool   `json:"sensitive,omitempty"`
 }
 
-// Text is a multi-line value before and after, shown as a unified diff.
+// Text is the old and new value of a multi-line attribute, shown as a unified diff.
 type Text struct {
-	Name   string `json:"name"` // what the lines are: "content", "certificate"
+	Name   string `json:"name"` // label of the text: "content", "certificate"
 	Before string `json:"before"`
 	After  string `json:"after"`
 }
@@ -101,26 +103,25 @@ type Change struct {
 	Reasons []Reason `json:"reasons,omitempty"`
 	Fields  []Field  `json:"fields,omitempty"`
 	Text    *Text    `json:"text,omitempty"`
-	// Log holds the last words, a line each, of what should run and is in trouble,
-	// and Hint the likely cause, if it is a known one.
+	// Log holds the last log lines of a failing service. Hint is the likely cause, if kinstall
+	// recognizes it.
 	Log  []string `json:"log,omitempty"`
 	Hint string   `json:"hint,omitempty"`
 	// Sensitive marks content that differs but is not shown.
 	Sensitive bool `json:"sensitive,omitempty"`
-	// Evidence is what the judgement rests on, for a check just before
-	// applying that nothing moved in between: the SHA-256 of the file found,
-	// "" for none there.
+	// Evidence is the SHA-256 of the observed file, or "" if there was none. Apply checks it to
+	// detect a file that changed after the plan was made.
 	Evidence string `json:"-"`
-	// Removes names what is to be taken away of a resource that is many things in
-	// one (destinations of routes), all of it: Fields may name a few only.
+	// Removes lists every element to delete from a composite resource, such as route destinations.
+	// Fields may show only some of them.
 	Removes []string `json:"-"`
-	// Record is what the host's state should say of the resource once it is
-	// as desired, as far as it is known before applying.
+	// Record is the entry to store in the host's state after the change, as far as it is known at
+	// plan time.
 	Record fact.Record `json:"-"`
 }
 
-// Changes reports whether there is anything to carry out: also a check, which
-// writes nothing and may fail.
+// Changes reports whether the step has work to do. That includes Verify, which writes nothing but
+// may fail.
 func (c Change) Changes() bool { return c.Action != NoOp && c.Action != Wait }
 
 // because appends a reason.
@@ -128,7 +129,7 @@ func (c *Change) because(cause Cause, text string) {
 	c.Reasons = append(c.Reasons, Reason{cause, text})
 }
 
-// troubled adds what a program in trouble said last, and why that may be.
+// troubled adds a failing service's last log lines, and a hint about the cause.
 func (c *Change) troubled(trouble, log string) {
 	if log != "" {
 		c.Log = strings.Split(log, "\n")
@@ -140,12 +141,12 @@ func (c *Change) troubled(trouble, log string) {
 // be restarted.
 type Input interface {
 	Resource
-	// InputDigest is the digest the resource will have once it is as desired;
-	// known is false when it can't be told before it is applied.
+	// InputDigest returns the digest that the resource will have after it is applied. known is
+	// false if the digest cannot be computed in advance.
 	InputDigest(fact.Set) (digest string, known bool)
 }
 
-// InputsOf returns the inputs of a unit or a static pod; nothing else has any.
+// InputsOf returns the inputs of a unit or static pod, and nil for other resources.
 func InputsOf(r Resource) []Input {
 	switch r := r.(type) {
 	case Unit:
@@ -186,13 +187,13 @@ func SHA256(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// recorded returns what the host remembers of a resource.
+// recorded returns a resource's record in the host's state.
 func recorded(facts fact.Set, id ID) (fact.Record, bool) {
 	return facts.Host.State.Record(string(id))
 }
 
-// cause tells drift from intent: wanted and found are digests of the same
-// thing, and the record says what was written last.
+// cause distinguishes drift from an inventory change. It compares the wanted and found digests of
+// path with the digest that kinstall recorded at its last write.
 func cause(facts fact.Set, id ID, path, wanted, found string) Reason {
 	record, ok := recorded(facts, id)
 	written := record.Files[path]

@@ -8,53 +8,52 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// RotatedCertificate is a kubelet's certificate that the kubelet renews itself,
-// in the places where it keeps such certificates
-// (https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/):
-// key and certificate lie in one file, to which a link leads that the kubelet
-// sets anew. Only the first one comes from kinstall; it looks after the others,
-// and steps in when the kubelet has failed to renew one.
+// RotatedCertificate is a certificate that the kubelet renews itself
+// (https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/). The key and
+// certificate share one file, behind a symbolic link that the kubelet updates. kinstall provides
+// the first certificate. After that it only checks the certificate, and intervenes if the kubelet
+// fails to renew it.
 type RotatedCertificate struct {
-	// Wanted says what it must be. Its Path is that of the link; its KeyPath and
-	// RenewBefore mean nothing here.
+	// Wanted is the specification. Its Path is the symbolic link. Its KeyPath and RenewBefore are
+	// ignored.
 	Wanted Certificate
-	// Takes is where the certificate lies that kinstall issued and renewed until now.
-	// While that is good it is the first one, so that a node that runs keeps what the
-	// API knows it by.
+	// Takes is the location of the certificate that kinstall managed before rotation was enabled.
+	// If that certificate is still valid, it becomes the first one, so that a running node keeps
+	// its credentials.
 	Takes Pair
-	// Unit holds the certificate and reads it when it starts.
+	// Unit is the service that reads the certificate at startup.
 	Unit string
-	// Join, if not nil, has the kubelet ask the cluster for its first certificate
-	// where Takes gives it none; else kinstall issues it.
+	// Join, if not nil, makes the kubelet request its first certificate with a bootstrap token when
+	// Takes has no valid one. Otherwise kinstall issues the certificate.
 	Join *Join
-	// Requested says that the kubelet asks for its first certificate by itself, as
-	// the node that it is, when Takes gives it none.
+	// Requested is true if the kubelet requests its first certificate with its node credentials
+	// when Takes has no valid one.
 	Requested bool
 }
 
-// Pair are the paths of a certificate and of its private key, in PEM.
+// Pair holds the paths of a PEM certificate and its private key.
 type Pair struct{ Path, KeyPath string }
 
-// taken is the certificate that it takes over while that is good: near its end, the
-// kubelet renews it itself.
+// taken returns the specification of the certificate at Takes. Its renewal margin is short, because
+// the kubelet will renew it before it expires.
 func (c RotatedCertificate) taken() Certificate {
 	taken := c.Wanted
 	taken.Path, taken.KeyPath, taken.RenewBefore = c.Takes.Path, c.Takes.KeyPath, time.Hour
 	return taken
 }
 
-// Join is how a kubelet without a certificate may ask for one: by a token that
-// enters no plan, is good for minutes and deleted when the apply ends
+// Join configures TLS bootstrapping for a kubelet without a certificate. The bootstrap token never
+// appears in a plan, is valid for minutes, and is deleted when the apply ends
 // (https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/).
 type Join struct {
 	Server    string // "https://HOST:PORT" of the API
-	Authority string // path of the certificate of the API's authority
-	// File is the kubeconfig with the token, where the kubelet looks for it: in
-	// memory, not on a disk.
+	Authority string // path of the API server's CA certificate
+	// File is the path of the bootstrap kubeconfig that holds the token. It is stored in memory,
+	// not on disk.
 	File string
 }
 
-// JoinGroup is that of who shows a token which an apply made.
+// JoinGroup is the group of the bootstrap tokens that an apply creates.
 const JoinGroup = "system:bootstrappers:kinstall"
 
 func (c RotatedCertificate) ID() ID { return NewID(KindRotatedCertificate, c.Wanted.Path) }
@@ -63,13 +62,12 @@ func (c RotatedCertificate) Queries() []fact.Query {
 	return append(c.taken().Queries(), fact.Query{Kind: fact.KindCertificates, Name: c.Wanted.Path})
 }
 
-// late says when a kubelet should have renewed its certificate long ago: when one part
-// in so many of the certificate's life is left. Kubelets do so after 70 to 90 % of it
-// (client-go's certificate manager).
+// late defines when a renewal is overdue: when less than 1/late of the certificate's lifetime
+// remains. Kubelets renew after 70 to 90% of the lifetime (client-go's certificate manager).
 const late = 20
 
-// rotatedRecord stands in a host's state for as long as the kubelet renews the
-// certificate, whichever it has.
+// rotatedRecord returns the state record of a rotated certificate. It is constant, so it stays
+// valid across renewals.
 func rotatedRecord() fact.Record { return fact.Record{Digest: "renewed by the kubelet"} }
 
 func (c RotatedCertificate) Diff(facts fact.Set) (Change, error) {
@@ -91,8 +89,8 @@ func (c RotatedCertificate) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// judge reads the certificate found, nil if that can't be done, and says what is
-// wrong with it.
+// judge parses the found certificate and returns the reasons to replace it. cert is nil if parsing
+// fails.
 func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert *x509.Certificate, reasons []Reason) {
 	cert, err := ParseCertificate(found.PEM)
 	if err != nil {
@@ -100,7 +98,7 @@ func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert
 	} else {
 		spec := c.Wanted
 		spec.RenewBefore = cert.NotAfter.Sub(cert.NotBefore) / late
-		spec.Key = AlgorithmOf(cert.PublicKey) // the kubelet chooses, and always the same
+		spec.Key = AlgorithmOf(cert.PublicKey) // the kubelet chooses the algorithm
 		reasons = spec.judge(cert, facts.Host.Time, false)
 		for i := range reasons {
 			if reasons[i].Cause == Expiry {
@@ -114,7 +112,7 @@ func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert
 	return cert, reasons
 }
 
-// first is the change that brings the first certificate.
+// first returns the change that provides the first certificate.
 func (c RotatedCertificate) first(facts fact.Set, found fact.Certificates) (Change, error) {
 	change := Change{Action: Create, Record: rotatedRecord()}
 	if _, known := recorded(facts, c.ID()); known || found.Link {
@@ -141,7 +139,7 @@ func (c RotatedCertificate) first(facts fact.Set, found fact.Certificates) (Chan
 	return change, nil
 }
 
-// Text is the specification in words, one fact a line, as it is shown in a plan.
+// Text describes the specification for display in a plan, one property per line.
 func (c RotatedCertificate) Text() string {
 	w := c.Wanted
 	validity := fmt.Sprintf("validity      %s, renewed by the kubelet", days(w.Validity))
@@ -154,16 +152,16 @@ func (c RotatedCertificate) Text() string {
 	return describeCertificate(w.CommonName, w.Organization, w.DNSNames, w.Addresses, w.Usages(), w.Key.Or(), w.Authority, validity)
 }
 
-// Joined waits until a kubelet that was to ask for its certificate has it, and
-// takes the token away from its host.
+// Joined waits until a bootstrapping kubelet has its certificate, and then removes the bootstrap
+// token from the host.
 type Joined struct {
 	Certificate RotatedCertificate
-	File        string // with the token, as the certificate's Join has it
+	File        string // the bootstrap kubeconfig, as in Join.File
 }
 
 func (j Joined) ID() ID { return NewID(KindJoined, j.File) }
 
-// Queries never ask for the token itself.
+// Queries never fetches the token itself.
 func (j Joined) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindCertificates, Name: j.Certificate.Wanted.Path}, {Kind: fact.KindFile, Name: j.File}}
 }

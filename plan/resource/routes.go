@@ -10,34 +10,33 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// StaticRoutes are a host's routes of metric RouteMetric to what lies behind all
-// other hosts; the unit kinstall-network.service sets them again at boot. They
-// are one resource, however many hosts there are: a record that says which
-// routes are kinstall's own grows with the number of address ranges, not of hosts.
+// StaticRoutes are a host's routes, with metric RouteMetric, to the subnets of all other hosts.
+// kinstall-network.service restores them at boot. They form a single resource, so the state record
+// grows with the number of address ranges, not with the number of hosts.
 type StaticRoutes struct {
-	Table *RouteTable // of all hosts, the same for each of them
-	// Own are the host's own addresses, one of each family. The table's routes by
-	// way of them are those to the host itself, which it does not get.
+	Table *RouteTable // shared by all hosts
+	// Own lists the host's addresses, one per family. Routes through these addresses lead to the
+	// host itself and are skipped.
 	Own []string
 }
 
-// RouteTable are the routes to what lies behind each of many hosts, by way of
-// that host. Hosts share it; nobody changes it.
+// RouteTable holds the routes to the subnets of all hosts. Hosts share one table, which must not be
+// modified.
 type RouteTable struct {
-	Routes []Route // each with a next hop; sorted by their lines
-	// SHA256 is the digest of the table's lines, "DESTINATION via GATEWAY", each
-	// with its newline, in the order of their bytes.
+	Routes []Route // each has a next hop; sorted by line()
+	// SHA256 is the digest of the lines "DESTINATION via GATEWAY", sorted bytewise and each
+	// terminated by a newline.
 	SHA256 string
-	// Ranges are the addresses of all destinations, in as few prefixes as there can be.
+	// Ranges is the smallest set of prefixes that covers exactly the destinations.
 	Ranges []string
 
 	Gateways map[string]string // by destination
 }
 
-// line is how a route stands in the digest of a table.
+// line formats the route for the table's digest.
 func (r Route) line() string { return r.Destination + " via " + r.Via }
 
-// NewRouteTable makes a table of routes, which it sorts.
+// NewRouteTable builds a table. It sorts routes in place.
 func NewRouteTable(routes []Route) *RouteTable {
 	slices.SortFunc(routes, func(a, b Route) int { return cmp.Compare(a.line(), b.line()) })
 	table := &RouteTable{Routes: routes, Gateways: make(map[string]string, len(routes))}
@@ -57,7 +56,7 @@ func NewRouteTable(routes []Route) *RouteTable {
 	return table
 }
 
-// ranges returns the fewest prefixes that hold exactly the addresses of others.
+// ranges returns the smallest set of prefixes that covers exactly the same addresses.
 func ranges(prefixes []netip.Prefix) []netip.Prefix {
 	slices.SortFunc(prefixes, func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
@@ -65,7 +64,7 @@ func ranges(prefixes []netip.Prefix) []netip.Prefix {
 	var merged []netip.Prefix
 	for _, p := range prefixes {
 		if last := len(merged) - 1; last >= 0 && merged[last].Overlaps(p) {
-			continue // within it
+			continue // already covered
 		}
 		merged = append(merged, p)
 		for len(merged) > 1 {
@@ -85,16 +84,16 @@ func ranges(prefixes []netip.Prefix) []netip.Prefix {
 
 func (r StaticRoutes) ID() ID { return NewID(KindStaticRoutes, "pods") }
 
-// own reports whether a route of the table is one to the host itself.
+// own reports whether the route leads to the host itself.
 func (r StaticRoutes) own(route Route) bool { return slices.Contains(r.Own, route.Via) }
 
-// Leads reports whether there is to be a route to a destination.
+// Leads reports whether the host should have a route to destination.
 func (r StaticRoutes) Leads(destination string) bool {
 	via, ok := r.Table.Gateways[destination]
 	return ok && !slices.Contains(r.Own, via)
 }
 
-// Routes returns the routes the host is to have.
+// Routes returns the routes that the host should have.
 func (r StaticRoutes) Routes() []Route {
 	routes := make([]Route, 0, len(r.Table.Routes))
 	for _, route := range r.Table.Routes {
@@ -105,8 +104,8 @@ func (r StaticRoutes) Routes() []Route {
 	return routes
 }
 
-// Queries name the routes to the host itself: with these, those found are to have
-// the digest of the table.
+// Queries passes the routes to the host itself as arguments. The host adds them to its installed
+// routes, so that the digest is comparable with the table's.
 func (r StaticRoutes) Queries() []fact.Query {
 	q := fact.Query{Kind: fact.KindRoutes, Name: fact.RoutesOfMetric(RouteMetric)}
 	if r.Table == nil {
@@ -121,12 +120,12 @@ func (r StaticRoutes) Queries() []fact.Query {
 	return []fact.Query{q}
 }
 
-// namedRoutes is how many routes a change names, besides those it takes away.
+// namedRoutes is the maximum number of routes that a change lists. Removed routes are counted
+// separately.
 const namedRoutes = 12
 
-// Diff takes away what is found beyond the wanted routes
-// only if it leads to where kinstall's own routes have led, as the host's record
-// has it; whatever else has the same metric is somebody else's.
+// Diff removes an extra route only if its destination is within the ranges that the host's state
+// records. Other routes with the same metric do not belong to kinstall.
 func (r StaticRoutes) Diff(facts fact.Set) (Change, error) {
 	found, err := facts.Routes(fact.RoutesOfMetric(RouteMetric))
 	if err != nil {
@@ -190,7 +189,7 @@ func (r StaticRoutes) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// way is where a route that was found leads.
+// way formats the next hop or device of an observed route.
 func way(r fact.Route) string {
 	if r.Via == "" {
 		return "dev " + r.Device
@@ -210,32 +209,31 @@ func within(ranges []string, destination string) bool {
 	})
 }
 
-// InterimRoutes are routes that are set for a program which will keep them from
-// then on, while networks change. No host's state remembers them.
+// InterimRoutes are temporary routes, set during a change of the pod network until the new routing
+// daemon takes them over. They are not recorded in the host's state.
 type InterimRoutes struct{ StaticRoutes }
 
 func (r InterimRoutes) ID() ID { return NewID(KindInterimRoutes, "pods") }
 
 func (r InterimRoutes) Queries() []fact.Query { return nil }
 
-// Diff finds nothing: whether they are needed is the plan's to say.
+// Diff never reports a change: the plan decides whether the routes are needed.
 func (r InterimRoutes) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }
 
-// RouteMetric is that of kinstall's static routes. Routing programs leave it
-// alone: flannel's routes have none, bird's have 32 unless told otherwise. So
-// one network can follow another without the two taking routes from each other.
+// RouteMetric is the metric of kinstall's static routes. Routing daemons use other metrics: flannel
+// sets none, and bird defaults to 32. The old and new pod network therefore do not overwrite each
+// other's routes during a migration.
 const RouteMetric = 64
 
-// Route is a live static route of metric RouteMetric; its network's own unit
-// sets it again at boot. Hosts that another version of kinstall worked on
-// remember one for each other host, in place of StaticRoutes.
+// Route is a single static route with metric RouteMetric. Its network's unit restores it at boot.
+// Other versions of kinstall recorded one Route per peer instead of StaticRoutes.
 type Route struct {
 	Destination string // prefix: "10.244.1.0/24"
-	Via         string // next hop; "" for a network that Device itself leads to
-	Device      string // "" for the one the next hop is found by
+	Via         string // next hop; "" for a network directly attached to Device
+	Device      string // "" to derive the device from the next hop
 }
 
-// Way is where the route leads, in the words of ip-route(8).
+// Way returns the ip-route(8) arguments for the next hop or device.
 func (r Route) Way() []string {
 	if r.Via == "" {
 		return []string{"dev", r.Device}
@@ -273,9 +271,8 @@ func (r Route) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// DynamicRoutes are routes into a network by way of other hosts that a program
-// of the plan keeps up to date. As with Link, they matter when that program has
-// left and its routes are still there.
+// DynamicRoutes are the routes to other hosts that a routing daemon maintains within a network.
+// Like Link, the resource exists only for cleanup after the daemon is removed.
 type DynamicRoutes struct{ Network string } // prefix: "10.244.0.0/16"
 
 func (r DynamicRoutes) ID() ID { return NewID(KindDynamicRoutes, r.Network) }

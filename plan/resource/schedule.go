@@ -6,40 +6,40 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Schedule is what may run on a node.
+// Schedule specifies whether pods may run on a node.
 type Schedule string
 
 // The schedules.
 const (
-	Active   Schedule = ""         // pods come and go
-	Cordoned Schedule = "cordoned" // no new pods come
-	Drained  Schedule = "drained"  // and those that are there are evicted
+	Active   Schedule = ""         // schedulable
+	Cordoned Schedule = "cordoned" // no new pods are scheduled
+	Drained  Schedule = "drained"  // cordoned, and existing pods are evicted
 )
 
-// CordonAnnotation marks a node that kinstall has cordoned, with why as its
-// value. It is set in the same patch as the cordon: whatever becomes of a run,
-// the next one knows which cordons are its own to lift.
+// CordonAnnotation marks a node that kinstall cordoned. Its value is the reason. It is set in the
+// same patch as the cordon, so that after an interrupted run the next one knows which nodes it may
+// uncordon.
 const CordonAnnotation = "kinstall.io/cordoned"
 
-// Why kinstall cordons a node.
+// The values of CordonAnnotation.
 const (
-	CordonForState     = "state"     // its host block says so
-	CordonForTurn      = "turn"      // something on it is changed; lifted afterwards
-	CordonForDeparture = "departure" // its host leaves
+	CordonForState     = "state"     // the host's state attribute requires it
+	CordonForTurn      = "turn"      // a rolling update is in progress; uncordoned afterward
+	CordonForDeparture = "departure" // the host is being removed
 )
 
-// cordonReasons say why a node is cordoned.
+// cordonReasons describes each value of CordonAnnotation for display.
 var cordonReasons = map[string]string{
 	CordonForState:     "for its `state` in the inventory",
 	CordonForTurn:      "for a change of its host that did not come to its end",
 	CordonForDeparture: "because its host was to leave",
 }
 
-// maxPodsShown is how many of the pods that a drain evicts are listed.
+// maxPodsShown is the maximum number of evicted pods that a plan lists.
 const maxPodsShown = 20
 
-// schedules adds what is to be done for the wanted schedule. A cordon that
-// somebody else has set is left alone.
+// schedules adds the cordon, uncordon or drain that the desired Schedule needs. It never removes a
+// cordon that kinstall did not set.
 func (n Node) schedules(change *Change, found fact.Node) {
 	mark := func(value string) string { return pair(CordonAnnotation, value) }
 	switch was := found.Annotations[CordonAnnotation]; {

@@ -12,10 +12,10 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// ServingCertificate waits until a kubelet has the certificate with which it
-// serves, and approves of its request for that if the request fits.
+// ServingCertificate waits until a kubelet has its serving certificate. It approves the kubelet's
+// CSR if the CSR matches the specification.
 type ServingCertificate struct {
-	Certificate RotatedCertificate // Requested
+	Certificate RotatedCertificate // has Requested set
 }
 
 func (s ServingCertificate) ID() ID {
@@ -40,16 +40,16 @@ func (s ServingCertificate) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// ServingSigner signs certificates with which kubelets serve
+// ServingSigner is the signer name for kubelet serving certificates
 // (https://kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests/#kubernetes-signers).
 const ServingSigner = "kubernetes.io/kubelet-serving"
 
-// CertificateRequest is a request for a certificate as the API has it.
+// CertificateRequest is a CertificateSigningRequest (CSR) from the API.
 type CertificateRequest struct {
 	Name string
-	// UID tells it from another one that takes its name when it is gone.
+	// UID distinguishes the CSR from a later one with the same name.
 	UID string
-	// Username and Groups are those of who made it, by the API server's word.
+	// Username and Groups identify the requester, as authenticated by the API server.
 	Username string
 	Groups   []string
 	Signer   string
@@ -57,8 +57,8 @@ type CertificateRequest struct {
 	PEM      []byte // PKCS #10
 }
 
-// Misfits says what a request asks for, or who asks, that this certificate does not
-// say; nothing for one that may be approved of.
+// Misfits lists the ways in which a CSR or its requester differs from the specification. The CSR
+// may be approved only if the list is empty.
 func (c Certificate) Misfits(r CertificateRequest) []string {
 	var misfits []string
 	not := func(format string, args ...any) { misfits = append(misfits, fmt.Sprintf(format, args...)) }
@@ -73,7 +73,7 @@ func (c Certificate) Misfits(r CertificateRequest) []string {
 			not("who made it is not in the group %s", group)
 		}
 	}
-	// RSA keys are used to encipher, too.
+	// CSRs for RSA keys also request key encipherment.
 	usages := slices.DeleteFunc(sorted(r.Usages), func(u string) bool { return u == "key encipherment" })
 	if want := []string{"digital signature", "server auth"}; !slices.Equal(usages, want) {
 		not("it is to be used for %s", strings.Join(sorted(r.Usages), ", "))
@@ -106,8 +106,7 @@ func (c Certificate) Misfits(r CertificateRequest) []string {
 	return append(misfits, misfitNames("the address", addressStrings(request.IPAddresses), c.Addresses)...)
 }
 
-// maxMisfits is how many names or addresses are told of: whoever asks may ask for
-// thousands.
+// maxMisfits limits the number of reported names or addresses, because a CSR may contain thousands.
 const maxMisfits = 10
 
 func misfitNames(what string, found, want []string) []string {

@@ -1,7 +1,7 @@
 package resource
 
-// SnapshotContents describes what the data in a backup depends on. It holds no secret.
-// An empty field means that the backup does not tell.
+// SnapshotContents describes the keys and versions that the data in a backup depends on. It holds
+// no secret. A field is empty if the backup lacks that information.
 type SnapshotContents struct {
 	// Keys lists, by resource, every key that is needed to read the objects, InTheClear
 	// included. A Fingerprint identifies the key material. It is "" if the objects can't
@@ -14,6 +14,6 @@ type SnapshotContents struct {
 	// InvalidTokens lists, as sorted "NAMESPACE/NAME", the service account token Secrets
 	// that were not signed with the current service account key.
 	InvalidTokens []string
-	// KubernetesVersion ("1.36.3") and EtcdVersion ("3.6.0") are those that wrote the data.
+	// KubernetesVersion ("1.36.3") and EtcdVersion ("3.6.0") are the versions that wrote the data.
 	KubernetesVersion, EtcdVersion string
 }

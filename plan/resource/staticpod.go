@@ -6,18 +6,17 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// StaticPod is a manifest the kubelet runs from its manifest directory. The
-// pod is restarted by a changed manifest, so the digests of its inputs stand
-// in it as an annotation; while one of them can't be known (a certificate
-// still to be issued) the plan says so.
+// StaticPod is a manifest in the kubelet's manifest directory. The kubelet restarts the pod only
+// when the manifest changes, so the manifest has an annotation with the digest of the pod's inputs.
+// If an input is not known yet, such as a certificate still to be issued, the plan shows the digest
+// as unknown.
 type StaticPod struct {
 	Name string
-	// Node is the name of the node the kubelet runs it on; "" where the manifest
-	// alone is looked at.
+	// Node is the name of the node that runs the pod. If it is "", Diff checks only the manifest
+	// and not the running pod.
 	Node string
 	Path string
-	// Manifest is the pod as YAML, with the line Placeholder where the
-	// annotation belongs.
+	// Manifest is the pod as YAML, with Placeholder as the annotation's value.
 	Manifest string
 	Inputs   []Input
 	// WithKubelet replaces the pod by restarting the kubelet. A kubelet that has not reached
@@ -25,7 +24,7 @@ type StaticPod struct {
 	WithKubelet bool
 }
 
-// Placeholder stands in a static pod's manifest for the digest of its inputs.
+// Placeholder marks the position of the inputs' digest in a static pod's manifest.
 const Placeholder = "@INPUTS@"
 
 // unknownDigest is shown while the digest of the inputs can't be known.
@@ -33,7 +32,7 @@ const unknownDigest = "(known after apply)"
 
 func (p StaticPod) ID() ID { return NewID(KindStaticPod, p.Path) }
 
-// Own is the manifest's ownership: readable by root only, as kubeadm has it.
+// Own returns the manifest's ownership: readable only by root, as with kubeadm.
 func (p StaticPod) Own() Ownership { return Ownership{Mode: 0o600, Owner: "root", Group: "root"} }
 
 func (p StaticPod) Queries() []fact.Query {
@@ -47,7 +46,8 @@ func (p StaticPod) Queries() []fact.Query {
 	return queries
 }
 
-// Render returns the manifest with its inputs' digest, as far as it is known.
+// Render returns the manifest with the digest of its inputs. known is false if an input's digest is
+// not known yet.
 func (p StaticPod) Render(facts fact.Set) (manifest string, known bool) {
 	digests, unknown := inputDigests(p.Inputs, facts)
 	if len(unknown) > 0 {
@@ -88,15 +88,15 @@ func (p StaticPod) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// unproven says that what is there as wanted was put there by a run that ended
-// before it was seen to work.
+// unproven marks a resource that is up to date but still needs its health check, because the apply
+// that started it ended early.
 func (c *Change) unproven() {
 	c.Action = Verify
 	c.because(Unknown, "started by an apply that ended before it was seen to work")
 }
 
-// RenderWith returns the manifest for digests known after all: those in force
-// when it is written.
+// RenderWith returns the manifest for the given input digests. Apply calls it when all digests are
+// known.
 func (p StaticPod) RenderWith(digests map[string]string) string {
 	return strings.ReplaceAll(p.Manifest, Placeholder, combineDigests(digests))
 }

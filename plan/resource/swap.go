@@ -6,17 +6,17 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// SwapDropIn is a file that keeps systemd from starting any unit of type swap: those of
-// the fstab, of GPT partitions that it finds by itself, of zram, and the user's own.
+// SwapDropIn is a drop-in that prevents systemd from starting any swap unit. That covers fstab
+// entries, auto-discovered GPT partitions, zram and user-defined units.
 const SwapDropIn = "/etc/systemd/system/swap.d/kinstall.conf"
 
-// SwapOff turns swap off now, and whatever turns it on at boot. SwapDropIn, a file of its
-// own, sees to the units of type swap.
+// SwapOff turns swap off, and disables the fstab entries and services that turn it on at boot. Swap
+// units are handled by SwapDropIn, which is a separate File.
 type SwapOff struct{}
 
 func (SwapOff) ID() ID { return NewID(KindSwap, "off") }
 
-// Queries leave out swaps and the units that turn them on, which are always learnt.
+// Queries omits active swap devices and swap units, because they are always observed.
 func (SwapOff) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindFile, Name: "/etc/fstab", Content: true}, {Kind: fact.KindFile, Name: SwapDropIn}}
 }
@@ -54,8 +54,8 @@ func (s SwapOff) Diff(facts fact.Set) (Change, error) {
 	return change, s.compareUnits(&change, facts)
 }
 
-// compareUnits adds the units that turn swap on to a change: services are to be disabled,
-// others are kept from starting by SwapDropIn.
+// compareUnits adds the units that turn swap on to change. Services are disabled. Other units are
+// blocked by SwapDropIn.
 func (s SwapOff) compareUnits(change *Change, facts fact.Set) error {
 	var units []string
 	for _, unit := range facts.Host.SwapUnits {

@@ -12,27 +12,27 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Switch is a bridge of Open vSwitch as it is in force: its ports, its flows and
-// what it hangs on. A script on the host makes all of it, at boot as now; the
-// unit that runs the script is restarted for what changes in the inventory, and
-// this finds what is otherwise on the host.
+// Switch is the live state of an Open vSwitch bridge: its ports, its flows and its link to a Linux
+// bridge. A script on the host sets all of this up, at boot and during an apply. Inventory changes
+// restart the unit that runs the script. This resource detects drift on the host.
 type Switch struct {
 	Name     string
-	Datapath string // as Open vSwitch has it: "system", "netdev"
-	FailMode string // "secure", or "" for a switch that learns addresses
+	Datapath string // Open vSwitch datapath type: "system", "netdev"
+	FailMode string // "secure", or "" for a learning switch
 	Ports    []SwitchPort
-	// Flows is the file whose flows must be in force, exactly; "": any may be.
+	// Flows is the path of a file with exactly the flows that must be installed. If it is "", flows
+	// are not checked.
 	Flows string
-	// Address is that of the switch's own interface, with its prefix length; "":
-	// it needs none.
+	// Address is the address and prefix length of the switch's own interface, or "" if it needs
+	// none.
 	Address string
 	Cable   *Cable
 	Script  string // path of the script
-	// Device is a file that must be there, for those who check before applying.
+	// Device is a file that preflight checks require to exist.
 	Device string `json:"-"`
 }
 
-// SwitchPort is a port and what it is made of.
+// SwitchPort is a port of a Switch.
 type SwitchPort struct {
 	Name    string
 	Type    string // "" for an interface of the host
@@ -48,7 +48,7 @@ type Cable struct {
 
 func (s Switch) ID() ID { return NewID(KindSwitch, s.Name) }
 
-// Queries leave out interfaces, which are always learnt.
+// Queries omits interfaces, because they are always observed.
 func (s Switch) Queries() []fact.Query {
 	q := fact.Query{Kind: fact.KindSwitch, Name: s.Name}
 	if s.Flows != "" {
@@ -61,7 +61,7 @@ func (s Switch) Queries() []fact.Query {
 	return queries
 }
 
-// digest identifies what is wanted, the flows apart: they are a file's.
+// digest identifies the desired state. It excludes the flows, which a File tracks.
 func (s Switch) digest() string {
 	data, err := json.Marshal(s) // maps are sorted by encoding/json
 	if err != nil {
@@ -70,7 +70,7 @@ func (s Switch) digest() string {
 	return SHA256(data)
 }
 
-// flowsShown is how many flows that are not as they should be a plan lists.
+// flowsShown is the maximum number of differing flows that a plan lists.
 const flowsShown = 10
 
 func (s Switch) Diff(facts fact.Set) (Change, error) {
@@ -92,7 +92,7 @@ func (s Switch) Diff(facts fact.Set) (Change, error) {
 	field("datapath", found.Datapath, s.Datapath)
 	field("fail mode", found.FailMode, s.FailMode)
 	for _, port := range s.Ports {
-		before := "" // not there
+		before := "" // the port is missing
 		if p, ok := found.Ports[port.Name]; ok {
 			before = cmp.Or(p.Error, describePort(p.Type, p.Options))
 		}
@@ -113,7 +113,8 @@ func (s Switch) Diff(facts fact.Set) (Change, error) {
 			field("flow", "", fmt.Sprintf("and %d more", len(found.Flows)-i))
 			break
 		}
-		// What "-" marks is in the switch, "+" in the file; else it says why it can't be told.
+		// "-" marks a flow that is only in the switch, "+" one that is only in the file. Any other
+		// line explains why the comparison failed.
 		switch {
 		case strings.HasPrefix(line, "-"):
 			field("flow", line[1:], "")
@@ -130,7 +131,7 @@ func (s Switch) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// describePort says what a port is in one line: "vxlan remote_ip=flow".
+// describePort formats a port's type and options: "vxlan remote_ip=flow".
 func describePort(kind string, options map[string]string) string {
 	words := []string{cmp.Or(kind, "there")}
 	for _, name := range slices.Sorted(maps.Keys(options)) {

@@ -10,59 +10,59 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Unit is the state of a systemd unit; its unit file is a File of its own and
-// one of its inputs. A unit is restarted when the digest of an input differs
-// from the one recorded at its last successful start, so a crash between
-// writing a file and restarting loses nothing.
+// Unit is the state of a systemd unit. The unit file is a separate File and one of the inputs. The
+// unit is restarted when an input's digest differs from the one recorded at its last successful
+// start. A crash between writing a file and restarting the unit therefore does not lose the
+// restart.
 type Unit struct {
 	Name   string
 	Inputs []Input
-	// Parts are digests of parts of the inputs, by an ID like
-	// "part:/etc/docker/daemon.json#network": for where it matters what changes
-	// in a file. They are recorded beside the inputs' own.
+	// Parts holds digests of sections of the inputs, under IDs like
+	// "part:/etc/docker/daemon.json#network". They show which section of a file changed, and are
+	// recorded together with the inputs' digests.
 	Parts map[ID]string
-	// Reload the unit instead of restarting it when only inputs named here
-	// change (its daemon rereads them).
+	// ReloadOn lists the inputs that the daemon can reload. If only these change, the unit is
+	// reloaded instead of restarted.
 	ReloadOn []ID
-	// NoBlock starts the unit without waiting for it to be ready: a member of a
-	// quorum is ready only when its peers are; a gate waits for them all.
+	// NoBlock starts the unit without waiting for readiness. A quorum member becomes ready only
+	// together with its peers, so a later health check waits for all of them.
 	NoBlock bool
 	// BeforeStart is a shell script that runs on the host when an apply starts the unit.
 	BeforeStart string
 	// Docker is set for dockerd's own unit.
 	Docker *Docker
-	// Replaces are units that listen at the same port until this one does.
+	// Replaces lists the units that listen on the same port until this unit takes over.
 	Replaces []Replaced
-	// Idle are units that came with its packages and were started by them, and
-	// that nobody asked for: they are stopped when this one is started.
+	// Idle lists unneeded units that this unit's packages started. They are stopped when this unit
+	// starts.
 	Idle []string
-	// Allowed is what its program does beyond what SELinux' policy expects of it.
+	// Allowed lists the SELinux permissions that the daemon needs beyond the default policy.
 	Allowed Allowed
 }
 
-// Allowed is what SELinux lets programs do besides, where it is enabled.
+// Allowed is a set of additional permissions for hosts where SELinux is enabled.
 type Allowed struct {
-	Booleans []string // of the policy, to be on: "haproxy_connect_any"
+	Booleans []string // SELinux booleans to turn on: "haproxy_connect_any"
 	Ports    []int    // TCP ports where web servers may listen
 }
 
-// Replaced is a unit that gives its place to another one of the same host. It is
-// deleted by a step of its own, when nobody needs it any more.
+// Replaced is a unit that hands over to another unit on the same host. A separate step deletes it
+// when it is no longer needed.
 type Replaced struct {
 	Unit string
-	// Quit is the signal (like "QUIT") on which its main process listens no longer,
-	// and goes on with the clients that it has.
+	// Quit is the signal, such as "QUIT", that makes the main process stop listening but keep
+	// serving its open connections.
 	Quit string
 }
 
-// Docker is what a restart of Docker's daemon has to see to besides. While
-// containers run, the daemon leaves docker0 as it is whatever its
-// configuration says: for a change of it they are stopped and started again.
+// Docker holds the extra data needed to restart dockerd. While containers are running, dockerd
+// ignores changes to the docker0 configuration. To change docker0, the containers are stopped and
+// started again.
 type Docker struct {
 	// Bridge is the address docker0 must have, with its prefix length
 	// ("10.1.10.1/24"); "" where there is no docker0.
 	Bridge string
-	// Network is the part of the configuration that docker0 is made by.
+	// Network is the ID of the configuration section that defines docker0.
 	Network ID
 }
 
@@ -72,13 +72,13 @@ const DockerBridge = "docker0"
 // fieldContainers is the field of a change that stops and starts containers.
 const fieldContainers = "containers"
 
-// RestartsContainers reports whether carrying the change out stops every
-// container that runs on the host and starts it again.
+// RestartsContainers reports whether applying the change restarts every running container on the
+// host.
 func (c Change) RestartsContainers() bool {
 	return slices.ContainsFunc(c.Fields, func(f Field) bool { return f.Name == fieldContainers })
 }
 
-// Recorded adds the digests of the unit's parts to those of its inputs.
+// Recorded adds the digests of the unit's Parts to the digests of its inputs.
 func (u Unit) Recorded(digests map[string]string) map[string]string {
 	for id, digest := range u.Parts {
 		digests[string(id)] = digest
@@ -88,9 +88,9 @@ func (u Unit) Recorded(digests map[string]string) map[string]string {
 
 func (u Unit) ID() ID { return NewID(KindUnit, u.Name) }
 
-// Queries ask for the unit and everything it is restarted for.
+// Queries covers the unit and all its inputs.
 func (u Unit) Queries() []fact.Query {
-	queries := make([]fact.Query, 0, 2+len(u.Inputs)) // most inputs ask one
+	queries := make([]fact.Query, 0, 2+len(u.Inputs)) // most inputs have one query
 	queries = append(queries, fact.Query{Kind: fact.KindUnit, Name: u.Name})
 	for _, input := range u.Inputs {
 		queries = append(queries, input.Queries()...)
@@ -188,15 +188,13 @@ func (u Unit) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// startMargin is how exactly the start of a process and the times of files can
-// be compared.
+// startMargin is the tolerance for comparing a process's start time with file timestamps.
 const startMargin = 100 * time.Millisecond
 
-// compareProcess says whether a unit that runs, and was last started by kinstall
-// with the inputs it should have, runs with them still. It does if its process is
-// the one that was recorded. Another one (after a crash, a reboot, a restart by
-// hand) read its files as they were when it began: if one of them was written
-// later, or is not now as kinstall wrote it, the process is started anew.
+// compareProcess checks that a running unit still uses the inputs that kinstall started it with.
+// That is true if its process is the recorded one. A different process (after a crash, a reboot or
+// a manual restart) read the files when it started. It is restarted or reloaded if a file was
+// written after that, or differs from the recorded content.
 func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, record fact.Record) error {
 	if record.Started != "" && found.Started != "" && record.Started != found.Started {
 		var stale []string
@@ -227,8 +225,8 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 	return nil
 }
 
-// notAsStarted says why a process that began at a time may not have read an
-// input as it should be, "" if it has.
+// notAsStarted returns the reason why a process that started at began may have read a wrong version
+// of input, or "" if it read the right one.
 func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) {
 	record, _ := recorded(facts, input.ID())
 	for _, q := range input.Queries() {
@@ -251,7 +249,7 @@ func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) 
 	return "", nil
 }
 
-// diff says when containers have to be restarted.
+// diff adds a restart of all containers to change if docker0 must be reconfigured.
 func (d Docker) diff(change *Change, facts fact.Set, changed []string) {
 	found := facts.Host.Interfaces[DockerBridge]
 	wrong := d.Bridge != "" && !slices.Contains(found, d.Bridge)
@@ -269,18 +267,18 @@ func (d Docker) diff(change *Change, facts fact.Set, changed []string) {
 	change.Fields = append(change.Fields, Field{Name: fieldContainers, Before: "running", After: "restarted"})
 }
 
-// reloadable reports whether every changed input is one the daemon rereads.
+// reloadable reports whether the daemon can reload every changed input.
 func (u Unit) reloadable(changed []string) bool {
 	return !slices.ContainsFunc(changed, func(id string) bool { return !slices.Contains(u.ReloadOn, ID(id)) })
 }
 
-// describeInputs says what changed in a few words: "etcd.env and 2 more change".
+// describeInputs summarizes the changed inputs, naming at most two of them.
 func describeInputs(ids []string) string {
 	var names []string
 	for _, id := range sorted(ids) {
 		name := ID(id).Name()
 		if ID(id).Kind() == "part" {
-			name, _, _ = strings.Cut(name, "#") // its file
+			name, _, _ = strings.Cut(name, "#") // keep only the path
 		}
 		if !slices.Contains(names, name) {
 			names = append(names, name)
