@@ -1,11 +1,9 @@
-// Package templates holds the text of every unit, manifest and configuration
-// kinstall writes: one file each, embedded, at the path it has on a host
-// (those under objects/ become objects of the Kubernetes API).
+// Package templates embeds every unit, manifest and configuration file that kinstall writes. Each
+// template is stored at its path on the host. Those under objects/ are Kubernetes objects.
 //
-// The files are Go templates. A value never enters one bare: quote, pod, env,
-// unit, line, sh and nginx write it in the grammar of the file at hand, and what
-// is written without any of them goes through word, which lets nothing pass that
-// has a meaning anywhere. Rendering is pure: equal data give equal bytes.
+// The files are Go templates, and every value is escaped. The functions quote, pod, env, unit,
+// line, sh and nginx escape a value for one file format. A value without one of them goes through
+// word, which rejects special characters. Rendering is deterministic.
 package templates
 
 import (
@@ -46,7 +44,7 @@ func New() *Set {
 	for _, name := range Names() {
 		text, err := files.ReadFile(name)
 		if err != nil {
-			panic(err) // embedded, so it is there
+			panic(err) // embedded files are always readable
 		}
 		template.Must(root.New(name).Parse(string(text)))
 	}
@@ -58,12 +56,12 @@ func New() *Set {
 	return &Set{root}
 }
 
-// escapers are the functions that write a value in some file's grammar.
+// escapers returns the names of the template functions that escape a value.
 func escapers() []string {
 	return []string{"env", "envname", "line", "nginx", "pod", "quote", "sh", "unit", "word"}
 }
 
-// guard sends every value that a template writes bare through word.
+// guard appends word to every pipeline that does not end in an escaper.
 func guard(tree *parse.Tree, node parse.Node) {
 	switch n := node.(type) {
 	case *parse.ListNode:
@@ -99,8 +97,7 @@ func guard(tree *parse.Tree, node parse.Node) {
 
 var wordForm = regexp.MustCompile(`^[A-Za-z0-9_./:@+,\[\]-]*$`)
 
-// word writes a value that needs no quoting in any of the formats: numbers,
-// addresses, names, paths.
+// word accepts only values that need no quoting in any format: numbers, addresses, names and paths.
 func word(v any) (string, error) {
 	s := fmt.Sprint(v)
 	if !wordForm.MatchString(s) {
@@ -109,7 +106,7 @@ func word(v any) (string, error) {
 	return s, nil
 }
 
-// line writes a value that is the rest of its line.
+// line accepts any value without a line break. The value must be the last on its line.
 func line(s string) (string, error) {
 	if err := oneLine(s); err != nil {
 		return "", err
@@ -117,9 +114,8 @@ func line(s string) (string, error) {
 	return s, nil
 }
 
-// PodWord writes one word of a pod's command as a YAML string. The kubelet
-// replaces $(NAME) in it by the pod's environment; a doubled dollar sign stands
-// for one
+// PodWord quotes one argument of a container's command as a YAML string. It doubles dollar signs,
+// because the kubelet expands $(NAME) from the pod's environment
 // (https://kubernetes.io/docs/tasks/inject-data-application/define-command-argument-container/).
 func PodWord(s string) (string, error) {
 	return Quote(strings.ReplaceAll(s, "$", "$$"))
@@ -140,16 +136,15 @@ func Names() []string {
 	return names
 }
 
-// Render fills in the template of that name, which is a path without the
-// leading slash. It panics if there is none, or if the data do not fit it:
-// both are the programmer's mistakes, never the user's.
+// Render executes the named template. The name is its path without the leading slash. Render panics
+// if the template does not exist or the data does not fit, because both are programming errors.
 func (s *Set) Render(name string, data any) []byte {
 	var b bytes.Buffer
 	b.Grow(1 << 10)
 	if err := s.parsed.ExecuteTemplate(&b, name, data); err != nil {
 		panic(fmt.Sprintf("templates: %v", err))
 	}
-	return bytes.Clone(b.Bytes()) // kept for long, and of many hosts: without room for more
+	return bytes.Clone(b.Bytes()) // drop spare capacity: results for many hosts stay in memory
 }
 
 // dict makes a map of alternating names and values.
@@ -168,8 +163,8 @@ func dict(pairs ...any) (map[string]any, error) {
 	return m, nil
 }
 
-// Quote writes a string in double quotes as JSON has it, which YAML and TOML
-// read the same way (YAML 1.2, 7.3.1; TOML 1.0, basic strings).
+// Quote returns s as a JSON string, which is also valid in YAML and TOML (YAML 1.2, 7.3.1; TOML
+// 1.0, basic strings).
 func Quote(s string) (string, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -185,8 +180,8 @@ var (
 	environmentEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`)
 )
 
-// UnitWord writes one word of a systemd ExecStart line: quoted, and without
-// specifiers or variables in it (systemd.service(5), "Command lines").
+// UnitWord quotes one argument of a systemd ExecStart line, and escapes specifiers and variables
+// (systemd.service(5), "Command lines").
 func UnitWord(s string) (string, error) {
 	if err := oneLine(s); err != nil {
 		return "", err
@@ -194,9 +189,8 @@ func UnitWord(s string) (string, error) {
 	return `"` + unitEscapes.Replace(s) + `"`, nil
 }
 
-// environmentValue writes a value of a file for EnvironmentFile=
-// (systemd.exec(5)): in double quotes a backslash escapes what a shell would
-// have escaped there; specifiers and variables are not expanded.
+// environmentValue quotes a value for an EnvironmentFile= (systemd.exec(5)). In double quotes,
+// backslash escapes work as in a shell. Specifiers and variables are not expanded.
 func environmentValue(s string) (string, error) {
 	if err := oneLine(s); err != nil {
 		return "", err
@@ -204,17 +198,17 @@ func environmentValue(s string) (string, error) {
 	return `"` + environmentEscapes.Replace(s) + `"`, nil
 }
 
-// environmentName is the variable of a flag: "data-dir" becomes DATA_DIR.
+// environmentName converts a flag name to a variable name: "data-dir" becomes DATA_DIR.
 func environmentName(flag string) string {
 	return strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 var (
-	plainWord    = regexp.MustCompile(`^[A-Za-z0-9_./:@%+=,-]+$`) // the same to a shell with quotes and without
+	plainWord    = regexp.MustCompile(`^[A-Za-z0-9_./:@%+=,-]+$`) // needs no quoting in a shell
 	nginxAddress = regexp.MustCompile(`^[A-Za-z0-9.:\[\]-]+$`)
 )
 
-// ShellWord writes one word of a POSIX shell command.
+// ShellWord quotes one argument of a POSIX shell command.
 func ShellWord(s string) (string, error) {
 	if err := oneLine(s); err != nil {
 		return "", err
@@ -225,8 +219,7 @@ func ShellWord(s string) (string, error) {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'", nil
 }
 
-// nginxWord lets only addresses and ports through: nginx has no way to quote a
-// variable's dollar sign.
+// nginxWord accepts only addresses and ports, because nginx cannot escape a dollar sign.
 func nginxWord(s string) (string, error) {
 	if !nginxAddress.MatchString(s) {
 		return "", fmt.Errorf("nginx: %q is not an address", s)

@@ -16,8 +16,7 @@ import (
 	"strings"
 )
 
-// Prefixes of the names in a Set. The other names are those of the CAs, and
-// "service-account".
+// Prefixes of the names in a Set. Names without a prefix are CAs or "service-account".
 const (
 	EncryptionPrefix = "encryption-"
 	StepPrefix       = "step-"
@@ -96,7 +95,7 @@ func Trusted(file []byte) []string {
 	return slices.Compact(trusted)
 }
 
-// Subset reports whether every fingerprint of some is in all.
+// Subset reports whether every fingerprint in some is also in all.
 func Subset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(key string) bool { return !slices.Contains(all, key) })
 }

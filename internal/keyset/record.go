@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Record is what control-plane nodes know about the cluster's keys and their history.
-// The zero Record is that of a cluster which has none.
+// Record describes the cluster's keys and their history. Control-plane nodes store it. The zero
+// value means that the cluster has no record.
 type Record struct {
 	// Cluster identifies the cluster. It is derived from its first keys and never changes.
 	Cluster string `json:"cluster"`
@@ -61,7 +61,7 @@ func (r Record) Update(keys Set, encryption string, lock []byte) Record {
 	return next
 }
 
-// moveLast returns a copy of list with item at its end, and only there. "" is not added.
+// moveLast returns a copy of list with item moved or appended to the end. It ignores an empty item.
 func moveLast(list []string, item string) []string {
 	others := slices.DeleteFunc(slices.Clone(list), func(other string) bool { return other == item })
 	if item == "" {
@@ -73,8 +73,8 @@ func moveLast(list []string, item string) []string {
 // Equal compares two records as they are stored.
 func (r Record) Equal(other Record) bool { return string(encode(r)) == string(encode(other)) }
 
-// Latest returns the index of the record that is current among those of several nodes,
-// or -1 for an empty list. A node of another cluster is outvoted, whatever its generation.
+// Latest returns the index of the current record among the records of several nodes, or -1 for an
+// empty list. A record from another cluster loses to the majority, regardless of its generation.
 func Latest(records []Record) int {
 	rank := func(r Record) []int {
 		sameCluster, identical := 0, 0
@@ -105,7 +105,7 @@ const (
 	Current   Relation = iota
 	Newer              // a new entry, a renewed certificate, or the next stage of a rotation
 	Missing            // the directory lacks the entry, or the next key of its rotation
-	Older              // the cluster has moved on from it
+	Older              // the cluster has replaced it
 	Unrelated          // the cluster never had it, and no rotation leads to it
 )
 
@@ -138,7 +138,7 @@ func (r Record) Compare(name string, local Key) Relation {
 	return Unrelated
 }
 
-// Foreign reports whether a directory has CAs and the cluster never had any of them.
+// Foreign reports whether a directory has CAs, none of which the cluster has ever used.
 func (r Record) Foreign(local Set) bool {
 	foreign := false
 	for name, key := range local {
@@ -154,8 +154,8 @@ func (r Record) Foreign(local Set) bool {
 	return foreign
 }
 
-// Retire returns the record without an entry that the hosts no longer use, and with the
-// entry's keys retired. That happens when a kinstall that keeps no record rotates it.
+// Retire returns the record without an entry that the hosts no longer use, and marks the entry's
+// keys as retired. This is needed after a rotation by an older kinstall that keeps no record.
 func (r Record) Retire(name string, inUse []string) Record {
 	r.Retired = slices.Clone(r.Retired)
 	for _, key := range r.Keys[name].Trusted {
@@ -179,8 +179,7 @@ type Header struct {
 }
 
 const (
-	// headerPrefix is how the probe recognizes the one line that it may read from a file
-	// with keys.
+	// headerPrefix marks the only line that the probe may read from a file with keys.
 	headerPrefix  = "# keys: "
 	headerVersion = 1
 )

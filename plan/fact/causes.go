@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// cause is a known reason for a program not to run. The hint's "$1" stands for
-// what the pattern's first group matched.
+// cause is a known reason why a service fails. In the hint, "$1" is replaced by the pattern's first
+// submatch.
 type cause struct {
 	pattern *regexp.Regexp
 	hint    string
@@ -14,11 +14,10 @@ type cause struct {
 
 const badValue = "the value of $1 is not one that it takes: look for it in args in the inventory"
 
-// causes are looked for in this order: what says more comes before what is found
-// in logs for many reasons.
+// causes are tried in order, so specific patterns come before generic ones.
 var causes = []cause{
-	// inotify(7) says ENOSPC for watches and EMFILE for instances, which reads
-	// like a full disk and like too many files.
+	// inotify(7) returns ENOSPC for the watch limit and EMFILE for the instance limit. These errors
+	// look like a full disk and too many open files.
 	{regexp.MustCompile(`(?i)inotify[^\n]*no space left on device|failed to (?:add|allocate)[^\n]* watch[^\n]*no space left on device|inotify watch limit|max_user_watches`),
 		"the kernel's limit of inotify watches is used up: raise fs.inotify.max_user_watches"},
 	{regexp.MustCompile(`(?i)(?:inotify|fsnotify|allocate directory watch|create [a-z ]*watcher)[^\n]*too many open files|max_user_instances`),
@@ -99,9 +98,8 @@ var causes = []cause{
 		"a file is missing"},
 }
 
-// Hint names the likely cause of what a log, a unit's trouble or an error says,
-// and what to do about it; "" where no known cause is in it. Of a cause that is
-// found more than once, the last counts.
+// Hint returns the likely cause of a failure and its fix, given a log or an error message. It
+// returns "" if no known cause matches. If a pattern matches several times, the last match is used.
 func Hint(text string) string {
 	for _, c := range causes {
 		all := c.pattern.FindAllStringSubmatch(text, -1)

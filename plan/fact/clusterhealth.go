@@ -14,8 +14,8 @@ const (
 	KindDNSService Kind = "dnsservice"
 )
 
-// EtcdErrorKey holds, as a string, why etcd's member list could not be read. It is
-// not set if every member refused the connection: that is an answer.
+// EtcdErrorKey holds the error, as a string, from reading etcd's member list. It is not set if
+// every member refused the connection, because that shows that etcd is down.
 var EtcdErrorKey = Key{Kind: "etcderror"}
 
 // Health is the evidence for whether a new pod would start. It is empty for a
@@ -41,7 +41,7 @@ type BrokenWebhook struct {
 	Kind          string // "ValidatingWebhookConfiguration" or "MutatingWebhookConfiguration"
 	Configuration string
 	Name          string
-	Resource      string // that can't be created: "pods"
+	Resource      string // the resource that cannot be created: "pods"
 	Namespace     string // one of the affected namespaces
 	Service       string // "NAMESPACE/NAME"; empty if the webhook has a URL
 	Cause         string
@@ -56,10 +56,11 @@ type RBACDefect struct {
 	Pinned bool
 }
 
-// StalledController is a control-plane component that does not do its work.
+// StalledController is a control-plane component that has stopped making progress.
 type StalledController struct {
 	Component string // "kube-scheduler" or "kube-controller-manager"
-	// Lease is true if the evidence is its leader election Lease, and not ignored work.
+	// Lease is true if the evidence is the leader election Lease, and false if it is unprocessed
+	// work.
 	Lease bool
 	// Leader is the host name of the last leader, if known.
 	Leader   string
@@ -77,7 +78,7 @@ type SandboxFailure struct {
 // MissingLayers matches the errors of containerd and Docker about deleted image layers.
 var MissingLayers = regexp.MustCompile(`(?:io\.containerd\.snapshotter\.v1|/overlay2/)[^\n]*no such file or directory|failed to create snapshot: missing parent`)
 
-// UnavailableAPIService is an aggregated API that does not answer.
+// UnavailableAPIService is an aggregated API that does not respond.
 type UnavailableAPIService struct {
 	Name    string
 	Service string // "NAMESPACE/NAME"

@@ -6,11 +6,10 @@ import (
 	"time"
 )
 
-// Settling is how long a process that was started again by itself has to run
-// before it is trusted to stay.
+// Settling is how long an automatically restarted process must run before it counts as stable.
 const Settling = time.Minute
 
-// Unit is the answer to a unit query: systemctl show's words.
+// Unit is the answer to a unit query, with the values from `systemctl show`.
 type Unit struct {
 	LoadState        string // loaded, not-found, masked …
 	ActiveState      string // active, inactive, failed, activating …
@@ -18,51 +17,47 @@ type Unit struct {
 	UnitFileState    string // enabled, disabled, static …
 	NeedDaemonReload bool
 	MainPID          int // 0 for none
-	// Started identifies the main process that runs or ran last (of a unit that
-	// ran once: its run), by the boot and the time since; "" if there was none. It
-	// is good for comparing only.
+	// Started identifies the current or last main process (for a oneshot unit, its last run) by
+	// boot and time since boot. It is "" if there was none. Use it only for comparison.
 	Started string
-	// StartedTime is when that was, by the host's clock as it goes now, to a
-	// hundredth of a second; Age is how long it was before the probe.
+	// StartedTime is the start time by the host's current clock, accurate to 10 ms. Age is the time
+	// from the start to the probe.
 	StartedTime time.Time
 	Age         time.Duration
-	NRestarts   int    // by systemd itself, since the last start by somebody
+	NRestarts   int    // automatic restarts since the last explicit start
 	Result      string // success, exit-code, signal, oom-kill, timeout …
-	// ExecMainCode says how the main process ended: 0 if it did not, 1 by exit, 2
-	// by a signal, 3 by one with a core dump. ExecMainStatus is its exit code or
-	// the signal's number.
+	// ExecMainCode is how the main process ended: 0 if it has not, 1 for an exit, 2 for a signal, 3
+	// for a signal with a core dump. ExecMainStatus is the exit code or signal number.
 	ExecMainCode, ExecMainStatus int
-	// Log holds the last lines of a unit that is in trouble, without newline at
-	// the end; of others nothing.
+	// Log holds the last journal lines of a failing unit, without a trailing newline. It is empty
+	// for other units.
 	Log string
 }
 
-// Running reports whether the unit is up: for one that runs once, that it did.
-// One that is being started, or waits for being started again, is not.
+// Running reports whether the unit is active. That includes a completed oneshot unit, but not a
+// unit that is starting or waiting for a restart.
 func (u Unit) Running() bool {
 	return u.ActiveState == "active" || u.ActiveState == "reloading" || u.ActiveState == "refreshing"
 }
 
-// Starting reports whether the unit is on its way up and has not failed on it
-// yet: a member of a quorum waits so for its peers.
+// Starting reports whether the unit is activating and has not failed yet. A quorum member stays in
+// this state while it waits for its peers.
 func (u Unit) Starting() bool {
 	return u.ActiveState == "activating" && !u.waitsForRestart() && !u.flapping()
 }
 
-// waitsForRestart: the substates are auto-restart and auto-restart-queued.
+// waitsForRestart matches the substates auto-restart and auto-restart-queued.
 func (u Unit) waitsForRestart() bool {
 	return u.ActiveState == "activating" && strings.HasPrefix(u.SubState, "auto-restart")
 }
 
-// flapping reports whether a unit that is up may be down soon: it was started
-// again more than once, the last time a moment ago.
+// flapping reports whether the unit was restarted more than once, most recently within Settling.
 func (u Unit) flapping() bool {
 	return u.NRestarts > 1 && u.Started != "" && u.Age <= Settling
 }
 
-// Trouble says what is wrong with a unit that should run: "failed: exit code
-// 203/EXEC, restarted 7 times". It is "" for one that runs, is on its way up, or
-// was stopped in good order.
+// Trouble describes the failure of a unit that should be running: "failed: exit code 203/EXEC,
+// restarted 7 times". It returns "" if the unit is running, starting or cleanly stopped.
 func (u Unit) Trouble() string {
 	var state string
 	switch {
@@ -88,7 +83,7 @@ func (u Unit) Trouble() string {
 	return state + ": " + strings.Join(details, ", ")
 }
 
-// end says how the main process ended, and systemd's verdict where that says more.
+// end describes how the main process ended. It prefers systemd's Result if that is more specific.
 func (u Unit) end() string {
 	switch u.Result {
 	case "oom-kill":
@@ -101,7 +96,7 @@ func (u Unit) end() string {
 	switch u.ExecMainCode {
 	case 1:
 		if u.ExecMainStatus == 0 && u.Result == "success" {
-			return "" // ended in good order
+			return "" // clean exit
 		}
 		return "exit code " + number(u.ExecMainStatus, exitCodes)
 	case 2, 3:
@@ -120,8 +115,8 @@ func number(n int, names map[int]string) string {
 	return fmt.Sprint(n)
 }
 
-// exitCodes are those of systemd for what fails before a program runs
-// (systemd.exec(5), "Process exit codes").
+// exitCodes are systemd's codes for failures before the program is executed (systemd.exec(5),
+// "Process exit codes").
 var exitCodes = map[int]string{
 	200: "CHDIR", 201: "NICE", 202: "FDS", 203: "EXEC", 204: "MEMORY", 205: "LIMITS", 206: "OOM_ADJUST",
 	208: "STDIN", 209: "STDOUT", 210: "CHROOT", 214: "SETSCHEDULER", 216: "GROUP", 217: "USER", 218: "CAPABILITIES",
@@ -129,35 +124,34 @@ var exitCodes = map[int]string{
 	228: "SECCOMP", 233: "RUNTIME_DIRECTORY", 235: "CHOWN", 238: "STATE_DIRECTORY", 240: "LOGS_DIRECTORY", 241: "CONFIGURATION_DIRECTORY",
 }
 
-// signals are those that end programs (signal(7), on amd64 and arm64).
+// signals names the signals that terminate a process (signal(7), on amd64 and arm64).
 var signals = map[int]string{
 	1: "HUP", 2: "INT", 3: "QUIT", 4: "ILL", 6: "ABRT", 7: "BUS", 8: "FPE", 9: "KILL", 11: "SEGV", 13: "PIPE", 15: "TERM", 31: "SYS",
 }
 
-// Pod is the answer to a static pod query: what is seen of the pod on its host,
-// without the API and without the container runtime. A pod of which nothing is
-// seen is the zero Pod.
+// Pod is the answer to a static pod query. It is observed on the host, without the API or the
+// container runtime. The zero value means that no trace of the pod was found.
 type Pod struct {
-	// UID identifies the manifest the kubelet made the pod of: another manifest
-	// has another.
+	// UID identifies the manifest that the kubelet created the pod from. It changes with the
+	// manifest.
 	UID     string
-	Attempt int // how often its container was started again
-	// PID is that of the container's own process, 0 for none. Started identifies
-	// it, for comparing only; it began at StartedTime, Age before the probe.
+	Attempt int // restart count of the container
+	// PID is the container's main process, or 0. Started identifies the process, for comparison
+	// only. StartedTime is its start time, and Age is the time from then to the probe.
 	PID         int
 	Started     string
 	StartedTime time.Time
 	Age         time.Duration
 	Running     bool
-	// Before is how long the container before this one ran, as far as its log
-	// tells, if this one began less than Settling ago; 0 if that is not known.
+	// Before is how long the previous container ran, according to its log. It is set only if the
+	// current container started less than Settling ago, and is 0 if unknown.
 	Before time.Duration
-	// Log holds the last lines of a container that does not run, of the one before
-	// it if it was started again a moment ago, or of the kubelet if there is none.
+	// Log holds the last log lines of the container if it is not running, of the previous container
+	// after a recent restart, or of the kubelet if there is no container.
 	Log string
 }
 
-// Trouble says what is wrong with a pod that should run, "" for nothing.
+// Trouble describes the failure of a pod that should be running, or returns "" if it is healthy.
 func (p Pod) Trouble() string {
 	switch {
 	case !p.Running && p.UID == "":

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Merge returns the union of queries by key, sorted by kind and name. Of two
-// file queries about one path the one that wants more wins.
+// Merge returns the union of the queries, sorted by kind and name. Queries with the same key are
+// combined into one that satisfies them all.
 func Merge(lists ...[]Query) []Query {
 	all := slices.Concat(lists...)
 	slices.SortStableFunc(all, func(a, b Query) int {
@@ -23,9 +23,9 @@ func Merge(lists ...[]Query) []Query {
 	return merged
 }
 
-// merge returns what both queries want to know of the same.
+// merge combines two queries with the same key.
 func (q Query) merge(next Query) Query {
-	if next.Block != q.Block { // who wants the whole file wants its content whatever the block says
+	if next.Block != q.Block { // one query needs the whole file, so always fetch the content
 		next.Block, next.WantSHA256, q.WantSHA256 = false, "", ""
 	}
 	next.Content = next.Content || q.Content

@@ -5,21 +5,21 @@ import (
 	"strings"
 )
 
-// OriginalsPath lists what was on a host before kinstall changed it, a line each:
-// KIND, NAME and VALUE between tabs. Copies of files lie beside it.
+// OriginalsPath is the file that lists a host's state before kinstall changed it. Each line has
+// KIND, NAME and VALUE, separated by tabs. Copies of files are stored next to it.
 const OriginalsPath = "/var/lib/kinstall/originals/list"
 
-// OriginalKind is what sort of thing an Original is. It stands in hosts' files.
+// OriginalKind is the type of an Original. Its values are stored on hosts.
 type OriginalKind string
 
-// The kinds, with what an Original's value says where the thing was there.
+// The kinds. Each comment gives the Value of an Original that existed.
 const (
-	OriginalFile      OriginalKind = "file"      // "kept": a copy lies in the directory files
-	OriginalDirectory OriginalKind = "directory" // "0755 0:0", with " empty" behind it
-	OriginalParent    OriginalKind = "parent"    // a directory above one of these; never there
+	OriginalFile      OriginalKind = "file"      // "kept": a copy is in the subdirectory "files"
+	OriginalDirectory OriginalKind = "directory" // "0755 0:0", followed by " empty" if it was empty
+	OriginalParent    OriginalKind = "parent"    // parent of such a directory; recorded only if it was absent
 	OriginalSysctl    OriginalKind = "sysctl"    // the value; the name is the path below /proc/sys
 	OriginalPackage   OriginalKind = "package"   // "installed"
-	OriginalUnit      OriginalKind = "unit"      // "enabled active", as systemctl says it
+	OriginalUnit      OriginalKind = "unit"      // "enabled active", as systemctl prints it
 	OriginalUser      OriginalKind = "user"      // "there"
 	OriginalGroup     OriginalKind = "group"     // "there"
 	OriginalHostname  OriginalKind = "hostname"  // the machine's name
@@ -27,27 +27,28 @@ const (
 	OriginalLink      OriginalKind = "link"      // "there"; a network interface
 )
 
-// Original is what a host had before kinstall first touched a thing.
+// Original is the state of one item on a host before kinstall first changed it.
 type Original struct {
 	Kind  OriginalKind
 	Name  string
-	Value string // OriginalAbsent where there was no such thing
+	Value string // OriginalAbsent if the item did not exist
 }
 
-// OriginalAbsent is the value of what was not there.
+// OriginalAbsent is the Value of an item that did not exist.
 const OriginalAbsent = "none"
 
-// Absent reports whether kinstall, or what it installed, brought the thing.
+// Absent reports whether the item did not exist before, so that kinstall or the software it
+// installed created it.
 func (o Original) Absent() bool { return o.Value == OriginalAbsent }
 
-// WasEmpty reports whether it was a directory with nothing in it, such as a disk that was
-// mounted for etcd.
+// WasEmpty reports whether the item was an empty directory, such as the mount point of a disk for
+// etcd.
 func (o Original) WasEmpty() bool {
 	return o.Kind == OriginalDirectory && strings.HasSuffix(o.Value, " empty")
 }
 
-// ParseOriginals reads the list; lines of a newer kinstall that are no originals are
-// left out, and what is listed twice counts once.
+// ParseOriginals parses the list. It skips duplicates, and lines in another format that a newer
+// kinstall may have written.
 func ParseOriginals(list []byte) []Original {
 	var all []Original
 	for line := range strings.Lines(string(list)) {

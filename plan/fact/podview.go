@@ -1,36 +1,35 @@
 package fact
 
-// Reply is how something answered that a pod connected to.
+// Reply is the result of a connection attempt from a pod.
 type Reply string
 
-// The replies. "" is for what was not asked, or could not be told.
+// The replies. "" means that the target was not probed, or that the result is unknown.
 const (
 	Answers Reply = "answers"
-	Refuses Reply = "refuses" // it has no such port; packets go there and back
+	Refuses Reply = "refuses" // the port is closed, but packets get through in both directions
 	Silent  Reply = "silent"
 )
 
-// PodView is the answer to a pod view query: what is seen from the network namespace
-// of a pod on the host. It is empty where no such pod runs, and on hosts without bash or
-// nsenter.
+// PodView is the answer to a pod view query: connectivity tested from the network namespace of a
+// pod on the host. It is empty if no such pod is running, or if the host lacks bash or nsenter.
 type PodView struct {
-	API   Reply            // of the API at its service address
-	Host  Reply            // the same, seen from the host itself
-	DNS   Reply            // of the name service at its own
-	Peers map[string]Reply // of pods on other nodes, by address
+	API   Reply            // the API, at its Service address
+	Host  Reply            // the same address, probed from the host
+	DNS   Reply            // the cluster DNS, at its Service address
+	Peers map[string]Reply // pods on other nodes, by address
 }
 
-// ClusterPod is a pod as the API has it.
+// ClusterPod is a pod as reported by the API.
 type ClusterPod struct {
 	Name, Node string
 	Address    string // "" until its sandbox has started
 	Ready      bool
-	// Trouble is why it has no address or is not ready, in the words of its own events
-	// and of its log; "" where they say nothing.
+	// Trouble is why the pod has no address or is not ready, taken from its events and its log. It
+	// is "" if they give no reason.
 	Trouble string
 }
 
-// PodView returns what the pods of a DaemonSet see ("NAMESPACE/NAME").
+// PodView returns the connectivity from the pods of a DaemonSet ("NAMESPACE/NAME").
 func (s Set) PodView(name string) (PodView, error) {
 	return get[PodView](s.answers, KindPodView, name)
 }

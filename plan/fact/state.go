@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// StatePath is where a host keeps what kinstall manages there.
+// StatePath is the file on each host that records the resources that kinstall manages there.
 const StatePath = "/var/lib/kinstall/state.json"
 
 // HistoryPath is where control-plane hosts record who applied which settings, and when. It is
 // separate from the state, which is rewritten many times during an apply.
 const HistoryPath = "/var/lib/kinstall/history.json.gz"
 
-// StateVersion is the version of the state's format that is written.
+// StateVersion is the current version of the state file format.
 const StateVersion = 1
 
-// State is the host's own record of what kinstall wrote there last. It tells
-// drift from intent, finds orphans, and makes restarts survive a crash. It
-// holds digests only, never content. Losing it loses no truth: what is on the
-// host is compared with the plan all the same.
+// State is a host's record of the resources that kinstall last wrote. kinstall uses it to
+// distinguish drift from inventory changes, to find resources that left the plan, and to complete
+// restarts after a crash. It holds digests, never file content. If the state is lost, the host is
+// still compared with the plan.
 type State struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
@@ -30,7 +30,7 @@ type State struct {
 	Resources map[string]*Record `json:"resources"`
 }
 
-// Record is what is remembered of one resource; false if that is nothing.
+// Record returns the record of a resource, and false if there is none.
 func (s State) Record(resource string) (Record, bool) {
 	if record := s.Resources[resource]; record != nil {
 		return *record, true
@@ -38,40 +38,39 @@ func (s State) Record(resource string) (Record, bool) {
 	return Record{}, false
 }
 
-// Record is what is remembered of one resource.
+// Record is the stored state of one resource.
 type Record struct {
-	// Digest identifies the desired state that was last written, in the
-	// resource kind's own terms.
+	// Digest identifies the desired state that was last written. Its format depends on the resource
+	// kind.
 	Digest string `json:"digest,omitempty"`
-	// Version (artifacts) is that of what was installed, without v.
+	// Version (artifacts) is the installed version, without the leading "v".
 	Version string `json:"version,omitempty"`
-	// Files are, by the paths that belong to the resource, the hex SHA-256 of what
-	// was written there.
+	// Files maps each path of the resource to the hex SHA-256 of the content written there.
 	Files map[string]string `json:"files,omitempty"`
-	// Content (images) identifies what the runtime made of the archive: Image.Digest
-	// right after it was imported; "" if that is not known.
+	// Content (images) is the runtime's Image.Digest right after the import, or "" if unknown.
 	Content string `json:"content,omitempty"`
-	// Inputs (units, static pods) are, by resource ID, the digests that were in force
-	// at the last successful start.
+	// Inputs (units, static pods) maps each input's resource ID to its digest at the last
+	// successful start.
 	Inputs map[string]string `json:"inputs,omitempty"`
-	// Started (units) identifies the main process of the last successful start,
-	// as Unit.Started does: the one that is known to run with Inputs.
+	// Started (units) is Unit.Started of the last successful start. It identifies the process that
+	// is known to run with Inputs.
 	Started string `json:"started,omitempty"`
-	// Unproven says that it was started so, and not seen to work yet: a run that
-	// ended before leaves it behind, and the next one looks.
+	// Unproven is true from the start of a service until it passes its health check. If an apply is
+	// interrupted in between, the next apply runs the check.
 	Unproven bool `json:"unproven,omitempty"`
-	// Ranges (static routes) are the prefixes that hold the destinations of the
-	// routes that were set, and nothing else.
+	// Ranges (static routes) are prefixes that cover exactly the destinations of the installed
+	// routes.
 	Ranges []string `json:"ranges,omitempty"`
-	// Host (hosts) is how a host is reached, for when it has left the inventory.
+	// Host (hosts) holds the connection settings, for use after the host is removed from the
+	// inventory.
 	Host *HostRecord `json:"host,omitempty"`
 }
 
-// HostRecord is what control plane hosts remember of a host: enough to find it again.
-// Credentials are not remembered.
+// HostRecord holds the settings that are needed to connect to a host again, except credentials.
+// Control-plane nodes store it.
 type HostRecord struct {
 	Address    string   `json:"address"`
-	SSHAddress string   `json:"ssh_address,omitempty"` // to log in by, if not Address
+	SSHAddress string   `json:"ssh_address,omitempty"` // set if it differs from Address
 	Port       int      `json:"port"`
 	User       string   `json:"user"`
 	Become     bool     `json:"become,omitempty"`
@@ -79,7 +78,7 @@ type HostRecord struct {
 	Roles      []string `json:"roles,omitempty"`    // sorted
 }
 
-// equal compares what is remembered of a host; nil is nothing.
+// equal compares two records, either of which may be nil.
 func (h *HostRecord) equal(other *HostRecord) bool {
 	if h == nil || other == nil {
 		return h == other
@@ -88,19 +87,19 @@ func (h *HostRecord) equal(other *HostRecord) bool {
 		h.HostKey == other.HostKey && slices.Equal(h.Roles, other.Roles)
 }
 
-// Empty reports whether there is nothing to remember.
+// Empty reports whether the record has nothing to store.
 func (r Record) Empty() bool {
 	return r.Digest == "" && r.Started == "" && r.Host == nil && len(r.Files)+len(r.Inputs)+len(r.Ranges) == 0
 }
 
-// Equal compares as the state's file does: no entries are no list.
+// Equal compares records as they are serialized, so nil and empty collections are equal.
 func (r Record) Equal(other Record) bool {
 	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven &&
 		slices.Equal(r.Ranges, other.Ranges) && r.Host.equal(other.Host) &&
 		maps.Equal(r.Files, other.Files) && maps.Equal(r.Inputs, other.Inputs)
 }
 
-// ParseState decodes a state file; no bytes are the state of a bare host.
+// ParseState decodes a state file. Empty data yields the state of a new host.
 func ParseState(data []byte) (State, error) {
 	state := State{Version: StateVersion, Resources: map[string]*Record{}}
 	if len(data) == 0 {

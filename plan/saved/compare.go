@@ -8,33 +8,32 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Moved is a change that the plan does not have, or has of something else.
+// Moved is a change that is needed now but is missing from the saved plan, or differs from it.
 type Moved struct {
 	Host    string      `json:"host"`
 	ID      resource.ID `json:"id"`
-	Planned string      `json:"planned"` // what the plan would do, and to what
-	Found   string      `json:"found"`   // what would have to be done now, and to what
+	Planned string      `json:"planned"` // the action and the observed state in the saved plan
+	Found   string      `json:"found"`   // the action and the observed state now
 }
 
-// Comparison is how the world stands to a plan of another day.
+// Comparison is the difference between a saved plan and the current state.
 type Comparison struct {
-	// Inputs are what the plan was computed from and is another one by now, in words.
+	// Inputs describes each input that changed since the plan was saved.
 	Inputs []string
 	Moved  []Moved
-	// Done are the plan's changes that nobody needs to make any more.
+	// Done lists the saved changes that are no longer needed.
 	Done []plan.StepID
 }
 
-// Stale reports whether the plan is not to be carried out.
+// Stale reports whether the saved plan must not be applied.
 func (c Comparison) Stale() bool { return len(c.Inputs)+len(c.Moved) > 0 }
 
-// Compare tells what changed since the plan was made: of what it is computed from,
-// and on the hosts. The delta is what would be changed now.
+// Compare reports how the inputs and the hosts changed since the plan was saved. d is the delta
+// computed now.
 //
-// What the plan makes of nothing (an authority, the lock file) may have been made
-// meanwhile: by this plan, which was carried out in part; what came of it is compared
-// change by change. A change that was to be judged just before it is made (Deferred)
-// may be any by now.
+// An input that the plan itself creates (a CA, the lock file) may exist by now, because the plan
+// was partly applied. That is allowed, and its effects are compared change by change. A Deferred
+// change in the saved plan matches any current change.
 func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparison, error) {
 	var result Comparison
 	if p.Version != version {
@@ -68,7 +67,7 @@ func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparis
 			result.Moved = append(result.Moved, m)
 		}
 	}
-	waits := map[plan.StepID]bool{} // for hosts that can't be reached
+	waits := map[plan.StepID]bool{} // steps postponed because of unreachable hosts
 	for _, later := range d.Later {
 		waits[later.Item.Step.ID()] = true
 	}

@@ -1,11 +1,10 @@
-// Package saved is a plan as a document: what `kinstall plan -out` writes, `kinstall
-// show` prints and `kinstall apply` carries out, on another day and by somebody else,
-// if the world is still the one that it was made for.
+// Package saved implements saved plans. `kinstall plan -out` writes one, `kinstall show` prints it,
+// and `kinstall apply` applies it. Another user can apply it later, if the inputs and hosts have
+// not changed.
 //
-// A saved plan holds no secret. It is a permission, not a script: apply observes
-// anew, computes what would change, and compares that with what the plan says would
-// change (Plan.Compare). What is left is exactly what was approved, less what is as
-// wanted by now.
+// A saved plan holds no secrets. It is an approval, not a script: apply observes the hosts again,
+// computes the changes, and compares them with the saved ones (Plan.Compare). Apply then makes
+// exactly the approved changes that are still needed.
 package saved
 
 import (
@@ -24,65 +23,64 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Format is the version of the file's format. It is another one whenever a file of
-// before can't be understood or trusted any more.
+// Format is the version of the file format. It changes whenever older files can no longer be read
+// or trusted.
 const Format = 1
 
-// Plan is the content of a file.
+// Plan is the content of a saved plan file.
 type Plan struct {
 	Format  int    `json:"kinstall_plan"`
-	Version string `json:"version"` // of kinstall that made it
-	// Inventory is the path as it was named, and Options what was asked for besides.
+	Version string `json:"version"` // version of kinstall that wrote the plan
+	// Inventory is the inventory path as given on the command line. Options holds the flags.
 	Inventory string  `json:"inventory"`
 	Options   Options `json:"options"`
-	// Salt is mixed into the digests of what may hold secrets, see digest.
+	// Salt is used for the digests of data that may contain secrets. See digest.
 	Salt   []byte  `json:"salt"`
 	Inputs []Input `json:"inputs"`
-	// Changes are what apply may do.
+	// Changes lists the changes that apply may make.
 	Changes []Change `json:"changes"`
-	// Document is what people and programs are shown.
+	// Document is the plan as it is displayed.
 	Document render.Document `json:"document"`
-	// Scripts are what would be run for it, to be read: apply runs none of them, but
-	// what follows from the delta of its own.
+	// Scripts are for review only. Apply never runs them; it generates scripts from its own delta.
 	Scripts *render.ScriptTable `json:"scripts,omitempty"`
 }
 
-// Options are what a plan was asked for on the command line. Values of variables
-// may be secrets and are not among them: they are Inputs.
+// Options holds the command-line flags of the plan. It excludes variable values, which may be
+// secret and are recorded as Inputs.
 type Options struct {
 	Limit           []string `json:"limit,omitempty"`
 	Forget          []string `json:"forget,omitempty"`
 	Reset           bool     `json:"reset,omitempty"`
 	SkipUnreachable bool     `json:"skip_unreachable,omitempty"`
 	VarFiles        []string `json:"var_files,omitempty"`
-	// Restores is the backup that etcd would begin anew with: such a plan is to be read alone.
+	// Restores is the backup that etcd would be restored from. Such a plan can be shown but not
+	// applied.
 	Restores string `json:"restores,omitempty"`
 }
 
-// Source is something that a plan is computed from: a file, an authority, the
-// variables that were given. Without content it was not there.
+// Source is an input of a plan: a file, a CA or the variables. Empty Content means that it does not
+// exist.
 type Source struct {
 	Name    string // "lab.hcl", "authority etcd"
 	Content []byte
 }
 
-// Input is a Source as a plan keeps it.
+// Input is the stored form of a Source.
 type Input struct {
 	Name   string `json:"name"`
-	Digest string `json:"digest"` // "" where it was not there
+	Digest string `json:"digest"` // "" if the source did not exist
 }
 
-// Change is one change as it is kept to be compared with that of another day.
+// Change is the stored form of a change, for comparison at apply time.
 type Change struct {
 	Host   string          `json:"host"` // as in plan.Step
 	ID     resource.ID     `json:"id"`
 	Action resource.Action `json:"action"`
-	Found  string          `json:"found"`  // what was there, in words
-	Digest string          `json:"digest"` // of what would change into what
+	Found  string          `json:"found"`  // the observed state, for display
+	Digest string          `json:"digest"` // digest of the old and the new state
 }
 
-// New keeps a delta and what it was computed from. The salt is random, of 16 bytes
-// or more.
+// New builds a saved plan from a delta and its sources. salt must be at least 16 random bytes.
 func New(version, inventory string, o Options, sources []Source, d *plan.Delta, salt []byte) (Plan, error) {
 	p := Plan{Format: Format, Version: version, Inventory: inventory, Options: o, Salt: salt, Document: render.NewDocument(d)}
 	var err error
@@ -93,7 +91,7 @@ func New(version, inventory string, o Options, sources []Source, d *plan.Delta, 
 	return p, err
 }
 
-// Encode writes a plan as it stands in a file.
+// Encode returns the content of the plan file.
 func (p Plan) Encode() ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -103,8 +101,8 @@ func (p Plan) Encode() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// Is tells a saved plan, of whatever format, from anything else, an inventory above
-// all: by its content.
+// Is reports whether content is a saved plan of any format version, as opposed to an inventory or
+// another file.
 func Is(content []byte) bool {
 	var head struct {
 		Format *int `json:"kinstall_plan"`
@@ -113,8 +111,7 @@ func Is(content []byte) bool {
 	return bytes.HasPrefix(content, []byte("{")) && json.Unmarshal(content, &head) == nil && head.Format != nil
 }
 
-// Decode reads a plan. One of another format is refused: what it says may mean
-// something else.
+// Decode parses a plan. It rejects other format versions, whose fields may have different meanings.
 func Decode(content []byte) (Plan, error) {
 	var head struct {
 		Format  int    `json:"kinstall_plan"`
@@ -135,10 +132,10 @@ func Decode(content []byte) (Plan, error) {
 	return p, nil
 }
 
-// FormatError is a plan of a format that this kinstall does not know.
+// FormatError reports a plan in an unsupported format version.
 type FormatError struct {
 	Found   int
-	Version string // of kinstall that made it
+	Version string // version of kinstall that wrote the plan
 }
 
 // Error implements error.
@@ -146,7 +143,7 @@ func (e *FormatError) Error() string {
 	return fmt.Sprintf("it has the format %d, written by kinstall %s; this kinstall reads the format %d", e.Found, e.Version, Format)
 }
 
-// Hint is what to do about it.
+// Hint returns the suggested fix.
 func (e *FormatError) Hint() string { return "plan again with this kinstall" }
 
 func inputs(salt []byte, sources []Source) ([]Input, error) {
@@ -181,8 +178,8 @@ func changes(salt []byte, d *plan.Delta) ([]Change, error) {
 	return all, nil
 }
 
-// digestOf is over what a change turns into what. Why it is made is left out: that
-// may be told in other words when a part of the plan is done by now.
+// digestOf hashes the old and new state of a change. It excludes the reasons, because their wording
+// may differ after the plan is partly applied.
 func digestOf(salt []byte, c *resource.Change) (string, error) {
 	content, err := json.Marshal(struct {
 		Action   resource.Action
@@ -201,8 +198,8 @@ func digestOf(salt []byte, c *resource.Change) (string, error) {
 	return hex.EncodeToString(sum[:]), nil
 }
 
-// digest is that of what may hold a secret which is short enough to be guessed: it
-// takes so long (scrypt, some 40 ms) that trying out guesses is no way to it.
+// digest hashes data that may contain a short secret. It uses scrypt (about 40 ms) to make guessing
+// impractical.
 func digest(salt, content []byte) (string, error) {
 	sum := sha256.Sum256(content)
 	const cost, blocks, parallel, length = 1 << 14, 8, 1, 32
@@ -210,9 +207,9 @@ func digest(salt, content []byte) (string, error) {
 	return hex.EncodeToString(key), err
 }
 
-// found says what was there.
+// found describes the observed state of a change.
 func found(c *resource.Change) string {
-	const enough = 12 // digits of a digest, to tell two apart by eye
+	const enough = 12 // hex digits needed to tell two digests apart
 	switch {
 	case c.Sensitive && c.Evidence != "":
 		return "other content (sensitive, not shown)"

@@ -10,16 +10,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// API is how the cluster's API can be reached.
+// API describes the availability of the Kubernetes API.
 type API struct {
 	Endpoint string   `json:"endpoint"`
-	Error    string   `json:"error,omitempty"` // why nobody answers there
+	Error    string   `json:"error,omitempty"` // why the endpoint does not respond
 	Servers  []Server `json:"servers"`
-	// Balancer is the kind of the load balancer, "" for none; Balancers those that hosts
-	// carry for others.
+	// Balancer is the kind of load balancer, absent if there is none. Balancers lists the instances
+	// that serve other hosts.
 	Balancer  string   `json:"balancer,omitempty"`
 	Balancers []Server `json:"balancers,omitempty"`
-	// VirtualAddress leads to whichever of the balancers has it; Holders are one as a rule.
+	// VirtualAddress is the virtual IP of the load balancers. Holders lists the hosts that have it,
+	// normally one.
 	VirtualAddress string   `json:"virtual_address,omitempty"`
 	Holders        []string `json:"holders,omitempty"`
 }
@@ -35,8 +36,8 @@ type Server struct {
 
 const apiServer = "kube-apiserver"
 
-// Checks are what New wants to be looked at beyond what a plan asks for: each API server,
-// each load balancer that is others' too, and the endpoint.
+// Checks returns the checks that New needs in addition to a plan's observations: each API server,
+// each shared load balancer, and the endpoint.
 func Checks(d *plan.Delta) []resource.Check {
 	inv := d.Plan.Inventory
 	if !inv.Kubernetes() {
@@ -134,8 +135,8 @@ func (j *judge) api() {
 	j.virtualAddress(api)
 }
 
-// virtualAddress tells who has the address that balancers share. A host that can't be
-// reached may have it.
+// virtualAddress finds the hosts that hold the virtual IP. An unreachable host may hold it, so a
+// missing holder is reported only if all balancer hosts are reachable.
 func (j *judge) virtualAddress(api *API) {
 	vip := j.inventory.VirtualAddress()
 	if !vip.IsValid() {

@@ -8,28 +8,29 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Backups are the snapshots that members of etcd keep.
+// Backups describes the snapshots that etcd members store.
 type Backups struct {
-	Off    bool    `json:"off,omitempty"`    // none are taken, by the inventory
-	Newest *Backup `json:"newest,omitempty"` // on the hosts that can be reached
+	Off    bool    `json:"off,omitempty"`    // backups are disabled in the inventory
+	Newest *Backup `json:"newest,omitempty"` // the newest snapshot on a reachable host
 }
 
 // Backup is a snapshot of etcd.
 type Backup struct {
 	Host string    `json:"host"`
-	Time time.Time `json:"time"` // when it was taken
+	Time time.Time `json:"time"` // when the snapshot was taken
 	Size int64     `json:"size"` // in bytes
 }
 
-// oldBackup is the age from which on the newest backup counts as old, or seldomBackup times
-// the time between two of them where that is longer.
+// The newest backup is too old after oldBackup, or after seldomBackup times the backup interval if
+// that is longer.
 const (
 	oldBackup    = 2 * day
 	seldomBackup = 3
 )
 
-// backups judges over all members: the one that leads takes the snapshots, and a host that
-// can't be reached may have newer ones.
+// backups checks the age of the newest snapshot across all members, because only the leader takes
+// snapshots. It reports no age if a member is unreachable, because that member may have a newer
+// one.
 func (j *judge) backups() {
 	e := j.doc.Etcd
 	if e == nil {
@@ -39,7 +40,7 @@ func (j *judge) backups() {
 		return
 	}
 	known := true
-	var since time.Time // when the first of them became a member
+	var since time.Time // when the oldest member joined
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {
 		if j.Unreachable[h.Name] != nil {
 			known = false

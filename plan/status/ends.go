@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Who renews a certificate.
+// The values of End.RenewedBy.
 const (
 	byApply    = "apply"
 	byKubelet  = "kubelet"
@@ -18,7 +18,8 @@ const (
 
 const day = 24 * time.Hour
 
-// ends finds what ends next of what each renews, and what should have been renewed.
+// ends finds the next certificate to expire for each value of RenewedBy, and reports overdue
+// renewals.
 func (j *judge) ends() {
 	next := map[string]End{}
 	due := map[string][]End{}
@@ -40,7 +41,7 @@ func (j *judge) ends() {
 		}
 		read, err := resource.ParseCertificate(certificate)
 		if err != nil {
-			continue // there is none yet, or it is told of as a change
+			continue // not issued yet, or invalid and already reported as a change
 		}
 		end.Time = read.NotAfter.UTC()
 		if soonest, known := next[end.RenewedBy]; !known || end.Time.Before(soonest.Time) {
@@ -60,12 +61,12 @@ func (j *judge) ends() {
 	j.due(due[byApply], apply+" renews what is due")
 	j.due(due[byKubelet], "its kubelet has not renewed it, `journalctl -u kubelet` says why; "+apply+" does")
 	for _, p := range j.AuthoritiesEnding() {
-		text, _, _ := strings.Cut(p.Summary, ", and with it") // what it signed is in the plan
+		text, _, _ := strings.Cut(p.Summary, ", and with it") // the plan lists the affected certificates
 		j.find(Warning, "", text, "`kinstall plan "+j.inventory.Path+"` says how to renew it")
 	}
 }
 
-// due tells of certificates that should have been renewed, by the first to end.
+// due reports overdue certificates in one finding, which names the first to expire.
 func (j *judge) due(all []End, hint string) {
 	if len(all) == 0 {
 		return
@@ -82,7 +83,7 @@ func (j *judge) due(all []End, hint string) {
 	j.find(severity, first.Host, text, hint)
 }
 
-// When says when something ends: "ends on 2026-12-22, tomorrow".
+// When describes an expiry time relative to now.
 func When(end, now time.Time) string {
 	date := end.Format(time.DateOnly)
 	days := int(end.Truncate(day).Sub(now.Truncate(day)) / day)
@@ -97,10 +98,10 @@ func When(end, now time.Time) string {
 	return fmt.Sprintf("ends in %d days, on %s", days, date)
 }
 
-// shortName is a certificate's path below the directory where all lie.
+// shortName returns a certificate's path relative to its pki directory.
 func shortName(path string) string {
 	for _, dir := range []string{"/etc/kubernetes/pki/", "/var/lib/kubelet/pki/"} {
 		path = strings.TrimPrefix(path, dir)
 	}
-	return strings.TrimSuffix(path, "-current.pem") // a kubelet's link
+	return strings.TrimSuffix(path, "-current.pem") // suffix of the kubelet's symbolic link
 }

@@ -8,25 +8,24 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Etcd is the cluster's database.
+// Etcd describes the etcd cluster.
 type Etcd struct {
-	Members []Member `json:"members"` // none if etcd does not answer
+	Members []Member `json:"members"` // empty if etcd does not respond
 	Leader  string   `json:"leader,omitempty"`
-	Size    int64    `json:"size"`  // of the largest member's database, in bytes
-	Quota   int64    `json:"quota"` // that it may reach
+	Size    int64    `json:"size"`  // size of the largest member database, in bytes
+	Quota   int64    `json:"quota"` // maximum database size, in bytes
 	Alarms  []string `json:"alarms"`
 	Backups Backups  `json:"backups"`
 }
 
-// Member of etcd. One that is not healthy does not answer, or follows no leader.
+// Member is an etcd member. It is unhealthy if it does not respond or has no leader.
 type Member struct {
 	Name    string `json:"name"`
 	Healthy bool   `json:"healthy"`
 	Learner bool   `json:"learner,omitempty"`
 }
 
-// largeDatabase is the part of the quota, in percent, from which on etcd's database
-// counts as large.
+// largeDatabase is the percentage of the quota at which the database size causes a warning.
 const largeDatabase = 80
 
 const etcdUnit = "etcd.service"
@@ -41,7 +40,7 @@ func (j *judge) etcd() {
 	found, err := j.Observed.Cluster.EtcdMembers()
 	if err != nil {
 		j.find(Critical, "", "etcd does not answer", "")
-		return // its programs say why
+		return // the findings about its units give the cause
 	}
 	e.Alarms = append(e.Alarms, found.Alarms...)
 	healthy := 0
@@ -58,7 +57,7 @@ func (j *judge) etcd() {
 			continue
 		}
 		if j.Unreachable[m.Name] != nil || j.memberUnknown(m.Name) {
-			continue // that is told of the host
+			continue // already reported for the host
 		}
 		t, _ := j.blame(m.Name, etcdUnit)
 		if m.Name == "" {

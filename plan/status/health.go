@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// health adds the findings that a plan shows too, and an API that could not be queried.
+// health adds the plan's health findings, and reports an API that could not be queried.
 func (j *judge) health() {
 	for _, f := range j.Health {
 		severity := Error

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// fullDisk is from how much use on, in percent, a disk counts as nearly full. Kubelets
-// delete images from 85 on, and evict pods from 90 on.
+// fullDisk is the disk usage, in percent, that causes a warning. Kubelets delete images at 85% and
+// evict pods at 90%.
 const fullDisk = 88
 
 func (j *judge) hosts() {
@@ -46,7 +46,7 @@ func (j *judge) hosts() {
 	}
 }
 
-// fullest is the file system of a host with the least room, nil if none is known.
+// fullest returns the host's file system with the highest usage, or nil if none is known.
 func fullest(h fact.Host) *Disk {
 	var disk *Disk
 	for _, path := range slices.Sorted(maps.Keys(h.DiskUsed)) {
@@ -57,7 +57,7 @@ func fullest(h fact.Host) *Disk {
 	return disk
 }
 
-// Size writes a number of bytes: "3.1 GiB".
+// Size formats a number of bytes: "3.1 GiB".
 func Size(bytes int64) string {
 	value, unit := float64(bytes)/(1<<20), "MiB"
 	if value >= 1024 {
@@ -74,7 +74,8 @@ type process struct{ host, name string }
 
 type trouble struct{ text, hint string }
 
-// programsInTrouble are those that kinstall started and that don't run, or not for long.
+// programsInTrouble returns the units and static pods that kinstall started and that are down or
+// keep crashing.
 func programsInTrouble(d *plan.Delta) map[process]trouble {
 	found := map[process]trouble{}
 	for _, item := range d.Items {
@@ -102,12 +103,13 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 	return found
 }
 
-// started reports whether a host remembers that kinstall started something there.
+// started reports whether the host's state has a record of the item.
 func started(d *plan.Delta, item plan.Item) bool {
 	return d.Observed.Facts(item.Step.Host).Host.State.Resources[string(item.Step.Resource.ID())] != nil
 }
 
-// blame takes what is known of a program in trouble: it is told once.
+// blame returns the failure of a process and removes it from j.programs, so that it is reported
+// only once.
 func (j *judge) blame(host, name string) (trouble, bool) {
 	p := process{host, name}
 	t, ok := j.programs[p]
@@ -115,7 +117,7 @@ func (j *judge) blame(host, name string) (trouble, bool) {
 	return t, ok
 }
 
-// otherPrograms tells of those that nothing else was put down to.
+// otherPrograms reports the failing processes that no other finding has mentioned.
 func (j *judge) otherPrograms() {
 	for _, p := range slices.SortedFunc(maps.Keys(j.programs), func(a, b process) int {
 		return slices.Compare([]string{a.name, a.host}, []string{b.name, b.host})

@@ -9,14 +9,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// nodes adds what the API says of hosts, and what keeps pods from being used.
+// nodes adds each host's Node status, and reports problems that make pods unusable.
 func (j *judge) nodes() {
 	for i := range j.doc.Hosts {
 		host := &j.doc.Hosts[i]
 		found, err := j.Observed.Cluster.Node(host.Name)
 		h, _ := j.inventory.Host(host.Name)
 		if err != nil || !h.IsNode() {
-			continue // no API answers, or it is to be none
+			continue // the API is unavailable, or the host is not a node
 		}
 		if !found.Exists {
 			if j.installed(host.Name) {
@@ -40,7 +40,7 @@ func (j *judge) nodes() {
 			_, id, _ := strings.Cut(string(u.Step), "/")
 			host = resource.ID(id).Name()
 			if slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return h.Name == host && h.Node != nil && h.Node.Trouble != "" }) {
-				continue // told above
+				continue // reported above
 			}
 			if slices.Contains(j.LayerRepairs(), host) {
 				continue // the plan's findings have the cause

@@ -1,6 +1,6 @@
-// Package status judges how a cluster is: what is wrong, worst first, and how each
-// part stands. It is pure: a Document follows from a plan's Delta and from what the
-// checks found that Checks names, and nothing is asked here.
+// Package status evaluates the health of a cluster. It lists the findings, worst first, and the
+// state of each component. The package is pure: it builds a Document from a plan's Delta and the
+// results of Checks.
 package status
 
 import (
@@ -15,85 +15,85 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// FormatVersion of the JSON document, to be read as that of a plan.
+// FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
 const FormatVersion = "1.2"
 
-// Document is how a cluster is, as readers see it. Text from hosts is in it as it came.
+// Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {
 	FormatVersion string `json:"format_version"`
 	Cluster       string `json:"cluster"`
-	Version       string `json:"version,omitempty"` // of Kubernetes, by the inventory
-	// Time of the operator's machine when the hosts were asked; none if none answered.
+	Version       string `json:"version,omitempty"` // the Kubernetes version in the inventory
+	// Time is when the hosts were queried, by the local clock. It is absent if no host responded.
 	Time     time.Time `json:"time,omitzero"`
 	Well     bool      `json:"well"`
-	Findings []Finding `json:"findings"` // what is wrong, worst first
+	Findings []Finding `json:"findings"` // the problems found, worst first
 	Hosts    []Host    `json:"hosts"`    // in inventory order
 	Etcd     *Etcd     `json:"etcd,omitempty"`
 	API      *API      `json:"api,omitempty"`
-	Ends     []End     `json:"ends"` // the next to end of what each renews, soonest first
+	Ends     []End     `json:"ends"` // the next certificate to expire for each value of renewed_by, soonest first
 	Changes  int       `json:"changes"`
-	// Problems are what keeps the changes from being applied.
+	// Problems is the number of problems that block an apply.
 	Problems int `json:"problems"`
-	// Notes are what should be known of a cluster that may be well all the same.
+	// Notes are informational and do not make the cluster unhealthy.
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Severity says how bad something is.
+// Severity is the impact of a finding.
 type Severity string
 
 // The severities, worst first.
 const (
-	Critical Severity = "critical" // the cluster can't be used
-	Error    Severity = "error"    // something does not work, others do without it
+	Critical Severity = "critical" // the cluster is unusable
+	Error    Severity = "error"    // a component has failed, but the cluster still works
 	Unknown  Severity = "unknown"  // a check could not run
-	Warning  Severity = "warning"  // it works, and may soon not
+	Warning  Severity = "warning"  // everything works, but may fail soon
 )
 
 var severities = []Severity{Critical, Error, Unknown, Warning}
 
-// Finding is something that is wrong.
+// Finding is a problem in the cluster.
 type Finding struct {
 	Severity Severity `json:"severity"`
-	Hosts    []string `json:"hosts,omitempty"` // that have it; none: the cluster
+	Hosts    []string `json:"hosts,omitempty"` // the affected hosts; absent if the finding applies to the whole cluster
 	Text     string   `json:"text"`
-	Hint     string   `json:"hint,omitempty"` // what to do about it
+	Hint     string   `json:"hint,omitempty"` // the suggested fix
 }
 
 // Host is one host of the inventory.
 type Host struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// Error is why it can't be reached; of the rest only the node is then known.
+	// Error is why the host is unreachable. If it is set, the only observed field is node.
 	Error string `json:"error,omitempty"`
-	New   bool   `json:"new,omitempty"` // nothing is installed there yet
-	// ClockAhead is by how many seconds its clock is ahead of the operator's.
+	New   bool   `json:"new,omitempty"` // nothing is installed on the host yet
+	// ClockAhead is how many seconds the host's clock is ahead of the local clock.
 	ClockAhead float64 `json:"clock_ahead"`
 	Disk       *Disk   `json:"disk,omitempty"`
-	Changes    int     `json:"changes"` // that a plan has for it
+	Changes    int     `json:"changes"` // number of planned changes on the host
 	Node       *Node   `json:"node,omitempty"`
 }
 
-// Disk is the fullest file system of those that kinstall writes to.
+// Disk is the fullest of the file systems that kinstall writes to.
 type Disk struct {
 	Path string `json:"path"`
-	Used int    `json:"used"` // percent
-	Free int64  `json:"free"` // bytes
+	Used int    `json:"used"` // used space, in percent
+	Free int64  `json:"free"` // free space, in bytes
 }
 
-// Node is what the API says of a host.
+// Node is the status of a host's Node object.
 type Node struct {
 	Ready bool `json:"ready"`
-	// Trouble is why it is not ready, or what it is short of.
+	// Trouble is why the node is not ready, or which resource it is running out of.
 	Trouble  string `json:"trouble,omitempty"`
 	Cordoned bool   `json:"cordoned,omitempty"`
 }
 
-// End is when a certificate or an authority ends.
+// End is the expiry time of a certificate or CA.
 type End struct {
-	Name string    `json:"name"`           // "apiserver.crt", "authority etcd"
-	Host string    `json:"host,omitempty"` // none of an authority
+	Name string    `json:"name"`           // the certificate's file name, such as "apiserver.crt", or the name of a CA
+	Host string    `json:"host,omitempty"` // absent for a CA
 	Time time.Time `json:"time"`
-	// RenewedBy is who renews it: apply, kubelet or operator.
+	// RenewedBy is who renews the certificate: "apply", "kubelet" or "operator" (you).
 	RenewedBy string `json:"renewed_by"`
 }
 
@@ -102,17 +102,16 @@ func (doc *Document) Unreachable() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" })
 }
 
-// judge gathers a document.
+// judge builds a Document.
 type judge struct {
 	*plan.Delta
 	inventory *inventory.Inventory
 	failed    map[resource.Check]error
 	doc       Document
-	programs  map[process]trouble // what should run and is in trouble
+	programs  map[process]trouble // failing processes that are not reported yet
 }
 
-// New judges a cluster by the difference between what should be and what was observed,
-// and by those of its Checks that failed.
+// New evaluates a cluster from its delta and from the Checks that failed.
 func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	inv := d.Plan.Inventory
 	j := &judge{Delta: d, inventory: inv, failed: failed, programs: programsInTrouble(d)}
@@ -151,7 +150,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	return j.doc
 }
 
-// find adds a finding; what several hosts have alike is one.
+// find adds a finding. Identical findings for several hosts are merged.
 func (j *judge) find(severity Severity, host, text, hint string) {
 	if host == plan.Operator || host == plan.Cluster {
 		host = ""
@@ -169,14 +168,14 @@ func (j *judge) find(severity Severity, host, text, hint string) {
 	j.doc.Findings = append(j.doc.Findings, f)
 }
 
-// installed reports whether a host was reached, and kinstall has been at work there.
+// installed reports whether a host is reachable and has resources that kinstall manages.
 func (j *judge) installed(host string) bool { return installed(j.Delta, host) }
 
 func installed(d *plan.Delta, host string) bool {
 	return d.Unreachable[host] == nil && len(d.Observed.Facts(host).Host.State.Resources) > 0
 }
 
-// hintOf is the advice that comes with an error, "" for none.
+// hintOf returns an error's hint, or "" if it has none.
 func hintOf(err error) string {
 	var adviser interface{ Hint() string }
 	if errors.As(err, &adviser) {
@@ -185,7 +184,7 @@ func hintOf(err error) string {
 	return ""
 }
 
-// because appends a cause to a text, without the words it begins with.
+// because appends cause to text, after trimming the prefixes in but from cause.
 func because(text, cause string, but ...string) string {
 	for _, words := range but {
 		cause = strings.TrimPrefix(cause, words)
