@@ -9,9 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// Addresses prints the address plan as a table: host, address, pod subnet,
-// address of the bridge, number of routes; with dual-stack those of IPv6 behind
-// them. A value that a host does not have is shown as "-".
+// Addresses prints the address plan as a table: host, address, pod subnet, bridge address and
+// number of routes. Dual-stack clusters get additional IPv6 columns. A missing value is shown as
+// "-".
 func Addresses(w io.Writer, doc Document) error {
 	dual := slices.ContainsFunc(doc.Addresses, func(a plan.AddressRow) bool { return a.AddressV6+a.PodSubnetV6 != "" })
 	rows := [][]string{{"HOST", "ADDRESS", "POD SUBNET", "BRIDGE", "ROUTES"}}

@@ -11,9 +11,9 @@ import (
 // sign is how an action is shown.
 type sign struct {
 	mark    string // one character
-	style   style  // of its line
-	column  int    // of the overview in which it counts, -1 for none
-	counted string // what several are called
+	style   style  // style of the line
+	column  int    // column in the overview table, or -1 for none
+	counted string // label after a count: "to create"
 }
 
 var signs = map[resource.Action]sign{
@@ -35,17 +35,17 @@ func signOf(a resource.Action) sign {
 	return sign{" ", plain, -1, string(a)}
 }
 
-// Sign is the character that stands for an action in a printed plan.
+// Sign returns the symbol of an action in a printed plan.
 func Sign(a resource.Action) string { return signOf(a).mark }
 
-// bodyIndent is where fields and the lines of a diff's context start; the
-// diff's own signs stand two columns before.
+// bodyIndent is the indentation of fields and diff lines. The diff's + and - signs are two columns
+// to the left.
 const bodyIndent = 6
 
-// notShown stands where a sensitive value would.
+// notShown replaces a sensitive value.
 const notShown = "(sensitive, not shown)"
 
-// head is "  ~ file /etc/hosts" without style.
+// head returns the unstyled first line of a change: " ~ file /etc/hosts".
 func head(change Change) string {
 	mark := ""
 	if change.RevertsItself {
@@ -54,8 +54,8 @@ func head(change Change) string {
 	return "  " + Sign(change.Action) + " " + Clean(change.Kind+" "+change.Name) + mark
 }
 
-// reasonColumn finds one column for the reasons of all sections: right of most
-// heads, and left enough for the most frequent reasons to fit.
+// reasonColumn chooses the column where reasons start in all sections. It is to the right of most
+// headings, but leaves space for typical reasons.
 func (t *text) reasonColumn(sections []section) int {
 	limit := 56
 	if width := t.options.Width; width > 0 {
@@ -98,7 +98,7 @@ func (t *text) entry(e entry) {
 		body = append(body, t.cut(append(binaryLines(change.Binary), diffLines(change.Text)...))...)
 		body = append(body, t.logLines(change.Change)...)
 	}
-	// What was shown for another host is not repeated, as far as that saves lines.
+	// If another host has the same details, refer to that host when it saves lines.
 	if (len(body) > 1 || len(body) > 0 && len(notes) == 0) && !t.options.Verbose {
 		key := fmt.Sprintf("%s\x00%s\x00%s\x00%v", change.ID, change.Action, inline, body)
 		if host, repeated := t.first[key]; repeated {
@@ -116,10 +116,10 @@ func (t *text) entry(e entry) {
 	}
 }
 
-// shownLog is how many complaints of a log are shown, if not all of it is asked for.
+// shownLog is the maximum number of log lines shown without -verbose.
 const shownLog = 6
 
-// logLines are the last words of what is in trouble, and the likely cause.
+// logLines formats the last log lines of a failing service, and the hint.
 func (t *text) logLines(change resource.Change) []span {
 	var lines []span
 	log := change.Log
@@ -131,7 +131,7 @@ func (t *text) logLines(change resource.Change) []span {
 		margin := "| "
 		for _, part := range wrap(Clean(l), t.options.Width-bodyIndent-4) {
 			lines = append(lines, span{dim, spaces(bodyIndent) + margin + part})
-			margin = "|   " // the same line goes on
+			margin = "|   " // continuation line
 		}
 	}
 	if change.Hint != "" {
@@ -142,7 +142,7 @@ func (t *text) logLines(change resource.Change) []span {
 	return lines
 }
 
-// width is the width to lay out for, with a large one for "no limit".
+// width returns the layout width, or a very large number if there is no limit.
 func (t *text) width() int {
 	if t.options.Width <= 0 {
 		return 1 << 20
@@ -150,8 +150,8 @@ func (t *text) width() int {
 	return t.options.Width
 }
 
-// head prints the first line of a change with its notes right of it: in the column of
-// reasons where they fit, else ending at the right margin, else below.
+// head prints the first line of a change and its notes. The notes go in the reason column if they
+// fit, otherwise against the right margin, otherwise on the following lines.
 func (t *text) head(head string, sign sign, notes []span) {
 	first := []span{{sign.style, head}}
 	if len(notes) == 0 {
@@ -178,7 +178,7 @@ func (t *text) head(head string, sign sign, notes []span) {
 	const because = "because: "
 	for _, n := range notes {
 		first := because
-		if n.style == dim { // no reason, but something said aside
+		if n.style == dim { // a remark, not a reason
 			first = ""
 		}
 		for i, part := range wrap(n.text, t.options.Width-bodyIndent-len(because)) {
@@ -191,8 +191,8 @@ func (t *text) head(head string, sign sign, notes []span) {
 	}
 }
 
-// reasons says why; what drifted on the host is marked, so that it can be
-// told from a change of mind and found by searching for "drift:".
+// reasons formats the reasons of a change. Drift gets the prefix "drift:", so that users can search
+// for it and distinguish it from inventory changes.
 func (t *text) reasons(change Change) []span {
 	var notes []span
 	for _, r := range change.Reasons {
@@ -208,8 +208,8 @@ func (t *text) reasons(change Change) []span {
 	return notes
 }
 
-// fieldLines returns the attributes that change, one a line; several new
-// values of one name share a line, and all of them do where there is room.
+// fieldLines formats the changed fields, one per line. New values with the same name share a line.
+// If all fields fit on one line, they are joined.
 func (t *text) fieldLines(change resource.Change) []span {
 	var lines []span
 	fields := change.Fields
@@ -250,8 +250,8 @@ func joinFields(lines []span, width int) []span {
 	return []span{{plain, total}}
 }
 
-// formatField is "mode 0644 → 0600". Where the name says the same as a value,
-// as in "active" becoming "active", it is left out.
+// formatField formats a field as "mode 0644 → 0600". It omits the name of a new field whose value
+// equals the name, such as "active".
 func (t *text) formatField(f resource.Field) string {
 	if f.Sensitive {
 		return f.Name + " " + notShown
@@ -274,10 +274,10 @@ func (t *text) formatField(f resource.Field) string {
 	}
 }
 
-// digestPrefix begins the digest of an image.
+// digestPrefix starts an image digest.
 const digestPrefix = "sha256:"
 
-// shortDigest is enough of a digest to tell two apart by eye.
+// shortDigest abbreviates a digest for display.
 func shortDigest(s string) string {
 	const enough = 12
 	s = strings.TrimPrefix(s, digestPrefix)

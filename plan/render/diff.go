@@ -10,13 +10,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// contextLines around each hunk, as `diff -u` has them.
+// contextLines is the number of context lines around each hunk, as in `diff -u`.
 const contextLines = 3
 
 // diffOf compares a text before and after, line by line.
 func diffOf(t *resource.Text) pageDiff {
 	unified, err := udiff.ToUnifiedDiff("before", "after", t.Before, udiff.Lines(t.Before, t.After), contextLines)
-	if err != nil { // edits computed from the very same text always fit it
+	if err != nil { // not expected: the edits were computed from this text
 		return pageDiff{Hunks: []pageHunk{{Lines: []string{`\(no diff: ` + Clean(err.Error()) + ")"}}}}
 	}
 	d := pageDiff{Hunks: []pageHunk{}}
@@ -38,8 +38,7 @@ func diffOf(t *resource.Text) pageDiff {
 	return d
 }
 
-// diffLines is a text before and after as the lines of a unified diff, with
-// the signs two columns left of the text's own margin.
+// diffLines formats text as a unified diff, with the signs two columns left of bodyIndent.
 func diffLines(text *resource.Text) []span {
 	if text == nil || text.Before == text.After {
 		return nil
@@ -57,7 +56,8 @@ func diffLines(text *resource.Text) []span {
 	return lines
 }
 
-// ofFile names the file that a text is of, if it is another than the resource itself.
+// ofFile returns a heading for the diff of a file other than the resource itself, such as
+// /etc/fstab.
 func ofFile(name string) []span {
 	if !strings.HasPrefix(name, "/") {
 		return nil
@@ -65,7 +65,7 @@ func ofFile(name string) []span {
 	return []span{{dim, spaces(bodyIndent) + Clean(name) + ":"}}
 }
 
-// binaryLines say that there is no diff of what is no text.
+// binaryLines returns the line that replaces the diff of binary content.
 func binaryLines(b *Binary) []span {
 	if b == nil {
 		return nil
@@ -73,8 +73,8 @@ func binaryLines(b *Binary) []span {
 	return append(ofFile(b.Name), span{dim, fmt.Sprintf("%s(binary, %d bytes → %d bytes)", spaces(bodyIndent), b.Before, b.After)})
 }
 
-// showBlanks makes blanks at the end of a line visible: they may be all that
-// changes, and would be cut off.
+// showBlanks makes trailing spaces and tabs visible. They may be the only change, and the output
+// would otherwise trim them.
 func showBlanks(line string) string {
 	text := strings.TrimRight(line, " \t")
 	return text + blanks.Replace(line[len(text):])

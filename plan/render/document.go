@@ -11,133 +11,130 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// FormatVersion of the JSON document. The part after the dot grows when
-// something is added, the part before it when something is changed or removed:
-// a reader should accept any document whose first part it knows, and ignore
-// attributes it does not know.
+// FormatVersion is the version of the JSON document, as MAJOR.MINOR. MINOR increases when something
+// is added, MAJOR when something is changed or removed. Readers should accept any document with a
+// known MAJOR, and ignore unknown attributes.
 const FormatVersion = "1.6"
 
-// Document is a delta as readers see it, without secrets and without the world it
-// was computed from: it is written as JSON and read again, and every other form
-// (Text) is made of it alone. docs/reference/plan-json.md describes it to its readers.
+// Document is a plan without secrets or raw observations. It can be written as JSON and read back,
+// and all other formats are rendered from it. docs/reference/plan-json.md describes it for users.
 type Document struct {
 	FormatVersion string            `json:"format_version"`
 	Cluster       Cluster           `json:"cluster"`
-	Applicable    bool              `json:"applicable"` // no problems, nobody unreachable but whom apply goes on without
+	Applicable    bool              `json:"applicable"` // true if there are no problems and every unreachable host is skipped
 	Summary       plan.Summary      `json:"summary"`
 	Hosts         []Host            `json:"hosts"`             // in inventory order
-	Risks         []Risk            `json:"risks"`             // what should be known before anything else
+	Risks         []Risk            `json:"risks"`             // the risks to review before applying
 	History       *History          `json:"history,omitempty"` // absent if the hosts have recorded no apply
-	Changes       []Change          `json:"changes"`           // by place as in Text; within a place in an order that can be carried out
+	Changes       []Change          `json:"changes"`           // grouped by host as in the text output; each group is in a valid execution order
 	Later         []Later           `json:"later"`             // changes that wait for unreachable hosts
 	Gates         []Gate            `json:"gates"`
-	Upgrade       *Upgrade          `json:"upgrade,omitempty"` // where versions change on a cluster that lives
-	Phases        []plan.Phase      `json:"phases,omitempty"`  // that an apply goes through, in their order
-	Rollouts      []Rollout         `json:"rollouts"`          // of members that serve; empty on a first installation
+	Upgrade       *Upgrade          `json:"upgrade,omitempty"` // present if the plan changes versions on a running cluster
+	Phases        []plan.Phase      `json:"phases,omitempty"`  // the phases of the apply, in order
+	Rollouts      []Rollout         `json:"rollouts"`          // the rolling updates of running services; empty on a first installation
 	Problems      []plan.Problem    `json:"problems"`
 	Addresses     []plan.AddressRow `json:"addresses"`
 	// Health lists defects of the running cluster, and checks that could not run.
 	// They don't block an apply.
 	Health []plan.HealthFinding `json:"health,omitempty"`
-	// Elsewhere are hosts that the plan names and is not for.
+	// Elsewhere lists hosts that a problem refers to but that the plan does not cover.
 	Elsewhere []Host `json:"elsewhere,omitempty"`
-	// Blocks are where the inventory's blocks that changes name stand, as FILE:LINE;
-	// none of those that are left out, and are as they are by default.
+	// Blocks maps each inventory block that a change refers to, to its FILE:LINE. A block that the
+	// inventory omits has no entry.
 	Blocks map[string]string `json:"blocks,omitempty"`
 }
 
-// Cluster says what the plan is for.
+// Cluster identifies the cluster that the plan applies to.
 type Cluster struct {
 	Name     string `json:"name"`
 	Version  string `json:"version"`
 	Endpoint string `json:"endpoint"`
-	Error    string `json:"error,omitempty"` // why the API was not observed
-	Hint     string `json:"hint,omitempty"`  // what may be done about that
-	// EndpointAddress is where the endpoint's name leads, "" where the inventory
-	// does not say.
+	Error    string `json:"error,omitempty"` // why the API could not be queried
+	Hint     string `json:"hint,omitempty"`  // the suggested fix for the error
+	// EndpointAddress is the IP address of the endpoint's name. It is absent if the inventory does
+	// not specify one.
 	EndpointAddress string    `json:"endpoint_address,omitempty"`
-	Balancer        *Balancer `json:"balancer,omitempty"` // none: the endpoint is a master's, or provided by others
-	Network         *Network  `json:"network,omitempty"`  // of pods; only documents of before have none
+	Balancer        *Balancer `json:"balancer,omitempty"` // absent if the endpoint is a control-plane node or an external load balancer
+	Network         *Network  `json:"network,omitempty"`  // the pod network; absent only in older documents
 }
 
-// Balancer is what spreads clients over the API servers.
+// Balancer is the load balancer in front of the API servers.
 type Balancer struct {
 	Kind           string   `json:"kind"`
-	Hosts          []string `json:"hosts"` // that carry it for others
+	Hosts          []string `json:"hosts"` // the hosts that run it for other hosts
 	Port           int      `json:"port,omitempty"`
 	VirtualAddress string   `json:"virtual_address,omitempty"`
 }
 
-// Network is that of the pods.
+// Network is the pod network.
 type Network struct {
 	Kind          string `json:"kind"`
-	Reached       string `json:"reached"` // how hosts reach each other's pods, in words
+	Reached       string `json:"reached"` // a description of how hosts reach pods on other hosts
 	PodCIDR       string `json:"pod_cidr,omitempty"`
 	ServiceCIDR   string `json:"service_cidr,omitempty"`
 	PodCIDRv6     string `json:"pod_cidr_v6,omitempty"`
 	ServiceCIDRv6 string `json:"service_cidr_v6,omitempty"`
 }
 
-// Host is one host and how it stands.
+// Host is a host and its status in the plan.
 type Host struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// Roles are those of the inventory, sorted.
+	// Roles lists the host's roles in the inventory, sorted.
 	Roles  []string `json:"roles,omitempty"`
-	Status string   `json:"status"` // unchanged, changed or unreachable
+	Status string   `json:"status"` // "unchanged", "changed" or "unreachable"
 	Error  string   `json:"error,omitempty"`
-	Hint   string   `json:"hint,omitempty"` // what may be done about the error
-	// Skipped: apply goes on without it, see plan.Plan.SkipUnreachable.
+	Hint   string   `json:"hint,omitempty"` // the suggested fix for the error
+	// Skipped is true if the host is unreachable and apply continues without it.
 	Skipped bool `json:"skipped,omitempty"`
-	Leaves  bool `json:"leaves,omitempty"` // it left the inventory
-	New     bool `json:"new,omitempty"`    // kinstall has not been at work there
-	// Place is that of its block, as FILE:LINE.
+	Leaves  bool `json:"leaves,omitempty"` // the host was removed from the inventory
+	New     bool `json:"new,omitempty"`    // kinstall has not installed anything on the host
+	// Place is the position of the host's block, as FILE:LINE.
 	Place string `json:"place,omitempty"`
 }
 
-// Change is one resource that would change.
+// Change is a planned change to one resource.
 type Change struct {
-	Host string      `json:"host"` // or "(operator)", "(cluster)"
+	Host string      `json:"host"` // a host name, "(operator)" for the local machine, or "(cluster)"
 	ID   resource.ID `json:"id"`   // KIND:NAME
 	Kind string      `json:"kind"`
 	Name string      `json:"name"`
-	// The host undoes the change by itself unless it is reached again.
+	// If true, the host rolls the change back unless kinstall can reconnect to it.
 	RevertsItself bool `json:"armed,omitempty"`
-	// Brief says what a new resource is where its fields and text do not.
+	// Brief summarizes a new resource whose fields and text are not enough, such as a certificate.
 	Brief []string `json:"brief,omitempty"`
-	// Binary stands in the place of a text that is none.
+	// Binary replaces text if the content is binary.
 	Binary *Binary `json:"binary,omitempty"`
-	// After names the changes and gates that it waits for.
+	// After lists the changes and gates that this change waits for.
 	After []plan.StepID `json:"after,omitempty"`
-	// Block is the inventory's block that says how the resource is to be, beside that
-	// of its host.
+	// Block is the inventory block that configures the resource, in addition to its host block.
 	Block string `json:"block,omitempty"`
-	// ReadBy names the programs that are started with it.
+	// ReadBy lists the units and static pods that use the resource as an input.
 	ReadBy []plan.StepID `json:"read_by,omitempty"`
-	// Checks are what is seen of it before it counts as done.
+	// Checks lists the health checks that must pass before the change is complete.
 	Checks []string `json:"checks,omitempty"`
 	resource.Change
 }
 
-// Binary is content before and after that can't be shown.
+// Binary gives the old and new size of content that cannot be shown as text.
 type Binary struct {
-	Name   string `json:"name"` // as that of a resource.Text
+	Name   string `json:"name"` // label of the content, as in Text
 	Before int    `json:"before"`
-	After  int    `json:"after"` // bytes
+	After  int    `json:"after"` // size in bytes
 }
 
-// Gate is a condition that is waited for.
+// Gate is a health check that later steps wait for.
 type Gate struct {
 	Host string      `json:"host"`
 	ID   resource.ID `json:"id"`
 	Text string      `json:"text"`
-	// Position is the number of Changes that stand before it.
+	// Position is the number of entries in changes that precede the gate.
 	Position int `json:"position"`
-	// After is as that of a Change.
+	// After lists the changes and gates that this gate waits for.
 	After []plan.StepID `json:"after,omitempty"`
 }
 
-// NewDocument describes a delta. What is sensitive is left out.
+// NewDocument builds the document for a delta. It omits sensitive values.
 func NewDocument(d *plan.Delta) Document {
 	inv := d.Plan.Inventory
 	doc := Document{
@@ -181,7 +178,7 @@ func NewDocument(d *plan.Delta) Document {
 	return doc
 }
 
-// clusterOf is what an inventory says of the cluster as a whole.
+// clusterOf returns the inventory's cluster-wide settings.
 func clusterOf(inv *inventory.Inventory) Cluster {
 	c := Cluster{
 		Name: inv.Cluster.Name, Version: inv.Cluster.Version,
@@ -201,7 +198,7 @@ func clusterOf(inv *inventory.Inventory) Cluster {
 	return c
 }
 
-// written is an address or a network as text, "" for none.
+// written formats an address or prefix, or returns "" if it is not set.
 func written(a interface {
 	IsValid() bool
 	String() string
@@ -212,8 +209,7 @@ func written(a interface {
 	return a.String()
 }
 
-// addChanges lists what changes and what is waited for, by place, and reports
-// where something changes.
+// addChanges adds the changes and gates, grouped by host. It returns the set of hosts with changes.
 func (doc *Document) addChanges(d *plan.Delta) (changed map[string]bool) {
 	changed = map[string]bool{}
 	byPlace, waits, readers := map[string][]plan.Item{}, d.Waits(), readersOf(d)
@@ -253,7 +249,7 @@ func changeOf(item plan.Item) Change {
 	return c
 }
 
-// briefOf is what a new certificate is.
+// briefOf summarizes a new certificate. It returns nil for other changes.
 func briefOf(item plan.Item) []string {
 	c, ok := item.Step.Resource.(resource.Certificate)
 	if !ok || item.Change.Action != resource.Create && item.Change.Action != resource.Deferred {
@@ -266,8 +262,8 @@ func briefOf(item plan.Item) []string {
 	return brief
 }
 
-// hostOf is one host, as far as its name tells: without an address where it is
-// none of the inventory and none that leaves.
+// hostOf describes the named host. The address is empty unless the host is in the inventory or is
+// being removed.
 func hostOf(d *plan.Delta, name string) Host {
 	host := Host{Name: name, Status: "unchanged", Place: d.Plan.Inventory.Places[inventory.HostBlock(name)]}
 	if h, ok := d.Plan.Inventory.Host(name); ok {
@@ -285,15 +281,14 @@ func hostOf(d *plan.Delta, name string) Host {
 	return host
 }
 
-// blocked reports whether hosts that can't be reached keep apply from beginning.
+// blocked reports whether an unreachable host prevents the apply.
 func (doc *Document) blocked() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" && !h.Skipped })
 }
 
-// redacted is a change without anything sensitive, should a kind have left
-// something in it.
+// redacted strips sensitive values from a change, in case a resource kind left any in it.
 func redacted(c resource.Change) resource.Change {
-	c.Evidence, c.Removes, c.Record = "", nil, fact.Record{} // for who applies it
+	c.Evidence, c.Removes, c.Record = "", nil, fact.Record{} // only apply needs these
 	if c.Sensitive {
 		c.Text = nil
 	}

@@ -11,42 +11,42 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Explanation is all that is known of one step.
+// Explanation describes one step in full.
 type Explanation struct {
-	FormatVersion string      `json:"format_version"` // that of a Document
+	FormatVersion string      `json:"format_version"` // the same as in the plan document
 	Step          plan.StepID `json:"step"`
-	// Change is the step's; of a gate it says no more than that it is waited for, and
-	// Gate for what.
+	// Change is the step's change. For a gate, its action is "wait", and gate describes the
+	// condition.
 	Change Change `json:"change"`
 	Gate   string `json:"gate,omitempty"`
-	// Blocks are those of the inventory that it stems from.
+	// Blocks lists the inventory blocks that the step comes from.
 	Blocks []Block `json:"blocks"`
-	// WaitedForBy are the steps that begin after it.
+	// WaitedForBy lists the steps that wait for this step.
 	WaitedForBy []plan.StepID `json:"waited_for_by"`
 	Turn        *Turn         `json:"turn,omitempty"`
-	// Header is what all Scripts begin with.
+	// Header is the common beginning of all scripts.
 	Header string `json:"header,omitempty"`
 	Scripts
 }
 
-// Block is a block of the inventory and where it stands: FILE:LINE, "" of one that is
-// left out.
+// Block is an inventory block and its position as FILE:LINE. The position is absent if the
+// inventory omits the block.
 type Block struct {
 	Name  string `json:"name"`
 	Place string `json:"place,omitempty"`
 }
 
-// Turn is the turn of a rollout in which a step is carried out.
+// Turn is the part of a rolling update in which a step runs.
 type Turn struct {
-	Member plan.StepID `json:"member"` // that is changed in it
-	Title  string      `json:"title"`  // of the rollout
-	Number int         `json:"number"` // from 1
+	Member plan.StepID `json:"member"` // the service instance that is updated
+	Title  string      `json:"title"`  // the title of the rolling update
+	Number int         `json:"number"` // position in the rolling update, starting at 1
 	Of     int         `json:"of"`
-	Checks []string    `json:"checks"` // what is seen of the member before the next one's turn
-	Kept   []string    `json:"kept"`   // files that are put back when it is not seen
+	Checks []string    `json:"checks"` // the health checks that must pass before the next member is updated
+	Kept   []string    `json:"kept"`   // the files that are rolled back if a check fails
 }
 
-// Steps are the names of all that a document can explain, in its order.
+// Steps returns the IDs of all changes and gates, in document order.
 func (doc *Document) Steps() []plan.StepID {
 	var all []plan.StepID
 	for _, s := range doc.sections() {
@@ -57,8 +57,8 @@ func (doc *Document) Steps() []plan.StepID {
 	return all
 }
 
-// Explain gathers what a document says of a step; ok is false if it has none of that
-// name. What is run for it is added by the caller.
+// Explain collects the document's information about a step. ok is false if there is no such step.
+// The caller adds the scripts.
 func Explain(doc *Document, id plan.StepID) (e Explanation, ok bool) {
 	e = Explanation{FormatVersion: doc.FormatVersion, Step: id, Blocks: []Block{}, WaitedForBy: []plan.StepID{}, Scripts: Scripts{Scripts: []Script{}}}
 	for _, s := range doc.sections() {
@@ -99,9 +99,8 @@ func (doc *Document) turnOf(id plan.StepID) *Turn {
 	return nil
 }
 
-// ExplanationText prints an explanation for people. The change itself is printed as in
-// a plan of which everything is shown; of the scripts what all begin with is left out
-// unless Verbose is set.
+// ExplanationText prints an explanation as text. The change is always printed in full. The common
+// script header is printed only if o.Verbose is set.
 func ExplanationText(w io.Writer, doc Document, e Explanation, o Options) error {
 	header := o.Verbose
 	o.Verbose = true
@@ -123,7 +122,7 @@ func ExplanationText(w io.Writer, doc Document, e Explanation, o Options) error 
 	return err
 }
 
-// list prints a section of sentences.
+// list prints a heading and its lines.
 func (t *text) list(title string, lines []string) {
 	t.line(span{bold, "# " + title})
 	if len(lines) == 0 {
@@ -135,7 +134,7 @@ func (t *text) list(title string, lines []string) {
 	t.line()
 }
 
-// origins says which blocks a step stems from, and who needs it.
+// origins lists the inventory blocks that a step comes from, and the steps that need it.
 func (e *Explanation) origins() []string {
 	var lines []string
 	for _, b := range e.Blocks {
@@ -236,7 +235,7 @@ func called(ids []plan.StepID) []string {
 	return all
 }
 
-// calledOne is a step as people call it: "unit etcd.service on emei".
+// calledOne formats a step ID for display: "unit etcd.service on emei".
 func calledOne(id plan.StepID) string {
 	host, of, _ := strings.Cut(string(id), "/")
 	r := resource.ID(of)

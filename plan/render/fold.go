@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// shownDiff is how many lines of one diff are shown, if not all are asked for.
+	// shownDiff is the maximum number of lines of a diff shown without -verbose.
 	shownDiff = 24
-	// worthFolding is how many equal lines of two hosts are told by their number.
+	// worthFolding is the minimum number of repeated entries that are collapsed into one line.
 	worthFolding = 3
-	// more stands for what is new and not told.
+	// more marks omitted details of a new resource.
 	more = "; …"
 )
 
-// folds reports whether a change is told in one line: what is new has nothing it
-// could be compared with. What is in trouble is told in full.
+// folds reports whether a change is shown on one line. That applies to new resources, which have no
+// old state to compare. Failing services are always shown in full.
 func (t *text) folds(change Change) bool {
 	if t.options.Verbose || change.Action != resource.Create && change.Action != resource.Deferred || len(change.Log) > 0 || change.Hint != "" {
 		return false
@@ -35,8 +35,7 @@ func (t *text) folds(change Change) bool {
 	return change.Text == nil || change.Text.Before == "" || change.Text.Before == change.Text.After
 }
 
-// folded is what a new resource is, as far as it fits on its line: beside its
-// reason if it has one.
+// folded summarizes a new resource after its reason, with as many details as fit on the line.
 func (t *text) folded(change Change, notes []span) []span {
 	var parts []string
 	for _, brief := range change.Brief {
@@ -57,9 +56,9 @@ func (t *text) folded(change Change, notes []span) []span {
 		}
 	}
 	if len(notes) > 1 {
-		return notes // several reasons are enough
+		return notes // with several reasons, omit the details
 	}
-	// The first of them may leave the column to fit.
+	// The first detail may start left of the reason column if it needs the space.
 	wide := t.width() - columns(head(change)) - 2
 	room := min(wide, t.width()-t.column)
 	reason := ""
@@ -91,7 +90,7 @@ func (t *text) folded(change Change, notes []span) []span {
 	}
 }
 
-// cut shortens a diff that few would read to its end on a screen.
+// cut truncates a long diff, unless Verbose is set.
 func (t *text) cut(lines []span) []span {
 	if t.options.Verbose || len(lines) <= shownDiff+2 {
 		return lines
@@ -100,13 +99,13 @@ func (t *text) cut(lines []span) []span {
 	return append(lines[:shownDiff:shownDiff], span{dim, fmt.Sprintf("%s(%d more lines; -verbose shows them)", spaces(bodyIndent), rest)})
 }
 
-// repeated takes from a host's items those that are created just so on a host
-// before, if they are many, and returns the rest, the number taken and that host.
+// repeated removes the entries that are created identically on an earlier host, if there are at
+// least worthFolding. It returns the remaining entries, the number removed and the earlier host.
 func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	if t.options.Verbose || s.host == plan.Operator || s.host == plan.Cluster {
 		return s.entries, 0, ""
 	}
-	key := func(e entry) string { // the content of what is binary is not known here
+	key := func(e entry) string { // binary content is not in the document, so it cannot be compared
 		if e.Action != resource.Create || e.Sensitive || e.RevertsItself || e.gate != nil || e.Binary != nil || !t.folds(e.Change) || t.drifted(e.Change) {
 			return ""
 		}
@@ -117,7 +116,7 @@ func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 		return fmt.Sprintf("%s\x00%v\x00%v\x00%s", e.ID, e.Fields, e.Reasons, text)
 	}
 	keys := make([]string, len(s.entries))
-	like := map[string]int{} // how many items are as on a host before
+	like := map[string]int{} // number of identical entries, by earlier host
 	for i, e := range s.entries {
 		keys[i] = key(e)
 		if other := t.first[keys[i]]; other != "" {
@@ -145,8 +144,8 @@ func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	return rest, taken, host
 }
 
-// withoutCommonReason tells once why many entries of a section are known after apply,
-// and returns the entries without that reason.
+// withoutCommonReason prints the most common reason of a section's deferred entries once, and
+// returns the entries with that reason removed.
 func (t *text) withoutCommonReason(entries []entry) []entry {
 	waitsFor := func(e entry) string {
 		if e.Action != resource.Deferred || len(e.Reasons) != 1 {
@@ -174,7 +173,7 @@ func (t *text) withoutCommonReason(entries []entry) []entry {
 	return entries
 }
 
-// drifted reports whether something is lost on a host: that is always told.
+// drifted reports whether the change repairs drift. Such a change is always shown.
 func (t *text) drifted(change Change) bool {
 	return slices.ContainsFunc(change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Drift }) && !t.doc.host(change.Host).New
 }

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// Format is a form in which a document can be written.
+// Format is an output format for a Document.
 type Format struct {
 	Name  string // as on the command line
 	Write func(io.Writer, Document, Options) error
-	// Pages: it is for a reader's terminal, and may go through a pager.
+	// Pages is true if the output is for a terminal and may go through a pager.
 	Pages bool
 }
 
-// formats are all of them; the first is what is taken when none is asked for.
+// formats lists all formats. The first is the default.
 var formats = []Format{
 	{Name: "text", Write: Text, Pages: true},
 	{Name: "json", Write: func(w io.Writer, doc Document, _ Options) error { return JSON(w, doc) }},
@@ -21,7 +21,7 @@ var formats = []Format{
 	{Name: "html", Write: HTML},
 }
 
-// FormatNames are what Lookup knows.
+// FormatNames returns the names that Lookup accepts.
 func FormatNames() []string {
 	var names []string
 	for _, f := range formats {

@@ -11,21 +11,21 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// GraphFormats are the languages in which Graph writes; the first is the usual one.
+// GraphFormats returns the formats that Graph supports. The first is the default.
 func GraphFormats() []string { return []string{"dot", "mermaid"} }
 
-// graphLanguage is how a language of graphs says things: formats for fmt.
+// graphLanguage holds the fmt format strings of a graph format.
 type graphLanguage struct {
 	begin, end string
-	place      string // its number and text
+	place      string // takes the host's number and label
 	placeEnd   string
-	node       string // its number and text
-	edge       string // the numbers of its nodes, what is waited for first
+	node       string // takes the node's number and label
+	edge       string // takes two node numbers, the dependency first
 	text       func(string) string
 }
 
-// Graph writes the changes and gates of a document with what each waits for; of the
-// places given only, or of all.
+// Graph writes a document's changes and gates with their dependencies. If places is not empty, only
+// those hosts are included.
 func Graph(w io.Writer, format string, doc Document, places []string) error {
 	language := graphLanguage{
 		"digraph " + dotText("kinstall plan for "+doc.Cluster.Name) + " {\n  rankdir=LR;\n  node [shape=box, fontname=\"monospace\"];\n", "}\n",
@@ -66,19 +66,17 @@ func Graph(w io.Writer, format string, doc Document, places []string) error {
 	return err
 }
 
-// dotText is text as a double-quoted string of Graphviz. A backslash would begin an
-// escape, which may stand for the name of the node, and an entity of HTML is one there,
-// too.
+// dotText quotes s for Graphviz. It escapes backslashes, which start escapes such as the node name,
+// and ampersands, which start HTML entities.
 func dotText(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "&", "&amp;").Replace(Clean(s)) + `"`
 }
 
-// meaningful is what may mean something inside of a quoted text: the quote, what begins
-// an entity, HTML and Markdown, which texts may be.
+// meaningful matches characters that may be special in a Mermaid label: quotes, entities, HTML and
+// Markdown.
 var meaningful = regexp.MustCompile(`[^\pL\pN /.,:=_+~±↻◎◷?→()-]`)
 
-// mermaidText is text in quotes, with entities by number for all that could end it or
-// be markup.
+// mermaidText quotes s for Mermaid, and replaces special characters with numeric entities.
 func mermaidText(s string) string {
 	return `"` + meaningful.ReplaceAllStringFunc(Clean(s), func(c string) string { return fmt.Sprintf("#%d;", []rune(c)[0]) }) + `"`
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// History is what the hosts record about earlier applies.
+// History is the record of earlier applies that the hosts store.
 type History struct {
 	LastApply Apply `json:"last_apply"`
 	// Undoes lists the changes of earlier applies that this plan would undo. It is empty unless
@@ -22,19 +22,19 @@ type History struct {
 type Apply struct {
 	By        string    `json:"by"` // USER@MACHINE
 	Time      time.Time `json:"time"`
-	Inventory string    `json:"inventory"`         // its path on that machine
-	Partial   bool      `json:"partial,omitempty"` // it failed, was interrupted or left hosts out
+	Inventory string    `json:"inventory"`         // the inventory's path on that machine
+	Partial   bool      `json:"partial,omitempty"` // the run failed, was interrupted or skipped hosts
 }
 
 // Undo is a setting that an earlier apply changed and this plan changes back.
 type Undo struct {
 	Setting string `json:"setting"`
-	// Applied is the value that the cluster has, absent if unset. It is "(set)" for a block and
-	// for a possible secret, and a digest for a long or free-form value.
+	// Applied is the cluster's current value, absent if unset. It is "(set)" for a block or a
+	// possible secret, and a digest for a long or free-form value.
 	Applied string `json:"applied,omitempty"`
 	// Planned is the value in this inventory, in the same form.
 	Planned string `json:"planned,omitempty"`
-	// Apply made the change.
+	// Apply is the run that changed the setting.
 	Apply Apply `json:"apply"`
 }
 
@@ -120,7 +120,7 @@ func (t *text) undoList() {
 	}
 }
 
-// historyRemarks is the same list for Markdown and the page. Its text is not escaped yet.
+// historyRemarks returns the lines of undoList for Markdown and HTML. The caller escapes them.
 func (doc *Document) historyRemarks(all bool) []pageRemark {
 	if !doc.undoes() {
 		return nil

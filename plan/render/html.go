@@ -10,8 +10,8 @@ import (
 	"io"
 )
 
-// The page's parts. Everything that comes from a document reaches it as JSON, and the
-// script shows it as text: nothing of it is ever HTML.
+// The parts of the page. Document data reaches the page as JSON, and the script inserts it as text,
+// never as HTML.
 var (
 	//go:embed page/page.html
 	pageText string
@@ -23,14 +23,13 @@ var (
 	pageTemplate = template.Must(template.New("page").Parse(pageText))
 )
 
-// HTML writes a plan as one file for a browser, which asks nobody for anything: its
-// policy lets neither a request nor another script through. Without scripts it tells
-// what is in the way and what is risked.
+// HTML writes a plan as a self-contained page. Its Content-Security-Policy blocks all requests and
+// all other scripts. With JavaScript disabled, the page still shows problems and risks.
 func HTML(w io.Writer, doc Document, _ Options) error {
 	view := pageOf(&doc)
 	var data bytes.Buffer
 	encoder := json.NewEncoder(&data)
-	encoder.SetEscapeHTML(true) // so that no "</script>" ends it
+	encoder.SetEscapeHTML(true) // so that "</script>" in the data cannot close the element
 	if err := encoder.Encode(view); err != nil {
 		return err
 	}
@@ -47,7 +46,7 @@ func HTML(w io.Writer, doc Document, _ Options) error {
 	return err
 }
 
-// hashOf names a style or script in a Content-Security-Policy.
+// hashOf returns the Content-Security-Policy hash of a style or script.
 func hashOf(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return "sha256-" + base64.StdEncoding.EncodeToString(sum[:])

@@ -7,15 +7,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Later is a change that waits for hosts which can't be reached.
+// Later is a change that is postponed because it depends on unreachable hosts.
 type Later struct {
-	Host   string          `json:"host"` // as that of a Change
+	Host   string          `json:"host"` // a host name, "(operator)" for the local machine, or "(cluster)"
 	ID     resource.ID     `json:"id"`
 	Action resource.Action `json:"action"`
 	Reason string          `json:"reason"`
 }
 
-// laterOf lists what a delta leaves for later, in the order of the plan.
+// laterOf returns a delta's postponed changes, in plan order.
 func laterOf(d *plan.Delta) []Later {
 	all := []Later{}
 	for _, l := range d.Later {
@@ -24,12 +24,10 @@ func laterOf(d *plan.Delta) []Later {
 	return all
 }
 
-// shownLater is how many changes that wait for the same are named, if not all are
-// asked for.
+// shownLater is the maximum number of postponed changes listed per reason without -verbose.
 const shownLater = 4
 
-// later names the changes of other hosts that wait for those which can't be
-// reached, by reason.
+// later prints the changes that are postponed because of unreachable hosts, grouped by reason.
 func (t *text) later() {
 	if len(t.doc.Later) == 0 {
 		return
@@ -56,7 +54,7 @@ func (t *text) later() {
 	t.line()
 }
 
-// on is a place as it is named behind a change.
+// on returns the phrase that locates a change, such as "on emei".
 func on(host string) string {
 	switch host {
 	case plan.Cluster:
@@ -67,7 +65,7 @@ func on(host string) string {
 	return "on " + host
 }
 
-// away is how hosts that can't be reached are called in the summary.
+// away returns the summary's term for unreachable hosts.
 func away(doc Document) string {
 	if doc.blocked() {
 		return "unreachable"
@@ -75,7 +73,7 @@ func away(doc Document) string {
 	return "left for later"
 }
 
-// waiting is the end of the summary, "" where nothing is left for later.
+// waiting returns the summary's sentence about postponed changes, or "" if there are none.
 func waiting(s plan.Summary) string {
 	switch s.Later {
 	case 0:

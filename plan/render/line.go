@@ -50,14 +50,14 @@ func (t *text) line(spans ...span) {
 	t.out.WriteByte('\n')
 }
 
-// Clean is clean.Text, which everything that is shown goes through.
+// Clean calls clean.Text. All displayed text must go through it.
 func Clean(s string) string { return clean.Text(s) }
 
-// Wrap is for texts that others lay out.
+// Wrap breaks s into lines of at most width columns, for use by other packages.
 func Wrap(s string, width int) []string { return wrap(s, width) }
 
-// wrap breaks s at blanks into lines of at most width columns; a word that is
-// longer stands alone. A width below 20 means no limit.
+// wrap breaks s at spaces into lines of at most width columns. A longer word gets its own line. A
+// width below 20 means no limit.
 func wrap(s string, width int) []string {
 	if width < 20 || columns(s) <= width {
 		return []string{s}
@@ -65,8 +65,7 @@ func wrap(s string, width int) []string {
 	return strings.Split(wordwrap.WrapString(strings.Join(strings.Fields(s), " "), uint(width)), "\n")
 }
 
-// hanging prints a text, wrapped: first stands before its first line, rest before the
-// others.
+// hanging prints s wrapped, with the prefix first on the first line and rest on the others.
 func (t *text) hanging(style style, first, rest, s string) {
 	for _, part := range wrap(Clean(s), t.options.Width-columns(rest)) {
 		t.line(span{style, first + part})
@@ -74,7 +73,7 @@ func (t *text) hanging(style style, first, rest, s string) {
 	}
 }
 
-// columns is the width of s on a terminal, every character taken as one column wide.
+// columns returns the terminal width of s, assuming one column per character.
 func columns(s string) int { return utf8.RuneCountInString(s) }
 
 func spaces(n int) string { return strings.Repeat(" ", max(n, 0)) }

@@ -8,14 +8,13 @@ import (
 	"strings"
 )
 
-// commentSize is how many bytes of Markdown are written at most: GitHub takes
-// comments of 65,536 characters, GitLab larger ones.
+// commentSize is the maximum size of the Markdown in bytes. GitHub limits comments to 65,536
+// characters; GitLab allows more.
 const commentSize = 60000
 
-// Markdown writes a plan as a comment of a pull request: what matters first, then a
-// section for each place that opens when it is clicked on. Where all of it does not
-// fit into a comment, diffs go first and lists of changes next, from the end, and it
-// is said where the whole is to be had.
+// Markdown writes a plan as a pull request comment: the summary first, then a collapsible section
+// for each host. If the comment is too large, diffs are dropped first and change lists next,
+// starting from the end. A note then explains how to get the full plan.
 func Markdown(w io.Writer, doc Document, o Options) error {
 	limit := commentSize
 	if o.Verbose {
@@ -28,10 +27,10 @@ func Markdown(w io.Writer, doc Document, o Options) error {
 
 type markdown struct {
 	doc  *Document
-	text *text // for what is told in the same words
+	text *text // provides the wording shared with the text format
 }
 
-// detail is how much is told of a section.
+// detail is the level of detail of a section.
 type detail int
 
 const (
@@ -50,7 +49,7 @@ func (m *markdown) render(limit int) []byte {
 		bodies[i] = m.section(s, withDiffs)
 		size += len(bodies[i])
 	}
-	const pointer = 400 // bytes that the note at the end takes at most
+	const pointer = 400 // bytes reserved for the final note
 	cut := false
 	for _, less := range []detail{withoutDiffs, countsOnly} {
 		for i := len(sections) - 1; i >= 0 && limit > 0 && size > limit-pointer; i-- {
@@ -78,8 +77,7 @@ func (m *markdown) render(limit int) []byte {
 	return b.Bytes()
 }
 
-// head is what matters: in one line what is done, what is in the way, and what is
-// risked.
+// head returns the top of the comment: the summary line, problems and risks.
 func (m *markdown) head() []byte {
 	b := &bytes.Buffer{}
 	title := "Plan for " + m.doc.Cluster.Name
@@ -151,7 +149,7 @@ func sentence(text, hint string) string {
 func (m *markdown) section(s section, d detail) []byte {
 	b := &bytes.Buffer{}
 	if len(s.entries) == 0 {
-		return nil // it was not observed, as has been said
+		return nil // the API was not observed, which head reports
 	}
 	counts := map[string]int{}
 	var order []string
@@ -217,7 +215,7 @@ func (m *markdown) entry(b *bytes.Buffer, e entry, d detail) {
 	fenced(b, "text", lines)
 }
 
-// fenced writes lines, which are escaped already, so that none of them can end it.
+// fenced writes already escaped lines as a code block, with a fence that none of them can close.
 func fenced(b *bytes.Buffer, language string, lines []string) {
 	if len(lines) == 0 {
 		return
@@ -235,7 +233,7 @@ func fenced(b *bytes.Buffer, language string, lines []string) {
 	fmt.Fprintf(b, "  %s\n", fence)
 }
 
-// code is text that stands as it is.
+// code formats s as an inline code span.
 func code(s string) string {
 	s = Clean(s)
 	fence := "`"
@@ -248,17 +246,16 @@ func code(s string) string {
 	return fence + " " + s + " " + fence
 }
 
-// special are the characters that mean something in Markdown, and issue what would
-// become a link to one.
+// special matches Markdown metacharacters. issue matches text that would become an issue link.
 var (
 	special = regexp.MustCompile("[\\\\`*_{}\\[\\]|~]")
 	issue   = regexp.MustCompile(`#([0-9])`)
 )
 
-// inline is text in a line: nothing in it is a link, a mention or HTML.
+// inline escapes s for a Markdown line, so that it cannot form a link, a mention or HTML.
 func inline(s string) string { return special.ReplaceAllString(inert(s), `\$0`) }
 
-// inert is text inside of HTML, where Markdown means nothing.
+// inert escapes s for use inside HTML, where Markdown is not interpreted.
 func inert(s string) string {
 	s = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@<!-- -->").Replace(Clean(s))
 	return issue.ReplaceAllString(s, "#<!-- -->$1")

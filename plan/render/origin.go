@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// remember notes where a block of the inventory stands.
+// remember adds the position of an inventory block to doc.Blocks.
 func (doc *Document) remember(d *plan.Delta, block string) {
 	place := d.Plan.Inventory.Places[block]
 	if block == "" || place == "" {
@@ -19,7 +19,7 @@ func (doc *Document) remember(d *plan.Delta, block string) {
 	doc.Blocks[block] = place
 }
 
-// readersOf tells of what changes which programs are started with it.
+// readersOf maps each input to the units and static pods that use it, on hosts with changes.
 func readersOf(d *plan.Delta) map[plan.StepID][]plan.StepID {
 	changed := map[string]bool{}
 	for i := range d.Items {
@@ -41,7 +41,7 @@ func readersOf(d *plan.Delta) map[plan.StepID][]plan.StepID {
 	return readers
 }
 
-// checksOf is what is seen of a program before its change counts as done.
+// checksOf describes the health checks that must pass before the step is complete.
 func checksOf(step *plan.Step) []string {
 	if step.Rollout == nil {
 		return nil

@@ -11,27 +11,26 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// shownPlaces is how many hosts a list or the table names, if not all are asked
-// for.
+// shownPlaces is the maximum number of hosts in the overview table without -verbose. Lists show
+// half as many.
 const shownPlaces = 16
 
-// Risk is something that could be lost by a change.
+// Risk is a possible harmful effect of the plan.
 type Risk struct {
 	// Kind is data-loss, decryption, host-removal, credential-invalidation, api-outage or disruption
 	// for a destructive change, and otherwise upgrade, quorum, host, restarts, deletes, connection or history.
 	Kind string `json:"kind"`
 	// Destructive marks the risks that come first and are repeated above the confirmation prompt.
 	Destructive bool     `json:"destructive,omitempty"`
-	Text        string   `json:"text"`            // "restarts: nginx.service", a sentence's beginning
-	Hosts       []string `json:"hosts,omitempty"` // where, as that of a Change; empty: not told by hosts
-	Rest        string   `json:"rest,omitempty"`  // how the sentence goes on behind the hosts
+	Text        string   `json:"text"`            // the beginning of a sentence, such as "restarts: nginx.service"
+	Hosts       []string `json:"hosts,omitempty"` // the affected hosts, named as in a change; absent if the risk is not listed by host
+	Rest        string   `json:"rest,omitempty"`  // the rest of the sentence, after the hosts
 	Hint        string   `json:"hint,omitempty"`  // how to avoid a destructive change or prepare for it
 }
 
 const cutOffRisk = "may cut kinstall off: what is marked (reverts) is undone by the host itself unless kinstall reaches it again over a new connection"
 
-// risksOf says what a reader should know before anything else: what could be lost
-// by the change.
+// risksOf returns the risks of a delta, destructive ones first.
 func risksOf(d *plan.Delta) []Risk {
 	risks := destructiveRisks(d)
 	if u := d.Upgrade; u != nil {
@@ -98,7 +97,7 @@ func (t *text) risks() {
 	t.line()
 }
 
-// risk is one risk as a sentence.
+// risk formats a risk as a sentence.
 func (t *text) risk(r Risk) string {
 	line := r.Text
 	if len(r.Hosts) > 0 {
@@ -110,8 +109,8 @@ func (t *text) risk(r Risk) string {
 	return line
 }
 
-// quorum is "quorum: 2 of 3 members of etcd are changed", "" if none is that
-// serves now.
+// quorum describes how many running etcd members a rolling update changes. It returns "" if there
+// are none.
 func quorum(d *plan.Delta) string {
 	touched := map[string]bool{}
 	for _, r := range rolloutsOf(d) {
@@ -128,8 +127,7 @@ func quorum(d *plan.Delta) string {
 	return fmt.Sprintf("quorum: %d of %s of etcd changed, one at a time", len(touched), count(members, "member"))
 }
 
-// members is "quorum: of etcd's members wudang joins and emei leaves, one at a
-// time", "" if none does.
+// members describes which etcd members join or leave. It returns "" if there are none.
 func members(d *plan.Delta) string {
 	var joins, leaves []string
 	for _, item := range d.Items {
@@ -163,7 +161,7 @@ func members(d *plan.Delta) string {
 	return "quorum: of etcd's members " + strings.Join(parts, " and ") + ", one at a time"
 }
 
-// some names places, the first ones of many.
+// some joins host names, and truncates a long list unless Verbose is set.
 func (t *text) some(hosts []string) string {
 	names := make([]string, len(hosts))
 	for i, host := range hosts {
@@ -175,8 +173,8 @@ func (t *text) some(hosts []string) string {
 	return strings.Join(names, ", ")
 }
 
-// overview is a table of places and what is done there. One place has none: its
-// numbers are those of the summary.
+// overview prints a table of change counts per host. It prints nothing for a single row, which
+// would repeat the summary.
 func (t *text) overview(sections []section) {
 	type row struct {
 		name   string
@@ -195,7 +193,7 @@ func (t *text) overview(sections []section) {
 			}
 		}
 		if r.counts == [6]int{} {
-			continue // it is only waited for
+			continue // the section has only gates
 		}
 		rows = append(rows, r)
 		width = max(width, columns(r.name))
@@ -205,7 +203,7 @@ func (t *text) overview(sections []section) {
 	}
 	rest := 0
 	if n := len(rows) - shownPlaces; n > 1 && !t.options.Verbose {
-		// The operator and the cluster stand first and last.
+		// Keep the first and last rows, which are the local machine and the cluster.
 		rest = n
 		rows = append(slices.Clone(rows[:shownPlaces-1]), rows[len(rows)-1])
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// page is what the page's script is given: all texts are escaped (Clean), diffs are
-// computed, each once however many hosts have it, and changes refer to places, diffs
-// and each other by number. Names are short where there may be ten thousand of them.
+// page is the data for the page's script. All text is escaped with Clean. Each distinct diff is
+// stored once. Changes refer to places, diffs and other changes by index. JSON names are short in
+// types that may occur ten thousand times.
 type page struct {
 	Title   string       `json:"title"`
 	Summary string       `json:"summary"`
@@ -18,7 +18,7 @@ type page struct {
 	Verdict pageVerdict  `json:"verdict"`
 	Notices []pageNotice `json:"notices"`
 	Risks   []pageRisk   `json:"risks"`
-	Phases  []pagePhase  `json:"phases"` // of an upgrade
+	Phases  []pagePhase  `json:"phases"` // set for an upgrade
 	Places  []pagePlace  `json:"places"`
 	Changes []pageChange `json:"changes"`
 	Diffs   []pageDiff   `json:"diffs"`
@@ -27,13 +27,13 @@ type page struct {
 	Cluster pageCluster  `json:"cluster"`
 }
 
-// pageVerdict is whether the plan can be carried out.
+// pageVerdict states whether the plan can be applied.
 type pageVerdict struct {
 	Good bool   `json:"good"`
 	Text string `json:"text"`
 }
 
-// pageNotice is a list of what stands in the way, or is left for later.
+// pageNotice is a titled list, for example of problems or postponed changes.
 type pageNotice struct {
 	Title string       `json:"title"`
 	Bad   bool         `json:"bad"`
@@ -60,7 +60,7 @@ type pagePhase struct {
 	Places []int  `json:"places"`
 }
 
-// pagePlace is a host, the operator's machine or the cluster's API.
+// pagePlace is a host, the local machine or the cluster API.
 type pagePlace struct {
 	ID      string   `json:"id"`
 	Name    string   `json:"name"`
@@ -80,15 +80,15 @@ type pageChange struct {
 	Action        string       `json:"a"`
 	Reasons       []pageReason `json:"r,omitempty"`
 	Fields        []pageField  `json:"f,omitempty"`
-	Notes         []string     `json:"b,omitempty"` // what else it is, in words
+	Notes         []string     `json:"b,omitempty"` // additional details, for display
 	Diff          int          `json:"d"`           // -1: none
 	Log           []string     `json:"l,omitempty"`
 	Hint          string       `json:"h,omitempty"`
 	RevertsItself bool         `json:"x,omitempty"`
 	After         []int        `json:"w,omitempty"`
 	Moment        int          `json:"m"`
-	Turn          bool         `json:"t,omitempty"` // it is made in a turn
-	Network       bool         `json:"c,omitempty"` // it carries pods between hosts
+	Turn          bool         `json:"t,omitempty"` // part of a rolling update
+	Network       bool         `json:"c,omitempty"` // carries pod traffic between hosts
 }
 
 type pageReason struct {
@@ -102,15 +102,15 @@ type pageField struct {
 	After  string `json:"a,omitempty"`
 }
 
-// pageDiff is a text before and after: of each line the sign and the line.
+// pageDiff is a unified diff. Each line starts with its sign.
 type pageDiff struct {
-	Name  string     `json:"n,omitempty"` // of the file, where it is another than the resource
+	Name  string     `json:"n,omitempty"` // the file's path, if the file is not the resource itself
 	Hunks []pageHunk `json:"h"`
 }
 
 type pageHunk struct {
-	From  int      `json:"f"` // the first line's number before
-	To    int      `json:"t"` // and after
+	From  int      `json:"f"` // first line number in the old text
+	To    int      `json:"t"` // first line number in the new text
 	Lines []string `json:"l"`
 }
 
@@ -124,12 +124,12 @@ type pageLane struct {
 
 type pageTurn struct {
 	Place  int    `json:"p"`
-	Name   string `json:"n"` // of what is changed
+	Name   string `json:"n"` // name of the updated resource
 	Moment int    `json:"m"`
 	Down   bool   `json:"d,omitempty"`
 }
 
-// pageCluster is what the picture needs besides the places.
+// pageCluster holds the cluster-wide data for the diagram.
 type pageCluster struct {
 	Endpoint string   `json:"endpoint"`
 	Address  string   `json:"address,omitempty"`
@@ -138,17 +138,17 @@ type pageCluster struct {
 	Carriers []int    `json:"carriers"`
 	Network  string   `json:"network,omitempty"`
 	Reached  string   `json:"reached,omitempty"`
-	Subnets  []string `json:"subnets"` // of pods and services, in words
+	Subnets  []string `json:"subnets"` // pod and service subnets, for display
 }
 
-// pageMaker makes a page of a document.
+// pageMaker builds a page from a document.
 type pageMaker struct {
 	page
 	doc     *Document
 	places  map[string]int
-	numbers map[plan.StepID]int // of changes
+	numbers map[plan.StepID]int // index of each change
 	diffs   map[resource.Text]int
-	text    *text // for what is told in the same words
+	text    *text // provides the wording shared with the text format
 }
 
 func pageOf(doc *Document) page {
@@ -181,8 +181,8 @@ func verdictOf(doc *Document) pageVerdict {
 	return pageVerdict{true, "Nothing is in the way"}
 }
 
-// place is the number of a host, the operator or the cluster; one that the document
-// does not describe gets one, too.
+// place returns the index of a host, the local machine or the cluster. It adds the place if it is
+// new.
 func (m *pageMaker) place(id string) int {
 	if i, ok := m.places[id]; ok {
 		return i
@@ -304,7 +304,8 @@ func (m *pageMaker) change(e entry) pageChange {
 	return c
 }
 
-// reasons are why, with causes to be told apart by; what is simply not there is missing.
+// reasons returns an entry's reasons with their causes. A change without reasons gets the cause
+// Missing.
 func (m *pageMaker) reasons(e entry) []pageReason {
 	if e.gate != nil {
 		return nil
@@ -316,14 +317,14 @@ func (m *pageMaker) reasons(e entry) []pageReason {
 	for _, r := range e.Reasons {
 		cause := r.Cause
 		if cause == resource.Drift && m.doc.host(e.Host).New {
-			cause = resource.Missing // kinstall has not been there: nothing can have drifted
+			cause = resource.Missing // a new host cannot have drifted
 		}
 		reasons = append(reasons, pageReason{Clean(string(cause)), Clean(r.Text)})
 	}
 	return reasons
 }
 
-// diff is the number of a text's diff, -1 for none.
+// diff returns the index of a text's diff, or -1 if the text is unchanged.
 func (m *pageMaker) diff(t *resource.Text) int {
 	if t == nil || t.Before == t.After {
 		return -1
@@ -340,7 +341,7 @@ func (m *pageMaker) diff(t *resource.Text) int {
 	return m.diffs[*t]
 }
 
-// notices are what is in the way, and what is left for later.
+// notices adds problems, undone settings, unreachable hosts, postponed changes and health findings.
 func (m *pageMaker) notices() {
 	m.Notices = []pageNotice{}
 	add := func(title string, bad bool, items []pageRemark) {

@@ -1,13 +1,10 @@
-// Package render turns a plan.Delta into what people and programs read: first into
-// a Document, which is all that is shown and can be kept, and that into the printed
-// plan (Text), JSON, Markdown, a page for browsers (HTML), a Graph, and the table of
-// addresses (Addresses). Status prints a status.Document.
+// Package render formats a plan.Delta. It first builds a Document, which holds everything that is
+// shown and can be saved. Text, JSON, Markdown, HTML, Graph and Addresses format a Document. Status
+// prints a status.Document.
 //
-// It is pure like the rest of plan: the same Document and Options give the same
-// bytes, and nothing here asks what the output is connected to. Callers decide
-// on color and width. What comes from a host or from an error is never trusted:
-// control characters are shown escaped, so that a file found on a host can't
-// rewrite the reader's terminal. A value marked sensitive is never written,
+// The package is pure: the same Document and Options produce the same bytes. It never inspects the
+// terminal; callers choose color and width. Text from hosts and errors is untrusted, so control
+// characters are escaped and cannot affect the terminal. A value marked sensitive is never written,
 // even if a resource kind put it into a Change by mistake.
 package render
 
@@ -25,26 +22,24 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Options for people's output.
+// Options controls human-readable output.
 type Options struct {
 	// Color wraps parts of lines into ANSI escape sequences.
 	Color bool
-	// Width in columns that reasons and lists are laid out for; 0 means no
-	// limit. Lines of files are never broken, whatever the width.
+	// Width is the number of columns for wrapping reasons and lists, or 0 for no limit. File
+	// content is never wrapped.
 	Width int
-	// Verbose shows everything: new files, long diffs, what is the same on
-	// several hosts, whole digests.
+	// Verbose shows everything: new files, long diffs, changes repeated on several hosts, and full
+	// digests.
 	Verbose bool
 }
 
-// Text prints what would be changed. First what matters: what stands in the
-// way, what is risked, in which order what serves is changed, and a table of
-// places with their numbers of changes. Then the details: a section for the
-// operator's machine, for each host in inventory order and for the cluster's
-// API, as far as something changes there. The summary is the last line.
+// Text prints a plan. It starts with problems, risks, the order of rolling updates and a table of
+// change counts. Then come the sections with changes: the local machine, each host in inventory
+// order, and the cluster API. The summary comes last.
 //
-// Unless Verbose is set, what is new is told in one line, what is new just so on
-// several hosts by its number, and long diffs are cut.
+// Unless Verbose is set, a new resource takes one line, new resources repeated on several hosts are
+// only counted, and long diffs are truncated.
 func Text(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc, first: map[string]string{}}
 	sections := doc.sections()
@@ -76,8 +71,8 @@ func Text(w io.Writer, doc Document, o Options) error {
 	return err
 }
 
-// goesThrough names the phases of an apply, unless there is one only, or those of an
-// upgrade were told in full.
+// goesThrough prints the phases of the apply. It prints nothing for a single phase, or for an
+// upgrade, whose phases are already listed.
 func (t *text) goesThrough() {
 	if len(t.doc.Phases) < 2 || t.doc.Upgrade != nil {
 		return
@@ -117,7 +112,7 @@ func SummaryLine(doc Document) string {
 	return line + "." + waiting(s)
 }
 
-// places says where something changes: "on 2 of 4 hosts and in the cluster".
+// places describes where the changes are: "on 2 of 4 hosts and in the cluster".
 func places(s plan.Summary) string {
 	var all []string
 	if s.HostsChanged > 0 || s.Cluster+s.Operator == 0 {
@@ -136,7 +131,7 @@ func places(s plan.Summary) string {
 	return strings.Join(all[:last], ", ") + " and " + all[last]
 }
 
-// count is "1 host", "2 hosts".
+// count formats a number with its noun: "1 host", "2 hosts".
 func count(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
@@ -149,24 +144,23 @@ type text struct {
 	options Options
 	doc     *Document
 	column  int               // where reasons start, counted from 0
-	first   map[string]string // the host by what was shown for it
+	first   map[string]string // maps printed details to the first host they were printed for
 	out     bytes.Buffer
 }
 
-// section is what changes in one place.
+// section holds the changes of one host, the local machine or the cluster.
 type section struct {
 	host    string // as in plan.Step
 	entries []entry
 }
 
-// entry is a change, or a gate in its place.
+// entry is a change or a gate.
 type entry struct {
 	Change
-	gate *Gate // nil of a change
+	gate *Gate // nil for a change
 }
 
-// sections are the places where something changes or is waited for, in the order
-// of the document.
+// sections groups the changes and gates by host, in document order.
 func (doc *Document) sections() []section {
 	var sections []section
 	add := func(e entry) {
@@ -188,13 +182,13 @@ func (doc *Document) sections() []section {
 		}
 	}
 	if n := len(sections); doc.Cluster.Error != "" && (n == 0 || sections[n-1].host != plan.Cluster) {
-		sections = append(sections, section{host: plan.Cluster}) // the error is shown all the same
+		sections = append(sections, section{host: plan.Cluster}) // an empty section, to show the error
 	}
 	return sections
 }
 
-// placesOf returns the keys of a map in the order of a printed plan: hosts that
-// leave come after those that stay.
+// placesOf returns the map's keys in the order of a printed plan. Hosts that are being removed come
+// after the other hosts.
 func placesOf[T any](d *plan.Delta, places map[string]T) []string {
 	order := map[string]int{plan.Operator: -1}
 	for _, h := range d.Plan.Inventory.Hosts {
@@ -209,8 +203,8 @@ func placesOf[T any](d *plan.Delta, places map[string]T) []string {
 	})
 }
 
-// title is how a place is called in a section's first line. A document that was
-// kept may have been written by anybody, so names are escaped like all else.
+// title returns the heading of a section. It escapes the name, because a saved document is
+// untrusted.
 func (doc *Document) title(host string) string { return Clean(doc.called(host)) }
 
 func (doc *Document) called(host string) string {
@@ -232,7 +226,7 @@ func (doc *Document) called(host string) string {
 	}
 }
 
-// host is what the document says of a host; its name alone if nothing.
+// host returns the document's entry for a host, or a Host with only the name if there is none.
 func (doc *Document) host(name string) Host {
 	for _, hosts := range [][]Host{doc.Hosts, doc.Elsewhere} {
 		for _, h := range hosts {
@@ -260,7 +254,7 @@ func (t *text) section(s section) {
 	t.line()
 }
 
-// unreachable names the hosts of which nothing is known, with the cause.
+// unreachable prints the unreachable hosts with their errors.
 func (t *text) unreachable() {
 	if t.doc.Summary.Unreachable == 0 {
 		return
@@ -280,7 +274,7 @@ func (t *text) unreachable() {
 	t.later()
 }
 
-// advice is what an error says should be done; "" if nothing.
+// advice returns an error's hint, or "" if it has none.
 func advice(err error) string {
 	var adviser interface{ Hint() string }
 	if errors.As(err, &adviser) {
@@ -289,8 +283,7 @@ func advice(err error) string {
 	return ""
 }
 
-// sharedProblems are the problems, each once: Host is how the hosts are called that
-// have it.
+// sharedProblems merges identical problems. In the result, Host is a label for all affected hosts.
 func (doc *Document) sharedProblems() []plan.Problem {
 	hosts := map[plan.Problem][]string{}
 	var shared []plan.Problem
@@ -323,8 +316,7 @@ func (t *text) problems() {
 	t.line()
 }
 
-// message prints something that is wrong: first line with a mark, wrapped,
-// further lines below it.
+// message prints a wrapped error message, with a mark before the first line.
 func (t *text) message(s string) {
 	for i, line := range strings.Split(strings.TrimRight(s, "\n"), "\n") {
 		for j, part := range wrap(Clean(line), t.options.Width-4) {
@@ -337,8 +329,8 @@ func (t *text) message(s string) {
 	}
 }
 
-// hint prints advice below what is wrong. Its first line is wrapped; those
-// behind it are there to be copied and stay whole.
+// hint prints a suggested fix below a message. Only the first line is wrapped, because the
+// following lines are meant to be copied.
 func (t *text) hint(s string) {
 	if s == "" {
 		return

@@ -9,33 +9,33 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Rollout is how the members of a group that serve are changed.
+// Rollout is the rolling update of a group of running service instances.
 type Rollout struct {
 	Group string `json:"group"` // "etcd", "kubelet-workers" …
-	Title string `json:"title"` // as people call it
-	// Program is what groups share of which only one has a turn until the first
-	// member is seen to work; "" for one of the group's own.
+	Title string `json:"title"` // the group's name for display
+	// Program names a component that several groups share. Only one of these groups is updated
+	// until its first member passes the health checks. It is absent if the group shares none.
 	Program string   `json:"program,omitempty"`
-	AtOnce  int      `json:"at_once"` // once the first has been seen to work
-	Checks  []string `json:"checks"`  // what is seen before the next one's turn
-	Members []Member `json:"members"` // in the order of their turns
+	AtOnce  int      `json:"at_once"` // how many members are updated at once after the first one is healthy
+	Checks  []string `json:"checks"`  // the health checks that a member must pass before the next is updated
+	Members []Member `json:"members"` // in update order
 }
 
-// Member is one turn of a rollout.
+// Member is one service instance in a rolling update.
 type Member struct {
 	Host string      `json:"host"`
 	ID   resource.ID `json:"id"`
-	// Down: it does not serve now, and comes first.
+	// Down is true if the member is not serving now. Such members are updated first.
 	Down bool `json:"down"`
-	// Unchanged: nothing is written or restarted, it is only seen to work.
+	// Unchanged is true if nothing is written or restarted, and only the health checks run.
 	Unchanged bool `json:"unchanged,omitempty"`
-	// Parts are the steps carried out in the same turn.
+	// Parts lists the steps that run together with this member's update.
 	Parts []plan.StepID `json:"parts"`
-	// Kept are the files that are put back when it is not seen to work.
+	// Kept lists the files that are rolled back if a health check fails.
 	Kept []string `json:"kept,omitempty"`
 }
 
-// rolloutsOf lists the rollouts of a delta, groups in the order of the plan.
+// rolloutsOf returns a delta's rolling updates, with the groups in plan order.
 func rolloutsOf(d *plan.Delta) []Rollout {
 	if len(d.Turns) == 0 {
 		return nil
@@ -77,11 +77,10 @@ func rolloutsOf(d *plan.Delta) []Rollout {
 	return rollouts
 }
 
-// shownMembers is how many members of a rollout are named, if not all are
-// asked for.
+// shownMembers is the maximum number of members listed per rolling update without -verbose.
 const shownMembers = 8
 
-// rollouts says in which order members of what serves are changed.
+// rollouts prints the order and the health checks of each rolling update.
 func (t *text) rollouts() {
 	rollouts := t.doc.Rollouts
 	if len(rollouts) == 0 {
@@ -97,7 +96,8 @@ func (t *text) rollouts() {
 	t.line()
 }
 
-// order is "shaolin, then wudang, then emei", or "huashan, then 3 at a time: …".
+// order describes the update order: "shaolin, then wudang, then emei", or "huashan first, then 3 at
+// a time: …".
 func (t *text) order(r Rollout) string {
 	var names []string
 	for _, m := range r.Members {
@@ -121,11 +121,11 @@ func (t *text) order(r Rollout) string {
 
 func (t *text) indented(s string) { t.hanging(dim, spaces(bodyIndent), spaces(bodyIndent), s) }
 
-// Upgrade is a change of versions on a cluster that lives.
+// Upgrade describes the version changes on a running cluster.
 type Upgrade struct {
-	Title    string          `json:"title"` // "Upgrade of Kubernetes 1.35.4 → 1.36.3"
+	Title    string          `json:"title"` // for example "Upgrade of Kubernetes 1.35.4 → 1.36.3"
 	Software []plan.Upgraded `json:"software"`
-	Phases   []plan.Phase    `json:"phases"` // in the order in which they come
+	Phases   []plan.Phase    `json:"phases"` // in execution order
 	Risks    []string        `json:"risks"`
 }
 
@@ -137,7 +137,7 @@ func upgradeOf(d *plan.Delta) *Upgrade {
 	return &Upgrade{Title: u.Title(), Software: u.Software, Phases: append([]plan.Phase{}, d.Phases()...), Risks: append([]string{}, u.Risks...)}
 }
 
-// upgrade says at the top that a plan is one.
+// upgrade prints the title of an upgrade, if the plan is one.
 func (t *text) upgrade() {
 	if u := t.doc.Upgrade; u != nil {
 		t.line(span{bold, "# " + Clean(u.Title)})
@@ -145,7 +145,7 @@ func (t *text) upgrade() {
 	}
 }
 
-// phases says in which order the groups of an upgrade come.
+// phases prints the phases of an upgrade, in order.
 func (t *text) phases() {
 	u := t.doc.Upgrade
 	if u == nil || len(u.Phases) == 0 {
@@ -159,7 +159,7 @@ func (t *text) phases() {
 		}
 	}
 	for i, phase := range u.Phases {
-		if len(phase.Hosts) == 0 { // on the operator's machine or the API's side
+		if len(phase.Hosts) == 0 { // the phase runs on the local machine or against the API
 			t.indented(fmt.Sprintf("%d. %s", i+1, phase.Title))
 			continue
 		}

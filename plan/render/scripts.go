@@ -2,38 +2,40 @@ package render
 
 import "github.com/kinstall/kinstall/plan"
 
-// Scripts are what is run on a step's host to carry it out, as root.
+// Scripts holds the shell scripts that apply a step. They run on its host as root.
 type Scripts struct {
 	Scripts []Script `json:"scripts"`
-	// Open says what can't be told without the host, "" if that is all there is.
+	// Open describes the part of the step that cannot be determined without the host. It is absent
+	// if the scripts are complete.
 	Open string `json:"open,omitempty"`
 }
 
-// Script is one of them.
+// Script is one shell script of a step.
 type Script struct {
-	// Text is without what all scripts begin with.
+	// Text is the script without the common header.
 	Text string `json:"text"`
-	// Input is what it reads, where that is not the content that the change shows.
+	// Input is the script's standard input, unless that is the content shown in the change.
 	Input string `json:"input,omitempty"`
 }
 
-// ScriptTable keeps the scripts of many steps: hosts have most of them in common.
+// ScriptTable stores the scripts of many steps without duplicates, because hosts share most of
+// them.
 type ScriptTable struct {
-	Header string   `json:"header"` // what all scripts begin with
-	Texts  []Script `json:"texts"`  // each once
-	// Steps names, by their places in Texts, what is run for each step.
+	Header string   `json:"header"` // the common beginning of all scripts
+	Texts  []Script `json:"texts"`  // the distinct scripts
+	// Steps lists each step's scripts as indexes into Texts.
 	Steps map[plan.StepID]ScriptRow `json:"steps"`
 
 	places map[Script]int
 }
 
-// ScriptRow is the line of one step.
+// ScriptRow is the entry of one step in a ScriptTable.
 type ScriptRow struct {
 	Texts []int  `json:"texts,omitempty"`
 	Open  string `json:"open,omitempty"`
 }
 
-// Put adds those of a step.
+// Put adds the scripts of a step.
 func (t *ScriptTable) Put(id plan.StepID, s Scripts) {
 	if t.places == nil {
 		t.places, t.Steps = map[Script]int{}, map[plan.StepID]ScriptRow{}
@@ -51,7 +53,7 @@ func (t *ScriptTable) Put(id plan.StepID, s Scripts) {
 	t.Steps[id] = row
 }
 
-// Of returns those of a step. A table that was kept may have been written by anybody.
+// Of returns the scripts of a step. It ignores invalid indexes, because a saved table is untrusted.
 func (t *ScriptTable) Of(id plan.StepID) Scripts {
 	row := t.Steps[id]
 	s := Scripts{Scripts: []Script{}, Open: row.Open}

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/status"
 )
 
-// A page has so many findings and hosts; the JSON document has all.
+// The maximum numbers of findings and hosts in the text output. The JSON document has all of them.
 const (
 	mostFindings = 8
 	mostHosts    = 16
@@ -57,7 +57,7 @@ func clusterLine(doc status.Document) string {
 	return line
 }
 
-// findingColumn is where the texts of findings begin.
+// findingColumn is the column where the text of a finding starts.
 const findingColumn = len("critical: ")
 
 func (t *text) finding(f status.Finding) {
@@ -79,7 +79,7 @@ func (t *text) finding(f status.Finding) {
 	}
 }
 
-// few names some of many: "emei, wudang, shaolin and 4 more".
+// few joins names and truncates a long list: "emei, wudang, shaolin and 4 more".
 func few(names []string) string {
 	const most = 3
 	if len(names) <= most+1 {
@@ -88,7 +88,7 @@ func few(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
-// hosts is a table of the hosts. Of many, those are shown that say something.
+// hosts prints the table of hosts. In a large cluster, it lists only the hosts that need attention.
 func (t *text) hosts(doc status.Document) {
 	shown := doc.Hosts
 	if len(shown) > mostHosts {
@@ -138,7 +138,7 @@ func (t *text) hosts(doc status.Document) {
 	}
 }
 
-// parts tells of the cluster's parts, a line each as a rule.
+// parts prints a summary of each cluster component, usually in one line.
 func (t *text) parts(doc status.Document) {
 	const column = len("virtual address  ")
 	part := func(name, said string) {
@@ -222,5 +222,5 @@ func readyOf(servers []status.Server) string {
 	return fmt.Sprintf("%d of %d", ready, len(servers))
 }
 
-// renewers are who renews certificates, in words.
+// renewers maps status.End.RenewedBy to its display text.
 var renewers = map[string]string{"apply": "an apply", "kubelet": "its kubelet", "operator": "you"}

@@ -7,30 +7,30 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// timeline says what may go on at the same time: each change and gate has a moment,
-// counted from 0. It is what apply would do if each turn, each gate, and all other
-// changes up to the next of those took equally long; who has a turn is decided by what
-// decides it when a plan is applied.
+// timeline shows which steps can run in parallel. It assigns each change and gate a moment,
+// starting at 0. It simulates an apply in which a member's update, a gate, and a run of other
+// changes between them each take one moment. The same rollout.Machine as in a real apply orders the
+// members.
 type timeline struct {
 	moments int
 	at      map[plan.StepID]int
 }
 
-// A task is what is done in one go: a change, a gate, or a turn with its parts.
+// A task is a unit of work: a change, a gate, or a member's update with its parts.
 type task struct {
 	steps   []plan.StepID
-	member  string              // of a rollout; "" for none
-	machine *rollout.Machine    // that decides on its turn
-	first   rollout.CommandKind // of its turn
+	member  string              // the member of a rolling update, or ""
+	machine *rollout.Machine    // decides when the member is updated
+	first   rollout.CommandKind // the first command of the member's update
 	gate    bool
-	after   int // the moment that it can't begin before: the one behind those of changes it waits for
-	waits   int // how many others have not ended
+	after   int // earliest start: the moment after the changes that it depends on
+	waits   int // number of unfinished dependencies
 	next    []*task
 	ended   bool
 }
 
-// timelineOf computes a document's timeline. What waits in a circle, as only a
-// document that somebody wrote by hand has it, comes at the end.
+// timelineOf computes a document's timeline. Steps in a dependency cycle, which only an edited
+// document can have, are placed last.
 func timelineOf(doc *Document) timeline {
 	s := &simulation{timeline: timeline{at: map[plan.StepID]int{}}, of: map[plan.StepID]*task{}, members: map[string]*task{}}
 	s.turns(doc.Rollouts)
@@ -53,13 +53,13 @@ type simulation struct {
 	all     []*task
 	of      map[plan.StepID]*task
 	members map[string]*task
-	running []*task // of the present moment
-	held    []*task // for the next one
+	running []*task // tasks of the current moment
+	held    []*task // tasks delayed until the next moment
 	now     int
 }
 
-// turns has the members of rollouts decided on by a machine for each program: what
-// others do is nothing to it.
+// turns creates a task for each member of a rolling update, and an independent rollout.Machine for
+// each program.
 func (s *simulation) turns(rollouts []Rollout) {
 	groups, members := map[string][]rollout.Group{}, map[string][]rollout.Member{}
 	var programs []string
@@ -72,7 +72,7 @@ func (s *simulation) turns(rollouts []Rollout) {
 		for _, m := range r.Members {
 			id := plan.NewStepID(m.Host, m.ID)
 			if s.of[id] != nil {
-				continue // twice
+				continue // listed twice
 			}
 			h := s.task(id)
 			h.member = string(id)
@@ -114,7 +114,7 @@ func (s *simulation) edges(e entry) {
 	}
 }
 
-// run lets one moment after the other pass.
+// run advances the simulation until no task can start.
 func (s *simulation) run() {
 	for _, h := range s.all {
 		if h.waits == 0 {
@@ -139,7 +139,7 @@ func (s *simulation) run() {
 	}
 }
 
-// begin is called when nothing is waited for any more.
+// begin starts a task whose dependencies have all finished.
 func (s *simulation) begin(h *task) {
 	switch {
 	case h.after > s.now:
@@ -162,13 +162,13 @@ func (s *simulation) place(h *task) {
 	s.moments = max(s.moments, s.now+1)
 }
 
-// answers are the events of a turn that goes well, by what was to be done.
+// answers maps each command to the event that reports its success.
 var answers = map[rollout.CommandKind]rollout.EventKind{
 	rollout.Ask: rollout.Asked, rollout.Change: rollout.Changed, rollout.See: rollout.Seen, rollout.Record: rollout.Recorded,
 }
 
-// decide tells a machine what happened, and begins the turns that it wants begun. What
-// it wants done next with a member that has its turn is returned.
+// decide sends an event to m and starts the member updates that m requests. It returns the next
+// command for the event's own member.
 func (s *simulation) decide(m *rollout.Machine, e rollout.Event) (next rollout.CommandKind) {
 	for _, c := range m.Step(e) {
 		if c.Member == e.Member && e.Kind != rollout.Ready {
@@ -183,7 +183,7 @@ func (s *simulation) decide(m *rollout.Machine, e rollout.Event) (next rollout.C
 	return next
 }
 
-// finish ends what was under way.
+// finish completes a running task.
 func (s *simulation) finish(h *task) {
 	if h.machine != nil {
 		for kind := h.first; answers[kind] != ""; {
