@@ -20,31 +20,30 @@ type app struct {
 	console
 	backend backend
 	cancel  context.CancelFunc
-	onPanic chan *panics.Error // of goroutines that nobody waits for; the first ends the program
-	goOn    string             // the command that goes on where this one was interrupted; "": itself
+	onPanic chan *panics.Error // receives panics of background goroutines; the first one ends the program
+	goOn    string             // the command that resumes an interrupted run; "" for the same command
 
 	mu     sync.Mutex
-	notice func(string) // takes what is to be said while something else is drawn
+	notice func(string) // prints messages while the progress display is active
 	phase  phase
 
 	interrupted bool // the command was asked to stop
 }
 
-// phase is what a signal meets.
+// phase is the program's current activity. It determines how a signal is handled.
 type phase int
 
 const (
-	local    phase = iota // nothing but this machine is concerned
-	remote                // hosts are locked or asked, and not changed
-	applying              // steps run
-	paging                // the plan is being read
+	local    phase = iota // only local work
+	remote                // hosts are locked or queried, but not changed
+	applying              // steps are running
+	paging                // the pager is showing the plan
 	over                  // a signal has ended the program
 )
 
-// run carries out a command line and returns the exit code. A signal ends the
-// program at once while nothing remote is under way, whatever it is busy with;
-// else the first asks the command to stop cleanly, and the second ends the
-// program as it is.
+// run executes a command line and returns the exit code. While no remote work is in progress, a
+// signal ends the program immediately. Otherwise the first signal asks the command to stop cleanly,
+// and the second one aborts the program.
 func run(c console, b backend, signals <-chan os.Signal, args []string) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -70,13 +69,13 @@ func run(c console, b backend, signals <-chan os.Signal, args []string) int {
 	}
 }
 
-// interrupt answers a signal, and reports whether it ends the program.
+// interrupt handles a signal, and reports whether the program must exit.
 func (a *app) interrupt(sig os.Signal) (ends bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
 	case a.phase == paging && sig == os.Interrupt:
-		return false // the pager has got it, too, and knows what to do
+		return false // the pager also receives the signal and handles it
 	case a.interrupted && a.phase == applying:
 		fmt.Fprintln(a.err, "\nAborted. Steps under way may be half done; the next apply finds out and mends them.")
 	case a.interrupted:
@@ -95,8 +94,7 @@ func (a *app) interrupt(sig os.Signal) (ends bool) {
 	return true
 }
 
-// enter marks what a signal meets from now on, until the function returned is
-// called.
+// enter switches to phase p. The returned function restores the previous phase.
 func (a *app) enter(p phase) (leave func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -109,7 +107,7 @@ func (a *app) enter(p phase) (leave func()) {
 	}
 }
 
-// say tells the user something on standard error, or where notices go meanwhile.
+// say prints a message to standard error, or through the progress display if one is active.
 func (a *app) say(text string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -122,13 +120,13 @@ func (a *app) sayLocked(text string) {
 		return
 	}
 	if a.errTerminal {
-		text = "\r\x1b[K" + text // over a status line that may be there
+		text = "\r\x1b[K" + text // erase any status line
 	}
 	fmt.Fprintln(a.err, text)
 }
 
-// working marks the time in which steps run: notices go elsewhere, and an
-// interrupt waits. It ends with the function returned.
+// working enters the applying phase: messages go to notice, and an interrupt waits for the running
+// steps. The returned function ends the phase.
 func (a *app) working(notice func(string)) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -141,7 +139,7 @@ func (a *app) working(notice func(string)) (end func()) {
 	}
 }
 
-// execute runs the command named in args and says what went wrong.
+// execute runs the command in args, prints any error and returns the exit code.
 func (a *app) execute(ctx context.Context, args []string) int {
 	err := panics.Recover(func() error { return a.dispatch(ctx, args) })
 	code := codeOf(err)
@@ -154,7 +152,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	case code == exitInterrupted && !errors.As(err, &exit):
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if a.phase != over { // else it has been said
+		if a.phase != over { // otherwise interrupt has printed it
 			a.sayLocked("Interrupted; nothing was changed.")
 		}
 	default:
@@ -163,8 +161,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	return code
 }
 
-// sayError prints an error and the advice that goes with it. Text from hosts
-// may be in it, so it is printed escaped.
+// sayError prints an error and its hint. It escapes both, because they may contain text from hosts.
 func (a *app) sayError(err error) {
 	for i, line := range strings.Split(strings.TrimSpace(err.Error()), "\n") {
 		lead := "Error: "
@@ -189,7 +186,7 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 		Name: "kinstall", HelpName: "kinstall",
 		Writer: a.out, ErrWriter: a.err, Reader: a.in,
 		HideHelp: true, HideVersion: true,
-		DisableSliceFlagSeparator: true, // values of variables hold commas
+		DisableSliceFlagSeparator: true, // variable values may contain commas
 		ExitErrHandler:            func(*cli.Context, error) {},
 		Commands: []*cli.Command{
 			a.initCommand(), a.validateCommand(), a.planCommand(), a.showCommand(), a.graphCommand(), a.explainCommand(), a.applyCommand(), a.statusCommand(), a.approveCommand(), a.backupCommand(), a.restoreCommand(), a.recoverCommand(), a.rotateCommand(), a.resetCommand(), a.kubeconfigCommand(), a.bundleCommand(), a.completionCommand(), a.manCommand(), a.versionCommand(),
@@ -200,7 +197,7 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 	}
 	if n := len(args); n > 0 && args[n-1] == completionFlag {
 		if slices.Contains(args, "--") {
-			return nil // the library would take the flag for an argument, and run the command
+			return nil // the library would treat the flag as an argument and run the command
 		}
 		root.EnableBashCompletion = true
 		return root.RunContext(ctx, append([]string{root.Name}, args...))
@@ -236,7 +233,8 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 	return root.RunContext(ctx, append([]string{root.Name, name}, arranged...))
 }
 
-// overview prints what commands there are: as asked, or because none was named.
+// overview lists the commands. If the user did not ask for help, it prints to standard error and
+// fails.
 func (a *app) overview(root *cli.App, asked bool) error {
 	if asked {
 		return a.print(overviewText(root))
@@ -250,7 +248,7 @@ func (a *app) print(text string) error {
 	return err
 }
 
-// finish gives a command what all have: -h, and errors that name it.
+// finish adds the -h flag to a command, and makes its usage errors name the command.
 func finish(c *cli.Command) {
 	c.HideHelp = true
 	c.Flags = append(c.Flags, &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help"})

@@ -63,8 +63,8 @@ func (a *app) approve(c *cli.Context) error {
 	return a.tellDecisions(ctx, decisions, err)
 }
 
-// tellDecisions prints what was decided, and what came of it. Requests are called
-// whatever those say who make them.
+// tellDecisions prints the decision on each CSR and returns the overall result. It escapes the
+// text, because requesters choose the names of their CSRs.
 func (a *app) tellDecisions(ctx context.Context, decisions []fleet.Decision, err error) error {
 	made, refused := 0, 0
 	for _, d := range decisions {

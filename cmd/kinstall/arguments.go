@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
-// commandOf finds the command's name, "" when there is none or only help is
-// asked for, and the arguments after it.
+// commandOf splits args into the command name and its arguments. The name is "" if there is no
+// command or only a help flag.
 func commandOf(args []string) (name string, rest []string, err error) {
 	if len(args) == 0 {
 		return "", nil, nil
@@ -28,11 +28,10 @@ func commandOf(args []string) (name string, rest []string, err error) {
 	}
 }
 
-// arrange puts flags before positional arguments, because the flag package
-// stops at the first of those, and the library with it: `kinstall plan lab.hcl
-// -json` would have two arguments and no flag. Unknown flags are refused here,
-// where it is known what they may have meant; the library would print its help in
-// front of a suggestion. help reports whether -h is among them.
+// arrange moves flags before positional arguments, because package flag stops parsing at the first
+// positional one. Otherwise `kinstall plan lab.hcl -json` would have two arguments and no flag. It
+// also rejects unknown flags with a suggestion, which the CLI library would print only after its
+// own help. help reports whether -h was given.
 func arrange(c *cli.Command, args []string) (arranged []string, help bool, err error) {
 	var flags, positional []string
 	for i := 0; i < len(args); i++ {
@@ -80,11 +79,10 @@ func takesValue(f cli.Flag) bool {
 	return ok && documented.TakesValue()
 }
 
-// badValue is what package flag says of a value that it can't read.
+// badValue matches package flag's error for a value that it cannot parse.
 var badValue = regexp.MustCompile(`^invalid value (".*") for flag -(\S+): (?:parse error|value out of range)$`)
 
-// misread says what was expected of a value where package flag only says that it
-// could not read it.
+// misread rewrites package flag's generic parse error to name the expected type of value.
 func misread(c *cli.Command, err error) string {
 	match := badValue.FindStringSubmatch(err.Error())
 	if match == nil {
@@ -126,7 +124,7 @@ func unknownCommand(root *cli.App, name string) error {
 	return usageError(hint, "unknown command %q", name)
 }
 
-// orMeant is a hint, or a better one where a word is like one of those that are known.
+// orMeant returns a "did you mean" suggestion if word resembles a known word, and otherwise hint.
 func orMeant(hint, word string, known []string) string {
 	if like := spelling.Nearest(word, known); like != "" {
 		return fmt.Sprintf("did you mean %s?", like)
@@ -134,7 +132,7 @@ func orMeant(hint, word string, known []string) string {
 	return hint
 }
 
-// assignments reads NAME=VALUE words.
+// assignments parses NAME=VALUE arguments.
 func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	values := map[string]string{}
 	for _, word := range words {
@@ -147,7 +145,7 @@ func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	return values, nil
 }
 
-// list splits words at commas; empty parts are left out.
+// list splits words at commas and drops empty parts.
 func list(words []string) []string {
 	var parts []string
 	for _, word := range words {

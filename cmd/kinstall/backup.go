@@ -53,7 +53,7 @@ docs/guides/backups.md.`,
 	}
 }
 
-// archiveFlags say how a backup is encrypted.
+// archiveFlags returns the flags that control the encryption of a backup.
 func archiveFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "archive-passphrase-file", Usage: "`FILE` read the backup's passphrase from its first line, instead of asking"},
@@ -61,7 +61,7 @@ func archiveFlags() []cli.Flag {
 	}
 }
 
-// archivePassphrase is that of a new backup; "": it is not encrypted.
+// archivePassphrase returns the passphrase for a new backup, or "" for no encryption.
 func (a *app) archivePassphrase(c *cli.Context) (string, error) {
 	file := c.String("archive-passphrase-file")
 	switch {
@@ -78,7 +78,7 @@ func (a *app) archivePassphrase(c *cli.Context) (string, error) {
 	return a.askNewPassphrase("the backup")
 }
 
-// backup writes a backup and returns where it is, with its passphrase.
+// backup writes a backup and returns its path and passphrase.
 func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err error) {
 	ctx := c.Context
 	r, err := requestOf(c)
@@ -149,8 +149,7 @@ func checkMember(c *cli.Context, inv *inventory.Inventory, from string) error {
 	return nil
 }
 
-// writeBackup writes the file under its name when it is whole, and for nobody else to
-// read.
+// writeBackup writes the backup with mode 0600. The file appears at out only when it is complete.
 func writeBackup(ctx context.Context, take func() (*fleet.Snapshot, error), out, secret string, h archive.Header, files []archive.File) error {
 	snapshot, err := take()
 	if err != nil {
@@ -180,9 +179,8 @@ func writeBackup(ctx context.Context, take func() (*fleet.Snapshot, error), out,
 	return os.Link(file.Name(), out)
 }
 
-// archivedFiles are those of this machine that belong into a backup: those that were read
-// with the inventory, those it names, and all of the authorities. What logs in to hosts is
-// not among them.
+// archivedFiles returns the local files that belong in a backup: the inventory's source files, the
+// files that it references, and the pki directory. SSH credentials are excluded.
 func archivedFiles(inv *inventory.Inventory, read []string) ([]archive.File, error) {
 	paths := slices.Concat(read, plan.OperatorFiles(inv), []string{inventory.LockPath(inv.Path), inv.Artifacts.CAFile})
 	for _, s := range inv.PKI.Signers {
@@ -214,7 +212,7 @@ func archivedFiles(inv *inventory.Inventory, read []string) ([]archive.File, err
 	slices.Sort(paths)
 	var files []archive.File
 	for _, path := range slices.Compact(paths) {
-		// A lock file may not be there yet, and a lock's own file is no content.
+		// The inventory's lock file may not exist yet. Only regular files are archived.
 		if info, err := os.Stat(path); path != "" && err == nil && info.Mode().IsRegular() {
 			files = append(files, archive.File{Path: path, Name: archive.Name(inv.Dir, path)})
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// becomeFlags say where the password for sudo on the hosts comes from.
+// becomeFlags returns the flags that supply the sudo password for the hosts.
 func becomeFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "ask-become-password", Usage: "ask once for the password that sudo wants on the hosts (docs/guides/ssh.md)"},
@@ -17,8 +17,8 @@ func becomeFlags() []cli.Flag {
 	}
 }
 
-// becomePassword returns the password for sudo on the hosts, "" for none. Like the passphrase
-// of authorities it stays no longer in the environment, which programs inherit.
+// becomePassword returns the sudo password for the hosts, or "" for none. It removes the password
+// from the environment, so that child processes do not inherit it.
 func (a *app) becomePassword(c *cli.Context) (ssh.Password, error) {
 	ask, file, variable := c.Bool("ask-become-password"), c.String("become-password-file"), c.String("become-password-env")
 	text, err := a.takeSecret(c, "become-password-env")
@@ -34,7 +34,7 @@ func (a *app) becomePassword(c *cli.Context) (ssh.Password, error) {
 	switch {
 	case file != "":
 		text, err = secretFrom("-become-password-file", file)
-	case variable != "": // it is read
+	case variable != "": // already read by takeSecret
 	case ask && a.password == nil:
 		err = usageError("give it with -become-password-file FILE or -become-password-env NAME", "kinstall %s: -ask-become-password: there is no terminal to ask on", c.Command.Name)
 	case ask:

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// pkiCheckTimeout limits how long a command that needs no host waits for the check.
+// pkiCheckTimeout limits the pki check in commands that can work without the control-plane nodes.
 const pkiCheckTimeout = 10 * time.Second
 
 // pkiError turns the result of plan.Plan.CheckPKI into the error that ends a command.
@@ -24,8 +24,8 @@ func pkiError(problem *plan.Problem) error {
 	return &exitError{code: exitFailure, err: errors.New(problem.Summary), hint: problem.Hint}
 }
 
-// observePKI queries the control-plane nodes for the cluster's keys. It fails if none of
-// them answers, and warns about each one that does not: its copy may be the newest.
+// observePKI queries the control-plane nodes for the cluster's keys. It fails if no node responds.
+// It warns about each unreachable node, because that node may have the newest copy.
 func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts connectedFleet) (plan.Observed, error) {
 	var names []string
 	for _, h := range plan.ControlPlane(inv) {
@@ -53,8 +53,8 @@ func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts co
 	return observed, panicIn(observed)
 }
 
-// checkPKI stops a command that would use an outdated or foreign pki directory. The
-// command itself needs no control-plane node, so it only warns if none answers.
+// checkPKI stops a command that would use an outdated or foreign pki directory. If no control-plane
+// node responds, it only warns, because the command itself needs none.
 func (a *app) checkPKI(ctx context.Context, p *plan.Plan, hosts connectedFleet) error {
 	limited, cancel := context.WithTimeout(ctx, pkiCheckTimeout)
 	defer cancel()
@@ -69,7 +69,7 @@ func (a *app) checkPKI(ctx context.Context, p *plan.Plan, hosts connectedFleet) 
 	return ctx.Err()
 }
 
-// verifyPKI opens the pki directory and compares it with what was observed.
+// verifyPKI opens the pki directory and compares it with the keys observed in the cluster.
 func verifyPKI(inv *inventory.Inventory, secret passphrase, observed plan.Observed) error {
 	store, err := openPKI(inv, secret)
 	if err != nil {

@@ -11,8 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/saved"
 )
 
-// completionFlag is what a shell adds to a command line to learn how it may go on: the
-// library's word for it.
+// completionFlag is the CLI library's flag that a shell appends to request completions.
 const completionFlag = "--generate-bash-completion"
 
 //go:embed completion.bash completion.zsh completion.fish
@@ -47,8 +46,8 @@ Packages bring the scripts with them.`,
 	}
 }
 
-// completeSteps names the steps of the saved plan that is the first argument. Of an
-// inventory they are known when its hosts were observed, for which no shell waits.
+// completeSteps prints the step names of the saved plan in the first argument. It prints nothing
+// for an inventory, because observing its hosts is too slow for shell completion.
 func (a *app) completeSteps(c *cli.Context) {
 	if c.NArg() == 0 {
 		cli.DefaultCompleteWithFlags(c.Command)(c)

@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// console is what a command is connected to.
+// console is a command's standard streams, environment and clock.
 type console struct {
 	in       io.Reader
 	out, err io.Writer
-	// Whether they are terminals.
+	// Whether each stream is a terminal.
 	inTerminal, outTerminal, errTerminal bool
-	size                                 func() (width, height int, err error) // of the terminal out is connected to
-	// password asks on the terminal without showing what is typed; nil without one.
+	size                                 func() (width, height int, err error) // size of the terminal on out
+	// password prompts on the terminal without echo. It is nil if there is no terminal.
 	password func(prompt string) (string, error)
 	environ  []string // KEY=VALUE
 	now      func() time.Time
 	after    func(time.Duration) <-chan time.Time
-	handled  func() // is called when a signal has been dealt with; may be nil
+	handled  func() // called after a signal is handled; may be nil
 }
 
-// defaultWidth is laid out for where the width is not known.
+// defaultWidth is used if the terminal width is unknown.
 const defaultWidth = 80
 
-// dimensions of the terminal, or a guess.
+// dimensions returns the terminal size, or a default.
 func (c console) dimensions() (width, height int) {
 	if c.outTerminal {
 		if width, height, err := c.size(); err == nil && width > 0 && height > 0 {
@@ -44,13 +44,13 @@ func (c console) getenv(key string) string {
 	return ""
 }
 
-// color reports whether a stream may be colored: a terminal that understands
-// it, and nobody objects (https://no-color.org).
+// color reports whether to use color on a stream. That requires a capable terminal, and neither
+// -no-color nor NO_COLOR (https://no-color.org).
 func (c console) color(terminal, noColor bool) bool {
 	return terminal && !noColor && c.getenv("NO_COLOR") == "" && c.getenv("TERM") != "dumb"
 }
 
-// status shows what is under way on a terminal; done removes it.
+// status shows a temporary status line on a terminal. done erases it.
 func (c console) status(text string) (done func()) {
 	if !c.errTerminal || !c.outTerminal || c.getenv("TERM") == "dumb" {
 		return func() {}

@@ -12,11 +12,11 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// shownPanic is how much of a panic's value is printed, in characters: it may
-// quote what a host or an inventory said.
+// shownPanic limits the printed length of a panic value, in characters. The value may contain text
+// from a host or an inventory.
 const shownPanic = 200
 
-// sayPanic tells of a panic in one line, and where its trace is.
+// sayPanic reports a panic in one line, with the path of its trace file.
 func (a *app) sayPanic(p *panics.Error) {
 	text, _, _ := strings.Cut(strings.TrimSpace(fmt.Sprint(p.Value)), "\n")
 	if runes := []rune(text); len(runes) > shownPanic {
@@ -30,20 +30,20 @@ func (a *app) sayPanic(p *panics.Error) {
 	a.say("Error: a fault of kinstall, not of the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
 }
 
-// fault has the program end because of a panic of a goroutine that nobody waits
-// for: what it owed to others won't come.
+// fault ends the program after a panic in a background goroutine. Other goroutines might otherwise
+// wait for it forever.
 func (a *app) fault(p *panics.Error) {
 	select {
 	case a.onPanic <- p:
-	default: // one is enough
+	default: // another panic is already queued
 	}
 }
 
-// crash says so.
+// crash reports a panic of a background goroutine.
 func (a *app) crash(p *panics.Error) {
 	a.mu.Lock()
 	changing := a.phase == applying
-	a.phase, a.notice = over, nil // nothing else is drawn any more
+	a.phase, a.notice = over, nil // bypass the progress display
 	a.mu.Unlock()
 	if changing {
 		a.say("Steps under way may be half done; the next apply finds out and mends them.")
@@ -51,9 +51,9 @@ func (a *app) crash(p *panics.Error) {
 	a.sayPanic(p)
 }
 
-// writeTrace writes what is needed to find a fault to a new file that only the
-// user can read: in the cache directory, else the one for temporary files. The
-// command line is left out, because variables may be secrets.
+// writeTrace writes the panic and its stack to a new file that only the user can read. It uses the
+// cache directory, or else the temporary directory. The command line is omitted, because variables
+// may contain secrets.
 func (a *app) writeTrace(p *panics.Error) (path string, err error) {
 	var file *os.File
 	for _, dir := range a.crashDirs() {
@@ -75,7 +75,7 @@ func (a *app) writeTrace(p *panics.Error) (path string, err error) {
 	return file.Name(), err
 }
 
-// crashDirs are where traces may be written, the first that can be is taken.
+// crashDirs returns the directories for trace files, in order of preference.
 func (a *app) crashDirs() []string {
 	var dirs []string
 	if cache := a.getenv("XDG_CACHE_HOME"); filepath.IsAbs(cache) {

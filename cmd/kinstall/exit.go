@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// Exit codes. 3 means that a host was changed by somebody else between plan
-// and apply, so that what was shown is not what would be done.
+// Exit codes. exitStale means that a host changed between plan and apply, so the approved plan no
+// longer matches.
 const (
 	exitOK          = 0
 	exitFailure     = 1
@@ -29,7 +29,7 @@ const exitCodes = `  0    no change, or success
   70   a fault of kinstall itself; a file with its trace is named
   130  interrupted`
 
-// exitError ends the program with a code. Without err everything has been said.
+// exitError ends the program with an exit code. If err is nil, nothing more is printed.
 type exitError struct {
 	code int
 	err  error
@@ -44,10 +44,10 @@ func (e *exitError) Error() string {
 }
 func (e *exitError) Unwrap() error { return e.err }
 
-// Hint is advice for the user, "" for none.
+// Hint returns the suggested fix, or "".
 func (e *exitError) Hint() string { return e.hint }
 
-// silently ends the program with a code when everything has been said.
+// silently returns an error that sets the exit code without printing a message.
 func silently(code int) error { return &exitError{code: code} }
 
 // usageError is a problem with the command line.
@@ -55,7 +55,7 @@ func usageError(hint, format string, args ...any) error {
 	return &exitError{code: exitFailure, err: fmt.Errorf(format, args...), hint: hint}
 }
 
-// hintOf returns the advice that goes with an error, "" for none.
+// hintOf returns an error's hint, or "" if it has none.
 func hintOf(err error) string {
 	var adviser interface{ Hint() string }
 	if errors.As(err, &adviser) {
@@ -64,7 +64,7 @@ func hintOf(err error) string {
 	return ""
 }
 
-// codeOf is the exit code for what a command returned.
+// codeOf returns the exit code for a command's error.
 func codeOf(err error) int {
 	var exit *exitError
 	var fault *panics.Error

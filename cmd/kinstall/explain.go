@@ -81,8 +81,8 @@ func (a *app) explain(c *cli.Context) error {
 	return a.page(b.Bytes(), !c.Bool("no-pager"))
 }
 
-// explainable returns the plan that a file holds or leads to, and what finds the scripts
-// of one of its steps.
+// explainable loads a saved plan, or computes the plan of an inventory. It also returns a function
+// that looks up a step's scripts.
 func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(plan.StepID) *render.ScriptTable, error) {
 	p, err := openPlan(c)
 	if err != nil {
@@ -112,7 +112,8 @@ func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(p
 	}, nil
 }
 
-// scriptsOf are what is run for the changes and gates of a delta, or for one of them.
+// scriptsOf returns the scripts of a delta's changes and gates. If only is set, it returns just the
+// scripts of that step.
 func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
 	table := &render.ScriptTable{Header: fleet.ScriptHeader}
 	rehearsal := provision.Rehearse(d)
@@ -124,7 +125,8 @@ func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
 	return table
 }
 
-// named is the step that somebody means: shells take parentheses for their own.
+// named converts a step name from the command line to an ID. It accepts "cluster" and "operator"
+// without the parentheses, which are special in a shell.
 func named(doc *render.Document, step string) plan.StepID {
 	host, of, _ := strings.Cut(step, "/")
 	for word, place := range map[string]string{"cluster": plan.Cluster, "operator": plan.Operator} {
@@ -138,7 +140,7 @@ func named(doc *render.Document, step string) plan.StepID {
 // shownSteps is how many names are suggested.
 const shownSteps = 5
 
-// unknownStep is the error for a step that a plan has not, with those that may be meant.
+// unknownStep returns the error for a step that is not in the plan, with suggestions.
 func unknownStep(doc *render.Document, file, step string) error {
 	names := spokenSteps(doc)
 	if len(names) == 0 {
@@ -150,7 +152,7 @@ func unknownStep(doc *render.Document, file, step string) error {
 	if near := spelling.Nearest(step, names); near != "" {
 		like = append(like, near)
 	}
-	for _, part := range []string{of, name, step, host + "/"} { // the most telling first
+	for _, part := range []string{of, name, step, host + "/"} { // most specific first
 		for _, n := range names {
 			if len(part) > 1 && strings.Contains(n, part) && !slices.Contains(like, n) {
 				like = append(like, n)
@@ -168,7 +170,7 @@ func unknownStep(doc *render.Document, file, step string) error {
 	return usageError(hint, "%s has no step %q", file, step)
 }
 
-// spokenSteps are the names of all steps, as they can be given to a shell.
+// spokenSteps returns all step names in the form that named accepts, without parentheses.
 func spokenSteps(doc *render.Document) []string {
 	var names []string
 	for _, id := range doc.Steps() {

@@ -10,10 +10,10 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// maxParallelism is more than one machine's network can make use of.
+// maxParallelism is the limit for -parallelism. It exceeds what one machine's network can use.
 const maxParallelism = 1024
 
-// inventoryFlags fill in an inventory's variables, and its source.
+// inventoryFlags returns the flags that set an inventory's variables and artifact source.
 func inventoryFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "var", KeepSpace: true, Usage: "`NAME=VALUE` set a variable; may be repeated"},
@@ -22,7 +22,7 @@ func inventoryFlags() []cli.Flag {
 	}
 }
 
-// secretFlags say where the passphrase of the authorities' keys comes from.
+// secretFlags returns the flags that supply the passphrase of the CA keys.
 func secretFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "passphrase-file", Usage: "`FILE` read the passphrase of the keys in pki from its first line, instead of asking"},
@@ -30,7 +30,7 @@ func secretFlags() []cli.Flag {
 	}
 }
 
-// hostFlags say which hosts are worked on, and how.
+// hostFlags returns the flags that select hosts, and the connection flags.
 func hostFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` only these hosts"},
@@ -39,7 +39,7 @@ func hostFlags() []cli.Flag {
 	}, connectionFlags()...)
 }
 
-// connectionFlags say how hosts are reached.
+// connectionFlags returns the flags that control connections to hosts.
 func connectionFlags() []cli.Flag {
 	return append([]cli.Flag{
 		parallelismFlag(), observeTimeoutFlag(),
@@ -61,7 +61,7 @@ func observeTimeoutFlag() cli.Flag {
 	return &cli.DurationFlag{Name: "observe-timeout", Usage: "`DURATION` a host that has not answered all questions by then counts as unreachable (default 2m0s)", Action: notNegative("observe-timeout")}
 }
 
-// notNegative checks a flag that is a time.
+// notNegative returns a validator that rejects a negative duration.
 func notNegative(name string) func(*cli.Context, time.Duration) error {
 	return func(c *cli.Context, d time.Duration) error {
 		if d < 0 {
@@ -71,7 +71,7 @@ func notNegative(name string) func(*cli.Context, time.Duration) error {
 	}
 }
 
-// outputFlags say how a plan is printed.
+// outputFlags returns the flags that control how a plan is printed.
 func outputFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
@@ -81,7 +81,7 @@ func outputFlags() []cli.Flag {
 	}
 }
 
-// formatFlag says in which form a plan is printed.
+// formatFlag returns the flag that selects a plan's output format.
 func formatFlag() cli.Flag {
 	return &cli.StringFlag{Name: "format", Usage: "`FORM` print the plan as " + strings.Join(render.FormatNames(), ", ") + " (default text)"}
 }

@@ -34,10 +34,10 @@ func overviewText(root *cli.App) string {
 	return b.String()
 }
 
-// helpText is a command's help: what it does, its flags, examples.
+// helpText returns a command's help: description, flags and examples.
 //
-// The library's own writes flags with two dashes, those with several values
-// twice, and does not wrap their texts in their column.
+// The CLI library's own help is not used. It prints flags with two dashes, prints repeatable flags
+// twice, and does not wrap descriptions within their column.
 func helpText(c *cli.Command) string {
 	var b strings.Builder
 	b.WriteString("Usage: " + synopsis(c) + "\n\n")
@@ -66,8 +66,8 @@ func synopsis(c *cli.Command) string {
 	return strings.TrimSpace(fmt.Sprintf("kinstall %s [flags] %s", c.Name, c.ArgsUsage))
 }
 
-// describeFlag returns a flag's names, its value's, if it takes one, and its text. The
-// latter two are one in the flag: `VALUE` text.
+// describeFlag returns a flag's names, the placeholder for its value and its description. It splits
+// the last two from the flag's usage string, "`VALUE` text".
 func describeFlag(f cli.Flag) (names, value, text string) {
 	names = "-" + f.Names()[0]
 	if len(f.Names()) > 1 {

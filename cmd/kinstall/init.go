@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// starterFile is what init writes when it is given no name.
+// starterFile is the default file name for init.
 const starterFile = "inventory.hcl"
 
 func (a *app) initCommand() *cli.Command {

@@ -88,12 +88,12 @@ func (a *app) kubeconfig(c *cli.Context) error {
 	return localfile.Replace(path, config, 0o600)
 }
 
-// userValidity is how long a user's kubeconfig is good for unless told otherwise: nobody
-// can take it back.
+// userValidity is the default validity of a user's kubeconfig. It is short, because the certificate
+// cannot be revoked.
 const userValidity = 8 * time.Hour
 
-// loginOf reads who a kubeconfig is for. Names of Kubernetes' own are refused: they would
-// make an administrator of somebody who is to be none.
+// loginOf reads the kubeconfig's identity from the flags. It rejects names that start with
+// "system:", because they could give a regular user administrator rights.
 func loginOf(c *cli.Context, inv *inventory.Inventory) (login, error) {
 	who := login{user: c.String("user"), groups: list(c.StringSlice("group")), validity: c.Duration("valid"), namespace: c.String("namespace")}
 	for _, name := range append([]string{who.user}, who.groups...) {

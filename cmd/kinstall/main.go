@@ -1,12 +1,13 @@
-// Command kinstall turns an inventory into a highly available Kubernetes
-// cluster on machines it reaches over SSH.
+// Command kinstall installs a highly available Kubernetes cluster from an inventory, on machines
+// that it reaches over SSH.
 //
-// The package is wiring only: it reads flags, hands an inventory through
-// load, compile, observe, diff (all in survey.go) and apply, and prints. The
-// commands are listed in app.go, each has a file. The printed plan comes
-// from plan/render, live progress from the package progress beside this one.
-// The plan, reports and whatever else was asked for go to standard output;
-// diagnostics, errors and notices to standard error. Exit codes are in exit.go.
+// This package only connects the others. It parses flags, passes the inventory through load,
+// compile, observe and diff (survey.go) and apply, and prints the results. app.go lists the
+// commands, and each has its own file. Package plan/render prints the plan, and package progress
+// shows live progress.
+//
+// Plans, reports and other requested output go to standard output. Diagnostics, errors and notices
+// go to standard error. The exit codes are in exit.go.
 package main
 
 import (
@@ -23,8 +24,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// What the linker is told: -X main.version=1.2.3 -X main.date=2026-03-14, the day of
-// the commit.
+// Set by the linker: -X main.version=1.2.3 -X main.date=2026-03-14 (the commit date).
 var version, date string
 
 func main() {
@@ -47,6 +47,6 @@ func main() {
 		c.password = readPassword
 	}
 	code := run(c, realBackend(), signals, os.Args[1:])
-	stopAsking() // a signal may have ended it in the middle of a passphrase
+	stopAsking() // restore the terminal if a signal interrupted a passphrase prompt
 	os.Exit(code)
 }

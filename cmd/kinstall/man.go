@@ -20,10 +20,10 @@ then it is shown by man kinstall.`,
 	}
 }
 
-// manPage is what the help texts say, in roff (man(7)).
+// manPage formats the help texts as roff (man(7)).
 //
-// The library's page leaves out what commands tell of themselves, and has the names of
-// values for a part of their flags' texts.
+// The CLI library's man page is not used. It omits command descriptions, and treats value
+// placeholders as part of a flag's description.
 func manPage(root *cli.App, version, date string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH KINSTALL 1 \"%s\" \"kinstall %s\"\n.nh\n.ad l\n", date, roff(version))
@@ -44,14 +44,14 @@ func manPage(root *cli.App, version, date string) string {
 	return b.String()
 }
 
-// asTyped keeps the lines of a text.
+// asTyped formats text as a block that keeps its line breaks.
 func asTyped(text string) string {
 	return ".PP\n.nf\n" + roff(strings.Trim(text, "\n")) + "\n.fi\n"
 }
 
 var roffEscapes = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.")
 
-// roff has each character of a text printed as it is.
+// roff escapes text so that roff prints it literally.
 func roff(text string) string {
 	return strings.TrimPrefix(roffEscapes.Replace("\n"+text), "\n")
 }

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// page shows a text on the terminal: through a pager as git does it, with $PAGER
-// or less, which leaves at once when all fits on the screen (LESS=FRX). Without
-// a terminal or a pager, and with none wanted, it is written as it is.
+// page shows text through $PAGER or less, as git does. With LESS=FRX, less exits if the text fits
+// on one screen. The text is written directly if wanted is false, or if there is no terminal or
+// pager.
 func (a *app) page(text []byte, wanted bool) error {
 	pager := a.pager()
 	if !wanted || pager == "" {
@@ -32,7 +32,7 @@ func (a *app) page(text []byte, wanted bool) error {
 		fmt.Fprintf(a.err, "The pager %s was not found; -no-pager prints without one.\n", pager)
 		_, err = io.Copy(a.out, bytes.NewReader(text))
 		return err
-	case errors.As(err, &exit): // the reader had enough
+	case errors.As(err, &exit): // the user quit the pager
 		return nil
 	}
 	return err
@@ -41,14 +41,14 @@ func (a *app) page(text []byte, wanted bool) error {
 // notFound is the exit code of a shell that does not find a command.
 const notFound = 127
 
-// pager is the command that pages, "" for none.
+// pager returns the pager command, or "" for none.
 func (a *app) pager() string {
 	if !a.outTerminal || a.getenv("TERM") == "dumb" {
 		return ""
 	}
 	for _, entry := range a.environ {
 		if entry == "PAGER=" {
-			return "" // set to none, which is not the same as not set
+			return "" // an empty PAGER disables paging, unlike an unset one
 		}
 	}
 	switch pager := strings.TrimSpace(a.getenv("PAGER")); pager {

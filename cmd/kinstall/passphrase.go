@@ -14,11 +14,11 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// passphrase returns what asks for the passphrase of the authorities' keys, as a
-// command's flags say, on the terminal without them. It never stands in arguments,
-// and in the environment no longer than until now: programs that are started must
-// not have it, whether it is needed or not. A new one is asked for where it will be
-// used, by apply and recover, and typed twice.
+// passphrase returns a function that gets the passphrase of the CA keys from a file, the
+// environment or the terminal, depending on the flags. The passphrase is never a command-line
+// argument. It is removed from the environment right away, even if it is not needed, so that child
+// processes do not inherit it. Only apply and recover ask for a new passphrase, which must be typed
+// twice.
 func (a *app) passphrase(c *cli.Context) passphrase {
 	file, variable := c.String("passphrase-file"), c.String("passphrase-env")
 	text, err := a.takeSecret(c, "passphrase-env")
@@ -42,8 +42,8 @@ func (a *app) passphrase(c *cli.Context) passphrase {
 	}
 }
 
-// takeSecret reads a variable of the environment that a flag names, "" for none, and
-// removes it there.
+// takeSecret reads and unsets the environment variable that a flag names. It returns "" if the flag
+// is not set.
 func (a *app) takeSecret(c *cli.Context, flag string) (string, error) {
 	variable := c.String(flag)
 	if variable == "" {
@@ -59,7 +59,8 @@ func (a *app) takeSecret(c *cli.Context, flag string) (string, error) {
 	return text, nil
 }
 
-// secretFrom reads the first line of a file, which a flag names, that nobody else can read.
+// secretFrom returns the first line of the file that a flag names. It rejects a file that other
+// users can access.
 func secretFrom(flag, path string) (string, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
 		return "", usageError("chmod 0600; if others may have read it, it is no longer secret", "%s %s is open to others (mode %04o)", flag, path, info.Mode().Perm())
@@ -93,20 +94,18 @@ func (a *app) askNewPassphrase(of string) (string, error) {
 	return first, nil
 }
 
-// asking is how the terminal was before a passphrase is asked for that is not there
-// yet.
+// asking holds the terminal's previous state while a passphrase prompt is open.
 var asking atomic.Pointer[term.State]
 
-// stopAsking leaves the terminal as it was.
+// stopAsking restores the terminal's state.
 func stopAsking() {
 	if before := asking.Swap(nil); before != nil {
 		_ = term.Restore(int(os.Stdin.Fd()), before)
 	}
 }
 
-// readPassword asks on standard error and reads from standard input. The terminal
-// is read raw: an interrupt comes as a character, and leaves no terminal behind
-// that shows nothing.
+// readPassword prompts on standard error and reads from standard input. It uses raw mode, so that
+// Ctrl-C arrives as a character and cannot leave the terminal with echo turned off.
 func readPassword(prompt string) (string, error) {
 	state, err := term.MakeRaw(int(os.Stdin.Fd()))
 	if err != nil {
@@ -114,7 +113,7 @@ func readPassword(prompt string) (string, error) {
 	}
 	asking.Store(state)
 	defer stopAsking()
-	fmt.Fprint(os.Stderr, "\r\x1b[K") // over a status line that may be there
+	fmt.Fprint(os.Stderr, "\r\x1b[K") // erase any status line
 	text, err := term.NewTerminal(struct {
 		io.Reader
 		io.Writer

@@ -52,7 +52,7 @@ func (a *app) plan(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	s.close() // from here on a signal finds nothing remote under way
+	s.close() // no remote work remains, so a signal now exits immediately
 	if out != "" {
 		if err := a.savePlan(out, r, s); err != nil {
 			return err

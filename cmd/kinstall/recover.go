@@ -48,7 +48,7 @@ func (a *app) recoverDirectory(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	r.lock = func() ([]byte, error) { return nil, fs.ErrNotExist } // a damaged one must not stop the command
+	r.lock = func() ([]byte, error) { return nil, fs.ErrNotExist } // a damaged lock file must not stop recovery
 	l := a.read(r)
 	if err := a.diagnose(c, l.files, l.diags); err != nil {
 		return err
@@ -165,9 +165,9 @@ func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (
 	return true, localfile.Replace(path, merged, 0o644)
 }
 
-// mergeLocks returns the cluster's lock with the local entries that the inventory still
-// needs. The cluster knows best where subnets and steps are. Local digests win, because
-// they may have been reviewed and hosts are not trusted.
+// mergeLocks returns the cluster's lock plus the local entries that the inventory still needs. For
+// subnets and steps, the cluster's entries win. For digests, the local entries win, because they
+// may have been reviewed and hosts are not trusted.
 func mergeLocks(inv *inventory.Inventory, cluster, local inventory.Lock) inventory.Lock {
 	merged := inventory.Lock{
 		Subnets: mergeSubnets(inv, cluster.Subnets, local.Subnets), SubnetsV6: mergeSubnets(inv, cluster.SubnetsV6, local.SubnetsV6),

@@ -17,16 +17,14 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// How much of a failed command's output and of a list is printed; the JSON
-// report has all of it.
+// Limits for the printed output of a failed command and for lists. The JSON report has no limits.
 const (
 	shownStderr  = 20 // lines
-	shownLog     = 8  // complaints of a process that does not work
+	shownLog     = 8  // log lines of a failing process
 	shownSkipped = 5
 )
 
-// printReport prints a report: what went well to standard output, what did
-// not to standard error.
+// printReport prints the result of an apply: success to standard output, failure to standard error.
 func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, delta *plan.Delta, report *provision.Report) {
 	paint := painter(a.color(a.outTerminal, c.Bool("no-color")))
 	if report.Count(provision.Failed) == 0 && !report.Interrupted {
@@ -42,7 +40,7 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 		return
 	}
 	if a.outTerminal {
-		fmt.Fprintln(a.out) // below what was shown live
+		fmt.Fprintln(a.out) // blank line after the live progress
 	}
 	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), c.Command.Name, a.goOn, report)
 	if approved != nil {
@@ -50,7 +48,7 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	}
 }
 
-// leftForLater names the hosts that were gone on without; "" for none.
+// leftForLater returns a message that lists the skipped hosts, or "" if there are none.
 func leftForLater(d *plan.Delta) string {
 	hosts := d.Skipped()
 	if len(hosts) == 0 {
@@ -82,7 +80,8 @@ func painter(color bool) func(style, text string) string {
 	}
 }
 
-// achievements is "212 created, 3 changed, 0 deleted, 1 restarted on 4 hosts in 58.3 s".
+// achievements summarizes the finished steps: "212 created, 3 changed, 0 deleted, 1 restarted on 4
+// hosts in 58.3 s".
 func achievements(report *provision.Report) string {
 	counts := map[resource.Action]int{}
 	hosts, elsewhere := map[string]bool{}, map[string]bool{}
@@ -116,8 +115,8 @@ func achievements(report *provision.Report) string {
 	return text + fmt.Sprintf(" %s in %.1f s", where, report.Elapsed.Seconds())
 }
 
-// printFailures says what failed and why, what was not begun for it, and how
-// to go on.
+// printFailures prints each failed step with its cause and the steps that it blocked, and then how
+// to continue.
 func printFailures(w io.Writer, paint func(style, text string) string, command, goOn string, report *provision.Report) {
 	blocked, stopped := consequences(report)
 	for _, r := range report.Results {
@@ -157,7 +156,7 @@ func printFailures(w io.Writer, paint func(style, text string) string, command, 
 	}
 }
 
-// allRolledBack reports whether every failure left its member as it was before.
+// allRolledBack reports whether at least one step failed and every failed step was rolled back.
 func allRolledBack(report *provision.Report) bool {
 	for _, r := range report.Results {
 		var back *provision.RolledBackError
@@ -168,7 +167,7 @@ func allRolledBack(report *provision.Report) bool {
 	return report.Count(provision.Failed) > 0
 }
 
-// putBackWith are the steps that were rolled back with a failed one.
+// putBackWith returns the steps that were rolled back together with a failed step.
 func putBackWith(report *provision.Report, failed provision.Result) []plan.Item {
 	var items []plan.Item
 	for _, r := range report.Results {
@@ -204,7 +203,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 		field("stderr", lastLines(string(exit.Stderr), shownStderr))
 	case errors.As(err, &process):
 		cause := process.Process.Name() + " " + process.Trouble
-		if process.Process.Host != r.Item.Step.Host { // what waits for it, and where it is
+		if process.Process.Host != r.Item.Step.Host { // the process is on another host, so the full error is needed
 			cause = progress.Cause(r.Item, err)
 		}
 		field("cause", cause)
@@ -227,7 +226,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 	fmt.Fprintln(w)
 }
 
-// where is a place as people call it.
+// where returns the display name of a host, the local machine or the cluster.
 func where(host string) string {
 	switch host {
 	case plan.Operator:
@@ -249,7 +248,7 @@ func lastLines(s string, most int) string {
 	return strings.Join(lines, "\n")
 }
 
-// someSteps names steps, one a line, the first few of them.
+// someSteps lists the first few steps, one per line.
 func someSteps(items []plan.Item) string {
 	lines := []string{plural(len(items), "step") + ":"}
 	for i, item := range items {
@@ -263,8 +262,8 @@ func someSteps(items []plan.Item) string {
 	return strings.Join(lines, "\n")
 }
 
-// consequences tells for each failed step which steps were not begun because
-// of it, and which were not begun for no failure.
+// consequences maps each failed step to the steps that it blocked. stopped lists the steps that
+// were skipped for another reason, such as an interrupt.
 func consequences(report *provision.Report) (blocked map[plan.StepID][]plan.Item, stopped []plan.Item) {
 	results := map[plan.StepID]provision.Result{}
 	for _, r := range report.Results {
@@ -325,7 +324,7 @@ type reportEvent struct {
 	Connections int            `json:"connections"`
 	Execs       int            `json:"execs"`
 	Failures    []failureEvent `json:"failures"`
-	// LeftForLater are the hosts that were gone on without.
+	// LeftForLater lists the unreachable hosts that were skipped.
 	LeftForLater []string `json:"left_for_later"`
 }
 
@@ -339,9 +338,9 @@ type failureEvent struct {
 	Command  string          `json:"command,omitempty"`
 	ExitCode int             `json:"exit_code,omitempty"`
 	Stderr   string          `json:"stderr,omitempty"`
-	// RolledBack: what was there before was put back, and works again.
+	// RolledBack is true if the previous state was restored and is healthy.
 	RolledBack bool          `json:"rolled_back"`
-	Log        string        `json:"log,omitempty"` // of a process that does not work
+	Log        string        `json:"log,omitempty"` // log of the failing process
 	Skipped    []plan.StepID `json:"skipped"`
 }
 

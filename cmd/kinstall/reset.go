@@ -45,16 +45,16 @@ same command goes on.`,
 	}
 }
 
-// resetting is what a command line wants of hosts that leave.
+// resetting holds the command-line options of a reset.
 type resetting struct {
-	hosts    []string // that leave while their blocks are there
-	whole    bool     // the cluster goes
+	hosts    []string // hosts to reset that are still in the inventory
+	whole    bool     // reset the whole cluster
 	packages bool
 }
 
 func (r resetting) how() resource.Reset { return resource.Reset{Packages: r.packages} }
 
-// split returns the inventory of who stays, and who leaves.
+// split returns the inventory of the remaining hosts, and the hosts to reset.
 func (r resetting) split(inv *inventory.Inventory) (stays *inventory.Inventory, leaving []inventory.Host, err error) {
 	if len(r.hosts) == 0 {
 		return inv, nil, nil
@@ -121,7 +121,7 @@ func (a *app) reset(c *cli.Context) error {
 	return a.print(fmt.Sprintf("Remove %s from %s, or the next apply installs it again.\n", strings.Join(r.hosts, ", "), r.file))
 }
 
-// mayReset refuses command lines that say too little, before any host is asked.
+// mayReset rejects an incomplete or unconfirmed command line before any host is contacted.
 func (a *app) mayReset(c *cli.Context, r request) error {
 	name := c.String("confirm")
 	switch {
@@ -149,7 +149,7 @@ func (a *app) mayReset(c *cli.Context, r request) error {
 	return nil
 }
 
-// checkReset refuses names that the inventory does not have.
+// checkReset rejects cluster and host names that do not match the inventory.
 func checkReset(c *cli.Context, inv *inventory.Inventory, r resetting) error {
 	if name := c.String("confirm"); r.whole && name != "" && name != inv.Cluster.Name {
 		return usageError("", "kinstall reset: the cluster of %s is called %q, not %q", inv.Path, inv.Cluster.Name, name)

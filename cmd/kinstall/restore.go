@@ -57,7 +57,7 @@ If most members are lost, or have new addresses, use -from.`,
 	}
 }
 
-// without leaves out flags.
+// without returns flags minus the named ones.
 func without(flags []cli.Flag, names ...string) []cli.Flag {
 	var rest []cli.Flag
 	for _, f := range flags {
@@ -94,7 +94,7 @@ func (a *app) restore(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	// Before a passphrase is asked for.
+	// Report inventory errors before prompting for a passphrase.
 	if l := a.read(r); l.diags.HasErrors() {
 		return a.diagnoseFor(c, l.files, l.diags)
 	}
@@ -169,7 +169,7 @@ func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 	return archive.Open(path, func() (string, error) { return secret, nil })
 }
 
-// knownArchivePassphrase is that of a backup which is there.
+// knownArchivePassphrase returns the passphrase of an existing backup.
 func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 	if file := c.String("archive-passphrase-file"); file != "" {
 		return secretFrom("-archive-passphrase-file", file)
@@ -180,8 +180,8 @@ func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 	return a.password("Passphrase of the backup: ")
 }
 
-// authoritiesThere refuses to make authorities anew for a cluster whose nodes, tokens and
-// Secrets are those of the old ones.
+// authoritiesThere refuses a restore that would create new CAs or keys. The nodes, tokens and
+// Secrets in the backup depend on the old ones.
 func authoritiesThere(d *plan.Delta, backup *archive.Archive) error {
 	for _, item := range d.Items {
 		if authority, ok := item.Step.Resource.(resource.Authority); ok && item.Change.Action == resource.Create {
@@ -192,7 +192,7 @@ func authoritiesThere(d *plan.Delta, backup *archive.Archive) error {
 	return nil
 }
 
-// losses says what a restoration costs.
+// losses describes the data loss and the outage that a restore causes.
 func (a *app) losses(inv *inventory.Inventory, backup *archive.Archive) string {
 	age := "It is not known when it was taken."
 	if !backup.Taken.IsZero() {
@@ -223,7 +223,7 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 	return a.print(fmt.Sprintf("The inventory and pki/ are in %s.\nThese CAs and keys are as old as the backup. If you have a newer pki/, restore with that one.\n", filepath.Join(dir, "inventory")))
 }
 
-// snapshotOf reads what the plan must know about a backup.
+// snapshotOf returns the details of a backup that the plan needs.
 func (a *app) snapshotOf(c *cli.Context, b *archive.Archive, keys archive.Keys) (resource.Snapshot, error) {
 	defer a.status("Checking the backup …")()
 	contents, err := b.Contents(keys)
@@ -234,7 +234,7 @@ func (a *app) snapshotOf(c *cli.Context, b *archive.Archive, keys archive.Keys) 
 	return s, err
 }
 
-// ago is how long something is past, as people say it.
+// ago formats an age in seconds, minutes, hours or days.
 func ago(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:

@@ -39,7 +39,7 @@ bring their pods anew before. Interrupted, the same command goes on.`,
 	}
 }
 
-// stages say what happens in each.
+// stages holds the heading of each rotation stage.
 var stages = map[resource.Stage]string{
 	resource.StageTrust:  "Stage 1 of 3: a new authority %q is trusted beside the old one.",
 	resource.StageSign:   "Stage 2 of 3: the new authority %q signs, and all that the old one has signed is issued anew.",
@@ -67,7 +67,7 @@ func (a *app) rotate(c *cli.Context) error {
 	}
 	r.rotate = args[1]
 	for done := false; !done; {
-		// All hosts must have what the stage before has changed.
+		// Advance only after all hosts have the changes of the previous stage.
 		r.advance = false
 		s, err := a.survey(c, r, description)
 		if err == nil && inStep(s.delta) {
@@ -87,12 +87,12 @@ func (a *app) rotate(c *cli.Context) error {
 	return a.print(fmt.Sprintf("\nThe authority %q is replaced.%s\n", args[1], replaced[args[1]]))
 }
 
-// inStep reports whether all hosts were reached and lack nothing.
+// inStep reports whether all hosts are reachable and up to date.
 func inStep(d *plan.Delta) bool {
 	return d.Summary().Changes() == 0 && len(d.Problems) == 0 && len(d.Unreachable) == 0
 }
 
-// replaced says what remains to be done by people.
+// replaced holds the manual follow-up after each rotation.
 var replaced = map[string]string{
 	plan.AuthorityKubernetes: " Hand out new kubeconfigs: `kinstall kubeconfig`.",
 	plan.AuthorityEtcd:       " Clients of etcd that are yours need new certificates.",
@@ -100,8 +100,8 @@ var replaced = map[string]string{
 		"kubectl get secrets -A --field-selector type=kubernetes.io/service-account-token",
 }
 
-// rotateStage applies a stage, or what hosts lack before the next one. It reports whether
-// that was the last.
+// rotateStage applies the next stage, or the changes that hosts still need before it. It reports
+// whether the last stage was applied.
 func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err error) {
 	stage, text := resource.Stage(""), "Before the next stage, hosts get what they lack."
 	for _, item := range s.delta.Items {
@@ -150,7 +150,7 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 	return stage == resource.StageForget, a.conclude(c, r.file, nil, s.delta, report, err)
 }
 
-// outdatedText names the pods that know the old authority alone.
+// outdatedText lists the workloads and pods that may trust only the old CA or key.
 func outdatedText(o cluster.Outdated) string {
 	var b strings.Builder
 	if len(o.Workloads) > 0 {

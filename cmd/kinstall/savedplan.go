@@ -23,10 +23,11 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// maxSavedPlan bounds a saved plan in bytes: one of some thousand hosts.
+// maxSavedPlan is the size limit of a saved plan in bytes, enough for several thousand hosts.
 const maxSavedPlan = 1 << 30
 
-// nameFrom is what a file is called, wherever the checkout lies that it is in.
+// nameFrom returns path relative to dir if it is inside dir, so that the name does not depend on
+// the location of the checkout.
 func nameFrom(dir, path string) string {
 	if _, remote := inventory.ParseRemote(path); remote {
 		return path
@@ -39,8 +40,8 @@ func nameFrom(dir, path string) string {
 	return path
 }
 
-// variables are the values from the command line and the environment: a source, but
-// none that may be kept.
+// variables returns the variable values from the command line and the environment as a source. The
+// values themselves must not be saved.
 func variables(r request, environ []string) []saved.Source {
 	lines := []string{"variables"}
 	for name, value := range r.vars {
@@ -55,8 +56,8 @@ func variables(r request, environ []string) []saved.Source {
 	return []saved.Source{{Name: "what -var or the environment says of variables", Content: []byte(strings.Join(lines, "\n"))}}
 }
 
-// sourcesOf are what a plan is compiled from besides the files of its inventory:
-// files of the operator's machine that it names, and the authorities.
+// sourcesOf returns a plan's inputs other than the inventory files: the local files that the
+// inventory references, and the CAs.
 func sourcesOf(inv *inventory.Inventory, authorities plan.Authorities, files map[string][]byte) []saved.Source {
 	var sources []saved.Source
 	for path, content := range files {
@@ -69,7 +70,7 @@ func sourcesOf(inv *inventory.Inventory, authorities plan.Authorities, files map
 	return sources
 }
 
-// checkOut refuses to write a plan over anything but a plan.
+// checkOut refuses to overwrite a file that is not a saved plan.
 func checkOut(c *cli.Context, path string) error {
 	if path == "" {
 		if c.IsSet("out") {
@@ -87,7 +88,7 @@ func checkOut(c *cli.Context, path string) error {
 	return err
 }
 
-// readSavedPlan reads a file if it is a saved plan; nil if it is something else.
+// readSavedPlan returns the file's content if it is a saved plan, and otherwise nil.
 func readSavedPlan(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() {
@@ -109,10 +110,10 @@ func readSavedPlan(path string) ([]byte, error) {
 	return content, nil
 }
 
-// savePlan writes what was planned.
+// savePlan writes the plan to path.
 func (a *app) savePlan(path string, r request, s *survey) error {
 	salt := make([]byte, 16)
-	_, _ = rand.Read(salt) // which never fails
+	_, _ = rand.Read(salt) // never fails
 	p, err := saved.New(buildVersion(), r.file, r.Options, s.sources, s.delta, salt)
 	if err != nil {
 		return err
@@ -128,19 +129,20 @@ func (a *app) savePlan(path string, r request, s *survey) error {
 	return nil
 }
 
-// approvedPlan is a saved plan that is to be carried out.
+// approvedPlan is a saved plan that is about to be applied.
 type approvedPlan struct {
 	path string
 	saved.Plan
 }
 
-// openPlan reads the plan that a command names, nil if it names something else.
+// openPlan reads the saved plan in the command's first argument. It returns nil if the argument is
+// not a saved plan.
 func openPlan(c *cli.Context) (*approvedPlan, error) {
 	path := c.Args().First()
 	content, err := readSavedPlan(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && content == nil:
-		return nil, nil // whoever reads it as an inventory says what is wrong with it
+		return nil, nil // the inventory loader reports any error
 	case err != nil:
 		return nil, err
 	}
@@ -159,12 +161,13 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	return &approvedPlan{path, p}, nil
 }
 
-// request is what the plan was made for. Values of variables and bundles are not kept in it.
+// request returns the request that the plan was made for. Variables and bundles are not saved, so
+// they come from given.
 func (p *approvedPlan) request(given request) request {
 	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }
 
-// again is the command line that makes the plan anew, for the same hosts.
+// again returns the command line that recreates the plan with the same options.
 func (p *approvedPlan) again() string {
 	words := []string{"kinstall plan", p.Inventory, "-out", p.path}
 	if len(p.Options.Limit) > 0 {
@@ -185,8 +188,8 @@ func (p *approvedPlan) again() string {
 	return strings.Join(words, " ")
 }
 
-// stillHolds says what is left of a plan to do. If something moved since it was
-// made, it says what, and that is the error.
+// stillHolds prints the remaining work of a saved plan. If the plan is stale, it prints the
+// differences and returns an error.
 func (a *app) stillHolds(c *cli.Context, approved *approvedPlan, s *survey, doc render.Document) error {
 	comparison, err := approved.Compare(buildVersion(), s.sources, s.delta)
 	if err != nil {
@@ -213,10 +216,10 @@ func (a *app) stillHolds(c *cli.Context, approved *approvedPlan, s *survey, doc 
 		hint: approved.again()}
 }
 
-// shownMoved is how many changes that moved are named.
+// shownMoved is the maximum number of differing changes that are listed.
 const shownMoved = 20
 
-// movedText names what moved since a plan was made.
+// movedText lists the differences since a plan was saved.
 func movedText(comparison saved.Comparison) string {
 	lines := []string{"Since the plan was made:"}
 	for _, input := range comparison.Inputs {
@@ -224,7 +227,7 @@ func movedText(comparison saved.Comparison) string {
 	}
 	for i, m := range comparison.Moved {
 		if len(comparison.Inputs) > 0 {
-			break // they follow from that
+			break // the changed inputs explain these differences
 		}
 		if i == shownMoved {
 			lines = append(lines, fmt.Sprintf("  (%d more)", len(comparison.Moved)-shownMoved))
@@ -238,7 +241,7 @@ func movedText(comparison saved.Comparison) string {
 	return strings.Join(lines, "\n")
 }
 
-// staleEvent is the last line of apply -json for a plan that no longer holds.
+// staleEvent is the last line of apply -json for a stale plan.
 type staleEvent struct {
 	Type   string        `json:"type"` // "stale"
 	Inputs []string      `json:"inputs"`

@@ -41,7 +41,7 @@ func (a *app) show(c *cli.Context) error {
 	return a.printPlan(c, format, p.Document)
 }
 
-// planOf reads the saved plan that a command names.
+// planOf reads the saved plan in the command's only argument.
 func planOf(c *cli.Context) (saved.Plan, error) {
 	path := c.Args().First()
 	if c.NArg() != 1 || path == "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/status"
 )
 
-// watchInterval lies between two pages of status -watch.
+// watchInterval is the pause between refreshes of status -watch.
 const watchInterval = 5 * time.Second
 
 func (a *app) statusCommand() *cli.Command {
@@ -56,7 +56,7 @@ func (a *app) tellStatus(c *cli.Context) error {
 	for {
 		doc := status.New(s.delta, s.fleet.Look(ctx, s.delta, status.Checks(s.delta)))
 		if ctx.Err() != nil {
-			return ctx.Err() // what was asked last has no answer
+			return ctx.Err() // the last checks were canceled
 		}
 		if err := a.printStatus(c, doc); err != nil {
 			return err
@@ -85,7 +85,7 @@ func statusCode(doc status.Document) error {
 	return nil
 }
 
-// printStatus prints a page, on a terminal that is watched in the place of the last one.
+// printStatus prints the status. With -watch on a terminal, it clears the screen first.
 func (a *app) printStatus(c *cli.Context, doc status.Document) error {
 	var page bytes.Buffer
 	watch := c.Bool("watch")

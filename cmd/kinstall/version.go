@@ -24,8 +24,8 @@ func (a *app) versionCommand() *cli.Command {
 	}
 }
 
-// buildVersion is what the linker was told, else what `go install` knows of
-// the module, else the commit.
+// buildVersion returns the version set by the linker. It falls back to the module version from `go
+// install`, and then to the commit.
 func buildVersion() string {
 	if version != "" {
 		return version

@@ -11,8 +11,7 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// newBuilder returns a builder of the default components that reports on the
-// app's standard error.
+// newBuilder returns a builder for the default component versions that logs to standard error.
 func newBuilder(c *cli.Context) *components.Builder {
 	return &components.Builder{Versions: components.Default(), Log: func(format string, args ...any) {
 		fmt.Fprintf(c.App.ErrWriter, format+"\n", args...)

@@ -50,8 +50,8 @@ verified. The exit code is the command's.`,
 	}
 }
 
-// become replaces this process by the command, so that terminal, signals and
-// exit code are the command's own.
+// become replaces this process with the command, which takes over the terminal, signals and exit
+// code.
 func become(cmd *exec.Cmd) error {
 	if cmd.Err != nil {
 		return cmd.Err

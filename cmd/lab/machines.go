@@ -10,9 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// machines reads from an inventory what the lab needs of it: the name and the
-// address of each host, and whether it has a second one for tunnels. Variables
-// are those a command under "lab exec" sees.
+// machines returns a lab machine for each host in an inventory: its name, its addresses, and
+// whether it needs a second interface for tunnels. The inventory gets the same variables as under
+// "lab exec".
 func machines(l *lab.Lab, path string) ([]lab.Machine, error) {
 	files := map[string]*hcl.File{}
 	inv, _, diags := inventory.Load(path, inventory.Options{

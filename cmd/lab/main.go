@@ -25,7 +25,7 @@ func main() {
 	}
 }
 
-// exitCode is the one shells use for a command that can't be found or run, else 1.
+// exitCode follows shell conventions: 127 for a missing command, 130 for an interrupt, otherwise 1.
 func exitCode(err error) int {
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
@@ -79,7 +79,7 @@ Several labs can be up at once, each under its own -name.`,
 	}
 }
 
-// open returns the lab that -name says, reporting progress on standard error.
+// open returns the lab that -name selects. It reports progress on standard error.
 func open(c *cli.Context) (*lab.Lab, error) {
 	l, err := lab.Open(c.String("name"))
 	if err != nil {

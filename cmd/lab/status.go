@@ -40,8 +40,8 @@ from the machine's latest boot.`,
 	}
 }
 
-// statusDocument is what -json prints. Version grows when a field changes its
-// meaning or goes.
+// statusDocument is the output of -json. Version increases when a field is removed or changes its
+// meaning.
 type statusDocument struct {
 	Version     int             `json:"version"`
 	Name        string          `json:"name"`

@@ -56,8 +56,8 @@ two minutes) and keeps it in the user's cache directory.`,
 	}
 }
 
-// setReleases gives machines the releases that are said for all or, as HOST=RELEASE, for
-// one of them, which counts more.
+// setReleases assigns the -release values to machines. HOST=RELEASE overrides a plain RELEASE,
+// which applies to all.
 func setReleases(machines []lab.Machine, said []string) error {
 	one := map[string]string{}
 	for _, word := range said {

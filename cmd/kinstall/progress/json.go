@@ -10,14 +10,14 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// JSON writes one object a line for each event, as docs/reference/plan-json.md describes.
+// JSON writes each event as one line of JSON. docs/reference/plan-json.md describes the format.
 type JSON struct {
 	encoder *json.Encoder
 	now     func() time.Time
 	begin   time.Time
 }
 
-// StepEvent is what is written of an event.
+// StepEvent is the JSON form of an event.
 type StepEvent struct {
 	Type    string              `json:"type"` // "step"
 	Elapsed float64             `json:"elapsed"`
@@ -32,14 +32,14 @@ type StepEvent struct {
 	Total   int                 `json:"total"`
 }
 
-// notice is what is written of a line for the user.
+// notice is the JSON form of a message for the user.
 type notice struct {
 	Type    string  `json:"type"` // "notice"
 	Elapsed float64 `json:"elapsed"`
 	Text    string  `json:"text"`
 }
 
-// NewJSON starts the clock.
+// NewJSON returns a JSON display. Elapsed times count from this call.
 func NewJSON(w io.Writer, now func() time.Time) *JSON {
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
@@ -55,7 +55,7 @@ func (j *JSON) Event(e provision.Event) {
 	if e.Err != nil {
 		line.Error = e.Err.Error()
 	}
-	_ = j.encoder.Encode(line) // a reader that went away is no reason to stop half-way
+	_ = j.encoder.Encode(line) // a closed pipe must not abort the apply
 }
 
 // Notice implements Display.

@@ -10,9 +10,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// Live redraws one line for each host in place, on a terminal that understands
-// the usual control sequences (ECMA-48: cursor up, erase line, erase below).
-// Whatever else is to be seen meanwhile must go through Notice.
+// Live redraws one line per host in place. The terminal must support the ECMA-48 sequences cursor
+// up, erase line and erase below. All other output must go through Notice while Live is active.
 type Live struct {
 	w      io.Writer
 	size   func() (width, height int)
@@ -20,11 +19,12 @@ type Live struct {
 	now    func() time.Time
 	begin  time.Time
 	places *places
-	drawn  int    // lines on the screen that belong to it
-	last   string // what they say
+	drawn  int    // number of lines currently drawn
+	last   string // text of those lines
 }
 
-// NewLive starts the clock; size is asked at each redraw.
+// NewLive returns a Live display. Elapsed times count from this call. size is called at each
+// redraw.
 func NewLive(w io.Writer, hosts []Host, size func() (width, height int), color bool, now func() time.Time) *Live {
 	return &Live{w: w, size: size, color: color, now: now, begin: now(), places: newPlaces(hosts)}
 }
@@ -58,7 +58,7 @@ func (l *Live) Tick() {
 	for _, line := range lines {
 		b.WriteString("\r\x1b[2K" + line + "\n")
 	}
-	b.WriteString("\x1b[J") // what is left of a longer drawing
+	b.WriteString("\x1b[J") // erase the rest of a longer previous drawing
 	_, _ = io.WriteString(l.w, b.String())
 	l.drawn, l.last = len(lines), text
 }
@@ -73,8 +73,8 @@ func (l *Live) erase() {
 	l.drawn, l.last = 0, ""
 }
 
-// lines is the picture: a line for each host, those at work first to be shown
-// where there is no room for all, and a line for the whole.
+// lines returns one line per host and a total line. If the hosts do not all fit, busy hosts are
+// shown first.
 func (l *Live) lines() []string {
 	width, height := l.size()
 	width = max(width, 40) - 1 // a full last column makes some terminals wrap
@@ -140,8 +140,8 @@ func (l *Live) hostLine(at *place, nameWidth, countWidth, width int, now time.Ti
 	}
 }
 
-// layout is "shaolin   37/112  file /etc/hosts          3s": text cut to fit,
-// time at the right margin.
+// layout formats a line such as "shaolin 37/112 file /etc/hosts 3s". It truncates the text to fit
+// and right-aligns the time.
 func (l *Live) layout(name string, done, total int, text, elapsed string, nameWidth, countWidth, width int, style string) string {
 	left := fmt.Sprintf("  %-*s  %*s  ", nameWidth, name, countWidth, fmt.Sprintf("%d/%d", done, total))
 	const timeWidth = 7

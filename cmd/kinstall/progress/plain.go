@@ -8,12 +8,11 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// patience is after how long a step that still runs is mentioned, and how long
-// after that again.
+// patience is the interval at which a long-running step is reported.
 const patience = 10 * time.Second
 
-// Plain writes a line for each step that ends, and one every ten seconds for
-// each that goes on: for logs and pipes.
+// Plain is the display for logs and pipes. It writes a line for each finished step, and a line
+// every ten seconds for each running step.
 type Plain struct {
 	w      io.Writer
 	now    func() time.Time
@@ -21,12 +20,12 @@ type Plain struct {
 	places *places
 }
 
-// NewPlain starts the clock.
+// NewPlain returns a Plain display. Elapsed times count from this call.
 func NewPlain(w io.Writer, hosts []Host, now func() time.Time) *Plain {
 	return &Plain{w: w, now: now, begin: now(), places: newPlaces(hosts)}
 }
 
-// Event implements Display. Skipped steps are the report's business.
+// Event implements Display. It ignores skipped steps, which the final report lists.
 func (p *Plain) Event(e provision.Event) {
 	p.places.apply(e, p.now())
 	switch e.Kind {

@@ -1,11 +1,9 @@
-// Package progress shows what apply is doing while it does it: in place on a
-// terminal (Live), one line for each finished step elsewhere (Plain), or as
-// JSON events for programs (JSON).
+// Package progress shows the progress of an apply: redrawn in place on a terminal (Live), as one
+// line per finished step (Plain), or as JSON events (JSON).
 //
-// A Display has no goroutine and no clock of its own: it is told of events and
-// of the passing of time, and asks the clock it was given. Start adds both for
-// real use. The methods of a Display must not be called concurrently; those
-// of a Runner may.
+// A Display has no goroutine or timer. It receives events and ticks, and reads the clock that it
+// was given. Start wraps a Display in a Runner that sends the ticks. A Display is not safe for
+// concurrent use, but a Runner is.
 package progress
 
 import (
@@ -22,26 +20,26 @@ import (
 
 // Display shows events.
 type Display interface {
-	// Event shows, or remembers to show, what happened to a step.
+	// Event shows a step's event, now or at the next Tick.
 	Event(provision.Event)
 	// Notice shows a line to the user at once.
 	Notice(string)
 	// Tick is called about ten times a second.
 	Tick()
-	// Close removes what is only of interest while apply runs.
+	// Close erases the temporary output.
 	Close()
 }
 
-// Host is a place where work is to be done: a host, plan.Operator or plan.Cluster.
+// Host is a target of steps: a host, plan.Operator or plan.Cluster.
 type Host struct {
 	Name  string
-	Total int // steps that change something or wait
+	Total int // number of changes and gates
 }
 
-// Interval is how often Tick is to be called.
+// Interval is the time between calls to Tick.
 const Interval = 100 * time.Millisecond
 
-// Runner feeds a Display from several goroutines and lets time pass for it.
+// Runner serializes calls to a Display from several goroutines, and calls Tick periodically.
 type Runner struct {
 	mu      sync.Mutex
 	display Display
@@ -49,8 +47,7 @@ type Runner struct {
 	ended   chan struct{}
 }
 
-// Start returns a running Runner; it must be stopped. onPanic is told of a panic of
-// the display between events.
+// Start returns a running Runner, which the caller must stop. onPanic receives a panic from Tick.
 func Start(d Display, onPanic panics.Handler) *Runner {
 	r := &Runner{display: d, stop: make(chan struct{}), ended: make(chan struct{})}
 	onPanic.Go(func() {
@@ -71,14 +68,14 @@ func Start(d Display, onPanic panics.Handler) *Runner {
 	return r
 }
 
-// Event passes an event on.
+// Event forwards an event to the Display.
 func (r *Runner) Event(e provision.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.display.Event(e)
 }
 
-// Notice passes a line for the user on.
+// Notice forwards a message to the Display.
 func (r *Runner) Notice(s string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,16 +91,16 @@ func (r *Runner) Stop() {
 	r.display.Close()
 }
 
-// step is one that runs.
+// step is a running step.
 type step struct {
 	id    plan.StepID
 	label string // "file /etc/hosts"
-	text  string // how far it is
+	text  string // latest progress message
 	begin time.Time
-	told  time.Time // when a line last spoke of it
+	told  time.Time // when the step was last reported
 }
 
-// place is what is known of a host.
+// place is the progress of one host.
 type place struct {
 	name        string
 	done, total int
@@ -112,7 +109,7 @@ type place struct {
 	running     []*step // in the order in which they started
 }
 
-// places are all hosts, in the order in which they are shown.
+// places holds all hosts in display order.
 type places struct {
 	order  []*place
 	byName map[string]*place
@@ -136,7 +133,7 @@ func (p *places) get(name string) *place {
 	return added
 }
 
-// apply brings the places up to date with an event.
+// apply updates the progress with an event.
 func (p *places) apply(e provision.Event, now time.Time) {
 	at := p.get(e.Item.Step.Host)
 	if e.Total > 0 {
@@ -175,7 +172,7 @@ func (p *places) nameWidth() int {
 	return width
 }
 
-// shortName is a place without the parentheses of "(operator)", "(cluster)".
+// shortName strips the parentheses from "(operator)" and "(cluster)".
 func shortName(name string) string { return strings.Trim(name, "()") }
 
 func label(item plan.Item) string {
@@ -185,8 +182,8 @@ func label(item plan.Item) string {
 
 func sign(item plan.Item) string { return render.Sign(item.Change.Action) }
 
-// Cause is why a step failed, without what is said beside it anyway: the host
-// and the step, which errors begin with.
+// Cause returns a step's error message without the leading host and step, which the caller prints
+// separately.
 func Cause(item plan.Item, err error) string {
 	if err == nil {
 		return "no reason given"
@@ -197,10 +194,10 @@ func Cause(item plan.Item, err error) string {
 	return strings.TrimPrefix(text, host)
 }
 
-// oneLine makes text from hosts fit to be shown on one line.
+// oneLine escapes text from a host and joins it into one line.
 func oneLine(s string) string { return render.Clean(strings.Join(strings.Fields(s), " ")) }
 
-// seconds is "3s" or "1m05s".
+// seconds formats a duration as "3s" or "1m05s".
 func seconds(d time.Duration) string {
 	s := int(d / time.Second)
 	if s < 60 {
