@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// entry is one entry of a tar archive. Owner, times and order are fixed by
-// writeTar, so that the same entries always make the same bytes.
+// entry is one entry of a tar archive. writeTar uses a fixed owner, time and order, so that
+// archives are reproducible.
 type entry struct {
-	name string // as it stands in the archive; a folder ends with "/"
-	mode int64  // permission bits; a folder's, a file's
-	from string // file whose content is taken, or
+	name string // path in the archive; a directory ends with "/"
+	mode int64  // permission bits
+	from string // file to copy the content from, or
 	data string // the content itself, or
 	link string // the target of a symbolic link
 }
 
-// timestamp is the modification time of all that is written into archives and
-// images: the epoch, for archives that depend on their content alone.
+// timestamp returns the modification time for all archive entries and images. It is the Unix epoch,
+// so that builds are reproducible.
 func timestamp() time.Time { return time.Unix(0, 0).UTC() }
 
 func writeTar(w io.Writer, entries []entry) error {
@@ -69,7 +69,7 @@ func writeEntry(tw *tar.Writer, e entry) error {
 	}
 }
 
-// writeTarGz makes a .tar.gz of the entries, in their order.
+// writeTarGz writes the entries, in order, to a .tar.gz file.
 func writeTarGz(name string, entries []entry) (err error) {
 	f, err := os.Create(name)
 	if err != nil {

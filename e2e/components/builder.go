@@ -1,17 +1,16 @@
-// Package components builds the real Kubernetes components for the lab, from
-// ordinary module builds and a few Debian packages, into a Mirror: a folder
-// with the layout of the official download locations and their checksum files.
+// Package components builds real Kubernetes components for the lab, from Go modules and a few
+// Debian packages. The result is a Mirror: a directory with the layout and checksum files of the
+// official download locations.
 //
-// What is built is cached by version. Each piece (all Kubernetes binaries,
-// etcd, containerd …) lives under a key of its name, its version and a hash of
-// its recipe, so that a new version or a changed recipe rebuilds that piece and
-// nothing else, and the mirror may hold several versions side by side. The key
-// does not cover the Go toolchain or the revision of a Debian package: an update
-// of those is no reason to spend the minutes again.
+// Builds are cached by piece (all Kubernetes binaries, etcd, containerd and so on). The cache key
+// is the piece's name, its version and a hash of its recipe. A new version or recipe therefore
+// rebuilds only that piece, and the mirror can hold several versions. The key excludes the Go
+// toolchain and Debian package revisions, because updating those does not justify minutes of
+// rebuilding.
 //
-// The caller owes it a Go toolchain on PATH with access to a module proxy, and
-// Debian 12 on amd64 with apt-get and dpkg-deb; BuildFlannel also wants gcc and
-// the C library's headers. Missing apt package lists are fetched, as root.
+// The package needs a Go toolchain on PATH, access to a module proxy, and Debian 12 on amd64 with
+// apt-get and dpkg-deb. BuildFlannel also needs gcc and the C library headers. Missing apt package
+// lists are fetched, which requires root.
 package components
 
 import (
@@ -37,20 +36,20 @@ const (
 // uses every core; a second piece fills the gaps (linking, downloads, gzip).
 const parallelPieces = 2
 
-// heartbeat is how often a running build says that it is still at work.
+// heartbeat is the interval between progress messages of a running build.
 const heartbeat = time.Minute
 
 // Builder fills a mirror. The zero value is not ready: set Versions, usually to
 // Default().
 type Builder struct {
-	// CacheDir/mirror becomes the mirror; CacheDir/components holds the pieces it
-	// is made of and the logs of their builds. Empty means DefaultCacheDir.
+	// CacheDir/mirror is the mirror. CacheDir/components holds the built pieces and their logs.
+	// Empty means DefaultCacheDir.
 	CacheDir string
 
 	Versions Versions
 
-	// Log receives progress, one line a call without a newline; calls don't
-	// overlap. It may be nil.
+	// Log receives one progress line per call, without a newline. Calls are never concurrent. Log
+	// may be nil.
 	Log func(format string, args ...any)
 
 	logging sync.Mutex
@@ -65,9 +64,9 @@ func DefaultCacheDir() (string, error) {
 	return filepath.Join(dir, "kinstall", "lab"), nil
 }
 
-// Build brings everything but flannel into the mirror. What is there already is
-// not built again, and a build that fails or is cancelled leaves nothing
-// half-written behind. Builders of several processes wait for each other.
+// Build adds the components of a basic cluster to the mirror. Cached pieces are not rebuilt. A
+// failed or canceled build leaves no partial files. Builders in different processes wait for each
+// other.
 func (b *Builder) Build(ctx context.Context) (Mirror, error) {
 	if err := b.Versions.validate(); err != nil {
 		return Mirror{}, err
@@ -75,9 +74,8 @@ func (b *Builder) Build(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, clusterPieces(b.Versions))
 }
 
-// BuildKubernetes brings the binaries and images of another version of
-// Kubernetes into the same mirror, beside those that are there; the mirror that
-// it returns lists these only.
+// BuildKubernetes adds the binaries and images of another Kubernetes version to the mirror. The
+// returned Mirror lists only these files.
 func (b *Builder) BuildKubernetes(ctx context.Context, version string) (Mirror, error) {
 	v := b.Versions
 	v.Kubernetes = version
@@ -87,8 +85,8 @@ func (b *Builder) BuildKubernetes(ctx context.Context, version string) (Mirror, 
 	return b.fill(ctx, []piece{kubernetesPiece(v)})
 }
 
-// BuildFlannel brings flanneld and its image into the same mirror; the mirror
-// that it returns lists these only.
+// BuildFlannel adds flanneld and its image to the mirror. The returned Mirror lists only these
+// files.
 func (b *Builder) BuildFlannel(ctx context.Context) (Mirror, error) {
 	if err := b.Versions.validate(); err != nil {
 		return Mirror{}, err
@@ -96,8 +94,8 @@ func (b *Builder) BuildFlannel(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, []piece{flannelPiece(b.Versions)})
 }
 
-// BuildKubeRouter brings the image of kube-router into the same mirror; the mirror that
-// it returns lists this only.
+// BuildKubeRouter adds the kube-router image to the mirror. The returned Mirror lists only this
+// file.
 func (b *Builder) BuildKubeRouter(ctx context.Context) (Mirror, error) {
 	if err := b.Versions.validate(); err != nil {
 		return Mirror{}, err
@@ -105,14 +103,14 @@ func (b *Builder) BuildKubeRouter(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, []piece{kubeRouterPiece(b.Versions, &debian{})})
 }
 
-// BuildAddons brings the images of the add-ons in inventories/addons into the same mirror;
-// the mirror that it returns lists these only.
+// BuildAddons adds the images of the add-ons in inventories/addons to the mirror. The returned
+// Mirror lists only these files.
 func (b *Builder) BuildAddons(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, addonPieces())
 }
 
-// BuildConformance brings Kubernetes' own tests and the image of their pods into the same
-// mirror; the mirror that it returns lists these only.
+// BuildConformance adds the Kubernetes e2e test binary and its pod image to the mirror. The
+// returned Mirror lists only these files.
 func (b *Builder) BuildConformance(ctx context.Context) (Mirror, error) {
 	if err := b.Versions.validate(); err != nil {
 		return Mirror{}, err
@@ -120,8 +118,7 @@ func (b *Builder) BuildConformance(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, []piece{conformancePiece(b.Versions)})
 }
 
-// BuildDocker brings Docker's static release into the same mirror; the mirror
-// that it returns lists this only.
+// BuildDocker adds Docker's static release to the mirror. The returned Mirror lists only this file.
 func (b *Builder) BuildDocker(ctx context.Context) (Mirror, error) {
 	if err := b.Versions.validate(); err != nil {
 		return Mirror{}, err
@@ -155,7 +152,7 @@ func (b *Builder) fill(ctx context.Context, pieces []piece) (_ Mirror, err error
 		}
 		group.Go(func() error {
 			if ctx.Err() != nil {
-				return ctx.Err() // another piece has failed: start no more
+				return ctx.Err() // another piece failed, so start no more
 			}
 			return b.build(ctx, s, p)
 		})
@@ -171,7 +168,7 @@ func (b *Builder) fill(ctx context.Context, pieces []piece) (_ Mirror, err error
 	return m, nil
 }
 
-// open locks the cache, waiting for whoever holds it.
+// open locks the cache, and waits if another builder holds the lock.
 func (b *Builder) open(ctx context.Context) (*store, error) {
 	dir := b.CacheDir
 	if dir == "" {
@@ -189,7 +186,7 @@ func (b *Builder) open(ctx context.Context) (*store, error) {
 	})
 }
 
-// build builds one piece into the store and says how it goes.
+// build builds one piece into the store and logs its progress.
 func (b *Builder) build(ctx context.Context, s *store, p piece) error {
 	b.logf("components: %s %s: building", p.name, p.version)
 	start := time.Now()

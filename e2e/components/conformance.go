@@ -6,11 +6,10 @@ import (
 	"path/filepath"
 )
 
-// Agnhost is the image of the pods that Kubernetes' own tests make, as those of the default
-// version name it.
+// Agnhost is the pod image that the Kubernetes e2e tests of the default version use.
 const Agnhost = "registry.k8s.io/e2e-test-images/agnhost:2.63.0"
 
-// ConformanceTests is where a mirror has the program of these tests.
+// ConformanceTests returns the path of the e2e test binary in a mirror.
 func ConformanceTests(v Versions) string {
 	return "dl.k8s.io/release/v" + v.Kubernetes + "/bin/" + goos + "/" + goarch + "/e2e.test"
 }

@@ -9,14 +9,14 @@ import (
 	"sync"
 )
 
-// debian fetches packages without installing them. One is shared by all pieces
-// of a run, since apt's lists are.
+// debian downloads packages without installing them. All pieces of a run share one instance,
+// because they share apt's package lists.
 type debian struct {
 	updating sync.Mutex
 }
 
-// unpack downloads the package in the version that apt prefers, and returns the
-// folder its files were unpacked into and its version.
+// unpack downloads and extracts apt's candidate version of a package. It returns the directory with
+// the files, and the version.
 func (d *debian) unpack(ctx context.Context, w *workshop, name string) (dir, version string, err error) {
 	packages, err := w.mkdir("package")
 	if err != nil {
@@ -46,8 +46,8 @@ func (d *debian) unpack(ctx context.Context, w *workshop, name string) (dir, ver
 	return dir, strings.TrimSpace(string(out)), nil
 }
 
-// download fetches the package file, with a fresh index if the one here does not
-// know the package, or knows a version that the archive has since replaced.
+// download fetches the package file. If that fails, it updates the package index, which may be
+// missing or outdated, and retries.
 func (d *debian) download(ctx context.Context, w *workshop, dir, name string) error {
 	d.updating.Lock()
 	defer d.updating.Unlock()
@@ -63,9 +63,8 @@ func (d *debian) download(ctx context.Context, w *workshop, dir, name string) er
 	return err
 }
 
-// upstream returns the upstream part of a Debian version, without the epoch, the
-// Debian revision and the mark of a repacked source ("1.1.5+ds1-1" is "1.1.5"),
-// as deb-version(7) has it.
+// upstream strips the epoch, the Debian revision and any repack suffix from a Debian version
+// (deb-version(7)): "1.1.5+ds1-1" becomes "1.1.5".
 func upstream(version string) string {
 	if _, rest, ok := strings.Cut(version, ":"); ok {
 		version = rest

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 )
 
-// dockerPiece packs the programs of Debian's packages as Docker's static release
-// has them. Unlike the official ones they are linked dynamically: hosts need
-// libdevmapper1.02.1. The official location has no checksum file.
+// dockerPiece packs binaries from Debian packages in the layout of Docker's static release. Unlike
+// the official binaries, they are linked dynamically, so hosts need libdevmapper1.02.1. The
+// official location has no checksum file.
 func dockerPiece(v Versions, packages *debian) piece {
 	archive := "download.docker.com/linux/static/stable/x86_64/docker-" + v.Docker + ".tgz"
 	return piece{
@@ -25,7 +25,7 @@ func dockerPiece(v Versions, packages *debian) piece {
 					return fmt.Errorf("debian's package is version %s, not %s: docker comes from there, so ask for %s",
 						version, v.Docker, upstream(version))
 				}
-				dir = unpacked // the same for all
+				dir = unpacked // all packages are extracted into the same directory
 			}
 			entries := []entry{{name: "docker/", mode: 0o755}}
 			for _, program := range []struct{ name, from string }{

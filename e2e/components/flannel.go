@@ -8,10 +8,9 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// flannelPiece makes the flanneld of flannel's GitHub release, with cgo, for its
-// udp backend, and static; and the image with it. The official image has
-// iptables as well, which flannel does not call when it is told to leave packet
-// filters alone.
+// flannelPiece builds flanneld as in flannel's GitHub release, and its image. The binary is static,
+// and uses cgo for the udp backend. Unlike the official image, this one has no iptables, which
+// flannel does not call when its packet filter management is disabled.
 func flannelPiece(v Versions) piece {
 	const module = "github.com/flannel-io/flannel"
 	version := "v" + v.Flannel
@@ -22,7 +21,7 @@ func flannelPiece(v Versions) piece {
 		Programs: []string{module},
 		X:        map[string]string{module + "/pkg/version.Version": version},
 		CGO:      true,
-		// The version that flannel itself asks for can't be had from a proxy.
+		// The version that flannel requires is not available from a module proxy.
 		Replace: []replacement{{
 			Old: "github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common",
 			New: moduleVersion{"github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common", "v1.3.103"},
@@ -44,7 +43,7 @@ func flannelPiece(v Versions) piece {
 	}
 }
 
-// flannelImage has flanneld where the official one has it.
+// flannelImage puts flanneld at the same path as the official image.
 func flannelImage(tag, program string) image {
 	return image{
 		tag: tag,

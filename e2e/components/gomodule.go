@@ -13,20 +13,19 @@ import (
 	"strings"
 )
 
-// goModule is a build of programs in a throw-away module that requires theirs.
-// As plain data it is also the recipe of what it builds.
+// goModule builds programs in a temporary module that requires their modules. It is plain data, and
+// also serves as the piece's recipe.
 //
-// Only the modules required here are named: each brings the versions of all its
-// dependencies, as it would where it is the main module. `go build -mod=mod`
-// writes them into go.mod and go.sum by itself; a `go mod tidy` first would
-// fetch, besides, everything their tests need.
+// Require lists only the programs' own modules. Each one determines the versions of its
+// dependencies, as it would as the main module. `go build -mod=mod` adds those to go.mod and
+// go.sum. `go mod tidy` is not run, because it would also fetch all test dependencies.
 type goModule struct {
 	Require  []moduleVersion
 	Replace  []replacement
-	Main     string            // source of main.go, for a program of the lab's own
+	Main     string            // source of main.go, for a lab-specific program
 	Programs []string          // import paths; empty means Main
-	Tests    string            `json:",omitempty"` // import path of a package whose tests become a program
-	Names    map[string]string // program's file name by import path, where it isn't the path's end
+	Tests    string            `json:",omitempty"` // import path of a package to build as a test binary
+	Names    map[string]string // file names by import path, where the default name is wrong
 	X        map[string]string // string variables set by the linker
 	CGO      bool              // with cgo, linked statically
 }
@@ -42,12 +41,11 @@ type replacement struct {
 	New moduleVersion
 }
 
-// ownModule is the path of the throw-away module, and so the import path of the
-// program whose source is in Main. Nothing outside sees it.
+// ownModule is the path of the temporary module, and so the import path of the program in Main. It
+// is never published.
 const ownModule = "kinstall.example/program"
 
-// goLanguage is the language version of Main; dependencies that want a newer one
-// raise it.
+// goLanguage is the Go language version of Main. Dependencies that need a newer one raise it.
 const goLanguage = "1.26.0"
 
 func (m goModule) goMod() string {
@@ -139,9 +137,9 @@ func programName(importPath string) string {
 
 var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
 
-// stagedModules returns the replace directives that the module needs to be built
-// from outside its repository: those that its own go.mod points at a folder
-// below ./staging, turned to the version under which each is published.
+// stagedModules returns the replace directives needed to build the module outside its repository.
+// Each module that its go.mod replaces with a directory in ./staging is mapped to its published
+// version.
 func stagedModules(ctx context.Context, w *workshop, module moduleVersion, published string) ([]replacement, error) {
 	dir, err := w.mkdir("download")
 	if err != nil {

@@ -21,8 +21,8 @@ type image struct {
 	layer  []entry
 }
 
-// binaryImage is an image that holds one static program at dir/program, dir
-// being "/usr/local/bin/" or "/", and starts it.
+// binaryImage returns an image whose entrypoint is one static binary at dir/program. dir is
+// "/usr/local/bin/" or "/".
 func binaryImage(tag, dir, program, from string) image {
 	layer := []entry{{name: "tmp/", mode: 0o1777}}
 	if dir == "/usr/local/bin/" {
@@ -43,9 +43,9 @@ func binaryImage(tag, dir, program, from string) image {
 	}
 }
 
-// write makes the docker-archive of the image (what `docker save` writes and
-// `ctr images import` and `docker load` read), the same bytes for the same
-// content. The layer is compressed: it travels over SSH to every host.
+// write stores the image as a reproducible docker-archive, the format of `docker save`, `docker
+// load` and `ctr images import`. The layer is compressed, because it is sent to every host over
+// SSH.
 func (i image) write(path string) (err error) {
 	tag, err := name.NewTag(i.tag, name.StrictValidation)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/e2e/images"
 )
 
-// An archive of an image that no official location offers for download lies
-// where its registry would be: REGISTRY/REPOSITORY/TAG.tar.
+// imageFile returns the mirror file for an image that has no official archive download. Its path is
+// REGISTRY/REPOSITORY/TAG.tar.
 func imageFile(tag string) File {
 	path := strings.Replace(tag, ":", "/", 1) + ".tar"
 	return File{Path: path, Checksum: path + ".sha256", bare: true}
@@ -40,7 +40,7 @@ func pausePiece(v Versions) piece {
 	}
 }
 
-// coreDNSPiece makes the image of a CoreDNS with a cluster's plugins.
+// coreDNSPiece builds a CoreDNS image with the plugins that a cluster needs.
 func coreDNSPiece(v Versions) piece {
 	tag := "registry.k8s.io/coredns/coredns:v" + v.CoreDNS
 	module := goModule{
@@ -62,9 +62,9 @@ func coreDNSPiece(v Versions) piece {
 	}
 }
 
-// Toolbox is the image of test workloads: Debian's static BusyBox with its
-// applets (sh, ping, nc, httpd, sha256sum, dd, sleep …), fetch, an HTTP client,
-// and stream, which measures the way between two of them.
+// Toolbox is the image for test workloads. It contains Debian's static BusyBox with its applets
+// (sh, ping, nc, httpd, sha256sum, dd, sleep and others), the HTTP client fetch, and stream, which
+// measures the network between two pods.
 const Toolbox = "kinstall.example/toolbox:1"
 
 // toolboxPiece makes the Toolbox image.
@@ -89,7 +89,7 @@ func toolboxPiece(packages *debian) piece {
 				if err != nil {
 					return err
 				}
-				built[name] = filepath.Join(bin, name) // out of the next one's way
+				built[name] = filepath.Join(bin, name) // rename it, or the next build overwrites it
 				if err := os.Rename(filepath.Join(bin, programName(ownModule)), built[name]); err != nil {
 					return err
 				}
@@ -99,7 +99,7 @@ func toolboxPiece(packages *debian) piece {
 	}
 }
 
-// toolboxImage holds programs, busybox and a link to that for each of its applets.
+// toolboxImage returns an image with the programs, busybox and a link for each applet.
 func toolboxImage(busybox string, programs map[string]string, applets []string) image {
 	layer := []entry{
 		{name: "bin/", mode: 0o755},

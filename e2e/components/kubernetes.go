@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// kubernetesPiece builds the binaries that run on hosts and the images of the
-// control plane, as dl.k8s.io has them.
+// kubernetesPiece builds the node binaries and the control-plane images, in the layout of
+// dl.k8s.io.
 func kubernetesPiece(v Versions) piece {
 	binaries := []string{"kubeadm", "kubectl", "kubelet", "kube-proxy"}
 	images := []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}
@@ -75,9 +75,9 @@ func stagedVersion(kubernetes string) string {
 	return "v0." + rest
 }
 
-// kubernetesVersionVariables are the variables that hack/lib/version.sh of
-// Kubernetes sets, as for a build from an archive of the sources. Without them
-// the components take themselves for v0.0.0 and refuse to work together.
+// kubernetesVersionVariables returns the variables that Kubernetes' hack/lib/version.sh sets for a
+// build from a source archive. Without them, the components report v0.0.0 and refuse to work
+// together.
 func kubernetesVersionVariables(version string) map[string]string {
 	major, rest, _ := strings.Cut(version, ".")
 	minor, _, _ := strings.Cut(rest, ".")

@@ -10,12 +10,11 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// packetFilterPackages have the programs that kube-router calls, with the libraries
-// these are linked with.
+// packetFilterPackages contain the programs that kube-router calls, and their libraries.
 var packetFilterPackages = []string{"iptables", "libxtables12", "libnftnl11", "libmnl0", "ipset", "libipset13", "libc6"}
 
-// kubeRouterPiece makes the image of kube-router. The official one is Alpine's; this
-// one has Debian's iptables, in the variant that Debian's hosts have.
+// kubeRouterPiece builds the kube-router image. The official image is based on Alpine. This one has
+// Debian's iptables, in the same variant as Debian hosts.
 func kubeRouterPiece(v Versions, packages *debian) piece {
 	const module = "github.com/cloudnativelabs/kube-router/v2"
 	version := "v" + v.KubeRouter
@@ -50,7 +49,7 @@ func kubeRouterPiece(v Versions, packages *debian) piece {
 	}
 }
 
-// programFiles are the programs and libraries of an unpacked package.
+// programFiles returns the programs and libraries of an unpacked package.
 func programFiles(dir string) ([]entry, error) {
 	var files []entry
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -72,7 +71,7 @@ func programFiles(dir string) ([]entry, error) {
 	return files, err
 }
 
-// kubeRouterImage has kube-router where the official one has it.
+// kubeRouterImage puts kube-router at the same path as the official image.
 func kubeRouterImage(tag, program string, packages []entry) image {
 	layer := append(packages, entry{name: "usr/local/bin/kube-router", mode: 0o755, from: program})
 	for _, name := range []string{"iptables", "iptables-save", "iptables-restore", "ip6tables", "ip6tables-save", "ip6tables-restore"} {

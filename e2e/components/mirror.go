@@ -15,18 +15,18 @@ import (
 // File is one download of the mirror.
 type File struct {
 	Path     string // below Mirror.Dir, slash-separated: host, then the path of the official URL
-	Checksum string // the file that holds its SHA-256, in the same notation; may serve several files
+	Checksum string // path of the file with its SHA-256; several files may share one
 
-	// bare says that the checksum file is the hex digest and nothing else, as at
-	// dl.k8s.io, instead of sha256sum's "<hex>  <file>" lines.
+	// bare is true if the checksum file holds only the hex digest, as on dl.k8s.io, instead of
+	// sha256sum's "<hex> <file>" lines.
 	bare bool
 }
 
-// Mirror is a folder that holds what `wget -x` of the official locations would
-// leave, so that it can stand in for them as the source of artifacts.
+// Mirror is a directory with the layout that `wget -x` of the official locations would create. It
+// can replace them as the source of artifacts.
 //
-// Its files are hard links into the builder's cache. Do not write to them in
-// place: copy one first to try what happens to an altered or truncated download.
+// Its files are hard links into the builder's cache, so do not modify them in place. To test an
+// altered or truncated download, copy the file first.
 type Mirror struct {
 	Dir   string // absolute
 	Files []File // in a fixed order
@@ -77,7 +77,7 @@ func (f File) expected(sums string) (string, error) {
 	return "", fmt.Errorf("%s does not list %s", path.Base(f.Checksum), path.Base(f.Path))
 }
 
-// line is what f's checksum file says about a file of that digest.
+// line returns f's entry in its checksum file.
 func (f File) line(digest string) string {
 	if f.bare {
 		return digest

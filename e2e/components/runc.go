@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 )
 
-// runcPiece takes runc from Debian's package, which is built with seccomp; a
-// runc from its module alone is not, and fails to start pods. Unlike the official
-// one it is linked dynamically: hosts need libseccomp2, part of every Debian.
+// runcPiece takes runc from Debian's package, which has seccomp support. A runc built from its Go
+// module alone lacks that and fails to start pods. Unlike the official binary, it is linked
+// dynamically, so hosts need libseccomp2, which every Debian system has.
 func runcPiece(v Versions, packages *debian) piece {
 	folder := "github.com/opencontainers/runc/releases/download/v" + v.Runc + "/"
 	program := folder + "runc." + goarch

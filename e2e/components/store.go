@@ -15,28 +15,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A piece is what is built, cached and replaced as one.
+// A piece is the unit of building and caching.
 type piece struct {
 	name    string
 	version string
-	files   []File // what build must leave; their checksum files are the store's work
+	files   []File // the files that build must create; the store writes their checksum files
 
-	// recipe is all that decides what the piece becomes, as plain data fit for
-	// encoding/json: module requirements, sources, flags, image configuration.
+	// recipe holds all inputs of the build as JSON-encodable data: module requirements, sources,
+	// flags and image configuration.
 	recipe any
 
-	// revision is raised by hand when the code of build changes what it makes.
+	// revision must be incremented when a code change in build alters the output.
 	revision int
 
 	build func(context.Context, *workshop) error
 }
 
-// storeRevision is raised when a change of this package (checksum files,
-// archives, images) makes every cached piece worthless.
+// storeRevision must be incremented when a change to this package (checksum files, archives,
+// images) invalidates all cached pieces.
 const storeRevision = 1
 
-// key names the piece in the cache: readable, and different whenever the piece
-// could turn out different.
+// key returns the piece's readable cache key, which changes whenever the output could change.
 func (p piece) key() (string, error) {
 	recipe, err := json.Marshal(struct {
 		Name, Version   string
@@ -51,7 +50,7 @@ func (p piece) key() (string, error) {
 	return p.name + "-" + p.version + "-" + hex.EncodeToString(sum[:6]), nil
 }
 
-// stamp tells what a complete piece consists of. It is written last.
+// stamp lists the files of a complete piece. It is written last.
 type stamp struct {
 	Key   string            `json:"key"`
 	Files map[string]status `json:"files"` // by path below the piece's files folder
@@ -66,8 +65,8 @@ func (s status) of(info fs.FileInfo) bool {
 	return info.Mode().IsRegular() && info.Size() == s.Size && info.ModTime().Equal(s.ModTime)
 }
 
-// intact reports whether every file is there with the size and time it was
-// built with. It reads none: that is what Mirror.Check is for.
+// intact reports whether every file still has the size and modification time from its build.
+// Mirror.Check verifies the content.
 func (s stamp) intact(dir string) bool {
 	if len(s.Files) == 0 {
 		return false
@@ -89,22 +88,20 @@ func (s stamp) size() int64 {
 	return n
 }
 
-// store is the builder's part of a cache directory that it shares with the rest
-// of the lab, locked against other builders:
+// store is the builder's part of the lab's cache directory. It is locked against other builders.
 //
-//	mirror/                        the mirror, hard links into pieces
+//	mirror/                          the mirror, hard links into pieces
 //	components/lock
-//	components/pieces/KEY/files/   one piece, with paths as in the mirror
+//	components/pieces/KEY/files/     one piece, with paths as in the mirror
 //	components/pieces/KEY/stamp.json
-//	components/logs/KEY.log        what the commands of its last build said
-//	components/tmp/                builds under way
+//	components/logs/KEY.log          the output of the piece's last build
+//	components/tmp/                  builds in progress
 type store struct {
 	dir  string
 	lock *os.File
 }
 
-// openStore makes and locks the store; waiting is called once if that can't be
-// done at once.
+// openStore creates and locks the store. It calls waiting once if the lock is busy.
 func openStore(ctx context.Context, dir string, waiting func()) (*store, error) {
 	s := &store{dir: dir}
 	for _, d := range []string{s.mirror(), s.own("pieces"), s.own("logs")} {
@@ -121,15 +118,14 @@ func openStore(ctx context.Context, dir string, waiting func()) (*store, error) 
 		return nil, fmt.Errorf("components: lock %s: %w", lock.Name(), err)
 	}
 	s.lock = lock
-	// Whatever is under way belongs to a builder that died: the lock is ours.
+	// This builder holds the lock, so any build in progress belongs to one that died.
 	if err := os.RemoveAll(s.tmp()); err != nil {
 		return nil, errors.Join(fmt.Errorf("components: clear the cache: %w", err), s.close())
 	}
 	return s, nil
 }
 
-// flock takes the lock, asking again at intervals, since a blocking flock would
-// not end with ctx.
+// flock polls for the lock, because ctx could not cancel a blocking flock.
 func flock(ctx context.Context, f *os.File, waiting func()) error {
 	const interval = 200 * time.Millisecond
 	for first := true; ; first = false {
@@ -157,7 +153,8 @@ func (s *store) own(elements ...string) string {
 	return filepath.Join(append([]string{s.dir, "components"}, elements...)...)
 }
 
-// piece returns the folder of a piece whose key is known to be sound.
+// piece returns the directory of a piece. The caller must have checked that its key can be
+// computed.
 func (s *store) piece(p piece) string {
 	key, err := p.key()
 	if err != nil {
@@ -166,8 +163,8 @@ func (s *store) piece(p piece) string {
 	return s.own("pieces", key)
 }
 
-// stamp returns the stamp of the piece; an empty one when the piece has none or
-// one that can't be used, which comes to the same: it must be built.
+// stamp returns the piece's stamp. It returns an empty stamp if the file is missing or invalid, so
+// that the piece is rebuilt.
 func (s *store) stamp(p piece) (stamp, error) {
 	key, err := p.key()
 	if err != nil {
@@ -187,7 +184,7 @@ func (s *store) stamp(p piece) (stamp, error) {
 	return st, nil
 }
 
-// build builds the piece aside and moves it into place once complete.
+// build builds the piece in a temporary directory, and moves it into place when it is complete.
 func (s *store) build(ctx context.Context, p piece) (_ stamp, err error) {
 	key, err := p.key()
 	if err != nil {
@@ -269,8 +266,8 @@ func seal(key, dir string, files []File) (stamp, error) {
 	return st, os.WriteFile(filepath.Join(dir, "stamp.json"), append(data, '\n'), 0o644)
 }
 
-// publish makes the mirror show the files of a piece that is in the cache,
-// leaving alone those it shows already.
+// publish links the files of a cached piece into the mirror. It skips files that are already
+// linked.
 func (s *store) publish(p piece) error {
 	st, err := s.stamp(p)
 	if err != nil {
@@ -285,7 +282,7 @@ func (s *store) publish(p piece) error {
 	return nil
 }
 
-// link makes to a hard link to from, replacing in one step what was there.
+// link atomically replaces the path to with a hard link to the path from.
 func link(from, to, tmp string) error {
 	source, err := os.Lstat(from)
 	if err != nil {

@@ -19,11 +19,11 @@ type Versions struct {
 	Docker     string // must be the upstream version of Debian's package, too
 }
 
-// PreviousKubernetes is a patch of the minor before Default's: what the story
-// of an upgrade begins with.
+// PreviousKubernetes is a release of the minor version before Default's. Upgrade tests start from
+// it.
 const PreviousKubernetes = "1.35.4"
 
-// Default returns the versions the lab runs unless told otherwise.
+// Default returns the lab's default versions.
 func Default() Versions {
 	return Versions{
 		Kubernetes: "1.36.3",
@@ -39,8 +39,8 @@ func Default() Versions {
 	}
 }
 
-// validate reports the first version that could not be a release's: it becomes
-// part of paths and of module queries, where "latest" or "../x" must not pass.
+// validate returns an error for the first version that is not a release version. Versions are used
+// in paths and module queries, so "latest" and "../x" must be rejected.
 func (v Versions) validate() error {
 	for _, c := range []struct{ name, version string }{
 		{"kubernetes", v.Kubernetes},

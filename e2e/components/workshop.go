@@ -15,15 +15,15 @@ import (
 	"time"
 )
 
-// workshop is where one piece is built: a folder for work that is thrown away
-// afterwards, and one for the files of the piece.
+// workshop holds the directories for building one piece: a temporary work directory and the output
+// directory.
 type workshop struct {
 	dir   string
 	files string
-	log   io.Writer // what the commands say
+	log   io.Writer // receives the output of commands
 }
 
-// lay makes the folders, those of the files to come included.
+// lay creates the work directory and the parent directories of the output files.
 func (w *workshop) lay(files []File) error {
 	if err := os.MkdirAll(w.dir, 0o755); err != nil {
 		return err
@@ -38,19 +38,19 @@ func (w *workshop) lay(files []File) error {
 	return nil
 }
 
-// file returns where a file of the piece belongs, given its path in the mirror.
+// file returns the output path of a file, given its path in the mirror.
 func (w *workshop) file(path string) string {
 	return filepath.Join(w.files, filepath.FromSlash(path))
 }
 
-// mkdir makes a folder for work.
+// mkdir creates a subdirectory of the work directory.
 func (w *workshop) mkdir(name string) (string, error) {
 	dir := filepath.Join(w.dir, name)
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// errorLines is how much of a failed command's output its error carries; the
-// log has all of it.
+// errorLines is the number of output lines in a failed command's error. The log has the full
+// output.
 const errorLines = 30
 
 // killDelay is how long a cancelled command has to end before it is killed.
@@ -75,7 +75,7 @@ func (w *workshop) run(ctx context.Context, c command) ([]byte, error) {
 	shared := &lockedWriter{w: io.MultiWriter(w.log, &both)}
 	cmd.Stdout = io.MultiWriter(&stdout, shared)
 	cmd.Stderr = shared
-	// go and apt-get start children that a signal to them alone would orphan.
+	// Signal the whole process group, because go and apt-get start child processes.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = killDelay

@@ -1,5 +1,5 @@
-// Package hardeningtest holds what was found on a host, or rendered for it, against
-// the rules of plan/hardening.
+// Package hardeningtest checks a host's observed or rendered configuration against the rules of
+// plan/hardening.
 package hardeningtest
 
 import (
@@ -12,16 +12,16 @@ import (
 	"github.com/kinstall/kinstall/plan/hardening"
 )
 
-// Seen is what there is to see on a host: kube-bench reads the same from `ps`,
-// `stat` and the kubelet's configuration.
+// Seen is the configuration of a host. kube-bench reads the same data from `ps`, `stat` and the
+// kubelet's configuration.
 type Seen struct {
-	// Flags of each program that runs, without dashes. Etcd's are those of its
-	// command line and those it has as environment variables, by the flag's name.
+	// Flags holds the flags of each running component, without dashes. For etcd it also includes
+	// environment variables, under their flag names.
 	Flags map[string]map[string]string
-	// Users of each program that runs.
+	// Users holds the user of each running component.
 	Users map[string]string
-	// Files with all that is below /etc/kubernetes, by path; what does not exist
-	// is not there.
+	// Files maps paths to their metadata, and includes everything under /etc/kubernetes. Missing
+	// files have no entry.
 	Files map[string]File
 	// Kubelet and Proxy are the configuration files, nil where there is none.
 	Kubelet, Proxy map[string]any
@@ -33,13 +33,13 @@ type Seen struct {
 	Authorizers []string
 }
 
-// File is what `stat` says of one.
+// File is the mode and owner of a file.
 type File struct {
 	Mode  uint32 // permission bits
 	Owner string // USER:GROUP
 }
 
-// Check returns what is wrong on a host, "" if nothing is.
+// Check returns the host's first violation of the rule, or "" if there is none.
 func Check(rule hardening.Rule, seen Seen) string {
 	for _, test := range rule.Tests {
 		if problem := CheckTest(test, seen); problem != "" {
@@ -49,8 +49,8 @@ func Check(rule hardening.Rule, seen Seen) string {
 	return ""
 }
 
-// CheckTest is Check for one of a rule's tests. What is wrong with a program or a file
-// that the host does not have is nothing.
+// CheckTest is Check for a single test of a rule. A test passes if the host does not have the
+// component or file.
 func CheckTest(test any, seen Seen) string {
 	compare := func(is hardening.Is, value string, set bool) string {
 		if holds(is, value, set) {
@@ -164,7 +164,7 @@ func checkAnonymous(flags map[string]string, anonymous map[string]any) string {
 	return ""
 }
 
-// Where is what a test looks at, in a few words.
+// Where briefly describes the setting that a test checks.
 func Where(test any) string {
 	switch test := test.(type) {
 	case hardening.Flag:
@@ -215,7 +215,7 @@ func holds(is hardening.Is, value string, set bool) bool {
 	return true
 }
 
-// Demand is what a value must be, in words.
+// Demand describes the required value.
 func Demand(is hardening.Is) string {
 	var text string
 	switch {
@@ -242,7 +242,7 @@ func Demand(is hardening.Is) string {
 	return text
 }
 
-// AuthorizersOf are the types in an AuthorizationConfiguration, in their order.
+// AuthorizersOf returns the authorizer types in an AuthorizationConfiguration, in order.
 func AuthorizersOf(document map[string]any) []string {
 	var types []string
 	list, _ := document["authorizers"].([]any)
@@ -253,9 +253,8 @@ func AuthorizersOf(document map[string]any) []string {
 	return types
 }
 
-// FlagsOf reads a program's flags from its command line, and, for etcd, from its
-// environment ("ETCD_KEY_FILE=…", nil for the others). A flag without a value is
-// "true".
+// FlagsOf parses a component's flags from its command line. For etcd it also parses the environment
+// ("ETCD_KEY_FILE=…"); pass nil for other components. A flag without a value is "true".
 func FlagsOf(commandLine, environment []string) map[string]string {
 	flags := map[string]string{}
 	for _, variable := range environment {

@@ -12,14 +12,14 @@ const (
 	prefixBitsV6 = 64
 )
 
-// subnet is one network of the lab. The operator's side of the lab holds
-// Gateway on its bridge and forwards between the subnets.
+// subnet is one network of the lab. The lab's own namespace (the operator's side) has Gateway on
+// its bridge and routes between the subnets.
 type subnet struct {
 	Prefix  netip.Prefix `json:"prefix"`
 	Gateway netip.Addr   `json:"gateway"`
 }
 
-// held is an address with its prefix length, as an interface has it.
+// held returns an address with the prefix length that its interface uses.
 func held(a netip.Addr) netip.Prefix {
 	if a.Is6() {
 		return netip.PrefixFrom(a, prefixBitsV6)
@@ -29,8 +29,8 @@ func held(a netip.Addr) netip.Prefix {
 
 func subnetOf(a netip.Addr) netip.Prefix { return held(a).Masked() }
 
-// checkMachines reports the first machine that can't be booted as described, or
-// that takes the name or address of another.
+// checkMachines returns an error for the first machine with an invalid or duplicate name or
+// address.
 func checkMachines(machines []Machine) error {
 	names := map[string]bool{}
 	holder := map[netip.Addr]string{}
@@ -62,9 +62,9 @@ func checkMachines(machines []Machine) error {
 	return nil
 }
 
-// planSubnets lists the subnets that machines live in, in order, each with a
-// gateway address no machine holds: the one it had before (running machines
-// route through it), else the highest free one from .254 (::fffe) downwards.
+// planSubnets returns the machines' subnets, sorted, each with a gateway address that no machine
+// uses. An existing subnet keeps its gateway, because running machines route through it. A new one
+// gets the highest free address, starting at .254 (::fffe).
 func planSubnets(machines []Machine, before []subnet) ([]subnet, error) {
 	taken := map[netip.Addr]string{}
 	var addresses []netip.Addr
@@ -119,7 +119,7 @@ func freeGateway(prefix netip.Prefix, taken map[netip.Addr]string) (netip.Addr, 
 	return netip.Addr{}, false
 }
 
-// gatewayOf returns the gateway of the subnet a lies in.
+// gatewayOf returns the gateway of the subnet that contains a.
 func gatewayOf(a netip.Addr, subnets []subnet) (netip.Addr, error) {
 	for _, s := range subnets {
 		if s.Prefix.Contains(a) {

@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// cgroupName is the cgroup all labs live in.
+// cgroupName is the parent cgroup of all labs.
 const cgroupName = "kinstall-lab"
 
-// hierarchy is one mounted cgroup hierarchy and the caller's place in it.
+// hierarchy is a mounted cgroup hierarchy and the caller's cgroup in it.
 type hierarchy struct {
 	Mount       string // mount point
 	Path        string // directory of the caller's own cgroup
@@ -61,7 +61,7 @@ func parseHierarchies(mountinfo, own string) ([]hierarchy, error) {
 		case "cgroup2":
 			h.V2 = true
 		case "cgroup":
-			// The super options name the controllers among other things.
+			// The superblock options include the controllers.
 			for controllers := range paths {
 				if controllers != "" && containsAll(strings.Split(right[2], ","), strings.Split(controllers, ",")) {
 					h.Controllers = controllers
@@ -97,16 +97,15 @@ func containsAll(have, want []string) bool {
 	return true
 }
 
-// legacy reports whether the resource controllers are on v1 hierarchies (also
-// true for the hybrid layout, where v2 serves for naming only).
+// legacy reports whether the resource controllers are on v1 hierarchies. That includes the hybrid
+// layout, where v2 has no controllers.
 func legacy(hs []hierarchy) bool {
 	return slices.ContainsFunc(hs, func(h hierarchy) bool { return !h.V2 })
 }
 
-// machineCgroups names the cgroup of a machine in each hierarchy. On v1 it lies
-// below the caller's own, so that the caller's limits hold for the lab. On v2
-// alone it lies below the root, as a cgroup that holds processes (the caller's)
-// may not hand controllers down.
+// machineCgroups returns a machine's cgroup in each hierarchy. On v1 it is below the caller's
+// cgroup, so that the caller's limits apply to the lab. On pure v2 it is below the root, because a
+// cgroup with processes, such as the caller's, cannot delegate controllers.
 func machineCgroups(hs []hierarchy, lab, machine string) []string {
 	var dirs []string
 	for _, h := range hs {
@@ -119,18 +118,17 @@ func machineCgroups(hs []hierarchy, lab, machine string) []string {
 	return dirs
 }
 
-// createCgroup makes dir and the lab's levels above it ready for processes. On v2,
-// handDown passes the parents' controllers on; beside v1 hierarchies, v2 only
-// serves to find and end the processes, and the host's settings stay as they are.
+// createCgroup creates dir and the lab's cgroups above it. handDown enables the parents'
+// controllers for their children on v2. In the hybrid layout, v2 is used only to find and kill
+// processes, so the host's settings stay unchanged.
 func createCgroup(dir string, handDown bool) error {
 	parent := path.Dir(dir)
-	if strings.Contains(parent, "/"+cgroupName) { // one of the lab's, perhaps half made
+	if strings.Contains(parent, "/"+cgroupName) { // a lab cgroup, which may be only partly set up
 		if err := createCgroup(parent, handDown); err != nil {
 			return err
 		}
 	}
-	// One that can't be handed down (real-time processes hold cpu, say) is done
-	// without.
+	// Ignore a controller that cannot be delegated, such as cpu with real-time processes.
 	if controllers, err := os.ReadFile(path.Join(parent, "cgroup.controllers")); err == nil && handDown {
 		for _, c := range strings.Fields(string(controllers)) {
 			_ = os.WriteFile(path.Join(parent, "cgroup.subtree_control"), []byte("+"+c), 0)
@@ -139,7 +137,7 @@ func createCgroup(dir string, handDown bool) error {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	// v1: a cpuset starts empty and takes no process before it has both.
+	// On v1, a new cpuset accepts no process until both files are set.
 	for _, file := range []string{"cpuset.cpus", "cpuset.mems"} {
 		own, err := os.ReadFile(path.Join(dir, file))
 		if err != nil || strings.TrimSpace(string(own)) != "" {
@@ -184,8 +182,8 @@ func cgroupPIDs(dirs []string) []int {
 	return pids
 }
 
-// killCgroups ends every process in dirs and below at once and returns when all
-// are gone, or with an error that names those that would not go.
+// killCgroups kills every process in dirs and their descendants, and waits until all have exited.
+// The error lists any survivors.
 func killCgroups(ctx context.Context, dirs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
@@ -203,8 +201,8 @@ func killCgroups(ctx context.Context, dirs []string) error {
 				_ = p.signal(syscall.SIGKILL)
 			}
 		}
-		// A process leaves its cgroup's listing before it has let go of its mounts;
-		// it has once it is a zombie.
+		// A process disappears from its cgroup before it releases its mounts, so wait until it is a
+		// zombie.
 		victims = slices.DeleteFunc(victims, func(p process) bool { return !p.alive() })
 		return len(victims) == 0 && len(cgroupPIDs(dirs)) == 0
 	})
@@ -214,12 +212,12 @@ func killCgroups(ctx context.Context, dirs []string) error {
 	return nil
 }
 
-// removeCgroups removes dirs with everything below them, and the levels the lab
-// made above them once those are empty. No process may be left in them.
+// removeCgroups removes dirs, their descendants, and the lab's parent cgroups if those are empty.
+// The cgroups must contain no processes.
 func removeCgroups(ctx context.Context, dirs []string) error {
 	for _, dir := range dirs {
 		var lastErr error
-		// The kernel takes a moment to forget the last process of a cgroup.
+		// A cgroup stays busy for a moment after its last process exits.
 		ctx, cancel := context.WithTimeout(ctx, killTimeout)
 		err := poll(ctx, 10*time.Millisecond, func() bool {
 			lastErr = removeCgroupTree(dir)
@@ -231,7 +229,7 @@ func removeCgroups(ctx context.Context, dirs []string) error {
 		}
 		for parent := path.Dir(dir); strings.Contains(parent, "/"+cgroupName); parent = path.Dir(parent) {
 			if os.Remove(parent) != nil {
-				break // other machines or labs live there
+				break // still used by other machines or labs
 			}
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// run executes a command of the host and returns its standard output. The error
-// carries the end of what the command wrote to standard error.
+// run executes a command on the host and returns its standard output. The error includes the last
+// lines of standard error.
 func run(ctx context.Context, stdin, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stdout, stderr bytes.Buffer

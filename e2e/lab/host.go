@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Supported says why this machine can't run a lab, or returns nil. It changes
-// nothing. Missing Debian packages are no reason, as Up installs them.
+// Supported returns an error if this host cannot run a lab. It changes nothing. Missing Debian
+// packages are not an error, because Up installs them.
 func (l *Lab) Supported() error {
 	if os.Geteuid() != 0 {
 		return errors.New("a lab needs root (namespaces, mounts, cgroups): run it with sudo")
@@ -35,7 +35,7 @@ func (l *Lab) Supported() error {
 	if err != nil {
 		return err
 	}
-	// On a kernel with modules it is loaded when first mounted.
+	// A kernel with modules loads overlayfs at the first mount.
 	if _, err := os.Stat("/proc/modules"); err != nil && !slices.Contains(strings.Fields(string(filesystems)), "overlay") {
 		return errors.New("a lab needs overlayfs, which this kernel lacks")
 	}
@@ -61,7 +61,7 @@ func (l *Lab) Supported() error {
 	return nil
 }
 
-// canUnshare tries what booting needs, in a thread that ends with the attempt.
+// canUnshare tests whether namespaces can be created, in a thread that is then discarded.
 func canUnshare() error {
 	result := make(chan error)
 	go func() {
@@ -71,20 +71,19 @@ func canUnshare() error {
 	return <-result
 }
 
-// hostPackages maps the commands that the lab and its stories run on the host to
-// Debian packages.
+// hostPackages maps the commands that the lab and its tests run on the host to Debian packages.
 var hostPackages = []struct{ command, name string }{
 	{"debootstrap", "debootstrap"},
 	{"depmod", "kmod"},
 	{"ip", "iproute2"},
 	{"nsenter", "util-linux"},
-	{"openssl", "openssl"}, // signs for an authority of the operator's
+	{"openssl", "openssl"}, // signs certificates for a user-provided CA
 	{"ssh", "openssh-client"},
 	{"systemd-nspawn", "systemd-container"},
 	{"unshare", "util-linux"},
 }
 
-// installHostPackages installs what the lab runs on the host and doesn't find.
+// installHostPackages installs the missing hostPackages.
 func installHostPackages(ctx context.Context, progress func(string, ...any)) error {
 	var missing []string
 	for _, p := range hostPackages {
@@ -111,11 +110,11 @@ func installHostPackages(ctx context.Context, progress func(string, ...any)) err
 	return nil
 }
 
-// loadHostModules loads what machines may not be able to load themselves. A
-// module the kernel lacks is found missing where it is needed, not here.
+// loadHostModules loads the kernel modules that machines may be unable to load themselves. It
+// ignores errors: a missing module is reported where it is needed.
 func loadHostModules(ctx context.Context) {
 	if _, err := os.Stat("/proc/modules"); err != nil {
-		return // all is built in
+		return // the kernel has no loadable modules
 	}
 	for _, module := range []string{"overlay", "bridge", "veth", "br_netfilter", "nf_conntrack", "nf_tables", "ip_tables", "ip6_tables", "vxlan", "tun"} {
 		_, _ = run(ctx, "", "modprobe", module)

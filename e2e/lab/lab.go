@@ -17,32 +17,32 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// stateRoot holds the state of all labs. It must lie on a disk file system, as
-// the machines' disks do.
+// stateRoot holds the state of all labs. It must be on a disk file system, because it contains the
+// machines' disks.
 const stateRoot = "/var/lib/kinstall-lab"
 
 const (
 	bootTimeout     = 90 * time.Second // until sshd answers; about 2 s when the host is idle
 	shutdownTimeout = 20 * time.Second // for a clean shutdown, before the power is cut
-	killTimeout     = 15 * time.Second // for the kernel to end what was killed
+	killTimeout     = 15 * time.Second // for killed processes to exit
 )
 
 // Machine describes a machine to boot.
 type Machine struct {
 	Name    string     // RFC 1123 host name, unique in the lab
 	Address netip.Addr // IPv4 address of its eth0, in a /24 network; unique in the lab
-	// AddressV6 is its IPv6 address beside it, in a /64 network; none if invalid.
+	// AddressV6 is an optional IPv6 address in a /64 network.
 	AddressV6 netip.Addr
-	// Release is what it runs: the code name of a Debian release, "bookworm" or "trixie",
-	// "rhel9-like" or "ubuntu-like". Empty is the one it has; a new machine gets that of
-	// KINSTALL_LAB_RELEASE in the environment, else bookworm.
+	// Release is the operating system: "bookworm", "trixie", "rhel9-like" or "ubuntu-like". If it
+	// is empty, an existing machine keeps its release, and a new one gets $KINSTALL_LAB_RELEASE or
+	// else bookworm.
 	Release string
-	// SecondCable gives it an eth1 as well, without an address, on a switch that
-	// all eth1 hang on and nothing else.
+	// SecondCable adds an eth1 without an address, on a bridge that connects only the eth1
+	// interfaces.
 	SecondCable bool
 }
 
-// addresses lists those the machine has, IPv4 first.
+// addresses returns the machine's addresses, IPv4 first.
 func (m Machine) addresses() []netip.Addr {
 	if m.AddressV6.IsValid() {
 		return []netip.Addr{m.Address, m.AddressV6}
@@ -50,17 +50,16 @@ func (m Machine) addresses() []netip.Addr {
 	return []netip.Addr{m.Address}
 }
 
-// Lab is a named set of machines on one network. Its methods may be called from
-// several goroutines and processes at once; those that change it exclude each
-// other.
+// Lab is a named set of machines on one network. Its methods are safe to call from several
+// goroutines and processes. Methods that change the lab are serialized.
 type Lab struct {
-	// Progress receives lines for people about what takes time. Nil discards them.
+	// Progress receives messages about slow operations. Nil discards them.
 	Progress io.Writer
 	// DebianMirror is the URL that the root file system is built from; empty means
 	// debootstrap's default.
 	DebianMirror string
-	// For is whom Up brings the lab up for. If a checkout is named, Up fails with
-	// a TakenError while the lab is another's. Since is ignored.
+	// For is the owner that Up records. If it names a checkout, Up fails with a TakenError when
+	// another checkout owns the lab. For.Since is ignored.
 	For Owner
 
 	name  string
@@ -69,8 +68,8 @@ type Lab struct {
 	progressLock sync.Mutex
 }
 
-// Open returns the lab called name (1 to 32 lower-case letters, digits and inner
-// hyphens), whether or not it is up. It touches nothing.
+// Open returns the lab with this name (1 to 32 lower-case letters, digits and inner hyphens),
+// whether or not it is up. It changes nothing.
 func Open(name string) (*Lab, error) {
 	if err := checkLabName(name); err != nil {
 		return nil, err
@@ -88,18 +87,18 @@ func cacheDir() (string, error) {
 		return "", fmt.Errorf("find the cache directory: %w", err)
 	}
 	dir = filepath.Join(dir, "kinstall", "lab")
-	// It becomes part of mount options and bind arguments.
+	// The path is used in mount options and bind arguments.
 	if strings.ContainsAny(dir, ",:\\\" \n") {
 		return "", fmt.Errorf("cache directory %q: blanks, commas, colons, quotes and backslashes can't be used in an overlay mount", dir)
 	}
 	return dir, nil
 }
 
-// MirrorDir returns the folder that [Lab.Exec] names to commands as the
-// component mirror (KINSTALL_VAR_mirror). It is the same for all labs.
+// MirrorDir returns the directory of the component mirror, which all labs share. [Lab.Exec] passes
+// it to commands as KINSTALL_VAR_mirror.
 func (l *Lab) MirrorDir() string { return filepath.Join(l.cache, "mirror") }
 
-// Name returns the name the lab was opened by.
+// Name returns the lab's name.
 func (l *Lab) Name() string { return l.name }
 
 func (l *Lab) dir() string       { return filepath.Join(stateRoot, l.name) }
@@ -130,21 +129,20 @@ func (l *Lab) statePath() string { return filepath.Join(l.dir(), "lab.json") }
 
 func (l *Lab) lockPath() string { return filepath.Join(stateRoot, l.name+".lock") }
 
-// labState is what all machines share, in lab.json.
+// labState is the lab-wide state, stored in lab.json.
 type labState struct {
 	Owner   Owner    `json:"owner"`
 	Subnets []subnet `json:"subnets"`
 }
 
-// Up makes the lab hold exactly machines, all running, with their cables plugged
-// and their sshd answering. Machines that run stay as they are, stopped ones boot
-// with the disk they had, missing ones boot with a fresh disk, ones not listed
-// are removed. A machine whose address or release changed is another machine: the
-// old one is removed with its disk.
+// Up makes the lab contain exactly these machines, all running, connected and accepting SSH.
+// Running machines are unchanged, stopped ones boot with their existing disk, missing ones boot
+// with a new disk, and unlisted ones are removed. A machine whose address or release changed is
+// replaced and loses its disk.
 //
-// Missing Debian packages are installed on the host and the root file system is
-// built first if need be. On error the machines stay as far as they got; the
-// error of one that doesn't answer ends with its console's last lines.
+// If necessary, Up first installs Debian packages on the host and builds the root file system. It
+// does not clean up after an error. If a machine does not respond, the error includes the last
+// lines of its console.
 func (l *Lab) Up(ctx context.Context, machines []Machine) error {
 	if len(machines) == 0 {
 		return errors.New("up: no machines are listed")
@@ -218,7 +216,7 @@ func (l *Lab) Up(ctx context.Context, machines []Machine) error {
 	return group.Wait()
 }
 
-// removeUnlisted removes the machines that are not, or not so, in machines.
+// removeUnlisted removes the machines that are not listed, or whose settings changed.
 func (l *Lab) removeUnlisted(ctx context.Context, machines []Machine) error {
 	names, err := l.machineNames()
 	if err != nil {
@@ -238,7 +236,7 @@ func (l *Lab) removeUnlisted(ctx context.Context, machines []Machine) error {
 	return group.Wait()
 }
 
-// updateNetwork brings the operator's side of the network in line with machines.
+// updateNetwork updates the bridges and gateways to match machines.
 func (l *Lab) updateNetwork(ctx context.Context, machines []Machine) ([]subnet, error) {
 	file := l.statePath()
 	var before labState
@@ -255,7 +253,7 @@ func (l *Lab) updateNetwork(ctx context.Context, machines []Machine) ([]subnet, 
 	return subnets, writeJSON(file, labState{Owner: before.Owner, Subnets: subnets})
 }
 
-// ensureRunning brings machine m, which exists, to the state Up promises.
+// ensureRunning boots or reconnects the existing machine m, and waits for its sshd.
 func (l *Lab) ensureRunning(ctx context.Context, m Machine, subnets []subnet, modules string) error {
 	if p, err := readProcess(filepath.Join(l.machineDir(m.Name), "pid")); err == nil && p.alive() {
 		if l.isCut(m.Name) {
@@ -271,8 +269,8 @@ func (l *Lab) ensureRunning(ctx context.Context, m Machine, subnets []subnet, mo
 	return l.boot(ctx, m.Name, subnets, modules)
 }
 
-// Down removes the lab and all that belongs to it: machines shut down cleanly if
-// they do so in time. A lab that isn't there is no error.
+// Down removes the lab and all its resources. Machines get a limited time to shut down cleanly. It
+// is not an error if the lab does not exist.
 func (l *Lab) Down(ctx context.Context) error {
 	if os.Geteuid() != 0 {
 		return l.Supported()
@@ -300,7 +298,7 @@ func (l *Lab) Down(ctx context.Context) error {
 		if left, err := run(ctx, "", "ip", "netns", "pids", l.namespace()); err == nil && strings.TrimSpace(left) != "" {
 			l.progress("still running on the operator's side, now without a network: process %s", strings.Join(strings.Fields(left), ", "))
 		}
-		// The bridges would go with the namespace, but only after the last of those.
+		// Remove the bridges explicitly, because remaining processes keep the namespace alive.
 		for _, name := range []string{bridge, tunnelBridge} {
 			if err := l.removeLink(ctx, name); err != nil {
 				return err
@@ -313,7 +311,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	if err := removeTree(l.dir()); err != nil {
 		return fmt.Errorf("remove the lab's files: %w", err)
 	}
-	// Whoever waits for the lock finds the file gone and makes it anew.
+	// A process that waits for the lock notices the removal and recreates the file.
 	if err := os.Remove(l.lockPath()); err != nil {
 		return err
 	}
@@ -332,7 +330,7 @@ func (l *Lab) machineNames() ([]string, error) {
 	}
 	var names []string
 	for _, e := range entries {
-		if checkHostName(e.Name()) == nil { // others are half made, or removed by half
+		if checkHostName(e.Name()) == nil { // other entries are partly created or partly removed
 			names = append(names, e.Name())
 		}
 	}

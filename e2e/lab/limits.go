@@ -8,29 +8,27 @@ import (
 	"strings"
 )
 
-// limit is a setting of the host's kernel that the machines of all labs use up
-// together, and what they need of it.
+// limit is a host kernel limit that all lab machines share, and the minimum value that they need.
 type limit struct {
 	key    string // as sysctl(8) prints it
 	needed uint64
 }
 
-// hostLimits are those that labs were seen to reach. The values are what kinstall
-// gives its nodes: a machine that applies them at boot changes nothing here.
+// hostLimits are the limits that labs have reached in practice. The values match those that
+// kinstall sets on nodes, so a machine that applies them at boot changes nothing on the host.
 //
-// Four Kubernetes machines hold about 110 inotify instances, which the kernel
-// counts per user over all machines; Debian allows 128, and a kubelet that gets
-// none starts no static pod. Other shared limits are far away (one such lab has
-// 35 of 1,024 neighbours, 107 of 1,000,000 keys, 4 of 4,096 terminals, 620 of
-// 32,768 process ids).
+// Four Kubernetes machines use about 110 inotify instances, which the kernel counts per user across
+// all machines. Debian allows 128, and a kubelet that gets none starts no static pod. Other shared
+// limits are not close: such a lab uses 35 of 1,024 neighbor entries, 107 of 1,000,000 keys, 4 of
+// 4,096 terminals and 620 of 32,768 process IDs.
 var hostLimits = []limit{
 	{"fs.inotify.max_user_instances", 8192},
 	{"fs.inotify.max_user_watches", 1048576},
 }
 
-// raiseLimits raises the limits of the host below sysctls (/proc/sys) that are
-// too low for labs, until its next boot, and tells which. None is lowered. One
-// that can't be raised is told as well: the first lab may still have enough.
+// raiseLimits raises the limits under sysctls (/proc/sys) that are too low, until the host reboots,
+// and reports them. It never lowers a limit. A failure is only reported, because one lab may still
+// fit.
 func raiseLimits(sysctls string, limits []limit, progress func(string, ...any)) {
 	var raised []string
 	for _, l := range limits {

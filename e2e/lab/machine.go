@@ -25,7 +25,7 @@ import (
 //go:embed machine.sh
 var supervisor string
 
-// machineState is what is kept of a machine beside its disk, in machine.json.
+// machineState is a machine's metadata, stored in machine.json next to its disk.
 type machineState struct {
 	Name      string     `json:"name"`
 	Address   netip.Addr `json:"address"`
@@ -33,8 +33,8 @@ type machineState struct {
 	Release   string     `json:"release"`
 	Second    bool       `json:"second_cable,omitempty"`
 	ID        string     `json:"machine_id"`
-	Root      string     `json:"root"`    // shared root file system its disk lies over
-	Cgroups   []string   `json:"cgroups"` // of its latest boot
+	Root      string     `json:"root"`    // the shared root file system under its overlay
+	Cgroups   []string   `json:"cgroups"` // the cgroups of its latest boot
 }
 
 func (s machineState) machine() Machine {
@@ -47,7 +47,7 @@ func (l *Lab) machineState(machine string) (machineState, error) {
 	return s, err
 }
 
-// create makes the disk of a machine that isn't there, at once or not at all.
+// create atomically creates a machine's disk, unless it already exists.
 func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey) error {
 	dir := l.machineDir(m.Name)
 	if _, err := os.Stat(dir); err == nil {
@@ -62,13 +62,13 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey
 			return err
 		}
 	}
-	// It becomes the machine's "/", whatever the umask.
+	// This directory becomes the machine's "/", so its mode must not depend on the umask.
 	if err := os.Chmod(filepath.Join(partial, "upper"), 0o755); err != nil {
 		return err
 	}
-	// Container runtimes and kubelet can't work on an overlay, so all of /var/lib is
-	// a plain folder (and, unlike one bound to each of theirs, leaves them free to
-	// rename and remove their own).
+	// Container runtimes and the kubelet cannot work on an overlay, so /var/lib is a plain
+	// directory. One bind mount for all of /var/lib lets them rename and remove their own
+	// directories.
 	if _, err := run(ctx, "", "cp", "--archive", "--reflink=auto", filepath.Join(root, "var/lib"), filepath.Join(partial, "var-lib")); err != nil {
 		return err
 	}
@@ -91,15 +91,15 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey
 	return os.Rename(partial, dir)
 }
 
-// diskFile is a file to lay over the shared root.
+// diskFile is a file to write into a machine's overlay.
 type diskFile struct {
 	path    string
 	content []byte
 	mode    fs.FileMode
-	owner   string // folder of the root whose owner the file gets; empty: root
+	owner   string // directory in the root whose owner the file gets; empty for root
 }
 
-// identityFiles lists what makes a machine itself.
+// identityFiles returns the files that are unique to a machine.
 func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 	files := []diskFile{
 		{path: "etc/hostname", content: []byte(s.Name + "\n"), mode: 0o644},
@@ -120,8 +120,8 @@ func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 	return files, nil
 }
 
-// write lays the file into upper, where folders must look as they do in root: an
-// overlay shows the upper one's mode and owner.
+// write stores the file in upper. It copies the mode and owner of the parent directories from root,
+// because an overlay shows those of the upper layer.
 func (f diskFile) write(upper, root string) error {
 	parent := ""
 	for _, part := range strings.Split(filepath.Dir(f.path), "/") {
@@ -134,7 +134,7 @@ func (f diskFile) write(upper, root string) error {
 	if err := os.WriteFile(file, f.content, f.mode); err != nil {
 		return err
 	}
-	if err := os.Chmod(file, f.mode); err != nil { // whatever the umask
+	if err := os.Chmod(file, f.mode); err != nil { // override the umask
 		return err
 	}
 	if f.owner == "" {
@@ -171,17 +171,17 @@ func copyOwner(from, to string) error {
 	return os.Chown(to, int(stat.Uid), int(stat.Gid))
 }
 
-// nspawnArguments are those of systemd-nspawn(1) for a machine.
+// nspawnArguments returns the systemd-nspawn(1) arguments for a machine.
 func nspawnArguments(s machineState, container, namespace, dir, modules, release string) []string {
 	return []string{
 		"--quiet", "--boot", "--settings=no",
 		"--directory=" + filepath.Join(dir, "root"),
 		"--machine=" + container, "--hostname=" + s.Name, "--uuid=" + s.ID,
-		// There may be no service manager on the host to ask for a scope, and the
-		// supervisor has put it into cgroups already.
+		// The host may have no service manager to create a scope, and the supervisor has already
+		// set up the cgroups.
 		"--keep-unit", "--register=no",
 		"--network-namespace-path=" + namespacePath(namespace),
-		// kubelet and runc need nearly all of both.
+		// The kubelet and runc need almost all capabilities and system calls.
 		"--capability=all", "--system-call-filter=@keyring bpf @known",
 		"--link-journal=no", "--resolv-conf=off", "--timezone=off",
 		"--bind=" + filepath.Join(dir, "var-lib") + ":/var/lib",
@@ -190,9 +190,8 @@ func nspawnArguments(s machineState, container, namespace, dir, modules, release
 	}
 }
 
-// boot starts a machine that exists and doesn't run, and returns when its sshd
-// answers (at once after the start if its cable is cut). An error ends with its
-// console's last lines.
+// boot starts an existing, stopped machine and waits for its sshd. It does not wait if the
+// machine's cable is cut. An error includes the last lines of the console.
 func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, modules string) error {
 	began := time.Now()
 	dir := l.machineDir(machine)
@@ -215,7 +214,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 		}
 		addressV6, gatewayV6 = held(state.AddressV6).String(), gateway.String()
 	}
-	// What a boot that ended by itself, or a crash, left behind.
+	// Clean up after a previous boot that ended by itself or crashed.
 	if err := l.cutPower(ctx, machine); err != nil {
 		return fmt.Errorf("machine %s: %w", machine, err)
 	}
@@ -232,7 +231,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 			return fmt.Errorf("machine %s: %w", machine, err)
 		}
 	}
-	// Nobody answers there, but lookups fail at once instead of after a timeout.
+	// No DNS server runs at the gateway, but lookups fail immediately instead of timing out.
 	resolver := diskFile{path: "etc/resolv.conf", content: []byte("nameserver " + gateway.String() + "\n"), mode: 0o644}
 	if _, err := os.Readlink(filepath.Join(state.Root, resolver.path)); err == nil { // systemd-resolved writes it
 		resolver.path, resolver.content = "etc/systemd/resolved.conf", []byte("[Resolve]\nDNS="+gateway.String()+"\n")
@@ -255,7 +254,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 	namespace := kernelName(l.name, machine)
 	args := append([]string{"-c", supervisor, "lab-machine"},
 		nspawnArguments(state, containerName(l.name, machine), namespace, dir, modules, release)...)
-	cmd := exec.Command("/bin/sh", args...) // not the context's: it outlives this process
+	cmd := exec.Command("/bin/sh", args...) // no context: the machine outlives this process
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = console, console
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -267,7 +266,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8",
 		"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=" + unified,
 		"SYSTEMD_NSPAWN_USE_CGNS=1",
-		"SYSTEMD_NSPAWN_API_VFS_WRITABLE=1", // sysctls are the machine's own business
+		"SYSTEMD_NSPAWN_API_VFS_WRITABLE=1", // let the machine set sysctls
 		"DIR=" + dir, "LOWER=" + state.Root, "CGROUPS=" + strings.Join(state.Cgroups, "\n"),
 		"LAB_NS=" + l.namespace(), "BRIDGE=" + bridge, "NS=" + namespace, "VETH=" + namespace,
 		"MAC=" + macAddress(l.name, machine).String(),
@@ -285,7 +284,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 	}
 	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // reaps it, should this process live that long
+		_ = cmd.Wait() // reap the process if this one is still running
 		close(ended)
 	}()
 	if l.isCut(machine) {
@@ -299,8 +298,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 	return nil
 }
 
-// awaitSSH returns when the machine's sshd presents itself, or with an error when
-// that takes too long or ended is closed.
+// awaitSSH waits for the machine's SSH banner. It fails after bootTimeout, or when ended is closed.
 func (l *Lab) awaitSSH(ctx context.Context, m Machine, ended <-chan struct{}) error {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
@@ -363,11 +361,11 @@ func (l *Lab) shutDown(ctx context.Context, machine string) {
 	}
 }
 
-// cutPower ends every process of a machine at once and takes its cable, network
-// namespace and cgroups away. Its disk stays. It may be repeated.
+// cutPower kills every process of a machine, and removes its cable, network namespace and cgroups.
+// The disk is kept. cutPower is idempotent.
 func (l *Lab) cutPower(ctx context.Context, machine string) error {
 	dir := l.machineDir(machine)
-	// The supervisor first, so that it boots nothing again.
+	// Kill the supervisor first, so that it cannot boot the machine again.
 	p, err := readProcess(filepath.Join(dir, "pid"))
 	if err == nil {
 		if err := p.signal(syscall.SIGKILL); err != nil {
@@ -408,7 +406,7 @@ func (l *Lab) remove(ctx context.Context, machine string) error {
 	if err := l.cutPower(ctx, machine); err != nil {
 		return fmt.Errorf("machine %s: remove: %w", machine, err)
 	}
-	// The name says "half gone" to whoever comes next, should this be interrupted.
+	// Rename first: if the removal is interrupted, the leading dot marks the leftovers.
 	doomed := filepath.Join(l.dir(), "machines", "."+machine)
 	if err := removeTree(doomed); err != nil {
 		return fmt.Errorf("machine %s: remove: %w", machine, err)

@@ -9,8 +9,8 @@ import (
 	"regexp"
 )
 
-// The kernel limits interface names to 15 bytes; network namespaces keep to the
-// same limit so that both can be read off one listing.
+// The kernel limits interface names to 15 bytes. Namespace names use the same limit, so that a
+// machine's namespace and interface have the same name.
 const maxKernelName = 15
 
 var (
@@ -26,11 +26,10 @@ func checkLabName(name string) error {
 	return nil
 }
 
-// NameFor makes the name of a lab that a folder (of tests, say) has for itself,
-// so that the same tests of two checkouts don't take down each other's machines.
-// It stays the same from run to run. name has 25 bytes at most.
+// NameFor returns a stable lab name that is unique to a directory, so that the same tests in two
+// checkouts do not remove each other's machines. name must be at most 25 bytes long.
 func NameFor(name, dir string) string {
-	// A folder that has no absolute path any more has no lab to share either.
+	// If the path cannot be resolved, no other checkout shares its lab either.
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
@@ -47,9 +46,8 @@ func checkHostName(name string) error {
 	return nil
 }
 
-// kernelName derives a name for an object of the kernel (namespace, interface)
-// that belongs to machine of lab, or to the lab itself if machine is empty: the
-// beginning of the readable name and a digest of the whole, at most 15 bytes.
+// kernelName returns the namespace or interface name for a machine, or for the lab itself if
+// machine is empty. It is a prefix of the readable name plus a digest, at most 15 bytes in total.
 func kernelName(lab, machine string) string {
 	readable := machine
 	if machine == "" {
@@ -61,9 +59,9 @@ func kernelName(lab, machine string) string {
 	return plain[:min(len(plain), maxKernelName-1-len(digest))] + "-" + digest
 }
 
-// macAddress derives the hardware address of a machine's cable end, or of the
-// bridge if machine is empty. It stays the same over power cuts, as a real one
-// does; a new one would leave the neighbours' ARP entries pointing nowhere.
+// macAddress derives the MAC address of a machine, or of the bridge if machine is empty. It stays
+// the same across power cuts, as on real hardware. A new address would invalidate the neighbors'
+// ARP entries.
 func macAddress(lab, machine string) net.HardwareAddr {
 	mac := append(net.HardwareAddr{}, identity(lab, machine)[:6]...)
 	mac[0] = mac[0]&^1 | 2 // unicast, locally administered

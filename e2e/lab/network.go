@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bridge is the switch all cables of a lab end in; it is in the lab's namespace.
+// bridge connects all machines of a lab. It is in the lab's namespace.
 const bridge = "br0"
 
 // tunnelBridge is the switch between the machines' second interfaces.
@@ -23,7 +23,7 @@ func namespacePath(name string) string { return "/run/netns/" + name }
 
 func namespaceExists(name string) bool {
 	var info unix.Statfs_t
-	// A name without its mount is what a crash of ip(8) leaves.
+	// A crash of ip(8) can leave the file without its mount.
 	return unix.Statfs(namespacePath(name), &info) == nil && info.Type == unix.NSFS_MAGIC
 }
 
@@ -35,8 +35,8 @@ func removeNamespace(ctx context.Context, name string) error {
 	return err
 }
 
-// ensureNetwork makes the lab's namespace with the bridge, holding exactly the
-// gateway addresses of subnets and forwarding between them. What exists stays.
+// ensureNetwork creates the lab's namespace and bridges if they are missing. It sets exactly the
+// gateway addresses of subnets, and enables forwarding between them.
 func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error {
 	ns := l.namespace()
 	if !namespaceExists(ns) {
@@ -61,7 +61,7 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 	for _, s := range subnets {
 		own, flags := held(s.Gateway), ""
 		if s.Gateway.Is6() {
-			// Nobody else has it: no need to wait until that is sure.
+			// The address is unique, so skip duplicate address detection.
 			v6, flags = true, " nodad"
 		}
 		wanted[own] = true
@@ -83,8 +83,8 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 	return inNamespace(ns, func() error {
 		for _, s := range []struct{ name, value string }{
 			{"ipv4/ip_forward", "1"},
-			// Routed traffic leaves by the interface it came in on. Nobody shall be
-			// told a shorter way, nor shall it be dropped as martian.
+			// Routed traffic leaves through the interface that it arrived on. Do not send ICMP
+			// redirects for it, or drop it as martian.
 			{"ipv4/conf/all/send_redirects", "0"},
 			{"ipv4/conf/" + bridge + "/send_redirects", "0"},
 			{"ipv4/conf/all/rp_filter", "0"},
@@ -99,14 +99,15 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 				return err
 			}
 		}
-		// A switch looks at no IP header. The files are there with br_netfilter only.
+		// Like a real switch, the bridge must not filter IP. These files exist only with
+		// br_netfilter.
 		_ = os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("0"), 0)
 		_ = os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-ip6tables", []byte("0"), 0)
 		return nil
 	})
 }
 
-// setCable sets the state of a machine's cable end in the bridge.
+// setCable sets the bridge side of a machine's veth pair up or down.
 func (l *Lab) setCable(ctx context.Context, machine string, up bool) error {
 	state := "down"
 	if up {
@@ -128,8 +129,7 @@ func (l *Lab) unplug(ctx context.Context, machine string) error {
 	return removeNamespace(ctx, kernelName(l.name, machine))
 }
 
-// secondCable is what the second cable of a machine is named for; no machine is
-// called so.
+// secondCable returns the base name of a machine's second cable. It is never a valid machine name.
 func secondCable(machine string) string { return machine + "+1" }
 
 // removeLink removes an interface of the lab's namespace, if it is there.
@@ -141,10 +141,10 @@ func (l *Lab) removeLink(ctx context.Context, name string) error {
 	return err
 }
 
-// DialContext connects to address ("IP:PORT", no names) from the operator's side
-// of the lab, for tests that speak to a machine themselves.
+// DialContext connects to address ("IP:PORT", no names) from the operator's side of the lab. It is
+// for tests that talk to a machine directly.
 func (l *Lab) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	// A name would be looked up by another thread, in another namespace.
+	// Name resolution would run in another thread, outside the namespace.
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return nil, fmt.Errorf("dial %s in lab %s: %w", address, l.name, err)
 	}
@@ -156,8 +156,8 @@ func (l *Lab) DialContext(ctx context.Context, network, address string) (net.Con
 	return conn, err
 }
 
-// Listen listens on address ("IP:PORT") on the operator's side of the lab, which
-// to the machines is the world outside.
+// Listen listens on address ("IP:PORT") on the operator's side of the lab, which the machines see
+// as the external network.
 func (l *Lab) Listen(network, address string) (net.Listener, error) {
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return nil, fmt.Errorf("listen at %s in lab %s: %w", address, l.name, err)
@@ -183,8 +183,8 @@ func (l *Lab) ListenPacket(network, address string) (net.PacketConn, error) {
 	return conn, err
 }
 
-// inNamespace runs f in a thread that is in the named network namespace. What f
-// leaves to other goroutines runs outside of it.
+// inNamespace runs f in a thread inside the named network namespace. Goroutines that f starts run
+// outside the namespace.
 func inNamespace(name string, f func() error) error {
 	result := make(chan error)
 	go func() {

@@ -14,7 +14,7 @@ import (
 // ErrNoSuchMachine is wrapped by errors about a machine the lab doesn't have.
 var ErrNoSuchMachine = errors.New("no such machine")
 
-// find returns the state of a machine, or an error that lists those there are.
+// find returns a machine's state, or an error that lists the existing machines.
 func (l *Lab) find(machine string) (machineState, error) {
 	if checkHostName(machine) == nil {
 		state, err := l.machineState(machine)
@@ -68,8 +68,8 @@ func (l *Lab) isCut(machine string) bool {
 	return err == nil
 }
 
-// Cut pulls the machine's cable: its eth0 loses the carrier. It stays pulled,
-// also over reboots, until Heal or Up.
+// Cut disconnects the machine's cable, so that eth0 loses its carrier. The cable stays disconnected
+// across reboots, until Heal or Up.
 func (l *Lab) Cut(ctx context.Context, machine string) error {
 	return l.change(ctx, "cut", machine, func(machineState) error {
 		if err := os.WriteFile(l.cutMark(machine), nil, 0o600); err != nil {
@@ -97,19 +97,18 @@ func (l *Lab) heal(ctx context.Context, machine string) error {
 	return l.setCable(ctx, machine, true)
 }
 
-// Stop cuts the machine's power: all its processes end at once, without a chance
-// to write or say anything. Its disk stays.
+// Stop cuts the machine's power: all its processes are killed immediately. The disk is kept.
 func (l *Lab) Stop(ctx context.Context, machine string) error {
 	return l.change(ctx, "stop", machine, func(machineState) error { return l.cutPower(ctx, machine) })
 }
 
-// Start boots a stopped machine with the disk it had and returns when its sshd
-// answers (if its cable is plugged). One that runs stays as it is.
+// Start boots a stopped machine with its existing disk. It waits for sshd, unless the cable is cut.
+// A running machine is unchanged.
 func (l *Lab) Start(ctx context.Context, machine string) error {
 	return l.change(ctx, "start", machine, func(machineState) error { return l.start(ctx, machine) })
 }
 
-// Reboot shuts the machine down cleanly and boots it with the disk it had.
+// Reboot shuts the machine down cleanly and boots it with its existing disk.
 func (l *Lab) Reboot(ctx context.Context, machine string) error {
 	return l.change(ctx, "reboot", machine, func(machineState) error {
 		l.shutDown(ctx, machine)
@@ -153,16 +152,16 @@ const (
 	Stopped State = "stopped"
 )
 
-// Status is what [Lab.Status] tells of a machine.
+// Status is the state of one machine, as reported by [Lab.Status].
 type Status struct {
 	Machine
 	State   State
-	Uptime  time.Duration // since its latest boot, also one it asked for itself; 0 when stopped
-	Console string        // file with all that its console has shown
+	Uptime  time.Duration // since the latest boot, including a reboot from inside; 0 when stopped
+	Console string        // path of the console log
 }
 
-// Status lists the machines the lab has, by name. It needs no lock, so that it
-// answers also while another command works.
+// Status lists the lab's machines, sorted by name. It takes no lock, so it works while another
+// command is running.
 func (l *Lab) Status() ([]Status, error) {
 	names, err := l.machineNames()
 	if errors.Is(err, fs.ErrPermission) {

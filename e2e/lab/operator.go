@@ -54,10 +54,9 @@ func (l *Lab) Exec(ctx context.Context, argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// SSH prepares an SSH session with a machine, as root or, for "USER@NAME", as
-// that user: the system's ssh client, run as by Exec, which verifies the host
-// key. Without a command it is a login shell; a command's words are joined by
-// blanks and read by the remote shell, as ssh(1) has it.
+// SSH prepares an SSH session with a machine, as root or as the user in "USER@NAME". It runs the
+// system's ssh client through Exec and verifies the host key. Without a command, it opens a login
+// shell. As with ssh(1), the command's words are joined with spaces and parsed by the remote shell.
 func (l *Lab) SSH(ctx context.Context, host string, command ...string) *exec.Cmd {
 	argv := append([]string{"ssh", "-F", l.sshConfigPath(), "--", host}, command...)
 	cmd := l.Exec(ctx, argv...)
@@ -113,8 +112,8 @@ type hostKey struct {
 	private, public []byte
 }
 
-// newHostKeys makes the keys that sshd-keygen would, but for RSA, which takes
-// long and no client here needs.
+// newHostKeys generates the same host keys as sshd-keygen, except RSA, which is slow and not needed
+// here.
 func newHostKeys() ([]hostKey, error) {
 	_, ed, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -166,7 +165,7 @@ func (l *Lab) writeOperatorFiles(machines []Machine) error {
 	return writeFile(l.sshConfigPath(), []byte(sshConfig(machines, l.OperatorDir())), 0o600)
 }
 
-// sshConfig is an ssh_config(5) that knows the machines by name.
+// sshConfig returns an ssh_config(5) with an entry for each machine.
 func sshConfig(machines []Machine, operatorDir string) string {
 	var b strings.Builder
 	for _, m := range machines {

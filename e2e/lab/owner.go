@@ -9,17 +9,16 @@ import (
 	"time"
 )
 
-// Owner says for whom a lab is up. Its machines hold the cluster of that
-// checkout: its authorities lie beside its inventory, and another checkout, which
-// has others, could only break it.
+// Owner identifies the checkout that uses a lab. The cluster on the machines depends on the CAs in
+// that checkout, so another checkout with different CAs would break it.
 type Owner struct {
 	Checkout  string    `json:"checkout"`  // absolute path
-	Inventory string    `json:"inventory"` // absolute path, or what else the machines are from
-	Since     time.Time `json:"since"`     // of the first Up
+	Inventory string    `json:"inventory"` // absolute path, or a description of where the machines are defined
+	Since     time.Time `json:"since"`     // time of the first Up
 }
 
-// OwnerOf names the owner that an inventory file makes: the checkout it lies in,
-// or, outside of one, its own folder.
+// OwnerOf returns the owner for an inventory file: the checkout that contains it, or else the
+// file's directory.
 func OwnerOf(inventory string) (Owner, error) {
 	file, err := filepath.Abs(inventory)
 	if err == nil {
@@ -42,16 +41,16 @@ func OwnerOf(inventory string) (Owner, error) {
 	}
 }
 
-// TakenError tells that a lab is up for another checkout.
+// TakenError reports that another checkout owns the lab.
 type TakenError struct {
 	Lab              string
 	Owner            Owner
-	Wanted           string // the checkout that asks for it
-	Running, Stopped int    // machines
+	Wanted           string // the checkout that requested the lab
+	Running, Stopped int    // numbers of machines
 	now              time.Time
 }
 
-// Error implements error: whose lab it is, and what to do.
+// Error names the lab's owner and suggests what to do.
 func (e *TakenError) Error() string {
 	gone := ""
 	if _, err := os.Stat(e.Owner.Checkout); errors.Is(err, fs.ErrNotExist) {
@@ -68,8 +67,8 @@ This is %s. The machines hold a cluster of the other one's authorities, so this 
 		e.Running, e.Stopped, e.Wanted, e.Lab)
 }
 
-// Holder returns whom the lab is up for; the zero Owner if it isn't up, or was
-// brought up by someone who didn't say.
+// Holder returns the lab's owner. It returns the zero Owner if the lab is not up or has no recorded
+// owner.
 func (l *Lab) Holder() (Owner, error) {
 	var state labState
 	if err := readJSON(l.statePath(), &state); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -78,8 +77,8 @@ func (l *Lab) Holder() (Owner, error) {
 	return state.Owner, nil
 }
 
-// claim writes down whom the lab is for, or fails with a TakenError if that is
-// another checkout. The lab's lock is held.
+// claim records the lab's owner, or returns a TakenError if another checkout owns it. The caller
+// must hold the lab's lock.
 func (l *Lab) claim(now time.Time) error {
 	var state labState
 	if err := readJSON(l.statePath(), &state); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -33,7 +33,7 @@ func readProcess(file string) (process, error) {
 	return p, nil
 }
 
-// alive reports whether this very process runs; a zombie doesn't.
+// alive reports whether this exact process is running. A zombie counts as dead.
 func (p process) alive() bool {
 	state, start, err := procStat(p.PID)
 	return err == nil && start == p.Start && state != 'Z' && state != 'X'
@@ -47,8 +47,8 @@ func procStat(pid int) (state byte, start uint64, err error) {
 	return parseProcStat(string(data))
 }
 
-// parseProcStat takes state and start time from /proc/PID/stat. The command's
-// name stands in parentheses and may hold spaces and parentheses itself.
+// parseProcStat returns the state and start time from /proc/PID/stat. The command name is in
+// parentheses and may itself contain spaces and parentheses.
 func parseProcStat(line string) (state byte, start uint64, err error) {
 	end := strings.LastIndexByte(line, ')')
 	fields := strings.Fields(line[end+1:])
@@ -59,8 +59,8 @@ func parseProcStat(line string) (state byte, start uint64, err error) {
 	return fields[0][0], start, err
 }
 
-// signal sends sig to this very process and to no other that got its pid since.
-// A process that is gone is no error.
+// signal sends sig to this exact process, never to another one that reused its PID. It is not an
+// error if the process has exited.
 func (p process) signal(sig syscall.Signal) error {
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if errors.Is(err, unix.ESRCH) {
@@ -70,7 +70,7 @@ func (p process) signal(sig syscall.Signal) error {
 		return fmt.Errorf("open process %d: %w", p.PID, err)
 	}
 	defer func() { _ = unix.Close(fd) }()
-	// The descriptor pins the process, so what is checked now stays true.
+	// The pidfd refers to one process, so the PID cannot be reused after this check.
 	if !p.alive() {
 		return nil
 	}

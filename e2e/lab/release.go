@@ -18,29 +18,29 @@ var rootRHEL string
 //go:embed root-ubuntu.sh
 var rootUbuntu string
 
-// release is what machines can run: a Debian release, or one that was made to look like
+// release is an operating system for machines: a Debian release, or Debian modified to resemble
 // another distribution.
 type release struct {
-	suite     string   // of Debian
-	installed []string // beside the packages of all
+	suite     string   // Debian suite
+	installed []string // installed in addition to the common packages
 	offline   []string // installable without a network
-	setup     string   // runs last in its root file system
+	setup     string   // script that runs last in the root file system
 }
 
-// releases are those that machines can run, by the names that users say.
+// releases maps each user-visible name to its release.
 var releases = map[string]release{
 	"bookworm": {suite: "bookworm", offline: debianOffline},
 	"trixie":   {suite: "trixie", offline: trixieOffline},
-	// Debian's programs under the name of Rocky Linux 9, with dnf, rpm and firewalld in the
-	// place of apt and dpkg. What it lacks at first is what RHEL's minimal installation does.
+	// Debian that identifies as Rocky Linux 9, with dnf, rpm and firewalld instead of apt and dpkg.
+	// It initially lacks the same packages as a minimal RHEL installation.
 	"rhel9-like": {
 		suite:     "bookworm",
 		installed: []string{"createrepo-c", "dnf", "firewalld", "ipset", "libpam-systemd", "policycoreutils", "rpm", "selinux-policy-default", "selinux-utils"},
 		offline:   []string{"conntrack", "haproxy", "ipvsadm", "keepalived", "libnginx-mod-stream", "nginx", "policycoreutils-python-utils", "socat"},
 		setup:     rootRHEL,
 	},
-	// Debian 13 with what Ubuntu 26.04 has in the place of GNU's programs and of sudo, and
-	// what its servers have running.
+	// Debian 13 with Ubuntu 26.04's replacements for GNU coreutils and sudo, and the services that
+	// an Ubuntu server runs.
 	"ubuntu-like": {
 		suite:     "trixie",
 		installed: []string{"needrestart", "rust-coreutils", "sudo-rs", "systemd-resolved", "ufw"},
@@ -54,11 +54,12 @@ var (
 		"bird2", "dnsmasq", "docker.io", "docker-registry", "golang-cfssl", "haproxy", "keepalived", "libnginx-mod-stream",
 		"network-manager", "nginx", "openvswitch-switch", "prometheus-node-exporter", "rabbitmq-server",
 	}
-	// What docker.io brings in Debian 12: its command, and a library that Docker's own release needs.
+	// In Debian 12, docker.io also installs these: the CLI, and a library that Docker's own release
+	// needs.
 	trixieOffline = slices.Concat(debianOffline, []string{"docker-cli", "libdevmapper1.02.1"})
 )
 
-// withReleases returns the machines with the releases that [Machine.Release] promises.
+// withReleases fills in each machine's release, as described at [Machine.Release].
 func (l *Lab) withReleases(machines []Machine) ([]Machine, error) {
 	machines = slices.Clone(machines)
 	for i := range machines {

@@ -25,13 +25,13 @@ var rootSetup string
 //go:embed lab-machine.service
 var machineUnit string
 
-// recipe is everything the shared root file system is made from; its digest
-// names the result, so that a changed recipe makes a new root.
+// recipe holds all inputs of the shared root file system. Its digest is part of the directory name,
+// so a changed recipe builds a new root.
 type recipe struct {
 	Suite, Arch string
-	Installed   []string // in every machine from its first boot
+	Installed   []string // preinstalled in every machine
 	Offline     []string // installable in a machine without a network
-	Repository  string   // folder in the root that holds the latter
+	Repository  string   // directory in the root that holds the Offline packages
 	Setup, Unit string
 }
 
@@ -94,8 +94,8 @@ func buildRoot(ctx context.Context, r recipe, cache, mirror string, progress fun
 	defer log.Close()
 
 	progress("building the root file system, once (Debian %s, one to two minutes; log: %s)", r.Suite, logFile)
-	// debootstrap mounts /proc in the target and starts many processes. In
-	// namespaces of their own, neither outlives this build, come what may.
+	// debootstrap mounts /proc in the target and starts many processes. Private namespaces ensure
+	// that neither outlives this build.
 	private := []string{"--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"}
 	bootstrap := append(private, "debootstrap", "--variant=minbase", "--include="+strings.Join(r.Installed, ","), r.Suite, partial)
 	if mirror != "" {
@@ -122,13 +122,12 @@ func buildRoot(ctx context.Context, r recipe, cache, mirror string, progress fun
 	return root, nil
 }
 
-// runLogged executes a command, which ends with this process at the latest, with
-// its output in log; the error carries the end of that output. A nil env is the
-// caller's.
+// runLogged runs a command and writes its output to log. The command is killed if this process
+// exits. The error includes the last lines of output. A nil env inherits the caller's environment.
 func runLogged(ctx context.Context, log *os.File, env []string, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = env
-	// The kernel sends the signal when the starting thread ends, so that one is kept.
+	// The kernel sends Pdeathsig when the starting thread exits, so keep that thread alive.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -163,9 +162,8 @@ func (t *tailBuffer) Write(p []byte) {
 	}
 }
 
-// moduleTable names, for a kernel built without loadable modules, the
-// configuration symbol behind each module that software on the machines may ask
-// modprobe for.
+// moduleTable maps each module that software on the machines may modprobe to its kernel
+// configuration symbol. It is used for kernels without loadable modules.
 var moduleTable = []struct{ symbol, path string }{
 	{"CONFIG_BRIDGE", "kernel/net/bridge/bridge.ko"},
 	{"CONFIG_BRIDGE_NETFILTER", "kernel/net/bridge/br_netfilter.ko"},
@@ -195,9 +193,8 @@ var moduleTable = []struct{ symbol, path string }{
 	{"CONFIG_WIREGUARD", "kernel/drivers/net/wireguard/wireguard.ko"},
 }
 
-// builtinModules lists the module files of the table that config, a kernel
-// configuration, has built in. Modules the kernel lacks are left out, so that
-// modprobe fails for them as it should.
+// builtinModules returns the files from moduleTable that the kernel configuration has built in. It
+// omits the others, so that modprobe correctly fails for them.
 func builtinModules(config string) []string {
 	set := map[string]bool{}
 	for _, line := range strings.Split(config, "\n") {
@@ -214,9 +211,9 @@ func builtinModules(config string) []string {
 	return paths
 }
 
-// moduleDir returns the folder to show the machines as /lib/modules/RELEASE: the
-// host's own, or, where the kernel has no loadable modules, one made under cache
-// that lists what is built in.
+// moduleDir returns the directory to mount as /lib/modules/RELEASE in the machines. That is the
+// host's own directory or, for a kernel without loadable modules, a generated one under cache that
+// lists the built-in modules.
 func moduleDir(ctx context.Context, cache, release string) (string, error) {
 	host := filepath.Join("/lib/modules", release)
 	if _, err := os.Stat(host); err == nil {

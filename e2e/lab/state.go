@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile takes the exclusive lock on file, making it if need be. While another
-// holds it, waiting is called once and the lock is awaited until ctx ends. The
-// lock goes with the process. The returned function releases it.
+// lockFile takes an exclusive lock on file, and creates the file if necessary. If the lock is busy,
+// it calls waiting once and waits until ctx ends. The returned function releases the lock, as does
+// the end of the process.
 func lockFile(ctx context.Context, file string, waiting func()) (unlock func(), err error) {
 	var f *os.File
 	var failure error
@@ -27,7 +27,8 @@ func lockFile(ctx context.Context, file string, waiting func()) (unlock func(), 
 		}
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
-			// The holder before may have removed the file, and someone made it anew.
+			// The previous holder may have removed the file, and another process may have recreated
+			// it.
 			if held, current, err := statBoth(f, file); err == nil && os.SameFile(held, current) {
 				return true
 			}
@@ -56,7 +57,7 @@ func statBoth(f *os.File, name string) (held, current fs.FileInfo, err error) {
 	return held, current, err
 }
 
-// writeFile replaces file at once, so that readers see the old or the new bytes.
+// writeFile replaces file atomically.
 func writeFile(file string, data []byte, mode fs.FileMode) error {
 	temporary := file + ".new"
 	if err := os.Remove(temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -87,8 +88,8 @@ func readJSON(file string, value any) error {
 	return nil
 }
 
-// removeTree removes dir and all below it, but never through a mount: mounts
-// found below are taken off first.
+// removeTree removes dir recursively. It first unmounts everything below dir, so that it never
+// deletes through a mount.
 func removeTree(dir string) error {
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {

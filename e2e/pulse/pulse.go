@@ -1,5 +1,5 @@
-// Package pulse asks something ten times a second, whether the answers before have
-// come or not, and counts what was lost.
+// Package pulse measures availability. It sends ten requests per second without waiting for earlier
+// responses, and records the failures.
 package pulse
 
 import (
@@ -11,14 +11,14 @@ import (
 // Interval is the time between two requests.
 const Interval = 100 * time.Millisecond
 
-// Seen is what became of the requests.
+// Seen is the result of a measurement.
 type Seen struct {
 	Asked    int
 	Lost     []Request
 	Absences []Span
 }
 
-// Request is one without an answer.
+// Request is a failed request.
 type Request struct {
 	Begun time.Time
 	Err   error
@@ -26,10 +26,10 @@ type Request struct {
 
 func (r Request) String() string { return fmt.Sprintf("%s: %v", r.Begun.Format("15:04:05.000"), r.Err) }
 
-// Span is the time between two answers with a lost request between them.
+// Span is an outage: the time between two successful requests with a failed one between them.
 type Span struct{ From, Until time.Time }
 
-// Away is the longest absence.
+// Away returns the duration of the longest outage.
 func (s Seen) Away() time.Duration {
 	var longest time.Duration
 	for _, a := range s.Absences {
@@ -38,12 +38,13 @@ func (s Seen) Away() time.Duration {
 	return longest
 }
 
-// Start asks until the returned function is called, which waits for the last answer.
+// Start calls ask repeatedly until the returned function is called. That function waits for the
+// outstanding requests.
 func Start(ask func() error) (stop func() Seen) {
 	var seen Seen
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	answered, lost := time.Now(), false // the last that was; whether one was lost since
+	answered, lost := time.Now(), false // start of the last successful request; whether one failed since
 	once := func(begun time.Time) {
 		err := ask()
 		mu.Lock()
@@ -53,7 +54,7 @@ func Start(ask func() error) (stop func() Seen) {
 		case err != nil:
 			seen.Lost = append(seen.Lost, Request{begun, err})
 			lost = lost || begun.After(answered)
-		case begun.After(answered): // answers may overtake each other
+		case begun.After(answered): // responses may arrive out of order
 			if lost {
 				seen.Absences = append(seen.Absences, Span{answered, begun})
 			}

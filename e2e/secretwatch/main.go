@@ -1,10 +1,9 @@
-// Command secretwatch looks, for as long as its standard input is open, for
-// secrets where others could read them: in files that are readable for more than
-// their owner, at any moment of their lives, and in the arguments and
+// Command secretwatch detects exposed secrets until its standard input is closed. It watches for
+// files that users other than the owner can read, even briefly, and samples the arguments and
 // environments of processes.
 //
-// The first line of its input is a Request, so that no secret stands among its
-// own arguments. When its input ends it prints a Report. Both are JSON.
+// The first line of input is a Request, so that no secret appears in the command's own arguments.
+// At the end of input, it prints a Report. Both are JSON.
 package main
 
 import (
@@ -24,34 +23,34 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Request says what to look for, and where.
+// Request specifies the secrets and where to look for them.
 type Request struct {
-	// Directories are watched with all that is below them, now and later.
+	// Directories are watched recursively, including new subdirectories.
 	Directories []string `json:"directories"`
 	// Except are directories that are left out.
 	Except []string `json:"except"`
-	// Secrets are texts that no file readable for others may have.
+	// Secrets are strings that must not appear in a file that other users can read.
 	Secrets []string `json:"secrets"`
 }
 
-// Report is what was seen.
+// Report is the result of a run.
 type Report struct {
-	// Readable are the files in which others could have read a secret, and how
-	// they were seen: "/etc/a.key (0644)".
+	// Readable lists the files that exposed a secret, with their mode at the time: "/etc/a.key
+	// (0644)".
 	Readable []string `json:"readable"`
 	// Processes are all arguments and environment variables of processes, each once.
 	Processes []string `json:"processes"`
-	// Files and Samples are how many looks were taken at files and at processes.
+	// Files counts the file checks, and Samples counts the scans of all processes.
 	Files   int `json:"files"`
 	Samples int `json:"samples"`
-	// Errors are why something was not looked at.
+	// Errors lists the checks that failed to run.
 	Errors []string `json:"errors"`
 }
 
-// mostRead is how much of a file is searched.
+// mostRead is the maximum number of bytes searched in each file.
 const mostRead = 1 << 20
 
-// pause lies between two looks at all processes.
+// pause is the time between two scans of all processes.
 const pause = 5 * time.Millisecond
 
 func main() {
@@ -111,11 +110,11 @@ func newWatch(request Request) (*watch, error) {
 	return w, nil
 }
 
-// below watches a directory and looks at what is there by now.
+// below watches a directory tree and checks its existing files.
 func (w *watch) below(dir string) {
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		switch {
-		case os.IsNotExist(err): // it has gone meanwhile
+		case os.IsNotExist(err): // removed in the meantime
 			return nil
 		case err != nil:
 			return err
@@ -141,7 +140,7 @@ func (w *watch) failed(err error) {
 	w.report.Errors = append(w.report.Errors, err.Error())
 }
 
-// files looks at each file that is made, written or given another mode.
+// files checks each file that is created, written or changed in mode.
 func (w *watch) files(ended <-chan struct{}) {
 	for {
 		select {
@@ -162,7 +161,7 @@ func (w *watch) files(ended <-chan struct{}) {
 	}
 }
 
-// look searches a file that others may read.
+// look searches a file for secrets if other users can read it.
 func (w *watch) look(path string) {
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() {
@@ -176,7 +175,7 @@ func (w *watch) look(path string) {
 	}
 	file, err := os.Open(path)
 	if err != nil {
-		return // it has gone meanwhile
+		return // removed in the meantime
 	}
 	defer file.Close()
 	content, err := io.ReadAll(io.LimitReader(file, mostRead))
@@ -193,7 +192,7 @@ func (w *watch) look(path string) {
 	}
 }
 
-// processes remembers what processes were started with.
+// processes repeatedly records the arguments and environments of all processes.
 func (w *watch) processes(ended <-chan struct{}) {
 	for {
 		entries, err := os.ReadDir("/proc")
@@ -207,7 +206,7 @@ func (w *watch) processes(ended <-chan struct{}) {
 			for _, name := range []string{"cmdline", "environ"} {
 				content, err := os.ReadFile(filepath.Join("/proc", entry.Name(), name))
 				if err != nil {
-					continue // it has ended, or is the kernel's
+					continue // the process has exited, or is a kernel thread
 				}
 				w.remember(content)
 			}
