@@ -1,4 +1,4 @@
-// Package packaging has the tests of the packages that `make packages` writes.
+// Package packaging tests the packages that `make packages` builds.
 package packaging
 
 import (
@@ -23,7 +23,7 @@ import (
 
 const commitTime = 1773480413
 
-// TestPackage packs a script in the program's place, twice.
+// TestPackage packages a stub program twice, and checks that the results are identical.
 func TestPackage(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "built")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\necho \"$@\"\n"), 0o700); err != nil {
@@ -62,7 +62,7 @@ func TestPackage(t *testing.T) {
 		}},
 	} {
 		files := list(t, c.archive)
-		maps.DeleteFunc(files, func(name, _ string) bool { // one page stands for all
+		maps.DeleteFunc(files, func(name, _ string) bool { // check only one page of the docs
 			return strings.Contains(name, "/docs/") && !strings.HasSuffix(name, "/inventory.md") && !strings.HasSuffix(name, ".go")
 		})
 		if diff := cmp.Diff(c.files, files); diff != "" {
@@ -71,7 +71,7 @@ func TestPackage(t *testing.T) {
 	}
 }
 
-// TestVersions has dpkg compare versions as it does before an upgrade.
+// TestVersions checks that dpkg orders the package versions correctly for upgrades.
 func TestVersions(t *testing.T) {
 	if _, err := exec.LookPath("dpkg"); err != nil {
 		t.Skip("no dpkg")
@@ -107,7 +107,7 @@ func TestMakePackages(t *testing.T) {
 	run(t, "sh", "-c", `cd "$1" && sha256sum --strict -c SHA256SUMS`, "sh", dist)
 }
 
-// pack returns the packages of a program for linux on amd64, by name.
+// pack returns the linux/amd64 packages of a program, by file name.
 func pack(t *testing.T, program, version string) map[string]string {
 	t.Helper()
 	dir := t.TempDir()
@@ -131,7 +131,7 @@ func pack(t *testing.T, program, version string) map[string]string {
 	return packages
 }
 
-// nfpm returns the path of the program, which make installs if it is missing.
+// nfpm returns the path of nfpm, which make installs if it is missing.
 func nfpm(t *testing.T) string {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(run(t, "make", "-s", "-C", "..", "--no-print-directory", "nfpm")), "\n")
@@ -150,8 +150,8 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// list returns the files of a compressed archive: the mode and how the first line
-// begins. All have the time of the commit and belong to root.
+// list returns the mode and the start of the first line of each file in a compressed archive. It
+// checks that all files have the commit time and belong to root.
 func list(t *testing.T, archive string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -192,7 +192,7 @@ func unzip(t *testing.T, r io.Reader) io.Reader {
 	return z
 }
 
-// member returns a file of an ar archive, which a .deb is (deb(5)).
+// member returns a file from an ar archive, the format of a .deb (deb(5)).
 func member(t *testing.T, archive, name string) string {
 	t.Helper()
 	const header = 60

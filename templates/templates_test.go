@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// hostile values must come back unchanged from the grammar they were written in.
+// hostile returns values that must survive escaping and parsing unchanged.
 func hostile() []string {
 	return []string{
 		"", "plain", `with "quotes" and \backslash\`, "tab\tand space ", "${HOME} $PATH %n %%", "'single' `back`",
@@ -82,8 +82,8 @@ func TestRenderRefusesWhatDoesNotFit(t *testing.T) {
 	}
 }
 
-// What a template writes bare is held to plain words, so that one which forgets
-// its grammar refuses what it can't write.
+// Unescaped values are limited to plain words, so a template without an escaper fails instead of
+// writing unsafe text.
 func TestBareValuesAreGuarded(t *testing.T) {
 	set := New()
 	if got := string(set.Render("etc/modules-load.d/kinstall.conf", map[string]any{"Modules": []string{"br_netfilter"}})); !strings.Contains(got, "\nbr_netfilter\n") {
@@ -97,7 +97,7 @@ func TestBareValuesAreGuarded(t *testing.T) {
 	set.Render("etc/modules-load.d/kinstall.conf", map[string]any{"Modules": []string{"br_netfilter\nevil"}})
 }
 
-// Documents of API objects are data: nothing is filled in as text.
+// The files of API objects are plain data, without template actions.
 func TestObjectsAreNoTemplates(t *testing.T) {
 	for _, name := range Names() {
 		if !strings.HasPrefix(name, "objects/") || strings.HasSuffix(name, ".Corefile") {

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Snapshot implements fleet: etcd has what a database begins with, at revision 41.
+// Snapshot implements fleet. It returns a minimal database header at revision 41.
 func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, error) {
 	f.calls = append(f.calls, "snapshot "+from)
 	if f.snapshotErr != nil {
@@ -28,7 +28,7 @@ func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, e
 	return &fleet.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
 }
 
-// Before implements fleet: an hour ago etcd had the same, and was restored then.
+// Before implements fleet. It returns the same data, as moved aside by a restore an hour ago.
 func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {
 	s, err := f.Snapshot(ctx, "before")
 	if err == nil {

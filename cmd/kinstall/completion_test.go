@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// Bash completes what it is given, names with colons included.
+// Bash completes step names, including the part after a colon.
 func TestCompletionInBash(t *testing.T) {
 	for line, want := range map[string]string{
 		"kinstall explain lab.plan ":                "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei --json",
 		"kinstall explain lab.plan em":              "emei/unit:etcd.service emei/unit:kubelet.service",
-		"kinstall explain lab.plan emei/unit:e":     "etcd.service", // bash takes what stands before the colon for another word
+		"kinstall explain lab.plan emei/unit:e":     "etcd.service", // bash treats the text before the colon as a separate word
 		"kinstall explain lab.plan -j":              "-json",
 		"kinstall explain lab.plan emei/unit:zebra": "",
 	} {
@@ -26,10 +26,10 @@ func TestCompletionInBash(t *testing.T) {
 
 func TestCompletionInZsh(t *testing.T) {
 	for word, want := range map[string]string{
-		"em": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei --json", // zsh itself drops what does not begin so
+		"em": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei --json", // zsh filters by prefix itself
 		"-j": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei -json",
 	} {
-		// What stands in for zsh's own functions, which work in its line editor alone.
+		// Stub compadd, which works only in zsh's line editor.
 		got := complete(t, "zsh", `compadd() { print -r -- ${(P)2} }; words=(kinstall explain lab.plan "$1") CURRENT=4; _kinstall`, word)
 		if got != want {
 			t.Errorf("%q is completed to %q, want %q", word, got, want)
@@ -49,8 +49,8 @@ func TestCompletionInFish(t *testing.T) {
 	}
 }
 
-// complete has a shell run its script and then a test's, with an argument, and returns
-// the words it prints. In the program's place is one that knows four names.
+// complete runs the completion script and then the test's script in a shell, and returns the
+// printed words. A stub kinstall offers four completions.
 func complete(t *testing.T, shell, script, arg string) string {
 	t.Helper()
 	program, err := exec.LookPath(shell)
@@ -82,7 +82,7 @@ func complete(t *testing.T, shell, script, arg string) string {
 	return strings.Join(strings.Fields(string(out)), " ")
 }
 
-// To ask how a line may go on never runs it.
+// A completion request never runs the command.
 func TestCompletionRunsNothing(t *testing.T) {
 	for _, args := range [][]string{{"apply", "lab.hcl", "-yes"}, {"apply", "-yes", "--", "lab.hcl"}, {"init", "new.hcl"}} {
 		th := newTheater(t)

@@ -18,8 +18,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// wantTrace checks that a panic was told in one line, which names a private
-// file with the trace, and returns that file's content.
+// wantTrace checks that a panic was reported in one line that names a private trace file. It
+// returns the file's content.
 func wantTrace(t *testing.T, th *theater, code int) string {
 	t.Helper()
 	if code != exitPanic {
@@ -52,7 +52,8 @@ func wantTrace(t *testing.T, th *theater, code int) string {
 	return string(trace)
 }
 
-// TestPanicIsOneLine: a panic is no "changes pending", and no page of stacks.
+// A panic prints one line instead of a stack trace, and does not exit with the code for pending
+// changes.
 func TestPanicIsOneLine(t *testing.T) {
 	th := newTheater(t)
 	th.load = func(string, inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) {
@@ -71,8 +72,7 @@ func TestPanicIsOneLine(t *testing.T) {
 	}
 }
 
-// TestPanicWithoutCache: where the cache directory can't be written, the trace
-// goes to the temporary files.
+// If the cache directory is not writable, the trace goes to the temporary directory.
 func TestPanicWithoutCache(t *testing.T) {
 	th := newTheater(t)
 	write(t, "file", "")
@@ -91,7 +91,7 @@ func mustAbs(t *testing.T, path string) string {
 	return abs
 }
 
-// TestPanicOfAStep: the report is printed, and the program's fault is told.
+// A panic in a step prints both the report and the panic message.
 func TestPanicOfAStep(t *testing.T) {
 	th := newTheater(t)
 	th.fleet.apply = failFirst(panics.Recover(func() error { panic(errors.New("a step's")) }))
@@ -102,7 +102,7 @@ func TestPanicOfAStep(t *testing.T) {
 	}
 }
 
-// TestPanicWhileObserving: a fault is not an unreachable host.
+// A panic during observation is not reported as an unreachable host.
 func TestPanicWhileObserving(t *testing.T) {
 	th := newTheater(t)
 	th.fleet.observe = func(context.Context) error {
@@ -112,8 +112,7 @@ func TestPanicWhileObserving(t *testing.T) {
 	wantTrace(t, th, th.run("plan", "lab.hcl"))
 }
 
-// TestPanicInTheBackground: one that no error can tell of ends the program at
-// once, whatever else is waited for.
+// A panic in a background goroutine ends the program immediately, even if the command is blocked.
 func TestPanicInTheBackground(t *testing.T) {
 	th := newTheater(t)
 	hang := make(chan struct{})
@@ -133,8 +132,7 @@ func TestPanicInTheBackground(t *testing.T) {
 	}
 }
 
-// TestSignalWhileLoading: nothing can be half done, so that one signal ends
-// whatever the program is busy with.
+// One signal ends the program while it loads the inventory, because nothing can be left half done.
 func TestSignalWhileLoading(t *testing.T) {
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "lab.hcl", "-yes"}, {"kubeconfig", "lab.hcl"}} {
 		for _, sig := range []os.Signal{os.Interrupt, syscall.SIGTERM} {
@@ -155,7 +153,7 @@ func TestSignalWhileLoading(t *testing.T) {
 	}
 }
 
-// TestSecondSignalWhileObserving: no step runs, and none is spoken of.
+// A second signal during observation aborts without a warning about unfinished steps.
 func TestSecondSignalWhileObserving(t *testing.T) {
 	th := newTheater(t)
 	hang := make(chan struct{})

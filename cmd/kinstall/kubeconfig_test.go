@@ -48,7 +48,7 @@ func TestKubeconfigOfAUser(t *testing.T) {
 	}
 }
 
-// The certificate says who somebody is, and for how long; no administrator is made of it.
+// A user's certificate has the requested identity and validity, and no administrator rights.
 func TestKubeconfigHasTheUsersCertificate(t *testing.T) {
 	newTheater(t)
 	inv, _, diags := inventory.Load("lab.hcl", inventory.Options{})

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The man page has every command and flag, and roff finds nothing wrong with it.
+// The man page lists every command and flag, and groff reports no warnings.
 func TestManPage(t *testing.T) {
 	th := newTheater(t)
 	if code := th.run("man"); code != exitOK {

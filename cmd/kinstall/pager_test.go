@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// paged is a theater on a terminal whose pager marks what goes through it.
+// paged returns a theater with a terminal and the given pager command.
 func paged(t *testing.T, pager string) *theater {
 	th := newTheater(t)
 	th.console.outTerminal = true
@@ -54,7 +54,7 @@ func TestPager(t *testing.T) {
 	}
 }
 
-// TestSignalsWhilePaging: Ctrl-C is the pager's, SIGTERM the program's.
+// While paging, the pager handles Ctrl-C and kinstall handles SIGTERM.
 func TestSignalsWhilePaging(t *testing.T) {
 	for sig, want := range map[os.Signal]int{os.Interrupt: exitOK, syscall.SIGTERM: exitInterrupted} {
 		fifo := filepath.Join(t.TempDir(), "fifo")
@@ -67,7 +67,7 @@ func TestSignalsWhilePaging(t *testing.T) {
 		th.console.handled = func() { handled <- struct{}{} }
 		codes := make(chan int, 1)
 		go func() { codes <- th.run("plan", "lab.hcl") }()
-		held, err := os.OpenFile(fifo, os.O_WRONLY, 0) // once the pager runs
+		held, err := os.OpenFile(fifo, os.O_WRONLY, 0) // blocks until the pager runs
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +78,7 @@ func TestSignalsWhilePaging(t *testing.T) {
 				t.Errorf("%v: exit code %d", sig, code)
 			}
 		}
-		held.Close() // the pager ends
+		held.Close() // lets the pager exit
 		if want == exitOK {
 			if code := <-codes; code != want {
 				t.Errorf("%v: exit code %d: %s", sig, code, th.err.String())

@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Where a passphrase comes from, when it is asked for, and what is said where
+// TestPassphrase covers the sources of a passphrase, when it is prompted for, and the errors if
 // there is none.
 func TestPassphrase(t *testing.T) {
 	t.Chdir(t.TempDir())

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Files that API servers would be started with are looked at by validate and plan
-// before anything else is done: with file, line and source, but for what is secret.
+// validate and plan check the API servers' policy files first. Errors show the file, the line and
+// the source, unless the file is secret.
 func TestPolicyFiles(t *testing.T) {
 	const blocks = `
 authentication {
@@ -49,14 +49,13 @@ authorization {
 	}
 }
 
-// A chart is rendered before anything else is done, and its images are looked at like those
-// of manifests.
+// A chart is rendered first, and its images are checked like those of manifests.
 func TestCharts(t *testing.T) {
 	th := newTheater(t)
 	write(t, "lab.hcl", labInventory+"addon \"web\" {\n  chart = \"web\"\n}\n")
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "-yes", "lab.hcl"}} {
 		code := th.run(command...)
-		said := strings.Join(strings.Fields(th.err.String()), " ") // lines break where the folder's name has them
+		said := strings.Join(strings.Fields(th.err.String()), " ") // line breaks depend on the length of the directory name
 		for _, want := range []string{"Chart not usable", "addon \"web\" {", "no such file", "Hint: Name the .tgz that `helm pull` downloads"} {
 			if code != exitFailure || !strings.Contains(said, want) || len(th.fleet.calls) > 0 {
 				t.Errorf("%s: %d, without %q:\n%s", command[0], code, want, said)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestReadme runs what the README shows: its inventory and each of its
-// kinstall commands, in its order, against an imagined fleet.
+// TestReadme runs the README's kinstall commands in order, with the README's inventory and a fake
+// fleet.
 func TestReadme(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")
 	if err != nil {
@@ -31,7 +31,7 @@ func TestReadme(t *testing.T) {
 				write(t, "inventory.hcl", string(example[1]))
 			}
 			if args[0] == "apply" {
-				args = append(args, "-yes") // the question is asked elsewhere
+				args = append(args, "-yes") // other tests cover the prompt
 			}
 			if code := th.run(args...); code != 0 {
 				t.Errorf("exit code %d\n%s%s", code, th.out.String(), th.err.String())

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// A report says where something was done, also when that was on no host.
+// The summary says where the changes were made, even if they were not on a host.
 func TestAchievements(t *testing.T) {
 	for _, c := range []struct {
 		places []string

@@ -59,7 +59,7 @@ func TestRestoreAsksForTheName(t *testing.T) {
 	}
 }
 
-// What the last restoration moved aside is restored like any backup, and stays one.
+// -undo saves the data that the last restore moved aside as a backup file, and restores that file.
 func TestRestoreUndo(t *testing.T) {
 	th := backedUpLab(t)
 	const made, goOn = "wuxia-20260314T092653Z.backup", "go on with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"
@@ -76,7 +76,7 @@ func TestRestoreUndo(t *testing.T) {
 	if want := "All that the cluster wuxia stores is replaced by " + made + ". It was taken 60 minutes ago."; !strings.Contains(th.out.String(), want) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
-	// The same command again would undo this one.
+	// Repeating the same command would revert the undo.
 	if said := th.err.String(); !strings.Contains(said, goOn) || strings.Contains(said, "Run the same command again") {
 		t.Errorf("it does not say how to go on: %s", said)
 	}
@@ -94,8 +94,8 @@ func TestRestoreUndo(t *testing.T) {
 	}
 }
 
-// The plan of a restoration can be kept and looked at, scripts included; nothing is changed,
-// and apply leaves it alone.
+// The plan of a restore can be saved and reviewed, including its scripts. Saving changes nothing,
+// and apply rejects the file.
 func TestRestorePlan(t *testing.T) {
 	th := backedUpLab(t)
 	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "restore.plan"); code != exitOK {
@@ -119,7 +119,7 @@ func TestRestorePlan(t *testing.T) {
 	}
 }
 
-// Nothing is asked of hosts for a file that can't be restored.
+// No host is contacted if the backup cannot be restored.
 func TestRestoreRefuses(t *testing.T) {
 	th := backedUpLab(t)
 	content, err := os.ReadFile("lab.backup")
@@ -133,7 +133,7 @@ func TestRestoreRefuses(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"mistake.hcl", "-from", "emei"}, "colour"}, // not the passphrase that is missing, too
+		{[]string{"mistake.hcl", "-from", "emei"}, "colour"}, // reported before the missing passphrase
 		{[]string{"lab.hcl"}, "which inventory, and which backup?"},
 		{[]string{"lab.hcl", "lab.backup", "-from", "emei"}, "which inventory, and which backup?"},
 		{[]string{"lab.hcl", "lab.backup", "-undo"}, "which inventory, and which backup?"},

@@ -9,9 +9,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestReviews runs each kinstall command of the workflows in docs/ci, in the order of
-// the file, as their runners do: in a checkout, each job in one of its own, with the
-// plan that another job has made.
+// TestReviews runs the kinstall commands of the workflows in docs/ci in order, as a CI runner
+// would. Each job has its own checkout, and receives the plan from an earlier job.
 func TestReviews(t *testing.T) {
 	for file, jobs := range map[string][]string{
 		"github.yaml": {"review", "plan", "apply", "drift"},
@@ -45,7 +44,7 @@ func TestReviews(t *testing.T) {
 				for _, command := range commands {
 					command, _, _ = strings.Cut(command, " >")
 					want := exitOK
-					if strings.Contains(command, "-detailed-exitcode") { // the imagined fleet lacks a file
+					if strings.Contains(command, "-detailed-exitcode") { // the fake fleet lacks a file
 						want = exitChanges
 					}
 					if code := th.run(strings.Fields(command)...); code != want {
@@ -57,7 +56,7 @@ func TestReviews(t *testing.T) {
 	}
 }
 
-// scripts are the arguments of kinstall in a job's scripts.
+// scripts returns the arguments of each kinstall command in a job.
 func scripts(value any) []string {
 	var found []string
 	switch v := value.(type) {

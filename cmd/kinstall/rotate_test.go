@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// rotation has applies take an authority from stage to stage. Emei lacks a file first.
+// rotation makes each apply advance a CA rotation by one stage. The first apply only adds a missing
+// file on emei.
 func rotation(th *theater) {
 	th.stage = resource.StageTrust
 	next := map[resource.Stage]resource.Stage{resource.StageTrust: resource.StageSign, resource.StageSign: resource.StageForget}

@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/saved"
 )
 
-// A plan is saved, and later shown or applied in a world that may have moved.
+// TestSavedPlans saves a plan, optionally changes the inputs or hosts, and then shows or applies
+// the plan.
 func TestSavedPlans(t *testing.T) {
 	const observed = "observe shaolin,wudang,emei,huashan"
 	locked := []string{"lock shaolin,wudang,emei,huashan for kinstall apply", observed}
@@ -105,7 +106,7 @@ func TestSavedPlans(t *testing.T) {
 	}
 }
 
-// withoutScripts makes the plan one of an older kinstall.
+// withoutScripts removes the scripts from the plan, as if an older kinstall had written it.
 func withoutScripts(th *theater) {
 	content, err := os.ReadFile("lab.plan")
 	if err != nil {
@@ -122,7 +123,7 @@ func withoutScripts(th *theater) {
 	write(th.t, "lab.plan", string(content))
 }
 
-// What is shown is what was printed when the plan was made, and the file is private.
+// show prints the same output as plan did, and only the owner can read the file.
 func TestSavedPlanIsWhatWasPrinted(t *testing.T) {
 	th := newTheater(t)
 	for _, flags := range [][]string{nil, {"-json"}, {"-verbose"}} {
@@ -146,8 +147,8 @@ func TestSavedPlanIsWhatWasPrinted(t *testing.T) {
 	}
 }
 
-// A value that is given for a variable may be a secret: the plan knows it only by a
-// digest, and wants it again.
+// A variable's value may be secret. The plan stores only its digest, so apply needs the value
+// again.
 func TestSavedPlanKeepsNoVariables(t *testing.T) {
 	th := newTheater(t)
 	th.fleet.apply = succeed
@@ -169,7 +170,7 @@ func TestSavedPlanKeepsNoVariables(t *testing.T) {
 	}
 }
 
-// overwritten puts another file in the place of kinstall's on a host.
+// overwritten simulates a manual edit of a managed file on a host.
 func overwritten(th *theater, host string) func(context.Context) error {
 	return func(context.Context) error {
 		o, ok := th.fleet.observed.Hosts[host]

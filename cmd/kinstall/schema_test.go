@@ -27,15 +27,15 @@ const (
 	statusSchema  = "status.schema.json"
 )
 
-// notice stands for that of package progress.
+// notice mirrors the unexported type in package progress.
 type notice struct {
 	Type    string  `json:"type"`
 	Elapsed float64 `json:"elapsed"`
 	Text    string  `json:"text"`
 }
 
-// TestSchemas holds the schemas in docs to the types that are written (with -update
-// they are), and what is written to the schemas.
+// TestSchemas checks that the schemas in docs match the Go types, and that the output matches the
+// schemas. -update regenerates the schemas.
 func TestSchemas(t *testing.T) {
 	r := &jsonschema.Reflector{Anonymous: true, AllowAdditionalProperties: true, Mapper: words}
 	if err := r.AddGoComments("github.com/kinstall/kinstall/cmd/kinstall", "../../plan"); err != nil {
@@ -123,13 +123,13 @@ func TestSchemas(t *testing.T) {
 		}
 	}
 	for name := range eventTypes() {
-		if !seen[name] && name != "notice" { // which has a time in it
+		if !seen[name] && name != "notice" { // a notice contains a time
 			t.Errorf("no session has an event %s", name)
 		}
 	}
 }
 
-// Readers are to ignore what they don't know; what is known must be as described.
+// The schema allows unknown attributes, but validates the known ones.
 func TestSchemaAcceptsWhatComesLater(t *testing.T) {
 	content, err := os.ReadFile("../../plan/render/testdata/no-change.json")
 	if err != nil {
@@ -153,7 +153,7 @@ func eventTypes() map[string]any {
 	}
 }
 
-// words are types of which only some values are written.
+// words returns the enum schema for types with a fixed set of values.
 func words(of reflect.Type) *jsonschema.Schema {
 	var all []any
 	switch of {
@@ -191,7 +191,7 @@ func sameSchema(t *testing.T, name string, s *jsonschema.Schema) {
 	}
 }
 
-// compiled reads the schemas in docs. Read strictly, they refuse what they don't know.
+// compiled reads the schemas in docs. With strictly set, they reject unknown attributes.
 func compiled(t *testing.T, strictly bool) map[string]*validator.Schema {
 	t.Helper()
 	compiler := validator.NewCompiler()
@@ -219,7 +219,7 @@ func compiled(t *testing.T, strictly bool) map[string]*validator.Schema {
 	return all
 }
 
-// closeObjects has objects take no attributes but those that are described.
+// closeObjects makes every object in the schema reject unknown attributes.
 func closeObjects(schema any) {
 	switch s := schema.(type) {
 	case map[string]any:

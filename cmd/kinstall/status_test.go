@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/status"
 )
 
-// works has etcd and the API say that all is well.
+// works makes the fake etcd and API report a healthy cluster.
 func works(th *theater) {
 	noChanges(th)
 	th.fleet.observe = func(context.Context) error {
@@ -34,7 +34,7 @@ func works(th *theater) {
 	}
 }
 
-// -watch looks again, with what it was told once, until it is interrupted.
+// -watch reuses the loaded configuration and observes again until it is interrupted.
 func TestStatusWatches(t *testing.T) {
 	th := newTheater(t)
 	works(th)

@@ -81,7 +81,7 @@ host "worker" {
 func TestSetReleases(t *testing.T) {
 	for _, tc := range []struct {
 		said []string
-		want string // of shaolin and of emei, or the error
+		want string // the releases of shaolin and emei, or the error
 	}{
 		{nil, " "},
 		{[]string{"trixie"}, "trixie trixie"},
@@ -179,7 +179,7 @@ huashan  10.24.138.208  trixie    stopped  -
 	}
 }
 
-// What a user gets wrong must be said before anything is touched.
+// Usage errors are reported before anything is changed.
 func TestUsageErrors(t *testing.T) {
 	for _, tc := range []struct {
 		args []string

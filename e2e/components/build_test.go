@@ -75,7 +75,7 @@ func TestUpstreamVersion(t *testing.T) {
 	}
 }
 
-// The whole way of a program with no dependencies: module, compiler, image.
+// TestBuildOwnProgram takes a program without dependencies from source to image.
 func TestBuildOwnProgram(t *testing.T) {
 	var log bytes.Buffer
 	w := &workshop{dir: t.TempDir(), files: t.TempDir(), log: &log}
@@ -120,7 +120,7 @@ func TestRunTellsTheWholeGroupToEnd(t *testing.T) {
 	defer cancel()
 	w := &workshop{log: onOutput{text: "started\n", then: cancel}}
 	start := time.Now()
-	// The sleep holds the output open: run returns at once only if it ends too.
+	// The sleep keeps the output open, so run returns promptly only if the sleep is killed too.
 	_, err := w.run(ctx, command{argv: []string{"sh", "-c", "sleep 60 & echo started; wait"}})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want context.Canceled", err)

@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fakePiece leaves three files that begin with content, and counts its builds.
+// fakePiece builds three files that start with content, and counts its builds.
 func fakePiece(version, recipe, content string, builds *int) piece {
 	return piece{
 		name: "fake", version: version, recipe: recipe,
@@ -192,7 +192,7 @@ func TestFailureStartsNoMore(t *testing.T) {
 	cause := errors.New("compiler fell over")
 	started := 0
 	var pieces []piece
-	// The first two fill both places and fail; none of the rest may start.
+	// The first two pieces take both build slots and fail. No other piece may start.
 	var both sync.WaitGroup
 	both.Add(parallelPieces)
 	for n := range 2 * parallelPieces {
@@ -218,7 +218,7 @@ func TestFailureStartsNoMore(t *testing.T) {
 	}
 }
 
-// A builder that was killed leaves what it was building; the next one clears it.
+// The next builder removes the leftovers of a killed one.
 func TestDeadBuildIsCleared(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "components", "tmp", "fake-123", "work")
@@ -327,8 +327,8 @@ func TestCheckNamesEveryBadFile(t *testing.T) {
 	}
 }
 
-// The mirror must have the paths of the official locations: they are what an
-// inventory without a source of its own downloads from.
+// The mirror must use the paths of the official locations, which inventories download from by
+// default.
 func TestLayout(t *testing.T) {
 	var got []string
 	pieces := append(clusterPieces(Default()), flannelPiece(Default()), kubeRouterPiece(Default(), &debian{}), dockerPiece(Default(), &debian{}), conformancePiece(Default()))
@@ -341,7 +341,7 @@ func TestLayout(t *testing.T) {
 	golden(t, "layout.txt", strings.Join(slices.Compact(got), "\n")+"\n")
 }
 
-// Two versions of Kubernetes lie side by side: they have no file in common.
+// Two Kubernetes versions can share a mirror, because they have no path in common.
 func TestVersionsOfKubernetesSideBySide(t *testing.T) {
 	previous := Default()
 	previous.Kubernetes = PreviousKubernetes

@@ -15,12 +15,12 @@ import (
 
 var flagsOf = flag.String("kubernetes", Default().Kubernetes, "the version of which TestFlags writes lists")
 
-// TestFlags writes down which flags and feature gates programs know, one list for each
-// program and minor version, for plan/inventory to judge inventories by:
+// TestFlags writes the lists of flags and feature gates that plan/inventory validates against, one
+// for each component and minor version:
 //
 //	go test ./e2e/components -run TestFlags -update -timeout 2h -kubernetes 1.35.4
 //
-// The real programs are asked, which are built if they are not there yet.
+// It queries the real binaries, and builds them if necessary.
 func TestFlags(t *testing.T) {
 	if !*update {
 		t.Skip("-update writes the lists")
@@ -34,7 +34,7 @@ func TestFlags(t *testing.T) {
 	}
 	bin := t.TempDir()
 	for _, f := range mirror.Files {
-		// An image is an archive with the archive of its layer.
+		// An image is an archive that contains its layer as another archive.
 		script := `case $1 in
 			*.tar) tar -xO --wildcards '*.tar.gz' -f "$1" | tar -xz --strip-components=3 usr/local/bin ;;
 			*.tar.gz) tar -xz --strip-components=1 -f "$1" ;;
@@ -47,7 +47,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	help := func(program string, arguments ...string) string {
-		// What it says of a flag that it does not know stands in its output.
+		// Ignore the exit code: the output reports an unknown flag.
 		said, _ := exec.CommandContext(t.Context(), filepath.Join(bin, program), append(arguments, "--help")...).CombinedOutput()
 		return string(said)
 	}
@@ -65,8 +65,8 @@ func TestFlags(t *testing.T) {
 
 	inHelp := regexp.MustCompile(`(?m)^ *(?:-., |etcd )?--([a-z0-9-]+)`)
 	write("etcd", v.Etcd, all(inHelp, help("etcd")))
-	// Help leaves out some deprecated flags that programs still take, and gates that are
-	// no longer new: the sources name them.
+	// The help omits some deprecated flags that still work, and older feature gates. Find those in
+	// the source.
 	source := kubernetesSource(t, v.Kubernetes)
 	hidden := all(regexp.MustCompile(`Mark(?:Deprecated|Hidden)\("([a-z0-9-]+)"`), source)
 	gates := append(all(regexp.MustCompile(`\bFeature += "([A-Z][A-Za-z0-9]+)"`), source), "AllAlpha", "AllBeta")
@@ -84,7 +84,7 @@ func TestFlags(t *testing.T) {
 	write("feature-gates", v.Kubernetes, gates)
 }
 
-// all are the first groups of all that an expression finds.
+// all returns the first submatch of every match.
 func all(expression *regexp.Regexp, text string) []string {
 	var found []string
 	for _, match := range expression.FindAllStringSubmatch(text, -1) {
@@ -93,7 +93,7 @@ func all(expression *regexp.Regexp, text string) []string {
 	return found
 }
 
-// kubernetesSource is the source of Kubernetes' programs in one text.
+// kubernetesSource returns the concatenated source of the Kubernetes components.
 func kubernetesSource(t *testing.T, version string) string {
 	t.Helper()
 	var text strings.Builder

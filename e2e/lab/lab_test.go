@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestLab boots two machines for real, in networks of their own.
+// TestLab boots two real machines in separate subnets.
 func TestLab(t *testing.T) {
 	if testing.Short() {
 		t.Skip("boots machines")
@@ -29,7 +29,7 @@ func TestLab(t *testing.T) {
 	}
 	l.Progress = testWriter{t}
 	ctx := t.Context()
-	if err := l.Down(ctx); err != nil { // of a run that was killed
+	if err := l.Down(ctx); err != nil { // clean up after a killed run
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -49,7 +49,7 @@ func TestLab(t *testing.T) {
 	machines := []Machine{emei, huashan}
 	must(t, l.Up(ctx, machines))
 
-	// A machine of its own.
+	// Each machine has its own identity.
 	checkSSH(t, l, "emei", "hostname", "emei")
 	checkSSH(t, l, "operator@huashan", "sudo -n id -un", "root")
 	checkSSH(t, l, "emei", "systemctl is-system-running --wait", "running")
@@ -66,22 +66,22 @@ func TestLab(t *testing.T) {
 	checkSSH(t, l, "huashan", "ip -4 -o addr show eth1; ip -o link show eth1 | grep -c @", "1")
 	checkSSH(t, l, "emei", "ip link show eth1 >/dev/null 2>&1 || echo none", "none")
 
-	// Across the networks, and nowhere else.
+	// Machines reach each other across subnets, but nothing outside.
 	const ping = "ping -c1 -W2 10.24.138.208 >/dev/null && echo reached || echo lost"
 	checkSSH(t, l, "emei", ping, "reached")
 	checkSSH(t, l, "emei", "ping -c1 -W1 192.0.2.1 >/dev/null && echo reached || echo lost", "lost")
 
-	// The cable.
+	// Cut and reconnect the cable.
 	must(t, l.Cut(ctx, "huashan"))
 	checkSSH(t, l, "emei", ping, "lost")
 	checkStates(t, l, Running, Cut)
 	must(t, l.Heal(ctx, "huashan"))
 	checkSSH(t, l, "emei", ping, "reached")
 
-	// Packages without a network.
+	// Packages install without a network.
 	checkSSH(t, l, "emei", "apt-get -qq install -y nginx libnginx-mod-stream >/dev/null 2>&1; systemctl is-active nginx", "active")
 
-	// The power: memory of the network goes, the disk stays.
+	// A power cut resets the network state and keeps the disk.
 	remote(t, l, "emei", "echo kept >/root/disk; echo kept >/var/lib/disk; ip route add 10.9.0.0/24 via 10.27.52.254; sysctl -qw net.ipv4.ip_forward=1; mkdir -p /sys/fs/cgroup/*/pods; setsid sleep 1000 >/dev/null 2>&1 </dev/null & ")
 	id := remote(t, l, "emei", "cat /etc/machine-id")
 	must(t, l.Stop(ctx, "emei"))
@@ -95,7 +95,7 @@ func TestLab(t *testing.T) {
 	must(t, l.Reboot(ctx, "emei"))
 	checkSSH(t, l, "emei", survey, "kept\nkept\n"+id+"\n0\nactive")
 
-	// A reboot that the machine asks for itself.
+	// Reboot from inside the machine.
 	boot := bootID(t, l, "emei")
 	_ = l.SSH(ctx, "emei", "systemctl reboot").Run() // the connection may break
 	wait, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -107,7 +107,7 @@ func TestLab(t *testing.T) {
 		t.Fatalf("emei doesn't come back from its own reboot: %v", err)
 	}
 
-	// Up again: what runs stays, what isn't listed goes.
+	// A second Up keeps running machines and removes unlisted ones.
 	boot = bootID(t, l, "emei")
 	must(t, l.Up(ctx, machines))
 	if again := bootID(t, l, "emei"); again != boot {
@@ -132,7 +132,8 @@ func TestLab(t *testing.T) {
 
 const bootIDCommand = "systemctl show -p UserspaceTimestampMonotonic --value"
 
-// bootID is another after each boot; the kernel's own stays, being the host's.
+// bootID returns a value that changes at each boot. The kernel's boot ID does not, because the
+// kernel is the host's.
 func bootID(t *testing.T, l *Lab, host string) string {
 	t.Helper()
 	return remote(t, l, host, bootIDCommand)
@@ -180,8 +181,8 @@ func checkStates(t *testing.T, l *Lab, want ...State) {
 	}
 }
 
-// leftovers lists namespaces, cgroups, mounts, processes and files of the lab
-// outside of its operator's and machines' folders.
+// leftovers lists the lab's namespaces, cgroups, mounts, processes and files, other than the
+// operator and machine directories.
 func leftovers(t *testing.T, l *Lab) []string {
 	t.Helper()
 	var found []string
@@ -227,7 +228,7 @@ func matching(t *testing.T, lines []string, word string) []string {
 	return found
 }
 
-// diskType is the file system type of the folder that machines' disks lie in.
+// diskType returns the type of the file system that holds the machines' disks.
 func diskType(t *testing.T) string {
 	t.Helper()
 	out, err := run(t.Context(), "", "stat", "-f", "-c", "%T", stateRoot)

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Limits go up, never down, and it is said once.
+// Limits are raised but never lowered, and each change is reported once.
 func TestRaiseLimits(t *testing.T) {
 	sysctls := t.TempDir()
 	file := func(name string) string { return filepath.Join(sysctls, "fs/inotify", name) }
@@ -37,11 +37,11 @@ func TestRaiseLimits(t *testing.T) {
 	}
 }
 
-// A limit that can't be raised is told with its value, and is no failure.
+// A limit that cannot be raised is reported with its value, and is not an error.
 func TestRaiseLimitsRefused(t *testing.T) {
 	sysctls := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(sysctls, "fs"), 0o755))
-	// What every write to fails, also root's.
+	// Writes to this file fail, even for root.
 	must(t, os.Symlink("/proc/sys/kernel/random/entropy_avail", filepath.Join(sysctls, "fs/low")))
 	var said []string
 	raiseLimits(sysctls, []limit{{"fs.low", 1 << 62}}, func(format string, args ...any) { said = append(said, fmt.Sprintf(format, args...)) })

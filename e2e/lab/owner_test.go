@@ -25,7 +25,7 @@ func TestOwnerOf(t *testing.T) {
 	must(t, os.Symlink(filepath.Join(dir, "checkout"), filepath.Join(dir, "link")))
 	for inventory, checkout := range map[string]string{
 		"checkout/inventories/lab.hcl": "checkout",
-		"link/inventories/lab.hcl":     "checkout", // the same by another name
+		"link/inventories/lab.hcl":     "checkout", // the same checkout through a symbolic link
 		"worktree/lab.hcl":             "worktree",
 		"loose/lab.hcl":                "loose",
 	} {
@@ -39,8 +39,7 @@ func TestOwnerOf(t *testing.T) {
 	}
 }
 
-// A lab that is up for one checkout is no other's: it is told whose it is, since
-// when, and what to do.
+// Another checkout cannot take over a lab. The error names the owner, the lab's age and what to do.
 func TestUpOfAnotherCheckout(t *testing.T) {
 	l, err := Open(NameFor("lab-ownertest", "."))
 	must(t, err)
@@ -77,7 +76,7 @@ func TestUpOfAnotherCheckout(t *testing.T) {
 		t.Error("the other's lab was given an operator's key")
 	}
 
-	// The same checkout may come back with another inventory; the lab stays as old as it is.
+	// The same checkout may use another inventory. The lab keeps its original start time.
 	l.For = Owner{Checkout: mine.Checkout, Inventory: "/mine/other.hcl"}
 	must(t, l.claim(begin.Add(time.Hour)))
 	holder, err := l.Holder()

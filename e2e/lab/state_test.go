@@ -22,8 +22,8 @@ func TestLockFile(t *testing.T) {
 		t.Fatalf("second lock: error %v, want that the time is up", err)
 	}
 
-	// The holder removes the file, as Down does. Who waits must end up with the
-	// lock on the file that is there then, or a third could lock that one as well.
+	// The holder removes the file, as Down does. The waiter must lock the new file, or a third
+	// process could hold the lock at the same time.
 	waiting := make(chan struct{})
 	got := make(chan error)
 	var unlockSecond func()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// What does not answer for a while is away for that long.
+// A run of failed requests is measured as one outage.
 func TestPulse(t *testing.T) {
 	var requests atomic.Int32
 	answered := make(chan struct{})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The lines are those of the components themselves.
+// The log lines use the components' own formats and messages.
 func TestHint(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
 		{"kubelet, instances", `E1121 15:04:45.123456    1234 kubelet.go:1649] "Failed to start cAdvisor" err="inotify_init: too many open files"`, "fs.inotify.max_user_instances"},

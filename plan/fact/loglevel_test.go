@@ -7,8 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestComplaints has a line that goes well and one that does not, as each
-// program writes them.
+// TestComplaints checks one informational line and one warning or error in each component's log
+// format.
 func TestComplaints(t *testing.T) {
 	for _, test := range []struct{ name, well, complaint string }{
 		{"klog", `I1220 02:01:07.412345    1234 server.go:487] "Kubelet version" kubeletVersion="v1.36.3"`,

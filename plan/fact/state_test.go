@@ -7,8 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// FuzzState reads a host's record of any content; one that is accepted is written
-// and read again.
+// FuzzState parses arbitrary state files, and checks that a valid one survives a round trip.
 func FuzzState(f *testing.F) {
 	full := State{Version: StateVersion, Cluster: "wuxia", Resources: map[string]*Record{
 		"unit:etcd.service": {Digest: "d", Inputs: map[string]string{"file:/etc/x": "d"}, Started: "boot 1", Unproven: true},

@@ -25,9 +25,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// chromium starts a browser that ends with the test. Without one the test is skipped,
-// and says so; where all must be tested (KINSTALL_E2E=required, as in CI) it is
-// installed.
+// chromium starts a browser that exits with the test. If Chromium is missing, the test is skipped,
+// unless KINSTALL_E2E=required (as in CI), which installs it.
 func chromium(t *testing.T) context.Context {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil {
@@ -47,7 +46,7 @@ func chromium(t *testing.T) context.Context {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// None of t.TempDir's, which must be empty in the end: a browser may still write.
+	// Not t.TempDir: its cleanup fails if the browser is still writing.
 	profile, err := os.MkdirTemp("", "kinstall-page-")
 	if err != nil {
 		t.Fatal(err)
@@ -80,10 +79,10 @@ type tab struct {
 	url string
 
 	mu       sync.Mutex
-	troubles []string // errors that were logged, requests that were made
+	troubles []string // logged errors and network requests
 }
 
-// open shows a document in a tab of its own, and waits until all of it is there.
+// open shows a document in a new tab, and waits until the page is complete.
 func open(t *testing.T, browser context.Context, doc render.Document) *tab {
 	t.Helper()
 	return openPage(t, browser, page(t, doc))
@@ -138,7 +137,7 @@ func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// get is what an action says.
+// get runs an action and returns its result.
 func get[T any](b *tab, action chromedp.Action[T]) T {
 	b.t.Helper()
 	value, err := chromedp.Run(b.ctx, action)
@@ -155,7 +154,7 @@ func call[P, R any](b *tab, command cdp.Command[P, R], params P) {
 	}
 }
 
-// js is the value of an expression.
+// js evaluates a JavaScript expression.
 func js[T any](b *tab, expression string) T {
 	b.t.Helper()
 	return get(b, chromedp.Evaluate[T](expression))
@@ -168,7 +167,7 @@ func (b *tab) click(selector string) {
 	}
 }
 
-// choose sets what stands in a control, as a person would.
+// choose sets the value of a form control and fires its events.
 func (b *tab) choose(selector, value string) {
 	b.t.Helper()
 	if !js[bool](b, fmt.Sprintf(`(() => { const e = document.querySelector(%s); if (e === null) return false; e.value = %s;
@@ -214,8 +213,7 @@ func (b *tab) dark(dark bool) {
 	call(b, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
 }
 
-// picture writes what the page looks like into the directory KINSTALL_PAGES, to be
-// looked at.
+// picture saves a screenshot in the directory $KINSTALL_PAGES, if that is set.
 func (b *tab) picture(name string) {
 	b.t.Helper()
 	dir := os.Getenv("KINSTALL_PAGES")
@@ -242,7 +240,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// What is in the way and what is risked is told before anything else.
+// Problems and risks appear first.
 func firstSight(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, problems(t)))
 	b.picture("problems")
@@ -258,7 +256,7 @@ func firstSight(t *testing.T, browser context.Context) {
 	b.wants("risks come before changes", `document.querySelector("#risks li").innerText.startsWith("restarts: kubelet.service") && document.querySelector("#risks").getBoundingClientRect().top < document.querySelector("#changes").getBoundingClientRect().top`)
 }
 
-// Each filter leaves what fits it, and all of them together.
+// Filters work alone and in combination.
 func filters(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, driftAndIntent(t)))
 	b.picture("drift")
@@ -296,7 +294,7 @@ func filters(t *testing.T, browser context.Context) {
 	b.wants("everything is open", `document.querySelector("li.change .diff")?.checkVisibility()`)
 }
 
-// A diff is shown both ways, with the signs in it.
+// A diff can be shown unified or side by side, with its signs.
 func diffs(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, driftAndIntent(t)))
 	b.wants("what is changed is open", `document.querySelector(".diff.unified")?.innerText.includes("a = 1")`)
@@ -314,7 +312,7 @@ func diffs(t *testing.T, browser context.Context) {
 	b.wants("what differs within a line is marked", `document.querySelector(".diff mark").innerText === "1"`)
 }
 
-// The timeline has turns in their order, beside what may go on at the same time.
+// The timeline shows the order of rolling updates, and which steps run in parallel.
 func order(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, upgrade(t)))
 	b.picture("upgrade")
@@ -338,7 +336,7 @@ func order(t *testing.T, browser context.Context) {
 	b.wants("a turn leads to its host", `document.querySelector("#filter-host").selectedOptions[0].innerText === "shaolin" && document.querySelectorAll(".group").length === 1`)
 }
 
-// The picture has each host once, with what changes there.
+// The diagram shows each host once, with its changes.
 func picture(t *testing.T, browser context.Context) {
 	b := open(t, browser, example(t, "three-masters"))
 	b.picture("example")
@@ -357,7 +355,7 @@ func picture(t *testing.T, browser context.Context) {
 	b.wants("a host leads to its changes", `document.querySelector("#filter-host").selectedOptions[0].innerText === "master-1" && document.querySelectorAll("li.change").length > 30`)
 }
 
-// The graph leads from a step to those around it.
+// The graph navigates from a step to its neighbors.
 func graph(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, upgrade(t)))
 	b.wants("edges of a host", `document.querySelectorAll("#graph .edge").length > 3`)
@@ -370,7 +368,7 @@ func graph(t *testing.T, browser context.Context) {
 	b.wants("a change tells how many wait", `[...document.querySelectorAll(".links button")].some(e => /^Waits for \d+, \d+ wait for it/.test(e.innerText))`)
 }
 
-// All can be reached and done by keyboard alone, and has a name.
+// Every control works with the keyboard alone, and has an accessible name.
 func keyboard(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, designExample(t)))
 	b.do(chromedp.KeyEvent(kb.Tab))
@@ -401,8 +399,7 @@ func keyboard(t *testing.T, browser context.Context) {
 	}
 }
 
-// On a phone nothing is wider than the screen, and nothing is too pale to be read,
-// by day and by night.
+// The page fits a phone screen, and has enough contrast in light and dark mode.
 func phone(t *testing.T, browser context.Context) {
 	for name, doc := range map[string]render.Document{"upgrade": kept(t, upgrade(t)), "drift": kept(t, driftAndIntent(t)), "problems": kept(t, problems(t))} {
 		b := open(t, browser, doc)
@@ -420,14 +417,14 @@ func phone(t *testing.T, browser context.Context) {
 			b.picture(fmt.Sprintf("%s-phone-dark-%v", name, dark))
 			b.wants("fits", `document.documentElement.scrollWidth <= 360`)
 		}
-		if name != "problems" { // of which nothing more is known yet
+		if name != "problems" { // this plan has no diffs
 			b.click(`[data-value="true"]`)
 			b.wants("fits side by side", `document.documentElement.scrollWidth <= 360`)
 		}
 	}
 }
 
-// contrast finds texts of less than 4.5:1 to their ground (WCAG 2, AA).
+// contrast finds text with a contrast ratio below 4.5:1 (WCAG 2, AA).
 const contrast = `(() => {
 	const rgb = (c) => c.match(/[\d.]+/g).map(Number);
 	const light = (c) => { const [r, g, b] = rgb(c).map(v => (v /= 255) <= 0.04045 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4); return 0.2126 * r + 0.7152 * g + 0.0722 * b; };
@@ -441,7 +438,7 @@ const contrast = `(() => {
 	return [...pale];
 })()`
 
-// On paper all that fits the filters is open, and nothing else.
+// Printing expands every change that matches the filters, and no other.
 func onPaper(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, driftAndIntent(t)))
 	b.click(`[data-value="groups"]`)
@@ -466,7 +463,7 @@ func onPaper(t *testing.T, browser context.Context) {
 	b.wants("and closed as before afterwards", `document.querySelectorAll("li.change").length === 0`)
 }
 
-// What comes from hosts stays text, everywhere.
+// Text from hosts is never interpreted as markup.
 func hostilePage(t *testing.T, browser context.Context) {
 	b := open(t, browser, hostileDocument(t))
 	b.picture("hostile")
@@ -490,7 +487,7 @@ func hostilePage(t *testing.T, browser context.Context) {
 			t.Errorf("%s does not show it as text", part)
 		}
 	}
-	// That the test would see it: a script that is let in does run and make a request.
+	// Control: an injected script must be blocked, and the test must notice the violation.
 	if js[bool](b, `(() => { const s = document.createElement("script"); s.textContent = "window.ran = true"; document.body.append(s); return window.ran === true; })()`) {
 		t.Error("the policy lets in another script")
 	}
@@ -509,7 +506,7 @@ func nothingToDo(t *testing.T, browser context.Context) {
 		t.Errorf("verdict %q", got)
 	}
 	b.wants("no empty parts", `document.querySelectorAll("section:not([hidden])").length === 1`)
-	old := kept(t, rollOut(t)) // as written before the graph and the picture were
+	old := kept(t, rollOut(t)) // a document from before the graph and the diagram existed
 	for i := range old.Changes {
 		old.Changes[i].After = nil
 	}
@@ -518,7 +515,7 @@ func nothingToDo(t *testing.T, browser context.Context) {
 	b.wants("without edges there is no graph", `document.querySelector("#graph").hidden && !document.querySelector("#order").hidden`)
 }
 
-// Ten thousand changes stay usable.
+// The page stays usable with ten thousand changes.
 func large(t *testing.T, browser context.Context) {
 	for _, size := range []struct{ hosts, files int }{{100, 100}, {1000, 10}} {
 		doc := many(t, size.hosts, size.files)

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// Each case is a step of a delta that is shown elsewhere as a whole.
+// Each case explains one step of a delta from the golden tests.
 func TestExplain(t *testing.T) {
 	for _, c := range []struct {
 		name, of string

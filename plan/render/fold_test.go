@@ -41,8 +41,7 @@ func manyLines(name string, n int) string {
 	return b.String()
 }
 
-// TestNewFilesAreOneLine: the first plan of hosts is a list that can be read,
-// whatever is in the files.
+// The first plan for a host stays readable, regardless of the size of its files.
 func TestNewFilesAreOneLine(t *testing.T) {
 	s := newScene()
 	const files = 40
@@ -75,7 +74,7 @@ func TestNewFilesAreOneLine(t *testing.T) {
 	}
 }
 
-// TestDriftIsNeverFolded: what is lost on each host is told of each.
+// Drift is listed for every host, even if it is identical.
 func TestDriftIsNeverFolded(t *testing.T) {
 	s := newScene()
 	for _, host := range []string{"shaolin", "wudang", "emei"} {
@@ -92,7 +91,7 @@ func TestDriftIsNeverFolded(t *testing.T) {
 	}
 }
 
-// TestLongDiffsAreCut, with the number of lines that are left out.
+// A truncated diff shows the number of omitted lines.
 func TestLongDiffsAreCut(t *testing.T) {
 	s := newScene()
 	const path = "/etc/long.conf"
@@ -109,7 +108,7 @@ func TestLongDiffsAreCut(t *testing.T) {
 	}
 }
 
-// TestManyHosts: the table names some of them, and says how many it leaves out.
+// The overview lists some hosts and counts the omitted ones.
 func TestManyHosts(t *testing.T) {
 	inv := &inventory.Inventory{}
 	p := &plan.Plan{Inventory: inv}
@@ -139,7 +138,7 @@ func TestManyHosts(t *testing.T) {
 	}
 }
 
-// TestProblemsComeFirst: before anything that would be done.
+// Problems are printed before any change.
 func TestProblemsComeFirst(t *testing.T) {
 	inv := &inventory.Inventory{Hosts: []inventory.Host{{Name: "emei"}}}
 	step := plan.Step{Host: "emei", Resource: resource.Unit{Name: "kubelet.service"}}

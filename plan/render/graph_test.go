@@ -26,7 +26,7 @@ func TestGraph(t *testing.T) {
 	}
 }
 
-// No text can end the string that it is in, whoever wrote it.
+// No text can break out of its quoted label.
 func TestGraphIsInert(t *testing.T) {
 	doc := hostileDocument(t)
 	for _, text := range []string{`"]; x -> y; "`, `\`, `\" -> \N`, "a\nb", "</b><script>", "`x`", "#quot;", "&quot;", "end", `"); click n0 "javascript:x"`} {
@@ -55,7 +55,7 @@ func TestGraphIsInert(t *testing.T) {
 	}
 }
 
-// Graphviz, where it is installed, reads what is written for it.
+// Graphviz, if it is installed, accepts the output.
 func TestGraphviz(t *testing.T) {
 	path, err := exec.LookPath("dot")
 	if err != nil {

@@ -23,8 +23,7 @@ func page(t *testing.T, doc render.Document) string {
 	return rendered(t, func(w io.Writer) error { return render.HTML(w, doc, render.Options{}) })
 }
 
-// Whatever a plan has becomes a page that is the same each time, holds no secret, and
-// names nothing that a browser would fetch.
+// The page of every plan is deterministic, contains no secret, and references no external resource.
 func TestHTML(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -48,7 +47,7 @@ func TestHTML(t *testing.T) {
 	}
 }
 
-// Without scripts the page still says what matters.
+// Without JavaScript, the page still shows problems and risks.
 func TestHTMLWithoutScripts(t *testing.T) {
 	for text, want := range map[string]string{
 		page(t, kept(t, rollOut(t))):  "<li>restarts: kubelet.service on shaolin wudang huashan</li>",
@@ -62,8 +61,7 @@ func TestHTMLWithoutScripts(t *testing.T) {
 	}
 }
 
-// What comes from hosts, or stands in a document that somebody has written, can't end
-// the script that it is in.
+// Text from hosts or from an edited document cannot close the script element.
 func TestHTMLIsInert(t *testing.T) {
 	text := page(t, hostileDocument(t))
 	for what, want := range map[string]int{"<script": 2, "</script": 2, "<!--": 0, "<img": 0} {
@@ -85,7 +83,7 @@ func TestHTMLIsInert(t *testing.T) {
 
 const hostileText = `</script><img src=x onerror="document.title='owned'"><!--<script>'"&{{.}}`
 
-// hostileDocument has it everywhere.
+// hostileDocument returns a document with hostileText in every field.
 func hostileDocument(t *testing.T) render.Document {
 	t.Helper()
 	doc := kept(t, rollOut(t))
@@ -112,8 +110,7 @@ func hostileDocument(t *testing.T) render.Document {
 	return doc
 }
 
-// many is a document of many hosts with files that are changed on all of them, each
-// host's a little different.
+// many returns a document in which every file changes on every host, slightly differently on each.
 func many(t *testing.T, hosts, files int) render.Document {
 	t.Helper()
 	doc := kept(t, rollOut(t))
@@ -147,8 +144,7 @@ func many(t *testing.T, hosts, files int) render.Document {
 	return doc
 }
 
-// example is the first installation of one of the example inventories, as kinstall
-// plans it for machines fresh from their own installation.
+// example returns the plan that installs an example inventory on fresh machines.
 func example(t *testing.T, name string) render.Document {
 	t.Helper()
 	inv, _, diags := inventory.Load(filepath.Join("..", "..", "inventories", name+".hcl"), inventory.Options{HomeDir: "/home/user", ReadFile: func(p string) ([]byte, error) {
@@ -179,7 +175,7 @@ func example(t *testing.T, name string) render.Document {
 	return kept(t, p.Diff(observed))
 }
 
-// absent is the answer of a machine where nothing was installed yet.
+// absent returns a fresh machine's answer to a query.
 func absent(k fact.Kind) any {
 	answer, ok := map[fact.Kind]any{
 		fact.KindFile: fact.File{}, fact.KindUnit: fact.Unit{LoadState: "not-found", ActiveState: "inactive"}, fact.KindStaticPod: fact.Pod{}, fact.KindPackage: fact.Package{},

@@ -38,7 +38,7 @@ var update = flag.Bool("update", false, "rewrite golden files")
 // now is the observed hosts' clock.
 var now = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 
-// scene builds a Delta the way kinstall does: a plan, what was observed, Diff.
+// scene builds a Delta as kinstall does, by diffing a plan against observed facts.
 type scene struct {
 	plan     *plan.Plan
 	observed plan.Observed
@@ -62,7 +62,7 @@ func newScene() *scene {
 			Addresses: []string{h.address}, State: fact.State{Cluster: "wuxia", Resources: map[string]*fact.Record{}},
 		})}
 		s.plan.Addresses = append(s.plan.Addresses, plan.AddressRow{Host: h.name, Address: h.address, PodSubnet: h.subnet, Bridge: h.bridge, Routes: 3})
-		s.want(h.name, resource.Module{Name: "overlay"}) // there on every host, so that every host has a step
+		s.want(h.name, resource.Module{Name: "overlay"}) // already loaded, so that every host has a step
 		s.found(h.name, fact.KindModule, "overlay", fact.Value{Exists: true})
 	}
 	return s
@@ -96,8 +96,8 @@ func upstream(server string) string {
 	return fmt.Sprintf("upstream apiserver {\n    server %s:6443 max_fails=3 fail_timeout=30s;\n}\n", server)
 }
 
-// authority is a new certificate authority; a plan shows neither keys nor
-// signatures, so goldens do not depend on them.
+// authority creates a CA. Plans show neither keys nor signatures, so the golden files do not depend
+// on them.
 func authority(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateKey, pemBytes []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -117,7 +117,7 @@ func authority(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateK
 	return certificate, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// apiServerCertificate is wanted on emei; the one found lacks a SAN and ends soon.
+// apiServerCertificate adds a certificate on emei. The observed one lacks a SAN and expires soon.
 func (s *scene) apiServerCertificate(t *testing.T, notAfter time.Time) {
 	t.Helper()
 	ca, caKey, caPEM := authority(t)
@@ -253,7 +253,7 @@ func driftAndIntent(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// imageDrift is an image to whose name somebody gave another content.
+// imageDrift has an image whose name now refers to different content.
 func imageDrift(*testing.T) *plan.Delta {
 	s := newScene()
 	image := resource.Image{Reference: "registry.k8s.io/pause:3.10.1", Location: "registry.k8s.io/pause/3.10.1.tar", SHA256: strings.Repeat("a", 64)}
@@ -263,7 +263,7 @@ func imageDrift(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// labels has nothing to do but in the cluster.
+// labels has changes only in the cluster.
 func labels(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -276,8 +276,8 @@ func labels(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// states has a node to be cordoned, one to be drained, and two cordons that are
-// lifted: one that the inventory asked for, and one that a run left behind.
+// states has a node to cordon, one to drain, and two to uncordon: one that the inventory had
+// cordoned, and one left cordoned by an interrupted run.
 func states(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -297,8 +297,8 @@ func states(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// departure has a worker that left the inventory, one that is gone for good, and
-// one that can't be reached.
+// departure has three workers removed from the inventory: one reachable, one permanently lost and
+// one unreachable.
 func departure(*testing.T) *plan.Delta {
 	s := newScene()
 	s.plan.Inventory.Hosts[0].Roles = []string{inventory.RoleMaster}
@@ -323,8 +323,8 @@ func certificateExpiry(t *testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// sensitive material: changed content, changed mode only, and a resource kind
-// that by mistake left a secret in its change.
+// sensitive has changes to secret files, and a change in which a resource kind left a secret by
+// mistake.
 func sensitive(*testing.T) *plan.Delta {
 	s := newScene()
 	s.want("shaolin", resource.File{Path: "/etc/kinstall/token", Content: secret, Sensitive: true})
@@ -342,7 +342,7 @@ func sensitive(*testing.T) *plan.Delta {
 
 const secret = "correct horse battery staple"
 
-// rollOut changes kubelets of workers, one of which is down, and etcd's members.
+// rollOut updates the etcd members and the kubelets, one of which is down.
 func rollOut(*testing.T) *plan.Delta {
 	s := newScene()
 	s.plan.Inventory.Rollout.Workers = inventory.Batch{Hosts: 3}
@@ -368,7 +368,7 @@ func rollOut(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// upgrade: three masters and a worker go to another minor version.
+// upgrade moves three control-plane nodes and a worker to another minor version.
 func upgrade(*testing.T) *plan.Delta {
 	s := newScene()
 	process := func(host, unit, pod string) resource.Check {
@@ -449,7 +449,8 @@ func unreachable(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// skipped hosts hold up what they may still use.
+// skipped has an unreachable host, which postpones the deletion of resources that it may still
+// need.
 func skipped(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Hosts["wudang"] = plan.Observation{Err: adviceError{errors.New("wudang: connect to 10.24.138.208:22: no route to host"), "is the machine switched on, and does a firewall let port 22 through?"}}
@@ -483,8 +484,7 @@ func problems(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// hostile content on a host: escape sequences, bytes that are no text, a file
-// that is not text at all.
+// hostile has untrusted content on a host: escape sequences, control characters and a binary file.
 func hostile(*testing.T) *plan.Delta {
 	s := newScene()
 	s.want("shaolin", resource.File{Path: "/etc/motd", Content: "hello\n"})
@@ -496,7 +496,7 @@ func hostile(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// health: everything is on the disk as wanted, and does not work.
+// health has services whose files are up to date but that are failing.
 func health(*testing.T) *plan.Delta {
 	s := newScene()
 	record := fact.Record{Inputs: map[string]string{"file:/var/lib/kubelet/config.yaml": resource.SHA256([]byte("config\n"))}, Started: "boot/1"}
@@ -530,7 +530,7 @@ func health(*testing.T) *plan.Delta {
 
 func noChange(*testing.T) *plan.Delta { return newScene().delta() }
 
-// cases are all deltas there is a golden for.
+// cases lists the deltas that have golden files.
 var cases = []struct {
 	name  string
 	delta func(*testing.T) *plan.Delta
@@ -605,8 +605,7 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
-// A comment has room for so many bytes only; what is risked, and how much changes
-// where, is never left out for the sake of a diff.
+// A comment has a size limit. Diffs are dropped before risks and change counts.
 func TestMarkdownFitsAComment(t *testing.T) {
 	doc := kept(t, designExample(t))
 	diff := strings.Repeat("a line of a file that is long enough to count\n", 100)
@@ -635,7 +634,7 @@ func TestMarkdownFitsAComment(t *testing.T) {
 	}
 }
 
-// What comes from hosts is neither HTML nor a mention of somebody.
+// Text from hosts cannot form HTML or mention a user.
 func TestMarkdownIsInert(t *testing.T) {
 	doc := kept(t, designExample(t))
 	hostile := "<script>x</script> @everyone #12 [a](javascript:b) `c`\n```\n</details># head"
@@ -654,7 +653,7 @@ func TestMarkdownIsInert(t *testing.T) {
 		case inside && trimmed == fence:
 			inside = false
 		case !inside:
-			outside := regexp.MustCompile("````.*````").ReplaceAllString(line, "") // as it is
+			outside := regexp.MustCompile("````.*````").ReplaceAllString(line, "") // code spans are literal
 			for _, bad := range []string{"<script", "</script", "@everyone", " #12", "<b>"} {
 				if strings.Contains(outside, bad) {
 					t.Errorf("%q stands in %q", bad, line)
@@ -667,7 +666,7 @@ func TestMarkdownIsInert(t *testing.T) {
 	}
 }
 
-// kept is a delta's document, written as JSON and read again.
+// kept returns a delta's document after a round trip through JSON.
 func kept(t *testing.T, d *plan.Delta) render.Document {
 	t.Helper()
 	var doc render.Document
@@ -678,7 +677,7 @@ func kept(t *testing.T, d *plan.Delta) render.Document {
 	return doc
 }
 
-// promises every printed plan keeps.
+// promises checks the invariants of every printed plan.
 func promises(t *testing.T, printed string) {
 	t.Helper()
 	if strings.Contains(printed, secret) {
@@ -731,7 +730,7 @@ func TestAddresses(t *testing.T) {
 	golden(t, "addresses.txt", rendered(t, func(w io.Writer) error { return render.Addresses(w, render.Document{Addresses: s.plan.Addresses}) }))
 }
 
-// With dual-stack there is more to show, and nothing of it without.
+// The IPv6 columns appear only with dual-stack.
 func TestAddressesOfDualStack(t *testing.T) {
 	s := newScene()
 	s.plan.Inventory.Cluster.PodCIDRv6 = netip.MustParsePrefix("fd00:10:244::/56")

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Routes that change are lines of one step; of very many, only some.
+// All route changes are one step, and a long list is truncated.
 func TestStaticRoutes(t *testing.T) {
 	const begin = "# risks\n  connection: changes on emei may cut kinstall off: what is marked (reverts) is undone by the\n      host itself unless kinstall reaches it again over a new connection\n\n# host emei\n"
 	const end = "\nPlan: 1 to create, 0 to change, 0 to delete, 0 to restart on 1 of 1 host; 0 hosts unchanged.\n"

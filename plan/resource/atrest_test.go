@@ -30,8 +30,8 @@ func secretOf(name string) ([]byte, error) {
 	return []byte(name + strings.Repeat(".", 32-len(name))), nil
 }
 
-// The file is what API servers read, in the order of the keys; its line of keys is read
-// back and tells of secrets only their fingerprints.
+// The rendered file is a valid EncryptionConfiguration with the keys in order. Its comment line can
+// be parsed back, and contains only fingerprints of secrets.
 func TestKeyringRenders(t *testing.T) {
 	ring := resource.Keyring{"secrets": {boxKey, cbcKey, plugin, inTheClear}, "configmaps": {cbcKey, inTheClear}}
 	text, err := ring.Render(secretOf)
@@ -99,7 +99,7 @@ func TestParseKeyringRefuses(t *testing.T) {
 	}
 }
 
-// A key is judged by its length, and errors tell nothing of it.
+// A key's length is validated, and errors do not reveal the key.
 func TestStorageSecrets(t *testing.T) {
 	for _, tt := range []struct {
 		provider string
@@ -122,7 +122,7 @@ func TestStorageSecrets(t *testing.T) {
 	}
 }
 
-// The file is as it is to be when an API server was seen to have read it so.
+// The file is up to date only after an API server is verified to have loaded it.
 func TestEncryptionConfigDiff(t *testing.T) {
 	known := boxKey
 	known.Fingerprint = "f"

@@ -52,7 +52,7 @@ func newAuthority(t *testing.T) authority {
 	return authority{cert, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
 }
 
-// renew gives the authority a certificate with another end, for the same key.
+// renew reissues the CA certificate with the same key and a different expiry time.
 func (a *authority) renew(t *testing.T, end time.Time) {
 	t.Helper()
 	template := *a.cert
@@ -67,7 +67,7 @@ func (a *authority) renew(t *testing.T, end time.Time) {
 	a.pem = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// issue signs the certificate a specification asks for, edited.
+// issue signs a certificate that matches the specification, after applying edit.
 func (a authority) issue(t *testing.T, edit func(*x509.Certificate)) string {
 	t.Helper()
 	template := &x509.Certificate{
@@ -122,9 +122,9 @@ func TestCertificateDiff(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		spec    resource.Certificate
-		cert    string                // "": none there
-		edit    func(c, k *fact.File) // of what is found
-		record  *fact.Record          // nil: of the certificate and key found
+		cert    string                // "" if the file is missing
+		edit    func(c, k *fact.File) // modifies the observed certificate and key
+		record  *fact.Record          // nil to record the observed certificate and key
 		unknown bool                  // never recorded
 		want    resource.Action
 		reasons []resource.Reason
@@ -155,7 +155,7 @@ func TestCertificateDiff(t *testing.T) {
 		{name: "just before the renewal window", cert: ca.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(30 * day) }), want: resource.NoOp},
 		{name: "expired", cert: ca.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(-3 * day); c.NotBefore = now().Add(-9 * day) }), want: resource.Replace,
 			reasons: because(resource.Expiry, "expired 3 days ago")},
-		// A new one would end with its authority, too.
+		// A renewed certificate would also expire with its CA.
 		{name: "ends with its authority", spec: ends, cert: ending.issue(t, func(c *x509.Certificate) { c.NotAfter = ending.cert.NotAfter }), want: resource.NoOp},
 		{name: "ends before its authority", spec: ends, cert: ending.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(3 * day) }), want: resource.Replace,
 			reasons: because(resource.Expiry, "expires in 3 days")},

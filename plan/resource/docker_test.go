@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A restart of Docker takes the containers along when, and only when, docker0
-// or what it is made by changes; and the plan says so.
+// A Docker restart also restarts the containers only if docker0 or its configuration changes, and
+// the plan shows that.
 func TestDockerUnitDiff(t *testing.T) {
 	config := resource.File{Path: "/etc/docker/daemon.json", Content: "{}"}
 	const network, restart = "part:/etc/docker/daemon.json#network", "part:/etc/docker/daemon.json#restart"

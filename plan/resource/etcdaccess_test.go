@@ -21,7 +21,7 @@ func wantedAccess() EtcdAccess {
 	}
 }
 
-// asWanted is etcd as it should be.
+// asWanted returns etcd's access control in the desired state.
 func asWanted() fact.EtcdAccess {
 	wanted := wantedAccess()
 	found := fact.EtcdAccess{Enabled: true, Users: map[string][]string{}, Roles: wanted.Roles}
@@ -94,8 +94,8 @@ func TestEtcdAccessDiff(t *testing.T) {
 	}
 }
 
-// However few of the requests are made before a run is killed: nobody is locked
-// out, and the next run makes the rest.
+// If a run is killed after any number of requests, no client is locked out, and the next run
+// completes the rest.
 func TestEtcdAccessInterrupted(t *testing.T) {
 	wanted := wantedAccess()
 	starts := map[string]fact.EtcdAccess{"an etcd of before": {}, "a stranger": asWanted(), "a lost role": asWanted()}
@@ -136,7 +136,7 @@ func TestEtcdAccessLocked(t *testing.T) {
 	}
 }
 
-// carryOut is etcd after some requests.
+// carryOut returns etcd's access control after the given requests.
 func carryOut(before fact.EtcdAccess, steps []EtcdAccessStep) fact.EtcdAccess {
 	found := fact.EtcdAccess{Enabled: before.Enabled, Users: map[string][]string{}, Roles: map[string][]fact.EtcdGrant{}}
 	for user, roles := range before.Users {

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What firewalld says is judged by the zone, without what other zones have.
+// The observed firewalld state is compared with the zone, minus the sources of other zones.
 func TestFirewalldZoneDiff(t *testing.T) {
 	z := resource.FirewalldZone{Sources: []string{"10.0.0.1", "10.0.0.2"}}
 	says := func(lines ...string) map[fact.Key]any {

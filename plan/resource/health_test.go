@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What runs is judged as well as what is on the disk.
+// Diff checks the running process as well as the files on disk.
 func TestUnitHealth(t *testing.T) {
 	began := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 	config := resource.File{Path: "/etc/a.conf", Content: "config"}
@@ -92,8 +92,8 @@ func TestUnitHealth(t *testing.T) {
 	})
 }
 
-// What is as wanted is recorded with the process that was seen, so that the next
-// plan can tell it from another.
+// An up-to-date unit is recorded with its observed process, so that the next plan can detect a
+// different one.
 func TestUnitRecordsItsProcess(t *testing.T) {
 	config := resource.File{Path: "/etc/a.conf", Content: "config"}
 	u := resource.Unit{Name: "a.service", Inputs: []resource.Input{config}}

@@ -14,9 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every type of this package that is a Resource has a kind of its own, and
-// every kind its descriptor: the source says which there are, so that a new one
-// can't be forgotten.
+// Every Resource type in this package has its own kind, and every kind has a descriptor. The test
+// finds the types in the source, so that a new one cannot be forgotten.
 func TestEveryResourceIsDescribed(t *testing.T) {
 	kinds := kindsOfTypes(t)
 	if len(kinds) < 20 {
@@ -49,8 +48,8 @@ func TestEveryResourceIsDescribed(t *testing.T) {
 	}
 }
 
-// kindsOfTypes returns the kind of each type that has the methods of a Resource,
-// as its method ID has it. An Orphan has the kind of what it was.
+// kindsOfTypes returns the kind of each Resource type, taken from its ID method. An Orphan uses the
+// kind of the original resource.
 func kindsOfTypes(t *testing.T) map[string]resource.Kind {
 	t.Helper()
 	sources, err := filepath.Glob("*.go")
@@ -126,7 +125,7 @@ func kindsOfTypes(t *testing.T) map[string]resource.Kind {
 	return kinds
 }
 
-// What a descriptor says fits together.
+// The fields of each descriptor are consistent.
 func TestDescriptors(t *testing.T) {
 	for kind, d := range resource.Kinds() {
 		if (d.CarriesPods || d.Program()) && !d.Removable {

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A list is the one that the plan saw or it is said how it is not.
+// Differs describes any difference between the planned and the found member list.
 func TestEtcdListDiffers(t *testing.T) {
 	url := func(s string) []string { return []string{"https://" + s + ":2380"} }
 	list := resource.EtcdList{
@@ -38,8 +38,7 @@ func TestEtcdListDiffers(t *testing.T) {
 	}
 }
 
-// What is to be done about a member follows from the list, and nothing is when
-// a run before has done it.
+// A membership change depends on the current list, and is a no-op if an earlier run made it.
 func TestEtcdMemberChanges(t *testing.T) {
 	peer := []string{"https://10.0.0.1:2380"}
 	entry := resource.EtcdEntry{Name: "emei", PeerURLs: peer, Replaces: 7}

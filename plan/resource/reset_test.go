@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The packages that go are named, whoever installs them on the host.
+// The plan lists the packages to uninstall, with either package manager.
 func TestResetNamesPackages(t *testing.T) {
 	for _, os := range []fact.Host{{OS: "debian", OSVersion: "12"}, {OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}}} {
 		facts := fact.NewSet(os)

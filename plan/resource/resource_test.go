@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// host is a set of answers with what the host remembers of earlier applies.
+// host returns a fact set with the given state records and answers.
 func host(records map[string]*fact.Record, answers map[fact.Key]any) fact.Set {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: records}})
 	for key, answer := range answers {
@@ -24,14 +24,14 @@ func host(records map[string]*fact.Record, answers map[fact.Key]any) fact.Set {
 func file(path string) fact.Key { return fact.Key{Kind: fact.KindFile, Name: path} }
 func unit(name string) fact.Key { return fact.Key{Kind: fact.KindUnit, Name: name} }
 
-// found is a file as it should be but for its content.
+// found returns an observed file with default ownership and the given content and mode.
 func found(content string, mode uint32) fact.File {
 	return fact.File{Exists: true, Type: "file", Mode: mode, Owner: "root", Group: "root", SHA256: sha(content), Content: []byte(content), HasContent: true}
 }
 
 func sha(content string) string { return resource.SHA256([]byte(content)) }
 
-// diffCase is one judgement of one resource.
+// diffCase is one test case for a resource's Diff.
 type diffCase struct {
 	name    string
 	r       resource.Resource
@@ -72,7 +72,7 @@ func run(t *testing.T, tests []diffCase) {
 			if change.Action == resource.NoOp && len(change.Reasons)+len(change.Fields) > 0 {
 				t.Errorf("nothing is done, but there are reasons or fields: %+v", change)
 			}
-			// Diff looks at nothing its queries do not ask for.
+			// Diff reads only the facts that Queries lists.
 			asked := map[fact.Key]any{}
 			for _, q := range test.r.Queries() {
 				if answer, ok := test.answers[q.Key()]; ok {
@@ -145,7 +145,7 @@ func TestFileChangeShowsBothTexts(t *testing.T) {
 	}
 }
 
-// A secret is neither asked for nor shown, whatever differs.
+// A secret is never fetched or shown, whatever the difference.
 func TestSecretsNeverEnterAChange(t *testing.T) {
 	const secret, other = "wanted-secret", "found-secret"
 	f := resource.File{Path: "/secret", Content: secret, Sensitive: true}
@@ -309,8 +309,8 @@ func TestImageDiff(t *testing.T) {
 	})
 }
 
-// What is there counts as imported where a state does not say what that was: it
-// is of a version that did not remember.
+// If the state is from a version that did not record the image's digest, the existing image is
+// accepted.
 func TestImageRemembersItsContent(t *testing.T) {
 	i := resource.Image{Reference: "registry.k8s.io/pause:3.10.1", SHA256: "new"}
 	facts := host(map[string]*fact.Record{string(i.ID()): {Digest: "new"}}, map[fact.Key]any{
@@ -402,7 +402,7 @@ func TestHostnameAndSwapDiff(t *testing.T) {
 	if change.Action != resource.Update || change.Text.After != want || len(change.Reasons) != 2 {
 		t.Errorf("swap: %+v", change)
 	}
-	// What was never off is no drift; what was off once is.
+	// Active swap is drift only if kinstall had turned it off.
 	if cause := change.Reasons[0].Cause; cause != resource.Missing {
 		t.Errorf("swap on a bare machine: %s", cause)
 	}
@@ -531,7 +531,7 @@ func TestNodeDiff(t *testing.T) {
 			f.Annotations["example.com/address"] = "fd00::2"
 			f.Annotations[resource.ManagedAnnotationsAnnotation] = "example.com/address=" + sha("fd00::1")[:16]
 		}), want: resource.Update, reasons: because(resource.Drift, "annotation example.com/address changed on the cluster")},
-		// What an older kinstall wrote down: that it set these, and not what.
+		// An older kinstall recorded the keys that it set, but not their values.
 		{name: "as wanted, set by an older kinstall", r: n, answers: good(older), want: resource.Update,
 			reasons: because(resource.Intent, "what kinstall sets is not recorded there")},
 		{name: "changed, set by an older kinstall", r: n, answers: good(func(f *fact.Node) { older(f); f.Labels["zone"] = "south"; f.Taints = f.Taints[1:] }), want: resource.Update,
@@ -616,7 +616,7 @@ func TestOperatorKindsDiff(t *testing.T) {
 	}
 }
 
-// Every kind says that it was not told, rather than guess.
+// Every kind returns an error for a missing fact instead of guessing.
 func TestNotObservedIsAnError(t *testing.T) {
 	for _, r := range []resource.Resource{
 		resource.File{Path: "/f"}, resource.Directory{Path: "/d"}, resource.Block{Path: "/b", Name: "n"}, resource.SwapOff{},
@@ -630,8 +630,8 @@ func TestNotObservedIsAnError(t *testing.T) {
 	}
 }
 
-// A block that the host says is as wanted needs no content to be judged; its
-// question carries the digest of the very lines that Splice writes.
+// A block that the host reports as up to date needs no content. The query carries the digest of
+// exactly the lines that Splice writes.
 func TestBlockByDigest(t *testing.T) {
 	b := resource.Block{Path: "/etc/hosts", Name: "hosts", Content: "10.0.0.1 a\n"}
 	lines, err := b.Splice("")

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// What a kubelet has renewed is as good as what kinstall issued; what it has failed
-// to renew, or can't, is made anew.
+// A certificate that the kubelet renewed is accepted. One that it failed to renew, or cannot renew,
+// is reissued.
 func TestRotatedCertificateDiff(t *testing.T) {
 	ca, other := newAuthority(t), newAuthority(t)
 	planned := resource.Certificate{
@@ -104,7 +104,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 	}
 }
 
-// The file holds a private key: its content must stay where it is.
+// The file contains a private key, so its content must never be fetched.
 func TestRotatedCertificateNeverAsksForItsKey(t *testing.T) {
 	spec := resource.RotatedCertificate{Wanted: resource.Certificate{Path: "/current.pem", KeyPath: "/current.pem"}, Takes: resource.Pair{Path: "/a.crt", KeyPath: "/a.key"}}
 	for _, q := range spec.Queries() {

@@ -107,7 +107,7 @@ func TestStaticRoutes(t *testing.T) {
 	}
 }
 
-// Of many, a change names some, and counts the rest; what goes is told whole.
+// A change lists some routes and counts the rest. Removes is always complete.
 func TestManyStaticRoutes(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(200)}
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{string(r.ID()): {Ranges: []string{"10.0.0.0/8"}}}}})
@@ -131,7 +131,7 @@ func TestManyStaticRoutes(t *testing.T) {
 	}
 }
 
-// A host does not get the route to itself, and its question says so.
+// A host gets no route to itself, and its query names that route.
 func TestOwnRoute(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(3), Own: []string{"10.0.0.1"}}
 	var got []string

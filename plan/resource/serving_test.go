@@ -20,7 +20,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// thousands is how thousands of names are told of: the first of them, cut short.
+// thousands returns the expected report for thousands of names: the first ten, truncated.
 func thousands() []string {
 	var all []string
 	for i := range 10 {
@@ -29,8 +29,8 @@ func thousands() []string {
 	return append(all, "1990 more like these")
 }
 
-// A kubelet gets a certificate for itself, its own names and addresses and to serve
-// with: for nothing else, and nobody else gets it.
+// A CSR fits only if the kubelet itself requests a serving certificate for its own names and
+// addresses.
 func TestMisfits(t *testing.T) {
 	wanted := resource.Certificate{
 		CommonName: "system:node:emei", Organization: []string{"system:nodes"}, DNSNames: []string{"emei"}, Addresses: []string{"10.27.52.72", "fd00::1"}, Server: true,
@@ -129,8 +129,8 @@ func TestMisfits(t *testing.T) {
 	})
 }
 
-// A certificate for serving is waited for until it is there and good; until then,
-// who has none to take over keeps nothing.
+// The step is deferred until the kubelet has a valid serving certificate. Without a certificate to
+// take over, nothing is kept until then.
 func TestServingCertificateDiff(t *testing.T) {
 	ca := newAuthority(t)
 	wanted := resource.Certificate{Path: "/kubelet-server-current.pem", Authority: "kubernetes", Issuer: ca.pem,

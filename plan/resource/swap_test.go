@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Units that turn swap on are shown until they are kept from it.
+// The plan lists units that turn swap on until they are disabled or blocked.
 func TestSwapUnits(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

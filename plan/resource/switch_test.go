@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Whatever is otherwise in force than it should be is seen, and named.
+// Diff detects and names every difference in the live switch.
 func TestSwitchDiff(t *testing.T) {
 	wanted := resource.Switch{
 		Name: "br0", Datapath: "netdev", FailMode: "secure", Address: "10.92.0.11/24", Flows: "/etc/flows", Script: "/make",
@@ -73,7 +73,7 @@ func TestSwitchDiff(t *testing.T) {
 	}
 }
 
-// A route through an interface is another one than a route through a router.
+// A route through a device differs from a route through a gateway.
 func TestRouteOfDevice(t *testing.T) {
 	wanted := resource.Route{Destination: "10.244.0.0/16", Device: "cni0"}
 	for _, test := range []struct {

@@ -60,7 +60,7 @@ func TestUnitDiff(t *testing.T) {
 	})
 }
 
-// A certificate that will be issued anew restarts what reads it.
+// Reissuing a certificate restarts the units that read it.
 func TestUnitWaitsForUnknownInputs(t *testing.T) {
 	cert := resource.Certificate{Path: "/c.crt", KeyPath: "/c.key", CommonName: "c"}
 	u := resource.Unit{Name: "a.service", Inputs: []resource.Input{cert}}

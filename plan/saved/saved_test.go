@@ -34,7 +34,7 @@ func sources(files ...string) []saved.Source {
 	return all
 }
 
-// taken makes a plan, and reads it again as another run of the program does.
+// taken saves a plan and reads it back, as a later run would.
 func taken(t *testing.T, d *plan.Delta, from []saved.Source) saved.Plan {
 	t.Helper()
 	p, err := saved.New("1.0", "lab.hcl", saved.Options{}, from, d, salt)
@@ -117,8 +117,7 @@ func TestCompare(t *testing.T) {
 	})
 }
 
-// Neither a secret nor a plain digest of one, which could be found by guessing, is
-// in the file.
+// The file contains neither a secret nor a fast digest of one, which would allow guessing.
 func TestNoSecrets(t *testing.T) {
 	evidence := resource.SHA256([]byte(secret))
 	c := resource.Change{Action: resource.Update, Sensitive: true, Evidence: evidence,

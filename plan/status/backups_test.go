@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/status"
 )
 
-// What the page says of backups, and what is wrong with them.
+// TestBackups checks the status line and the findings for backups.
 func TestBackups(t *testing.T) {
 	none := func(w *world) { w.backup("master-1", time.Time{}) }
 	for _, tt := range []struct {
@@ -85,7 +85,7 @@ func TestBackups(t *testing.T) {
 	}
 }
 
-// A name that is none of a snapshot's is no backup.
+// A malformed entry does not count as a backup.
 func TestNoBackup(t *testing.T) {
 	w := newWorld(t)
 	for _, line := range []string{"etcd-20261341T256161Z-r1.db 5", "etcd-20261221T032653Z-r1.db", "etcd-20261221T032653Z-r1.db -5", "\x1b[2J"} {

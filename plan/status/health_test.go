@@ -51,7 +51,7 @@ func TestUnknown(t *testing.T) {
 	}
 }
 
-// The hosts show that etcd is down, so the failed query is no open question.
+// The hosts show that etcd is down, so the failed query is critical rather than unknown.
 func TestStoppedEtcdIsCritical(t *testing.T) {
 	w := newWorld(t)
 	w.members = fact.EtcdMembers{}

@@ -30,8 +30,8 @@ func unreachable(o *plan.Observation) {
 	*o = plan.Observation{Err: errors.New("master-1: connect to 192.168.10.11:22: no route to host")}
 }
 
-// Each story is what is wrong, and what the first line says of it. The page and the JSON
-// document of some are kept whole.
+// Each story is a fault and the expected first line of the status. Some also have golden files for
+// the text and JSON output.
 var stories = []struct {
 	name   string
 	change func(*world)
@@ -171,7 +171,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// What one cause has led to is told once.
+// One cause produces only one finding.
 func TestOneCauseOneFinding(t *testing.T) {
 	for _, name := range []string{"a member is down", "a kubelet has failed", "a host is down", "a balancer has failed"} {
 		for _, s := range stories {
@@ -187,7 +187,8 @@ func TestOneCauseOneFinding(t *testing.T) {
 	}
 }
 
-// Checks are about hosts that can be asked, and never of etcd: to look would disarm its alarm.
+// Checks cover only reachable hosts. They never include etcd, because its health check would disarm
+// an alarm.
 func TestChecks(t *testing.T) {
 	w := newWorld(t)
 	w.host("master-1", unreachable)
@@ -201,7 +202,7 @@ func TestChecks(t *testing.T) {
 	}
 }
 
-// A page has room for few of many hosts: those that say something.
+// In a large cluster, the table lists only the hosts that need attention.
 func TestManyHosts(t *testing.T) {
 	doc := status.Document{Cluster: "large", Well: true}
 	for i := range 500 {
@@ -225,7 +226,7 @@ func TestManyHosts(t *testing.T) {
 	}
 }
 
-// docs/guides/status.md shows a page as it is printed.
+// The example in docs/guides/status.md matches the real output.
 func TestDocsShowTrueOutput(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guides/status.md")
 	if err != nil {

@@ -25,8 +25,8 @@ const day = 24 * time.Hour
 
 var now = time.Date(2026, 12, 21, 9, 26, 53, 0, time.UTC)
 
-// world is a cluster as it is observed: three masters, two balancers that share an
-// address, and a worker. All is well until a story changes it.
+// world is an observed cluster: three control-plane nodes, two load balancers with a virtual IP,
+// and a worker. It is healthy until a story changes it.
 type world struct {
 	t        *testing.T
 	plan     *plan.Plan
@@ -94,12 +94,12 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// began is since when a host is a member of etcd.
+// began sets the time at which a host became an etcd member.
 func (w *world) began(host string, since time.Time) {
 	w.put(host, fact.KindFile, "/etc/etcd/bootstrap.env", fact.File{Exists: true, Type: "file", MTime: since})
 }
 
-// backup is the newest that a host has, none of the zero time.
+// backup sets the time of a host's newest backup. The zero time means no backup.
 func (w *world) backup(host string, taken time.Time) {
 	var lines []string
 	if !taken.IsZero() {
@@ -108,7 +108,7 @@ func (w *world) backup(host string, taken time.Time) {
 	w.put(host, fact.KindCondition, "backups", lines)
 }
 
-// sign issues a certificate by the world's authority, or makes that.
+// sign issues a certificate from the world's CA, or self-signs it if there is no CA yet.
 func (w *world) sign(template *x509.Certificate) []byte {
 	w.t.Helper()
 	template.SerialNumber, template.NotBefore = big.NewInt(1), now.Add(-365*day)
@@ -128,7 +128,7 @@ func (w *world) sign(template *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// add plans a resource that is as it should be.
+// add plans a resource that is already up to date.
 func (w *world) add(host string, r resource.Resource) {
 	w.t.Helper()
 	w.plan.Steps = append(w.plan.Steps, plan.Step{Host: host, Resource: r})
@@ -169,7 +169,7 @@ func (w *world) file(host, path string, own resource.Ownership, content []byte) 
 	w.put(host, fact.KindFile, path, fact.File{Exists: true, Type: "file", Mode: own.Mode, Owner: "root", Group: "root", SHA256: resource.SHA256(content), Content: content, HasContent: true})
 }
 
-// certificate puts one on a host that ends at a time.
+// certificate stores a certificate with the given expiry time on a host.
 func (w *world) certificate(host string, c resource.Certificate, end time.Time) {
 	content := w.sign(&x509.Certificate{Subject: pkix.Name{CommonName: c.CommonName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, NotAfter: end})
 	w.file(host, c.Path, c.Own(), content)
@@ -177,7 +177,7 @@ func (w *world) certificate(host string, c resource.Certificate, end time.Time) 
 	w.remember(host, c, fact.Record{Files: map[string]string{c.Path: resource.SHA256(content), c.KeyPath: resource.SHA256([]byte("key"))}})
 }
 
-// apiServerCertificate is what the plan has for a master.
+// apiServerCertificate returns the planned certificate of a control-plane node.
 func (w *world) apiServerCertificate(host string) resource.Certificate {
 	w.t.Helper()
 	for _, s := range w.plan.Steps {
@@ -189,7 +189,7 @@ func (w *world) apiServerCertificate(host string) resource.Certificate {
 	return resource.Certificate{}
 }
 
-// host changes what is known of a host itself.
+// host modifies the observation of a host.
 func (w *world) host(name string, change func(*plan.Observation)) {
 	o := w.observed.Hosts[name]
 	o.Facts.Host.DiskUsed, o.Facts.Host.DiskFree = maps.Clone(o.Facts.Host.DiskUsed), maps.Clone(o.Facts.Host.DiskFree)

@@ -21,7 +21,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files")
 
-// clock stands still until it is moved.
+// clock is a fake clock that the test advances.
 type clock struct{ time time.Time }
 
 func newClock() *clock { return &clock{time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)} }
@@ -34,7 +34,7 @@ func item(host string, action resource.Action, r resource.Resource) plan.Item {
 
 var hosts = []progress.Host{{Name: plan.Operator, Total: 1}, {Name: "shaolin", Total: 3}, {Name: "emei", Total: 2}, {Name: plan.Cluster, Total: 1}}
 
-// story plays a short apply to a display, with looks at it in between.
+// story sends the events of a short apply to a display, and calls look in between.
 func story(d progress.Display, c *clock, look func(when string)) {
 	hostsFile := item("shaolin", resource.Update, resource.File{Path: "/etc/hosts"})
 	etcd := item("shaolin", resource.Create, resource.Artifact{Name: "etcd"})
@@ -159,7 +159,7 @@ func (r *recorder) Tick() {
 	}
 }
 
-// screen is as much of a terminal as Live uses.
+// screen emulates the terminal features that Live uses.
 type screen struct {
 	lines  []string
 	row    int
