@@ -11,13 +11,12 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// grantAccess has the lab's machines let the operator in as an inventory wants to:
-// the operator's key and known_hosts lie where it names them, machines have the
-// users that it logs in as, and a jump host is up.
+// grantAccess sets up the SSH access that an inventory describes. It copies the key and known_hosts
+// to the configured paths, creates the login users, and boots a bastion if there is one.
 func (w *world) grantAccess(t *testing.T, inv *inventory.Inventory) {
 	t.Helper()
 	login := map[string]string{}  // user by machine
-	copies := map[string]string{} // file of the lab's operator by where it is wanted
+	copies := map[string]string{} // maps each target path to a file in the lab's operator directory
 	machines := w.machines(t)
 	for i, host := range inv.Hosts {
 		login[host.Name] = host.SSH.User
@@ -32,7 +31,7 @@ func (w *world) grantAccess(t *testing.T, inv *inventory.Inventory) {
 		login[bastion.Address] = bastion.User
 		address := bastionAddress(machines[i].Address)
 		machines = append(machines, lab.Machine{Name: bastion.Address, Address: address})
-		// Its name stands in the operator's DNS, which the lab has none of.
+		// The lab has no DNS, so put the bastion's name in a hosts file.
 		w.hosts = filepath.Join(w.dir, "hosts")
 		if err := os.WriteFile(w.hosts, fmt.Appendf(nil, "127.0.0.1 localhost\n%s %s\n", address, bastion.Address), 0o644); err != nil {
 			t.Fatal(err)
@@ -64,7 +63,7 @@ install -m 0600 -o %[1]s /root/.ssh/authorized_keys /home/%[1]s/.ssh/`, user))
 	}
 }
 
-// bastionAddress is one beside a machine's that no example gives to a host.
+// bastionAddress returns an address in the same subnet that no example uses.
 func bastionAddress(address netip.Addr) netip.Addr {
 	bytes := address.As4()
 	bytes[3] = 250

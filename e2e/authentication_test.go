@@ -35,11 +35,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// worldOutside is the operator's side of the lab, as its machines know it.
+// worldOutside is the address at which machines reach the operator's side of the lab.
 const worldOutside = "10.89.0.254"
 
-// listen serves over https, by a certificate of o's, on the operator's side of the
-// lab. It returns the URL and what ends it.
+// listen starts an HTTPS server on the operator's side of the lab, with a certificate from o. It
+// returns the URL and a function that stops the server.
 func (o *office) listen(t *testing.T, w *world, handler http.Handler) (url string, end func()) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -63,7 +63,7 @@ func (o *office) listen(t *testing.T, w *world, handler http.Handler) (url strin
 	return "https://" + listener.Addr().String(), func() { _ = server.Close() }
 }
 
-// issuer is an OpenID Connect provider as small as one can be.
+// issuer is a minimal OpenID Connect provider.
 type issuer struct {
 	url string
 	key *rsa.PrivateKey
@@ -95,7 +95,7 @@ func newIssuer(t *testing.T, w *world, o *office) *issuer {
 	return i
 }
 
-// token is an ID token with these claims over the usual ones, signed by key.
+// token returns an ID token signed by key. claims override the default claims.
 func (i *issuer) token(t *testing.T, key *rsa.PrivateKey, claims map[string]any) string {
 	t.Helper()
 	all := map[string]any{"iss": i.url, "aud": "kubernetes", "sub": "1234", "email": "jane@example.com", "email_verified": true, "hd": "example.com",
@@ -119,8 +119,8 @@ func (i *issuer) token(t *testing.T, key *rsa.PrivateKey, claims map[string]any)
 	return signed + "." + base64.RawURLEncoding.EncodeToString(signature)
 }
 
-// guard is a webhook that refuses whatever happens in one namespace, and remembers
-// whom it was asked about.
+// guard is an authorization webhook that denies all requests in one namespace, and records the
+// reviews that it receives.
 type guard struct {
 	mu    sync.Mutex
 	asked []authorizationv1.SubjectAccessReviewSpec
@@ -148,7 +148,7 @@ func (g *guard) ServeHTTP(response http.ResponseWriter, request *http.Request) {
 	_ = json.NewEncoder(response).Encode(review)
 }
 
-// users are those that it was asked about, each once.
+// users returns the distinct users in the recorded reviews.
 func (g *guard) users() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -160,7 +160,7 @@ func (g *guard) users() []string {
 	return slices.Compact(users)
 }
 
-// bearer is a client of the API that shows a token.
+// bearer returns an API client that uses a bearer token.
 func (w *world) bearer(t *testing.T, token string) client.Interface {
 	t.Helper()
 	c, err := client.NewForConfig(&rest.Config{Host: "https://10.89.0.11:6443", BearerToken: token, Timeout: 10 * time.Second,
@@ -171,7 +171,7 @@ func (w *world) bearer(t *testing.T, token string) client.Interface {
 	return c
 }
 
-// whoami is whom the API takes somebody for.
+// whoami returns the identity that the API server assigns to a client.
 func whoami(ctx context.Context, somebody client.Interface) (user string, groups []string, err error) {
 	review, err := somebody.AuthenticationV1().SelfSubjectReviews().Create(ctx, &authenticationv1.SelfSubjectReview{}, metav1.CreateOptions{})
 	if err != nil {
@@ -180,7 +180,7 @@ func whoami(ctx context.Context, somebody client.Interface) (user string, groups
 	return review.Status.UserInfo.Username, review.Status.UserInfo.Groups, nil
 }
 
-// block is a block at the top of the inventory, as it is written.
+// block returns the text of a top-level block of the inventory.
 func (w *world) block(t *testing.T, name string) string {
 	t.Helper()
 	_, rest, begins := strings.Cut(w.inventoryText(t), "\n"+name+" {\n")
@@ -200,9 +200,9 @@ func (w *world) inventoryText(t *testing.T) string {
 	return string(text)
 }
 
-// TestAuthentication is the story of who is let in and what they may do: an identity
-// provider's tokens, a webhook that refuses and is away, tokens in a file and ABAC
-// policies that were allowed, and what API servers refuse.
+// TestAuthentication tests authentication and authorization: OIDC tokens, a webhook that denies
+// requests and then fails, static tokens and ABAC after they are explicitly allowed, and
+// configurations that API servers reject.
 func TestAuthentication(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-authentication", kubernetes("authentication")...)
@@ -323,9 +323,9 @@ current-context: guard
 		}},
 		{"the webhook is away", func(t *testing.T) {
 			endDoor()
-			// Another question than before, which no answer is remembered of.
+			// Use a new request, so that no cached decision applies.
 			_, err := w.bearer(t, corp.token(t, corp.key, nil)).CoreV1().Services("default").List(t.Context(), metav1.ListOptions{})
-			if !apierrors.IsInternalError(err) { // which API servers make of a webhook that fails
+			if !apierrors.IsInternalError(err) { // API servers report a failing webhook as an internal error
 				t.Errorf("while nobody says no: %v", err)
 			}
 			w.edit(t, "v = 1", "v = 2")
@@ -335,7 +335,7 @@ current-context: guard
 			if node := w.mustKubectl(t, "get", "nodes", "--no-headers"); !strings.Contains(node, " Ready ") {
 				t.Errorf("nodes: %s", node)
 			}
-			// Controllers and the kubelet go on.
+			// The controllers and the kubelet keep working.
 			w.mustKubectl(t, "create", "deployment", "sleep", "--image=kinstall.example/toolbox:1", "--", "sleep", "600")
 			w.mustKubectl(t, "rollout", "status", "deployment/sleep", "--timeout=60s", "--request-timeout=60s")
 		}},

@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// office is a certificate authority of an organisation of the test's.
+// office is a CA of a simulated organization.
 type office struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// appoint makes an authority below o, a root where o is nil; without authority it
-// makes a client's certificate.
+// appoint issues an intermediate CA from o, or a root CA if o is nil. If authority is false, it
+// issues a client certificate instead.
 func (o *office) appoint(t *testing.T, subject pkix.Name, authority bool) *office {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -95,9 +95,9 @@ const cfsslConfig = `{
   }
 }`
 
-// TestAuthorities installs a cluster whose authorities are an organisation's:
-// that of Kubernetes is an intermediate whose key a real cfssl server has, that of
-// etcd an intermediate with its key, and the front proxy's is kinstall's own.
+// TestAuthorities installs a cluster with an organization's CAs. The Kubernetes CA is an
+// intermediate whose key is on a real cfssl server. The etcd CA is an intermediate with a local
+// key. kinstall generates the front-proxy CA.
 func TestAuthorities(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-authorities", kubernetes("single")...)
@@ -170,7 +170,7 @@ host "taishan" {
 			}
 		}},
 		{"who knows the root alone", func(t *testing.T) {
-			// curl fails unless what is served leads to the root.
+			// curl fails unless the served chain leads to the root.
 			if got := curl(t, "https://taishan:6443/readyz"); got != "ok" {
 				t.Errorf("API server: %s", got)
 			}

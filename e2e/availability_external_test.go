@@ -9,14 +9,14 @@ import (
 	"github.com/kinstall/kinstall/e2e/lab"
 )
 
-// porter is a machine before the cluster that is none of the inventory's hosts.
+// porter runs the external load balancer. It is not a host in the inventory.
 const (
 	porter        = "porter"
 	porterAddress = "10.88.0.20"
 )
 
-// TestAvailabilityExternal has a load balancer of the user's own: an HAProxy that
-// somebody else looks after. kinstall tells which API server it leads nobody to.
+// TestAvailabilityExternal uses an HAProxy that kinstall does not manage. kinstall reports any API
+// server that is missing from its backends.
 func TestAvailabilityExternal(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "availability-external", kubernetes("external")...)
@@ -62,8 +62,8 @@ func TestAvailabilityExternal(t *testing.T) {
 	})
 }
 
-// leads configures the porter's load balancer, which asks API servers whether they
-// are ready as kinstall's own do.
+// leads sets the backends of porter's HAProxy. It checks API server readiness in the same way as
+// kinstall's own load balancers.
 func (w *world) leads(t *testing.T, to ...string) {
 	t.Helper()
 	var b strings.Builder

@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// localBalancer is where nodes dial the API with the load balancer local.
+// localBalancer is the API address on each node with the "local" load balancer.
 const localBalancer = "127.0.0.1:7443"
 
-// asker is the program that asks servers ten times a second, each time over a new
-// connection, built once for a test.
+// asker runs a client program that sends ten requests per second, each over a new connection. The
+// program is built once per test.
 type asker struct {
 	w      *world
 	binary string
@@ -34,7 +34,7 @@ func newAsker(t *testing.T, w *world) asker {
 	return p
 }
 
-// place brings the program to a machine.
+// place copies the program to a machine.
 func (p asker) place(t *testing.T, machine string) {
 	t.Helper()
 	binary, err := os.Open(p.binary)
@@ -49,15 +49,15 @@ func (p asker) place(t *testing.T, machine string) {
 	}
 }
 
-// asked is what became of the requests at one server.
+// asked is the result of the requests to one server.
 type asked struct {
 	what          string
 	count, failed int
-	away          float64 // the longest time without an answer, in seconds
+	away          float64 // the longest outage, in seconds
 	lost          []lostRequest
 }
 
-// lostRequest is one without an answer.
+// lostRequest is a failed request.
 type lostRequest struct {
 	begun time.Time
 	cause string
@@ -67,8 +67,8 @@ func (a asked) String() string {
 	return fmt.Sprintf("%s: %d of %d requests lost, at 10 a second; the longest time without an answer %.1f s", a.what, a.failed, a.count, a.away)
 }
 
-// from asks at an address, from a machine or, with "", from the operator's, until
-// the returned function is called.
+// from sends requests to an address until the returned function is called. It runs on the given
+// machine, or on the operator's side if machine is "".
 func (p asker) from(t *testing.T, what, machine, name, address string) func() asked {
 	t.Helper()
 	var client *exec.Cmd
@@ -110,7 +110,7 @@ func (p asker) from(t *testing.T, what, machine, name, address string) func() as
 	}
 }
 
-// lossless fails the test for requests that were lost.
+// lossless fails the test if any request failed.
 func (a asked) lossless(t *testing.T) {
 	t.Helper()
 	for _, l := range a.lost {
@@ -121,9 +121,9 @@ func (a asked) lossless(t *testing.T) {
 	}
 }
 
-// losesNoneAfter is lossless for requests that were begun after a machine had lost
-// its power. What it was asked before, and had not answered, is lost with it: no
-// balancer knows what was said in a connection, to say it again to another server.
+// losesNoneAfter is like lossless, but only for requests that started after a power cut. Requests
+// in flight are lost with the machine, because a TCP load balancer cannot replay them to another
+// server.
 func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 	t.Helper()
 	inFlight := 0
@@ -135,12 +135,13 @@ func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 			t.Logf("%s: in flight, begun %.3f s before: %s", a.what, cut.Sub(l.begun).Seconds(), l.cause)
 		}
 	}
-	if inFlight > 3 { // one server's share of what is asked in a second
+	if inFlight > 3 { // one server's share of a second of requests
 		t.Errorf("%s: %d requests were in flight", a.what, inFlight)
 	}
 }
 
-// refused counts what the programs of a node were told in vain since a time.
+// refused counts the connection errors that a node's kubelet and kube-proxy logged since the given
+// time.
 func (w *world) refused(t *testing.T, node, since string) int {
 	t.Helper()
 	n, err := strconv.Atoi(w.ssh(t, node, fmt.Sprintf(
@@ -156,7 +157,8 @@ func (w *world) now(t *testing.T, machine string) string {
 	return w.ssh(t, machine, "date '+%Y-%m-%d %H:%M:%S'")
 }
 
-// back says what is missing until a master serves again, and is a node that is Ready.
+// back returns "" when a control-plane node serves the API again and is Ready. Otherwise it returns
+// the failed check.
 func (w *world) back(t *testing.T, host string, since time.Time) string {
 	t.Helper()
 	server := "https://" + net.JoinHostPort(addresses[host], "6443")
@@ -170,8 +172,8 @@ func (w *world) back(t *testing.T, host string, since time.Time) string {
 	return ""
 }
 
-// TestAvailabilityKinds has a living cluster go from nginx to HAProxy at the same
-// port of the same host, and on to a balancer on each node. Nobody notices.
+// TestAvailabilityKinds migrates a running cluster from nginx to HAProxy on the same host and port,
+// and then to a load balancer on each node. No request fails.
 func TestAvailabilityKinds(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "availability-kinds", kubernetes("cluster")...)
@@ -230,8 +232,8 @@ func TestAvailabilityKinds(t *testing.T) {
 	})
 }
 
-// TestAvailabilityLocal takes the power of one master after the other, and changes
-// all API servers, while a node asks through its own balancer.
+// TestAvailabilityLocal cuts the power of each control-plane node, one at a time, and updates all
+// API servers. Meanwhile a node sends requests through its local load balancer.
 func TestAvailabilityLocal(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "availability-local", kubernetes("cluster")...)
@@ -265,7 +267,7 @@ func TestAvailabilityLocal(t *testing.T) {
 				t.Fatal(err)
 			}
 			cut := time.Now()
-			time.Sleep(20 * time.Second) // so long it is off
+			time.Sleep(20 * time.Second) // time without power
 			if err := w.lab.Start(t.Context(), host); err != nil {
 				t.Fatal(err)
 			}

@@ -18,25 +18,24 @@ import (
 
 const (
 	sharedAddress = "10.88.0.40"
-	// awayAtMost is how long the API may be away when the host loses its power that
-	// has the virtual address.
+	// awayAtMost is the longest allowed API outage when the holder of the virtual IP loses power.
 	awayAtMost = 3 * time.Second
 )
 
 // balancers are the hosts of the load balancer in testdata/vip.hcl.
 var balancers = []string{"wudang", "emei"}
 
-// TestAvailabilityVirtualAddress tells of two hosts that share an address, of
-// which each loses its power in turn.
+// TestAvailabilityVirtualAddress tests two hosts with a virtual IP, and cuts the power of each, one
+// at a time.
 func TestAvailabilityVirtualAddress(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "e2e-vip", kubernetes("vip")...)
-	var one, other string // the host that has the address at first, and the other
+	var one, other string // the first holder of the virtual IP, and the other host
 	tell(t, []chapter{
 		{"installed", func(t *testing.T) {
 			t.Logf("installed: %.1f s", w.apply(t).elapsed.Seconds())
-			// The first one of the list where both start together; else who came first
-			// keeps it.
+			// If both start together, the first in the list gets the virtual IP. Otherwise the host
+			// that started first keeps it.
 			if one = w.whoHolds(t); !slices.Contains(balancers, one) {
 				t.Fatalf("%q have the address", one)
 			}
@@ -120,9 +119,8 @@ func TestAvailabilityVirtualAddress(t *testing.T) {
 	})
 }
 
-// TestAvailabilityVirtualAddressComes tells of a living cluster with one load
-// balancer, which gets a second one and an address that both share: nobody is sent
-// there too early.
+// TestAvailabilityVirtualAddressComes adds a second load balancer and a virtual IP to a running
+// cluster. No client switches to the virtual IP before it works.
 func TestAvailabilityVirtualAddressComes(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "e2e-vip", kubernetes("vip")...)
@@ -149,7 +147,7 @@ func TestAvailabilityVirtualAddressComes(t *testing.T) {
 	w.unchanged(t)
 }
 
-// whoHolds are the hosts that have the shared address.
+// whoHolds returns the hosts that have the virtual IP.
 func (w *world) whoHolds(t *testing.T) string {
 	t.Helper()
 	var holders []string
@@ -161,7 +159,7 @@ func (w *world) whoHolds(t *testing.T) string {
 	return strings.Join(holders, " ")
 }
 
-// holder is a condition of eventually: exactly that host has the address.
+// holder is a condition for eventually: only this host has the virtual IP.
 func (w *world) holder(t *testing.T, host string) string {
 	t.Helper()
 	if holders := w.whoHolds(t); holders != host {
@@ -177,7 +175,7 @@ func (w *world) holds(t *testing.T, host string) {
 	}
 }
 
-// stays expects that a host goes on having the address, and that no request is lost.
+// stays checks that a host keeps the virtual IP and that no request fails.
 func (w *world) stays(t *testing.T, host string) {
 	t.Helper()
 	w.holds(t, host)
@@ -191,8 +189,8 @@ func (w *world) stays(t *testing.T, host string) {
 	}
 }
 
-// losesPower cuts the power of the host that has the address, while others ask
-// through it and watch, and lets it come back.
+// losesPower cuts the power of the virtual IP's holder while clients send requests and watch
+// through it. It then restarts the host.
 func (w *world) losesPower(t *testing.T, host, other string) {
 	w.holds(t, host)
 	ended, watched := w.poll(t, "without "+host, sharedAddress+":8443", "/readyz"), w.watchThrough(t, sharedAddress+":8443")
@@ -219,14 +217,13 @@ func (w *world) losesPower(t *testing.T, host, other string) {
 	w.stays(t, other)
 }
 
-// watchResumes bounds how long a watch may say nothing: a client that waits for
-// events sends its next packet after 30 s, and learns by it that the connection is
-// gone.
+// watchResumes is the longest allowed gap in a watch. An idle client sends its next packet after 30
+// s, and only then learns that the connection is dead.
 const watchResumes = 50 * time.Second
 
-// watchThrough watches an object at an address that is written five times a
-// second on the master itself, and begins anew when the watch ends. The returned
-// function waits until events come again, and returns the longest time without one.
+// watchThrough watches an object through address, and restarts the watch when it ends. The object
+// is updated five times per second, directly on the control-plane node. The returned function waits
+// for events to resume, and returns the longest gap.
 func (w *world) watchThrough(t *testing.T, address string) func() time.Duration {
 	t.Helper()
 	client := func(server string) corev1.ConfigMapInterface {
@@ -285,8 +282,8 @@ func (w *world) watchThrough(t *testing.T, address string) func() time.Duration 
 	}
 }
 
-// refuses has nginx find a mistake in a file of somebody else's, so that no change
-// of its configuration can be taken up.
+// refuses adds an invalid file to nginx's configuration that kinstall does not manage, so that
+// nginx rejects every configuration change.
 func (w *world) refuses(t *testing.T) {
 	const config = "/etc/nginx/stream.d/kinstall.conf"
 	on := "emei"

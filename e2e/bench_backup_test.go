@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// TestBenchmarkBackup reports what backups and restorations take, of a database and of
-// one ten times as large. It measures and judges nothing.
+// TestBenchmarkBackup measures backup and restore for two databases, one ten times the size of the
+// other. It only reports, and has no thresholds.
 func TestBenchmarkBackup(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-backup", kubernetes("single")...)
 	w.apply(t)
-	// What can't be compressed, a mebibyte a key.
+	// Incompressible data, 1 MiB per key.
 	const put = `cd /etc/kubernetes/pki/etcd
 export ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=backup-client.crt ETCDCTL_KEY=backup-client.key
 for i in $(seq %d %d); do

@@ -6,11 +6,10 @@ import (
 	"testing"
 )
 
-// TestBenchmarkWorker reports what one worker more costs a cluster of ten hosts:
-// how long apply takes, how much it sends, on how many hosts it changes something,
-// and how many requests a client loses meanwhile; with static routes, where every
-// host learns of the new one, and beside what the ten took. It measures and
-// judges nothing.
+// TestBenchmarkWorker measures adding one worker to a cluster of ten hosts: the duration of the
+// apply, the bytes sent, the hosts changed and the client requests lost. It uses static routes, so
+// every host changes. The installation of the ten hosts is the baseline. It only reports, and has
+// no thresholds.
 func TestBenchmarkWorker(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-worker", append(kubernetes("cluster"), "testdata/six-workers.hcl")...)
@@ -42,7 +41,7 @@ func TestBenchmarkWorker(t *testing.T) {
 	t.Log(seen)
 }
 
-// switchPort is by which the operator's side is plugged into the lab's switch.
+// switchPort is the interface that connects the operator's side to the lab's network.
 const switchPort = "br0"
 
 // sent is how many bytes the operator's side has sent to the machines so far.

@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// way is what was measured between two hosts, or two pods on them.
+// way is a network measurement between two hosts, or between pods on them.
 type way struct {
-	megabytes   float64 // a second, by one TCP connection
-	median, p99 float64 // microseconds of one byte there and back
+	megabytes   float64 // per second, over one TCP connection
+	median, p99 float64 // round-trip time of one byte, in microseconds
 }
 
-// TestBenchmarkNetworks reports what each network carries between pods on two
-// hosts, beside what the hosts themselves do: in turns, so that both have the
-// same neighbours. It measures and judges nothing.
+// TestBenchmarkNetworks measures each pod network between two hosts, compared with the hosts' own
+// network. The two measurements alternate, so that both see the same background load. It only
+// reports, and has no thresholds.
 func TestBenchmarkNetworks(t *testing.T) {
 	partOf(t, "bench")
 	stream := filepath.Join(t.TempDir(), "stream")
@@ -101,7 +101,7 @@ func measureNetwork(t *testing.T, network networkCase, stream string) (pods, hos
 	return medianWay(ofPods), medianWay(ofHosts)
 }
 
-// readWay reads what stream prints.
+// readWay parses the output of stream.
 func readWay(t *testing.T, printed string) way {
 	t.Helper()
 	words := strings.Fields(printed)

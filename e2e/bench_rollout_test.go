@@ -4,10 +4,9 @@ import (
 	"testing"
 )
 
-// TestBenchmarkRollout reports how long a change of a flag takes to go through
-// the API servers of three masters, how long each of them is away meanwhile,
-// and how many requests a client loses that comes through the load balancer. It
-// measures and judges nothing.
+// TestBenchmarkRollout measures a flag change on three API servers: the total time, each server's
+// downtime, and the requests lost through the load balancer. It only reports, and has no
+// thresholds.
 func TestBenchmarkRollout(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-rollout", kubernetes("cluster")...)

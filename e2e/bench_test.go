@@ -21,9 +21,8 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestBenchmarkInstall reports how long bare machines take to become a
-// cluster, with kinstall and with kubeadm, on the same machines in one run.
-// It measures and judges nothing.
+// TestBenchmarkInstall measures the installation time of kinstall and of kubeadm, on the same
+// machines in one run. It only reports, and has no thresholds.
 func TestBenchmarkInstall(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench", kubernetes("cluster")...)
@@ -33,8 +32,8 @@ func TestBenchmarkInstall(t *testing.T) {
 	noop := w.apply(t)
 	report := lastReport(t, w.apply(t, "-json").stdout)
 
-	// The same machines, bare again. kubeadm gets what takes long beforehand:
-	// binaries, images, a running containerd, the CNI configuration.
+	// Recreate the same machines. The slow preparation for kubeadm is not timed: binaries, images,
+	// a running containerd and the CNI configuration.
 	if err := w.lab.Down(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -77,15 +76,14 @@ func lastReport(t *testing.T, printed string) (report struct{ Connections, Execs
 	return report
 }
 
-// kubeadm drives kubeadm over ssh, one master after the other, as its
-// documentation says.
+// kubeadm runs kubeadm over SSH, one control-plane node at a time, as its documentation describes.
 type kubeadm struct {
 	w          *world
-	version    string // of Kubernetes
-	joinScript string // of a worker
+	version    string // the Kubernetes version
+	joinScript string // the join command for a worker
 }
 
-// versions and paths of the mirror.
+// mirrored returns the path of a file in the mirror.
 func mirrored(w *world, format string, args ...any) string {
 	return filepath.Join(w.mirror.Dir, fmt.Sprintf(format, args...))
 }
@@ -157,7 +155,7 @@ failSwapOn: false
 `
 )
 
-// prepare does everything on a machine that is not kubeadm's own work.
+// prepare installs kubeadm's prerequisites on a machine.
 func (k *kubeadm) prepare(t *testing.T, host string, index int) {
 	t.Helper()
 	v := components.Default()
@@ -185,13 +183,13 @@ systemctl daemon-reload; systemctl enable kubelet.service; systemctl start conta
 	k.write(t, host, "/root/kubeadm.yaml", fmt.Sprintf(benchConfig, k.version))
 }
 
-// binary is where the mirror has a program of Kubernetes.
+// binary returns the path of a Kubernetes binary in the mirror.
 func (k *kubeadm) binary(name string) string {
 	return mirrored(k.w, "dl.k8s.io/release/v%s/bin/linux/amd64/%s", k.version, name)
 }
 
-// images brings the control plane's images to a machine, and gives all images the
-// names that its kubeadm looks for.
+// images loads the control-plane images on a machine, and tags all images with the names that
+// kubeadm expects.
 func (k *kubeadm) images(t *testing.T, host string) {
 	t.Helper()
 	v := components.Default()
@@ -286,7 +284,7 @@ func (k *kubeadm) init(t *testing.T) time.Duration {
 	return took
 }
 
-// join joins a master.
+// join joins a control-plane node.
 func (k *kubeadm) join(t *testing.T, host string) time.Duration {
 	_, took := k.timed(t, host, k.joinScript+" --control-plane --certificate-key 1fce5d24e8a1ba2f0a1e7ba04b1d5d8d0a6f9f4c6d6b1f6f3a8d6c1e0b9a8f7e")
 	return took

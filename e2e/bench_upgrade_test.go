@@ -9,18 +9,17 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// benchUpgrade keeps kubeadm from what kinstall does not do either: pulling
-// images, replacing etcd, and a kube-proxy that was never installed.
+// benchUpgrade disables the kubeadm steps that kinstall does not perform either: pulling images,
+// upgrading etcd, and upgrading a kube-proxy that was never installed.
 const benchUpgrade = `apiVersion: kubeadm.k8s.io/v1beta4
 kind: UpgradeConfiguration
 apply: {kubernetesVersion: v%[1]s, forceUpgrade: true, etcdUpgrade: false, imagePullPolicy: Never, ignorePreflightErrors: [all], skipPhases: [addon/kube-proxy]}
 node: {etcdUpgrade: false, imagePullPolicy: Never, ignorePreflightErrors: [all]}
 `
 
-// TestBenchmarkUpgrade reports how long three masters and two workers take from
-// the previous minor version of Kubernetes to the newest, with kinstall and with
-// kubeadm's own commands, on the same machines in one run. It measures and
-// judges nothing.
+// TestBenchmarkUpgrade measures a minor version upgrade of three control-plane nodes and two
+// workers, with kinstall and with kubeadm, on the same machines in one run. It only reports, and
+// has no thresholds.
 func TestBenchmarkUpgrade(t *testing.T) {
 	partOf(t, "bench")
 	buildPrevious(t)
@@ -31,8 +30,8 @@ func TestBenchmarkUpgrade(t *testing.T) {
 	ours := w.apply(t).elapsed
 	t.Log(client())
 
-	// The same machines, bare again. As for the installation, kubeadm gets what
-	// takes long beforehand: binaries and images of both versions.
+	// Recreate the same machines. As in the installation benchmark, the slow preparation for
+	// kubeadm is not timed: the binaries and images of both versions.
 	if err := w.lab.Down(t.Context()); err != nil {
 		t.Fatal(err)
 	}

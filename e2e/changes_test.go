@@ -26,9 +26,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// TestChanges tells what becomes of changes on a living cluster: each goes to
-// one member first, is seen to work before it goes to the next, and is taken
-// back where it is not. The stories stand for themselves, on one cluster.
+// TestChanges tests rolling updates on a running cluster. A change goes to one member first, must
+// pass its health check before the next member, and is rolled back if it fails. The subtests are
+// independent and share one cluster.
 func TestChanges(t *testing.T) {
 	partOf(t, "changes")
 	w := newWorld(t, "e2e-changes", kubernetes("cluster")...)
@@ -62,8 +62,8 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// background is kinstall, or another program on the operator's side, that runs
-// beside the test.
+// background is a kinstall process, or another program on the operator's side, that runs
+// concurrently with the test.
 type background struct {
 	*exec.Cmd
 	stdout, stderr output
@@ -101,7 +101,7 @@ func (w *world) begin(t *testing.T, args ...string) *background {
 	return b
 }
 
-// kill ends the program without a chance to do anything.
+// kill ends the program with SIGKILL.
 func (b *background) kill(t *testing.T) {
 	t.Helper()
 	if err := b.Process.Kill(); err != nil {
@@ -112,7 +112,7 @@ func (b *background) kill(t *testing.T) {
 	}
 }
 
-// wait waits for the program's own end.
+// wait waits for the program to exit.
 func (b *background) wait(t *testing.T) result {
 	t.Helper()
 	err := <-b.ended
@@ -127,9 +127,8 @@ func (b *background) wait(t *testing.T) result {
 	return r
 }
 
-// holds waits until a command on one of the machines prints something, and
-// returns which machine that is. The program that brings it about must not
-// have ended.
+// holds waits until a command succeeds on one of the machines, and returns that machine. The test
+// fails if b exits first.
 func holds(t *testing.T, w *world, b *background, limit time.Duration, machines []string, command string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -137,8 +136,8 @@ func holds(t *testing.T, w *world, b *background, limit time.Duration, machines 
 	found := make(chan string, len(machines))
 	for _, machine := range machines {
 		go func() {
-			// What is not needed any more must not go on asking: it ends when its
-			// input does, with the connection.
+			// The loop ends when its standard input closes with the connection, so that it does not
+			// keep polling after the wait.
 			ssh := w.lab.SSH(ctx, machine, "until { "+command+"; } </dev/null; do read -r -t 0.05; [ $? -gt 128 ] || exit 1; done")
 			if _, err := ssh.StdinPipe(); err == nil && ssh.Run() == nil {
 				found <- machine
@@ -157,19 +156,18 @@ func holds(t *testing.T, w *world, b *background, limit time.Duration, machines 
 	return ""
 }
 
-// hasText is a command for holds: a file has this text. It starts no process, since
-// one that is asked twenty times a second would take the machines' time.
+// hasText returns a command for holds that tests whether a file contains text. It uses only shell
+// builtins, because starting twenty processes per second would slow the machines.
 func hasText(file, text string) string {
 	return fmt.Sprintf("{ mapfile -t lines <%s; } 2>/dev/null && [[ ${lines[*]} == *'%s'* ]]", file, text)
 }
 
-// killedInstallation makes a cluster of bare machines with a kinstall that is
-// killed twice.
+// killedInstallation installs a cluster on fresh machines, and kills kinstall twice on the way.
 func killedInstallation(t *testing.T, w *world) {
 	t.Helper()
 	begin := time.Now()
 	for _, moment := range []string{"systemctl -q is-active etcd.service", "test -e /etc/kubernetes/manifests/kube-apiserver.yaml"} {
-		// A script of the one before that was killed may still be at work.
+		// A script of the killed run may still hold the lock.
 		b := w.begin(t, "apply", "-yes", "-lock-timeout", "2m", w.inventory)
 		on := holds(t, w, b, 3*time.Minute, masters, moment)
 		b.kill(t)
@@ -178,15 +176,15 @@ func killedInstallation(t *testing.T, w *world) {
 	r := w.apply(t, "-lock-timeout", "2m")
 	t.Logf("first installation: the third apply took %s; in all %s", r.elapsed.Round(100*time.Millisecond), time.Since(begin).Round(100*time.Millisecond))
 	for _, host := range nodes {
-		// What a killed run was bringing is removed by an upload after a day, when
-		// it can't be another's that is under way.
+		// A later upload removes a killed run's temporary files only after a day, when they can no
+		// longer belong to a running apply.
 		w.ssh(t, host, "rm -rf /var/tmp/kinstall.*")
 	}
 	soundCluster(t, w)
 }
 
-// soundCluster expects that all serves, that a plan finds nothing to do, and
-// that nothing lies about on the machines.
+// soundCluster checks that all services are healthy, that the plan is empty, and that no temporary
+// files remain on the machines.
 func soundCluster(t *testing.T, w *world) {
 	t.Helper()
 	serves(t, w)
@@ -206,10 +204,10 @@ func soundCluster(t *testing.T, w *world) {
 	}
 }
 
-// leftovers lists what was staged on a machine and not brought to its place.
+// leftovers lists the files that were staged on a machine but never moved into place.
 const leftovers = `ls -d /var/tmp/*kinstall* 2>/dev/null || true; find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /var/lib/containerd -o -path /var/lib/kubelet/pods \) -prune -o -name '.kinstall.*' -print; find /var/lib/kinstall/backup -name '*.new' -print 2>/dev/null || true`
 
-// serves expects that every member does.
+// serves checks that all nodes, API servers and etcd members are healthy.
 func serves(t *testing.T, w *world) {
 	t.Helper()
 	eventually(t, 30*time.Second, "all serves", func() string {
@@ -234,10 +232,10 @@ func serves(t *testing.T, w *world) {
 	})
 }
 
-// whichProcess is how a host's state names the process that was seen last.
+// whichProcess matches the process identifier in a host's state.
 var whichProcess = regexp.MustCompile(`"started": "[^"]*"`)
 
-// states are what the hosts remember, but for which processes ran when.
+// states returns each host's state file, without the process identifiers.
 func states(t *testing.T, w *world) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -247,7 +245,7 @@ func states(t *testing.T, w *world) map[string]string {
 	return all
 }
 
-// restarted lists the programs that run anew, "HOST NAME".
+// restarted lists the processes that were restarted, as "HOST NAME".
 func restarted(before, now map[string]string) []string {
 	var all []string
 	for _, pair := range [][2]map[string]string{{before, now}, {now, before}} {
@@ -262,21 +260,21 @@ func restarted(before, now map[string]string) []string {
 	return slices.Compact(all)
 }
 
-// brokenChange is a change that its program refuses.
+// brokenChange is a change that its component rejects.
 type brokenChange struct {
-	name     string // of the program
+	name     string // the component's name
 	old, new string // in the inventory
 	says     string // the cause
 	hint     string
 }
 
 func brokenChanges() []brokenChange {
-	// A flag that no program has is refused before anything is changed.
+	// Use a bad value, because validation rejects an unknown flag before anything changes.
 	const bad, says, hint = `v = "loud"`, "strconv.ParseUint: parsing", "the value of --v is not one that it takes: look for it in args in the inventory"
 	block := func(name string) string { return name + " {\n  args = { " + bad + " }\n}\n\ndns {" }
 	return []brokenChange{
 		{"kubelet", "\nkubelet {", "\nkubelet {\n  args = { " + bad + " }", says, hint},
-		// An unknown variable of its environment is none of etcd's business.
+		// etcd ignores unknown environment variables, so use a bad value for a known one.
 		{"etcd", "\netcd {", "\netcd {\n  args = { \"heartbeat-interval\" = \"never\" }", `invalid value \"never\" for ETCD_HEARTBEAT_INTERVAL`, ""},
 		{"kube-apiserver", "dns {", block("api_server"), says, hint},
 		{"kube-controller-manager", "dns {", block("controller_manager"), says, hint},
@@ -286,9 +284,8 @@ func brokenChanges() []brokenChange {
 	}
 }
 
-// takenBack makes changes that do not work, one after the other, each
-// after the last was taken back: of all machines one is touched, and is as
-// before in the end.
+// takenBack applies broken changes one after the other. Each must touch only one machine, and be
+// rolled back there.
 func takenBack(t *testing.T, w *world, changes ...brokenChange) {
 	good, err := os.ReadFile(w.inventory)
 	if err != nil {
@@ -306,8 +303,8 @@ func takenBack(t *testing.T, w *world, changes ...brokenChange) {
 	}
 }
 
-// refusal expects that a change failed as it should: of all machines one was
-// touched, and it is as before.
+// refusal checks that a change failed as expected: only one machine was touched, and it was rolled
+// back.
 func refusal(t *testing.T, w *world, r result, before, remembered map[string]string, program, says, hint string) {
 	t.Helper()
 	shown := strings.Join(strings.Fields(r.stderr+r.stdout), " ")
@@ -321,8 +318,8 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 	}
 	touched := restarted(before, processes(t, w))
 	if program == "kube-apiserver" {
-		// The balancer was told to send it nothing new: its workers are others. And who
-		// leads on its host was without it for longer than a lease lasts, and starts anew.
+		// Draining the API server reloads nginx, which replaces its workers. A leader on that host
+		// may also restart, because it was without the API server for longer than its lease.
 		host := ""
 		if i := slices.IndexFunc(touched, func(process string) bool { return strings.HasSuffix(process, " "+program) }); i >= 0 {
 			host = strings.TrimSuffix(touched[i], " "+program)
@@ -347,10 +344,9 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 	t.Logf("%s: refused and taken back in %s, touched %v; a plan says so after %s", program, r.elapsed.Round(100*time.Millisecond), touched, took.Round(100*time.Millisecond))
 }
 
-// brokenBalancer has a balancer change its port: once with a file of the
-// user's that keeps nginx from reading its configuration anew, once to a port where
-// nobody reaches it, which shows when it has changed, and once to one that somebody
-// else has, which nginx tells nobody: the plan does.
+// brokenBalancer changes a load balancer's port in three ways that fail: a user's file prevents
+// nginx from reloading; a firewall blocks the new port; or another process has the port. nginx does
+// not report the last case, so the plan must.
 func brokenBalancer(t *testing.T, w *world) {
 	const broken = "/etc/nginx/modules-enabled/99-of-the-user.conf"
 	good, err := os.ReadFile(w.inventory)
@@ -359,7 +355,7 @@ func brokenBalancer(t *testing.T, w *world) {
 	}
 	for _, c := range []struct {
 		name, before, after, says string
-		moves                     bool // to the new port, until it is put back
+		moves                     bool // nginx listens on the new port until the rollback
 	}{
 		{"a file that can't be read", "echo 'no_such_directive on;' > " + broken, "rm " + broken, `unknown directive "no_such_directive"`, false},
 		{"a port that a firewall closes", "iptables -I INPUT -p tcp --dport 8444 -j DROP", "iptables -D INPUT -p tcp --dport 8444 -j DROP", "a firewall stands before it", false},
@@ -385,7 +381,7 @@ func brokenBalancer(t *testing.T, w *world) {
 			}
 			w.ssh(t, "emei", c.after)
 			w.write(t, string(good))
-			// nginx' workers are new, as after each reload; its master is not.
+			// A reload replaces nginx's workers, but not its master process.
 			for _, one := range restarted(before, processes(t, w)) {
 				if one != "emei nginx" {
 					t.Errorf("started anew: %s", one)
@@ -399,15 +395,15 @@ func brokenBalancer(t *testing.T, w *world) {
 	}
 }
 
-// poller is what a client saw that asked a URL ten times a second as nobody in
-// particular, each time over a connection of its own, without trying again.
+// poller is the result of a client that requested a URL ten times per second, each time over a new
+// connection and without retries.
 type poller struct {
 	name string
 	pulse.Seen
 }
 
-// poll asks an API server, as an administrator, until the returned function is
-// called, which waits for the last answer.
+// poll sends requests to an API server as an administrator until the returned function is called.
+// That function waits for the last response.
 func (w *world) poll(t *testing.T, name, address, path string) func() *poller {
 	t.Helper()
 	credentials, err := clientcmd.BuildConfigFromFlags("", w.administrator(t))
@@ -421,7 +417,7 @@ func (w *world) poll(t *testing.T, name, address, path string) func() *poller {
 	return w.pollURL(t, name, "https://"+address+path, administrator)
 }
 
-// pollURL is poll for any URL, with the certificates as a client's.
+// pollURL is poll for any URL, with optional client certificates.
 func (w *world) pollURL(t *testing.T, name, url string, client ...tls.Certificate) func() *poller {
 	t.Helper()
 	asks := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
@@ -453,7 +449,7 @@ func (p *poller) String() string {
 	return fmt.Sprintf("%s: %d of %d requests lost, away for %.1f s", p.name, len(p.Lost), p.Asked, p.Away().Seconds())
 }
 
-// starts are when a program was started on the machines, by its process.
+// starts returns the start time of a process on each machine.
 func starts(t *testing.T, w *world, machines []string, program string) map[string]time.Time {
 	t.Helper()
 	all := map[string]time.Time{}
@@ -469,8 +465,8 @@ func starts(t *testing.T, w *world, machines []string, program string) map[strin
 	return all
 }
 
-// inTurns expects that programs were started one after the other, each after
-// the one before had run long enough to be trusted, and says when.
+// inTurns checks that the processes were restarted one at a time, each after the previous one had
+// run long enough to count as healthy. It returns the start times as text.
 func inTurns(t *testing.T, program string, began map[string]time.Time, since time.Time) string {
 	t.Helper()
 	var order []string
@@ -504,7 +500,8 @@ func goodKubelets(t *testing.T, w *world) {
 			t.Errorf("%s: %s", host, args)
 		}
 	}
-	// The canary, then one after the other of the masters and beside them of the workers.
+	// The canary restarts first. Then control-plane nodes and workers follow in parallel, each
+	// group one at a time.
 	var order []time.Time
 	for _, at := range first {
 		order = append(order, at)
@@ -525,7 +522,7 @@ func goodAPIServers(t *testing.T, w *world) {
 	client := w.poll(t, "through the balancer", addresses["emei"]+":8443", "/version")
 	var servers []func() *poller
 	for _, host := range masters {
-		servers = append(servers, w.poll(t, host, addresses[host]+":6443", "/version")) // not /readyz: one that is about to end is not ready, and serves
+		servers = append(servers, w.poll(t, host, addresses[host]+":6443", "/version")) // not /readyz: a server that is shutting down is not ready, but still serves
 	}
 	begin := time.Now()
 	r := w.apply(t)
@@ -558,8 +555,8 @@ func goodAPIServers(t *testing.T, w *world) {
 	soundCluster(t, w)
 }
 
-// killedChange kills kinstall when it has written a member's new version and
-// has not seen it work. The next run does, or takes it back.
+// killedChange kills kinstall after it writes a member's new configuration and before the health
+// check passes. The next run completes the check, or rolls the change back.
 func killedChange(t *testing.T, w *world) {
 	good, err := os.ReadFile(w.inventory)
 	if err != nil {
@@ -606,9 +603,9 @@ func killedChange(t *testing.T, w *world) {
 	}
 }
 
-// pulledCable takes a member's host off the network in the middle of its turn, for so
-// long that the connection is given up: a new one has to take the lock back, find out
-// what became of the step that was under way, and go on.
+// pulledCable disconnects a host during its update, for long enough to lose the SSH connection.
+// kinstall must reconnect, take the lock again, determine the result of the running step, and
+// continue.
 func pulledCable(t *testing.T, w *world) {
 	w.edit(t, "\nkubelet {", "\nkubelet {\n  args = { v = \"4\" }")
 	before := processes(t, w)
@@ -621,7 +618,7 @@ func pulledCable(t *testing.T, w *world) {
 		t.Fatal(err)
 	}
 	cut := time.Now()
-	<-time.After(65 * time.Second) // three signs of life are missed, 15 s apart, and the host is still waited for
+	<-time.After(65 * time.Second) // three keepalives are missed, 15 s apart, but kinstall still waits for the host
 	if err := w.lab.Heal(t.Context(), "wudang"); err != nil {
 		t.Fatal(err)
 	}
@@ -647,7 +644,7 @@ func pulledCable(t *testing.T, w *world) {
 	soundCluster(t, w)
 }
 
-// twoApplies has two people change hosts of their own at the same time.
+// twoApplies runs concurrent applies that are limited to different hosts.
 func twoApplies(t *testing.T, w *world) {
 	w.edit(t, "\nkubelet {", "\nkubelet {\n  args = { v = \"5\" }")
 	first := w.begin(t, "apply", "-yes", "-limit", "shaolin", w.inventory)
@@ -707,7 +704,7 @@ func served(t *testing.T, w *world) map[string]string {
 	return all
 }
 
-// renewal makes all leaves due at once.
+// renewal makes all leaf certificates due for renewal at once.
 func renewal(t *testing.T, w *world) {
 	w.edit(t, "endpoint = ", "cert_validity     = \"17520h\"\n  cert_renew_before = \"9000h\"\n  endpoint = ")
 	before := served(t, w)
@@ -739,7 +736,8 @@ func sortedKeys(m map[string]string) []string {
 	return keys
 }
 
-// brokenByHand does to programs what people do, and has that seen and mended.
+// brokenByHand breaks services with manual changes, and checks that plan reports them and apply
+// fixes them.
 func brokenByHand(t *testing.T, w *world) {
 	w.ssh(t, "huashan", "systemctl stop kubelet.service")
 	w.ssh(t, "wudang", "echo 'ETCD_HEARTBEAT_INTERVAL=never' >> /etc/etcd/etcd.env; systemctl restart --no-block etcd.service")
@@ -748,7 +746,7 @@ func brokenByHand(t *testing.T, w *world) {
 	var r result
 	eventually(t, time.Minute, "all is in the plan", func() string {
 		r = w.run(t, "plan", "-detailed-exitcode", w.inventory)
-		words := slices.DeleteFunc(strings.Fields(r.stdout), func(word string) bool { return word == "|" }) // before lines of logs
+		words := slices.DeleteFunc(strings.Fields(r.stdout), func(word string) bool { return word == "|" }) // drop the prefix of log lines
 		shown := strings.Join(words, " ")
 		for _, want := range []string{`invalid value \"never\" for ETCD_HEARTBEAT_INTERVAL`, "NoSuchKind"} {
 			if !strings.Contains(shown, want) {

@@ -25,8 +25,8 @@ var (
 	addresses = map[string]string{"shaolin": "10.88.0.11", "wudang": "10.88.0.12", "emei": "10.88.0.13", "huashan": "10.88.0.14"}
 )
 
-// TestCluster tells the story of one cluster, from bare machines on; each part
-// builds on the ones before. One of its machines has Debian 13, the others 12.
+// TestCluster follows one cluster from fresh machines onward. Each part builds on the earlier ones.
+// One machine runs Debian 13, and the others Debian 12.
 func TestCluster(t *testing.T) {
 	w := newMixedWorld(t, "e2e", map[string]string{"huashan": "trixie"}, kubernetes("cluster")...)
 	told := func(chapter func(*testing.T, *world)) func(*testing.T) {
@@ -209,7 +209,7 @@ func workload(t *testing.T, w *world) {
 
 type pod struct{ name, ip string }
 
-// podsOfNodes has kubectl print what nodesOfPods reads.
+// podsOfNodes is the kubectl output format that nodesOfPods parses.
 const podsOfNodes = `jsonpath={range .items[*]}{.spec.nodeName} {.metadata.name} {.status.podIP}{"\n"}{end}`
 
 func podsByNode(t *testing.T, w *world, app string) map[string]pod {
@@ -312,7 +312,7 @@ func secondApply(t *testing.T, w *world) {
 		t.Errorf("processes changed:\n%s", diff)
 	}
 
-	// "No changes" is said of a cluster whose pods reach each other, and of no other.
+	// The plan is empty only if pods can reach each other.
 	w.ssh(t, "huashan", "nft 'add table ip cloud; add chain ip cloud input { type filter hook prerouting priority -400; }; add rule ip cloud input iif eth0 ip saddr 10.244.0.0/16 drop'")
 	if r := w.run(t, "plan", "-detailed-exitcode", w.inventory); r.code != 2 || !strings.Contains(r.stdout, "drift: pods there ") {
 		t.Errorf("packets with pods' addresses are dropped: %s", r)
@@ -363,7 +363,7 @@ func drift(t *testing.T, w *world) {
 }
 
 func orphans(t *testing.T, w *world) {
-	// The setting is the lab's host's own.
+	// This sysctl is shared with the lab's host.
 	const setting = "/proc/sys/vm/max_map_count"
 	own, err := os.ReadFile(setting)
 	if err != nil {
@@ -402,9 +402,8 @@ func orphans(t *testing.T, w *world) {
 	}
 }
 
-// moveBalancer changes a living cluster for good: the load balancer goes to
-// another host, every API server gets another certificate, every client
-// another address.
+// moveBalancer moves the load balancer of a running cluster to another host. Every API server gets
+// a new certificate, and every client a new address.
 func moveBalancer(t *testing.T, w *world) {
 	w.edit(t, `hosts = ["emei"]`, `hosts = ["shaolin"]`)
 	r := w.apply(t)
@@ -417,14 +416,14 @@ func moveBalancer(t *testing.T, w *world) {
 	if left := w.ssh(t, "emei", "ls /etc/nginx/stream.d /etc/nginx/modules-enabled | grep kinstall || true; systemctl is-active nginx || true"); left != "inactive" {
 		t.Errorf("the load balancer is still on emei: %s", left)
 	}
-	w.kubeconfig = "" // the old one leads to emei
+	w.kubeconfig = "" // the old one points to emei
 	for _, node := range nodes {
 		if r := w.kubectl(t, "get", "node", node, "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`); r.stdout != "True" {
 			t.Errorf("%s is not Ready: %s", node, r)
 		}
 	}
-	// Everything that dials the endpoint has found it: a deployment is scaled,
-	// which takes a controller manager, a scheduler and huashan's kubelet.
+	// Scaling a deployment needs a controller manager, a scheduler and huashan's kubelet, so it
+	// shows that all of them reach the new endpoint.
 	w.mustKubectl(t, "scale", "deployment", "web", "--replicas=4")
 	eventually(t, time.Minute, "a fourth replica", func() string {
 		r := w.kubectl(t, "get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}")
@@ -440,12 +439,11 @@ func moveBalancer(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// powerCut takes the power of one master after the other. While it is off the
-// cluster goes on: etcd takes writes, other members of the control plane lead,
-// pods run. When it is on again all of it comes back by itself, with what was
-// written before and meanwhile.
+// powerCut cuts the power of each control-plane node, one at a time. Meanwhile etcd accepts writes,
+// other instances become leaders, and pods keep running. After power returns, the node recovers by
+// itself with all data written before and during the outage.
 func powerCut(t *testing.T, w *world) {
-	replicas := 4 // what moveBalancer left
+	replicas := 4 // the count after moveBalancer
 	for _, host := range masters {
 		survivor := masters[(slices.Index(masters, host)+1)%len(masters)]
 		before, meanwhile := "before-"+host, "without-"+host
@@ -454,8 +452,8 @@ func powerCut(t *testing.T, w *world) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		// A write takes a quorum of etcd. With the balancer's own host clients of the
-		// endpoint are cut off; the API servers themselves are not.
+		// A write needs an etcd quorum. If the load balancer's host is off, the endpoint is
+		// unreachable, so use an API server directly.
 		server := []string{}
 		if host == "emei" {
 			server = []string{"--server", "https://" + addresses[survivor] + ":6443"}
@@ -473,8 +471,8 @@ func powerCut(t *testing.T, w *world) {
 				t.Errorf("kubectl answers through the balancer whose host is off: %s", r)
 			}
 		} else {
-			// It takes a controller manager, a scheduler and huashan's kubelet: those
-			// that led on this host have successors.
+			// Scaling needs a controller manager, a scheduler and huashan's kubelet, so it shows
+			// that new leaders were elected.
 			replicas++
 			w.mustKubectl(t, "scale", "deployment", "web", fmt.Sprintf("--replicas=%d", replicas))
 			took := eventually(t, 2*time.Minute, "another replica while "+host+" is off", func() string {
@@ -506,10 +504,9 @@ func powerCut(t *testing.T, w *world) {
 	}
 }
 
-// healthy says what is not yet well on a master whose power was cut at a time,
-// "" if all is: its own API server, its etcd member, its kubelet, its static
-// pods, and its pods' way to those of other hosts. What was true before the cut
-// does not count.
+// healthy checks a control-plane node after a power cut: its API server, etcd member, kubelet,
+// static pods and pod network. It returns the first failure, or "". Evidence from before since is
+// ignored.
 func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	address := addresses[host]
 	if r := w.kubectl(t, "--server", "https://"+address+":6443", "get", "--raw", "/readyz"); r.stdout != "ok" {
@@ -547,7 +544,7 @@ func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	return ""
 }
 
-// after tells whether the API's time, in whole seconds or finer, is later.
+// after reports whether an RFC 3339 time from the API is later than than.
 func after(written string, than time.Time) bool {
 	at, err := time.Parse(time.RFC3339, written)
 	return err == nil && at.After(than)

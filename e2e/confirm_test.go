@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// TestChangesConfirm tells the story of changes that cut the operator off from a
-// host: the host undoes them by itself.
+// TestChangesConfirm tests changes that cut off kinstall's access to a host. The host must roll
+// them back by itself.
 func TestChangesConfirm(t *testing.T) {
 	partOf(t, "changes")
 	w := newWorld(t, "e2e-confirm", "testdata/confirm.hcl", operatorPart, containersPart)
@@ -36,14 +36,14 @@ func TestChangesConfirm(t *testing.T) {
 type confirmStory struct{ *world }
 
 const (
-	// operatorElsewhere is where the machines see the operator: behind their
-	// router, in what may become the pods' subnet of a host.
+	// operatorElsewhere is kinstall's source address as the machines see it. It is behind their
+	// router, in a range that the test later assigns as a pod subnet.
 	operatorElsewhere = "10.77.5.1"
 
 	goodSubnet = `pod_subnet = "10.77.20.0/24"`
-	badSubnet  = `pod_subnet = "10.77.5.0/24"` // songshan's, so that taishan sends the operator's packets there
+	badSubnet  = `pod_subnet = "10.77.5.0/24"` // for songshan, so that taishan routes its replies to kinstall there
 
-	// undoing is what taishan is looked at for.
+	// undoing lists the traces of an automatic rollback on taishan.
 	undoing = `ls /var/lib/kinstall/revert/*/armed /var/lib/kinstall/revert/*/reverting /etc/systemd/system/kinstall-revert.service /etc/systemd/system/sysinit.target.wants/kinstall-revert.service 2>/dev/null; systemctl list-units --no-legend --state=active,activating,failed 'kinstall-revert*'`
 )
 
@@ -61,8 +61,8 @@ func (s confirmStory) moveOperator(t *testing.T) {
 	if from := s.ssh(t, "taishan", "echo $SSH_CLIENT"); !strings.HasPrefix(from, operatorElsewhere+" ") {
 		t.Fatalf("taishan sees the operator as %s", from)
 	}
-	// What others send to its pods ends at songshan, as it does with pods; its own
-	// answers to the operator do not.
+	// songshan drops forwarded traffic for its pod subnet, as it would with real pods. Its own
+	// replies to kinstall still get through.
 	s.ssh(t, "songshan", "ip rule add iif eth0 lookup 9 && ip route add blackhole 10.77.5.0/24 table 9")
 }
 
@@ -84,7 +84,7 @@ func (s confirmStory) fromBare(t *testing.T) {
 	t.Logf("from bare in %s, with %s sessions on taishan: %s", r.elapsed, sessions, r.stdout[strings.LastIndex(strings.TrimSpace(r.stdout), "\n")+1:])
 }
 
-// undone expects that an apply failed as it should.
+// undone checks that an apply failed and that the host rolled the change back.
 func (s confirmStory) undone(t *testing.T, r result, want ...string) {
 	t.Helper()
 	said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
@@ -145,7 +145,7 @@ func (s confirmStory) crash(t *testing.T) {
 	if err := kinstall.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = kinstall.Wait() // with the error of a process that was killed
+	_ = kinstall.Wait() // returns an error, because the process was killed
 	back := eventually(t, time.Minute, "taishan is reachable again", func() string {
 		if err := s.reachable(t); err != nil {
 			return err.Error()
@@ -158,7 +158,7 @@ func (s confirmStory) crash(t *testing.T) {
 	}
 	s.edit(t, badSubnet, goodSubnet)
 	eventually(t, time.Minute, "an apply of the corrected inventory", func() string {
-		// The dead run's locks are freed when the hosts have missed it for long enough.
+		// The killed run's locks are released after the hosts time out its connections.
 		if r := s.run(t, "apply", "-yes", s.inventory); r.code != 0 {
 			return r.String()
 		}
@@ -166,8 +166,8 @@ func (s confirmStory) crash(t *testing.T) {
 	})
 }
 
-// rule has no inventory to express it: the step is put into a delta by hand, and
-// carried out by the executor on the operator's side.
+// rule tests a firewall rule that no inventory can express. It builds the delta directly, and runs
+// the executor on the operator's side.
 func (s confirmStory) rule(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
@@ -209,7 +209,7 @@ func TestDropPort22(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Not Plan.Diff, to which everything else on the host is an orphan.
+	// Plan.Diff would treat everything else on the host as an orphan.
 	delta := &plan.Delta{Plan: p, Observed: observed, Items: []plan.Item{
 		{Step: &p.Steps[0], Change: &resource.Change{Action: resource.Create}},
 	}}

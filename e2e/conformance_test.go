@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestNetworkPolicyConformance has Kubernetes' own tests judge the network policies.
+// TestNetworkPolicyConformance runs the upstream Kubernetes tests for network policies.
 func TestNetworkPolicyConformance(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-conformance", kubernetes("addons")...)

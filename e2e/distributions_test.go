@@ -15,12 +15,12 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// firewallScript prints what firewalld lets in, and whether that is in force.
+// firewallScript prints firewalld's state and its runtime and permanent configuration.
 const firewallScript = `sudo sh -c 'firewall-cmd --state; firewall-cmd --list-all-zones; firewall-cmd --list-all-policies; firewall-cmd --permanent --list-all-zones; ls /etc/firewalld/*'`
 
-// TestDistributions tells of a cluster on Debian 12 and 13 and on machines that are made like
-// Rocky Linux 9 (dnf, rpm, RHEL's paths and units) and like Ubuntu 26.04 (programs in Rust),
-// whose firewalls let in SSH alone.
+// TestDistributions tests a cluster of Debian 12, Debian 13, a Rocky Linux 9 lookalike (dnf, rpm,
+// RHEL's paths and units) and an Ubuntu 26.04 lookalike (Rust tools). The firewalls of the
+// lookalikes initially allow only SSH.
 func TestDistributions(t *testing.T) {
 	partOf(t, "distributions")
 	buildPrevious(t)
@@ -38,7 +38,7 @@ func TestDistributions(t *testing.T) {
 		return slices.Sorted(strings.SplitSeq(w.ssh(t, host, machineScript), "\n"))
 	}
 	var firewalld string
-	var before []string // what a machine of Debian's family was like
+	var before []string // the initial state of a Debian-family machine
 	tell(t, []chapter{
 		{"before, the firewalls let in nothing but SSH", func(t *testing.T) {
 			for host, address := range map[string]string{"emei": "10.88.0.13:8443", "wudang": "10.88.0.12:8443"} {
@@ -140,7 +140,7 @@ func TestDistributions(t *testing.T) {
 			}
 		}},
 		{"a machine of each family is given back, and the others go on", func(t *testing.T) {
-			w.edit(t, `["emei", "wudang"]`, `["shaolin", "wudang"]`) // who share an address
+			w.edit(t, `["emei", "wudang"]`, `["shaolin", "wudang"]`) // the hosts of the virtual IP
 			w.apply(t)
 			w.mustRun(t, "reset", w.inventory, "-host", "emei,hengshan", "-packages", "-yes")
 			if diff := cmp.Diff(firewalld, w.ssh(t, "emei", firewallScript)); diff != "" {
@@ -158,7 +158,7 @@ func TestDistributions(t *testing.T) {
 	})
 }
 
-// balancersAnswer asks for the API at both hosts of the load balancer.
+// balancersAnswer checks that the API responds through both load balancer hosts.
 func (w *world) balancersAnswer(t *testing.T) {
 	t.Helper()
 	for _, address := range []string{"10.88.0.12", "10.88.0.13"} {
@@ -169,7 +169,7 @@ func (w *world) balancersAnswer(t *testing.T) {
 // dial connects from the operator's side of the lab and hangs up.
 func (w *world) dial(t *testing.T, address string) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // ufw answers nothing
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // ufw drops packets silently
 	defer cancel()
 	connection, err := w.lab.DialContext(ctx, "tcp", address)
 	if err == nil {
@@ -178,8 +178,8 @@ func (w *world) dial(t *testing.T, address string) error {
 	return err
 }
 
-// podsReachAll waits until a pod on each host reaches those on the others, and a service
-// by its name.
+// podsReachAll waits until a pod on each host reaches the pods on the other hosts, and a Service by
+// name.
 func (w *world) podsReachAll(t *testing.T, hosts []string) {
 	t.Helper()
 	eventually(t, 3*time.Minute, "pods on "+strings.Join(hosts, ", ")+" reach each other, and a service by its name", func() string {

@@ -16,9 +16,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// TestDocker tells the story of hosts that have Docker and nothing else of
-// Kubernetes: containers reach each other by their addresses, whatever happens
-// to the hosts; each part builds on the ones before.
+// TestDocker tests hosts with Docker and no Kubernetes. Containers must reach each other by address
+// through every change to the hosts. Each part builds on the earlier ones.
 func TestDocker(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-docker", "testdata/docker.hcl", operatorPart)
@@ -35,7 +34,7 @@ func TestDocker(t *testing.T) {
 	})
 }
 
-// TestDockerRelease has Docker from its own release in place of a package.
+// TestDockerRelease installs Docker from its static release instead of a package.
 func TestDockerRelease(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-docker", "testdata/docker.hcl", operatorPart)
@@ -50,7 +49,7 @@ func TestDockerRelease(t *testing.T) {
 	w.edit(t, "runtime \"docker\" {", fmt.Sprintf("runtime \"docker\" {\n  version = %q", components.Default().Docker))
 	s := newDockerStory(w)
 	for _, host := range s.hosts() {
-		w.ssh(t, host, "apt-get -q -y install libdevmapper1.02.1") // the official programs are static
+		w.ssh(t, host, "apt-get -q -y install libdevmapper1.02.1") // only the lab's build needs this; the official binaries are static
 	}
 	s.fromBare(t)
 	for _, host := range s.hosts() {
@@ -64,7 +63,7 @@ func TestDockerRelease(t *testing.T) {
 	s.reboot(t)
 }
 
-// TestDockerOpenVSwitch tells it with tunnels in place of routes.
+// TestDockerOpenVSwitch is TestDocker with tunnels instead of routes.
 func TestDockerOpenVSwitch(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-dockertun", "testdata/docker.hcl", operatorPart)
@@ -82,7 +81,7 @@ func TestDockerOpenVSwitch(t *testing.T) {
 	})
 }
 
-// TestDockerFlannel tells it with a flannel that has an etcd, and no Kubernetes.
+// TestDockerFlannel is TestDocker with flannel, backed by etcd.
 func TestDockerFlannel(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-dockflan", "testdata/docker.hcl", operatorPart)
@@ -112,7 +111,7 @@ const (
 	memberRole   = "roles          = [\"container\", \"etcd\"]\n  pod_subnet     = \"10.1.10.0/24\""
 )
 
-// leases compares etcd with the plan, and the MTU with what a VXLAN leaves.
+// leases compares flannel's leases in etcd with the plan, and checks the MTU for VXLAN.
 func (s *dockerStory) leases(t *testing.T) {
 	compareLeases(t, s.world, "taishan", s.subnets, map[string]string{
 		"taishan": "10.90.0.11", "songshan": "10.90.0.12", "heng": "10.90.0.13", "alpha": "10.90.0.14",
@@ -124,7 +123,7 @@ func (s *dockerStory) leases(t *testing.T) {
 	}
 }
 
-// withoutEtcd keeps the MTU, so that containers have no reason to notice.
+// withoutEtcd switches from flannel to routes. The MTU stays the same, so nothing restarts.
 func (s *dockerStory) withoutEtcd(t *testing.T) {
 	s.edit(t, flannelBlock, "network \"routes\" {\n  mtu = 1450\n}")
 	s.edit(t, memberRole, aloneRole)
@@ -148,7 +147,7 @@ func (s *dockerStory) withoutEtcd(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// withEtcdAgain is the way there, past gates between the hosts.
+// withEtcdAgain switches back to flannel, with health checks between the hosts.
 func (s *dockerStory) withEtcdAgain(t *testing.T) {
 	s.edit(t, "network \"routes\" {\n  mtu = 1450\n}", flannelBlock)
 	s.edit(t, aloneRole, memberRole)
@@ -163,7 +162,7 @@ func (s *dockerStory) withEtcdAgain(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// TestDockerBird tells it with routes that hosts learn from each other.
+// TestDockerBird is TestDocker with routes that hosts learn from each other.
 func TestDockerBird(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-dockbird", "testdata/docker.hcl", operatorPart)
@@ -182,7 +181,7 @@ func TestDockerBird(t *testing.T) {
 
 const tunnelsBlock = "network \"openvswitch\" {\n  tunnel   = \"gre\"\n  datapath = \"userspace\"\n}"
 
-// backToRoutes keeps the MTU, so that containers have no reason to notice.
+// backToRoutes switches from tunnels to routes. The MTU stays the same, so nothing restarts.
 func (s *dockerStory) backToRoutes(t *testing.T) {
 	s.edit(t, tunnelsBlock, "network \"routes\" {\n  mtu = 1462\n}")
 	before := s.daemons(t)
@@ -214,9 +213,9 @@ func newDockerStory(w *world) *dockerStory {
 type dockerStory struct {
 	*world
 	subnets map[string]string // by host, as planned
-	tunnels bool              // in place of routes between the hosts' own addresses
-	unit    string            // the network's own, if there is one
-	// learning is how long hosts may take to learn the way to one that comes up.
+	tunnels bool              // the network uses tunnels instead of routes
+	unit    string            // the network's unit, if it has one
+	// learning is how long hosts may take to learn the route to a host that starts.
 	learning time.Duration
 }
 
@@ -225,7 +224,8 @@ func (s *dockerStory) hosts() []string { return slices.Sorted(maps.Keys(s.subnet
 // gateway is the first address of a subnet, docker0's.
 func gateway(subnet string) string { return strings.TrimSuffix(subnet, "0/24") + "1" }
 
-// server is what every host runs: it serves 50 MB, their digest, and who asks.
+// server starts the container that every host runs. It serves 50 MB of data, their digest, and the
+// client's address.
 const server = `docker run --detach --name server kinstall.example/toolbox:1 sh -c '
 mkdir -p /www/cgi-bin
 dd if=/dev/urandom of=/www/data bs=1M count=50 2>/dev/null
@@ -263,7 +263,7 @@ func (s *dockerStory) bridges(t *testing.T) {
 	}
 }
 
-// addresses of the servers, by host, once all of them serve.
+// addresses waits until all servers respond, and returns their addresses by host.
 func (s *dockerStory) addresses(t *testing.T) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -284,11 +284,11 @@ func (s *dockerStory) addresses(t *testing.T) map[string]string {
 	return found
 }
 
-// reachEachOther takes every pair both ways. The policy of FORWARD is what a
-// Docker leaves behind that had to turn on forwarding itself.
+// reachEachOther tests every pair of hosts in both directions. The FORWARD policy is DROP, as
+// Docker sets it when it has to enable forwarding.
 func (s *dockerStory) reachEachOther(t *testing.T) { s.reach(t, true) }
 
-// reach leaves the 50 MB out where the way has been tried with them.
+// reach tests connectivity. If transfer is false, it skips the 50 MB download.
 func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	t.Helper()
 	addresses := s.addresses(t)
@@ -319,9 +319,9 @@ func (s *dockerStory) reach(t *testing.T, transfer bool) {
 		}
 	}
 	if s.tunnels {
-		return // a host's own packets to containers come from its address of the pod network
+		return // with tunnels, a host reaches containers from its pod network address
 	}
-	// What is outside sees the host, and nothing but published ports.
+	// Containers reach hosts, but other traffic reaches containers only through published ports.
 	if who := s.ssh(t, "heng", "docker exec server ping -c 1 -W 5 10.90.0.11"); !strings.Contains(who, "1 packets received") {
 		t.Errorf("a container does not reach a host: %s", who)
 	}
@@ -354,7 +354,7 @@ func (s *dockerStory) secondApply(t *testing.T) {
 	if diff := cmp.Diff(before, s.daemons(t)); diff != "" {
 		t.Errorf("something was restarted:\n%s", diff)
 	}
-	// A rule that somebody took away is missed and put back.
+	// A manually deleted rule is detected and restored.
 	s.ssh(t, "heng", "iptables -w -F DOCKER-USER")
 	if diff := cmp.Diff([]string{"heng + firewall filter/DOCKER-USER"}, changed(s.apply(t).stdout)); diff != "" {
 		t.Errorf("drift (-want +got):\n%s", diff)
@@ -377,7 +377,7 @@ func (s *dockerStory) reload(t *testing.T) {
 			t.Errorf("%s: mirrors %s", host, mirrors)
 		}
 	}
-	// Logs take a restart of the daemon, and containers live on.
+	// Changing the log settings restarts the daemon, but not the containers.
 	s.edit(t, "cgroup_driver", "log_max_size  = \"1m\"\n  cgroup_driver")
 	r = s.apply(t)
 	if !strings.Contains(r.stdout, "restart: /etc/docker/daemon.json changes") || strings.Contains(r.stdout, "containers of this host") {
@@ -393,8 +393,8 @@ func (s *dockerStory) reload(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// bridgeAnew restarts Docker, once as it is and once without its bridge, which
-// it makes again: the cable to the switch is plugged in again as well.
+// bridgeAnew restarts Docker twice, the second time after deleting docker0. When Docker recreates
+// the bridge, its link to the switch must be restored too.
 func (s *dockerStory) bridgeAnew(t *testing.T) {
 	for _, restart := range []string{
 		"systemctl restart docker.service",
@@ -430,8 +430,8 @@ func (s *dockerStory) otherSubnet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A setting that Docker refuses is put back on the first host and reaches no
-	// other; containers don't notice.
+	// A setting that Docker rejects is rolled back on the first host and reaches no other. The
+	// containers keep running.
 	before := s.daemons(t)
 	s.edit(t, "cgroup_driver", "settings = { \"no-such-setting\" = true }\n  cgroup_driver")
 	r := s.run(t, "apply", "-yes", s.inventory)
@@ -479,7 +479,7 @@ func (s *dockerStory) otherSubnet(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// planned are the subnets of the lock file.
+// planned returns the subnets in the lock file.
 func (s *dockerStory) planned(t *testing.T) map[string]string {
 	t.Helper()
 	_, lock, diags := inventory.Load(s.inventory, inventory.Options{Vars: map[string]string{"lab": s.lab.OperatorDir(), "mirror": s.mirror.Dir}})
@@ -529,8 +529,8 @@ func (s *dockerStory) hostRemoved(t *testing.T) {
 	s.write(t, before+after)
 	gone := s.subnets["songshan"]
 	delete(s.subnets, "songshan")
-	// As long as it runs, it says where it is. Where there is an etcd, the host is
-	// remembered and stopped by kinstall.
+	// A running host keeps announcing its subnet, so stop it. With etcd, kinstall has a record of
+	// the host and stops the daemon itself.
 	if s.learning > 0 && s.unit != "flanneld.service" {
 		if err := s.lab.Stop(t.Context(), "songshan"); err != nil {
 			t.Fatal(err)

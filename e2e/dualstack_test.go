@@ -12,8 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// dualStackCase is a network that carries both address families, and the MTU
-// it leaves to pods.
+// dualStackCase is a pod network that supports both address families, and its pod MTU.
 type dualStackCase struct{ name, block, mtu string }
 
 func dualStackCases() []dualStackCase {
@@ -29,8 +28,7 @@ func dualStackCases() []dualStackCase {
 	}
 }
 
-// TestNetworkDualStack builds a cluster of two address families with each
-// network that can carry them.
+// TestNetworkDualStack builds a dual-stack cluster with each network that supports it.
 func TestNetworkDualStack(t *testing.T) {
 	partOf(t, "networks")
 	for _, network := range dualStackCases() {
@@ -68,9 +66,8 @@ func proveDualStack(t *testing.T, network dualStackCase) {
 	})
 }
 
-// TestNetworkBecomesDualStack tries what can't be done, since nodes keep their
-// pod networks: the plan says so before anything is changed. And then it does
-// what the documentation says instead.
+// TestNetworkBecomesDualStack tries to convert a cluster to dual-stack. The plan must refuse before
+// any change, because pod CIDRs are immutable. The test then follows the documented procedure.
 func TestNetworkBecomesDualStack(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-dual", kubernetes("dualstack")...)
@@ -93,7 +90,7 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 			args = []string{command, "-yes", w.inventory}
 		}
 		r := w.run(t, args...)
-		// However the lines are broken.
+		// Ignore line wrapping.
 		said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
 		if r.code != 1 || !strings.Contains(said, "a node keeps its pod network for life") {
 			t.Errorf("%s: %s", command, r)
@@ -105,7 +102,7 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 	w.write(t, strings.Join(single, "\n"))
 	w.unchanged(t)
 
-	// Without its nodes, the cluster takes the second family.
+	// After the Node objects are deleted, the second family can be added.
 	w.mustKubectl(t, "delete", "node", "--all")
 	w.write(t, string(content))
 	w.apply(t)
@@ -134,7 +131,8 @@ func plannedAddresses(t *testing.T, w *world) map[string]plan.AddressRow {
 	return rows
 }
 
-// dropForwarded does what dockerd would: kinstall's own rules must do.
+// dropForwarded sets the FORWARD policy to DROP, as dockerd would, so that traffic depends on
+// kinstall's rules.
 func dropForwarded(t *testing.T, w *world, rows map[string]plan.AddressRow) {
 	t.Helper()
 	for host := range rows {
@@ -150,14 +148,14 @@ func dualStackWorkload() string {
 	).Replace(networkWorkload)
 }
 
-// reachDualStack waits for a pod on each machine with an address of both its
-// planned subnets, and has each reach the others, the service and the outside
-// by both families.
+// reachDualStack waits until each machine has a pod with addresses in both planned subnets. It then
+// checks that each pod reaches the other pods, the Service and the external network over both
+// families.
 func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu string) {
 	t.Helper()
 	pods := map[string]string{}             // names by host
-	addresses := map[string][2]netip.Addr{} // of the pods, by host
-	// Not what the API says of them: after a reboot that is old for a while.
+	addresses := map[string][2]netip.Addr{} // pod addresses by host
+	// Read the addresses inside the pods, because the API is stale for a while after a reboot.
 	eventually(t, 2*time.Minute, "a pod on each machine", func() string {
 		for host, p := range podsByNode(t, w, "noise") {
 			pods[host] = p.name
@@ -195,7 +193,7 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 		}
 		noise[host] = strings.Fields(w.mustKubectl(t, "exec", pods[host], "--", "sha256sum", "/www/noise"))[0]
 	}
-	// Full packets pass without fragments: what is smaller says nothing of the MTU.
+	// Full-size packets must pass without fragmentation. Smaller ones would not test the MTU.
 	for from := range rows {
 		for to := range rows {
 			if from == to {
@@ -229,7 +227,7 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 				}
 				return ""
 			})
-			// The lab's gateway knows no way back to pods: it answers the host.
+			// The lab's gateway has no route to pods, so it can reply only to the host's address.
 			outside := map[int]string{0: "10.92.0.254", 1: "fd00:92::fffe"}[i]
 			if r := w.kubectl(t, "exec", pods[host], "--", "ping", "-c", "1", "-W", "2", outside); r.code != 0 {
 				t.Errorf("from a pod on %s (%s) to %s outside of the cluster: %s", host, row.Address, outside, r)

@@ -11,9 +11,9 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestEarlierVersions has clusters that earlier versions of kinstall have installed, with
-// the inventories of then, taken over by this one: by one apply, and a second one finds
-// nothing to do. It needs the repository's history.
+// TestEarlierVersions installs clusters with earlier versions of kinstall and their inventories.
+// The current version must take each over in one apply, and a second apply must change nothing. The
+// test needs the Git history.
 func TestEarlierVersions(t *testing.T) {
 	partOf(t, "earlier")
 	for _, version := range []struct {

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// encryptionConfig is what API servers learn their keys from.
+// encryptionConfig is the path of the API servers' EncryptionConfiguration.
 const encryptionConfig = "/etc/kubernetes/encryption/config.yaml"
 
-// treasure is what stands in each of the test's secrets.
+// treasure is the content of each of the test's Secrets.
 const treasure = "open sesame"
 
-// storedSecrets are the values of all secrets as they lie in etcd, by key.
+// storedSecrets returns the raw values of all Secrets in etcd, by key.
 func (w *world) storedSecrets(t *testing.T) map[string][]byte {
 	t.Helper()
 	const etcdctl = "etcdctl --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /etc/kubernetes/pki/etcd/healthcheck-client.crt --key /etc/kubernetes/pki/etcd/healthcheck-client.key"
@@ -36,8 +36,8 @@ func (w *world) storedSecrets(t *testing.T) map[string][]byte {
 	return values
 }
 
-// reader reads a secret over and over, ten times a second at most, through the
-// balancer, until the returned function is called: how often, and what was not read.
+// reader reads Secrets through the load balancer, at most ten times per second, until the returned
+// function is called. That function returns the number of reads and the failures.
 func (w *world) reader(t *testing.T) func() (reads int, lost []string) {
 	t.Helper()
 	header := "Authorization: Bearer " + w.mustKubectl(t, "create", "token", "reader", "--duration", "2h")
@@ -72,10 +72,9 @@ done
 	}
 }
 
-// TestEncryption is the story of what API servers store: on a living cluster it is
-// encrypted, changed over to another key by an apply that is killed half-way and a
-// second one, and put back in the clear, while clients ask and read ten times a
-// second.
+// TestEncryption tests encryption at rest on a running cluster. It enables encryption, rotates the
+// key with an apply that is killed halfway and then resumed, and disables encryption. Meanwhile
+// clients send ten requests per second.
 func TestEncryption(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-encryption", kubernetes("encryption")...)
@@ -91,7 +90,7 @@ func TestEncryption(t *testing.T) {
 		}
 		w.create(t, manifests.String())
 	}
-	// How many secrets lie in etcd under a prefix, in the clear with "".
+	// lie counts the Secrets in etcd with and without a prefix. The prefix "" means unencrypted.
 	lie := func(t *testing.T, prefix string) (under, others int) {
 		t.Helper()
 		for key, value := range w.storedSecrets(t) {
@@ -121,7 +120,7 @@ func TestEncryption(t *testing.T) {
 			}
 		}
 	}
-	// watched does something while clients ask, of whom none may go without an answer.
+	// watched runs do while clients send requests, none of which may fail.
 	watched := func(t *testing.T, do func()) {
 		t.Helper()
 		asked := p.from(t, "through the balancer", "", "kubernetes.default.svc", net.JoinHostPort(addresses["emei"], "8443"))

@@ -14,15 +14,15 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// etcdctlWith is etcdctl on a member with a certificate of that host, by its path
-// below /etc/kubernetes/pki.
+// etcdctlWith returns an etcdctl command that uses one of the host's certificates, given by its
+// path under /etc/kubernetes/pki.
 func etcdctlWith(certificate string) string {
 	const pki = "/etc/kubernetes/pki/"
 	return fmt.Sprintf("etcdctl --endpoints https://127.0.0.1:2379 --cacert %[1]setcd/ca.crt --cert %[1]s%[2]s.crt --key %[1]s%[2]s.key ", pki, certificate)
 }
 
-// leasesAndRoles looks at flannel's leases, and at what the certificates on the
-// hosts open beside them.
+// leasesAndRoles checks flannel's leases, and the etcd permissions of each certificate on the
+// hosts.
 func leasesAndRoles(t *testing.T, w *world) {
 	flannelLeases(t, w)
 	for _, tt := range []struct {
@@ -53,8 +53,8 @@ func leasesAndRoles(t *testing.T, w *world) {
 	w.ssh(t, "hengshan", "rm -f /root/*.db /root/*.db.part")
 }
 
-// rolesOnLivingCluster takes roles away from an etcd that serves, and brings them
-// back, as to a cluster of before: clients of the API lose nothing.
+// rolesOnLivingCluster disables etcd's roles on a running cluster and enables them again, as for a
+// cluster from an older kinstall. No API request may fail.
 func rolesOnLivingCluster(t *testing.T, w *world) {
 	const network = `network "flannel"`
 	w.edit(t, network, "etcd {\n  access = \"certificates\"\n}\n\n"+network)
@@ -86,7 +86,7 @@ func rolesOnLivingCluster(t *testing.T, w *world) {
 		t.Errorf("something was started anew:\n%s\n%s", before, after)
 	}
 
-	// Somebody gives flannel everything: the next plan says so, and apply mends it.
+	// Grant flannel the root role manually. The next plan reports the drift, and apply fixes it.
 	w.ssh(t, "hengshan", etcdctlWith("apiserver-etcd-client")+"user grant-role flannel root")
 	if r := w.run(t, "plan", w.inventory); !strings.Contains(r.stdout, "~ etcd-access clients") || !strings.Contains(r.stdout, "user flannel") {
 		t.Errorf("drift: %s", r)
@@ -96,9 +96,8 @@ func rolesOnLivingCluster(t *testing.T, w *world) {
 	leasesAndRoles(t, w)
 }
 
-// apiTraffic has clients of the API write and read what is not in its cache, until
-// the returned function is called, which fails the test for every request that was
-// lost.
+// apiTraffic sends writes and uncached reads to the API until the returned function is called. That
+// function fails the test for each failed request.
 func (w *world) apiTraffic(t *testing.T) func() string {
 	t.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", w.administrator(t))

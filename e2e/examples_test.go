@@ -12,21 +12,19 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// quickExample is the one that every run of the tests installs.
+// quickExample is the example that every test run installs.
 const quickExample = "single"
 
-// exampleVariables make examples fit on one machine, by the variables they have
-// for their size.
+// exampleVariables shrinks large examples, so that they fit on one machine.
 var exampleVariables = map[string]map[string]string{
 	"large": {"workers": "2"}, // instead of 24; eight hosts in all
 }
 
-// TestExamples installs each example of an inventory, on machines at the very
-// addresses it names, and wants a second plan and apply to find nothing to do.
+// TestExamples installs each example inventory on machines with the addresses that it specifies. A
+// second plan and apply must change nothing.
 //
-// An example is taken as it is in the repository, with testdata/examples.hcl and
-// what machines in a sandbox need laid over it. The lab's own, which says all of
-// that itself, has nothing laid over it.
+// Each example is used unchanged, with overlays from testdata/examples.hcl and the settings that
+// sandboxed machines need. The lab's own example already has those settings and gets no overlay.
 func TestExamples(t *testing.T) {
 	var files []string
 	for _, pattern := range []string{"../inventories/*.hcl", "../inventories/*/*.hcl"} {
@@ -37,7 +35,7 @@ func TestExamples(t *testing.T) {
 		files = append(files, found...)
 	}
 	for _, file := range files {
-		if strings.HasSuffix(file, ".lock.hcl") { // of somebody who has tried it
+		if strings.HasSuffix(file, ".lock.hcl") { // left by someone who ran the example
 			continue
 		}
 		name := strings.TrimSuffix(filepath.Base(file), ".hcl")
@@ -77,12 +75,13 @@ func applyTwice(t *testing.T, w *world) {
 			nodes[host.Name] = host.Address.String()
 		}
 		if host.Has(inventory.RoleMaster) {
-			// People have the endpoint's name in their DNS; here they dial a master.
+			// Users resolve the endpoint in their DNS. The test connects to a control-plane node
+			// instead.
 			w.mustKubectl(t, "config", "set-cluster", inv.Cluster.Name, "--server", "https://"+net.JoinHostPort(host.Address.String(), "6443"))
 		}
 	}
 	if inv.Network.Kind == inventory.NetworkExternal {
-		// The example's network routes between its zones, so the lab's does.
+		// The example expects the network to route pod subnets, so add those routes to the lab.
 		for host, subnet := range podCIDRs(t, w) {
 			w.ssh(t, host, simplestNetwork(subnet))
 			if r := w.exec(t, "ip", "route", "add", subnet, "via", nodes[host]); r.code != 0 {
@@ -104,7 +103,7 @@ func applyTwice(t *testing.T, w *world) {
 	}
 }
 
-// TestVagrantfile has Vagrant itself look at the Vagrantfile.
+// TestVagrantfile runs `vagrant validate` on the Vagrantfile.
 func TestVagrantfile(t *testing.T) {
 	required := os.Getenv("KINSTALL_E2E") == "required"
 	if testing.Short() {

@@ -16,8 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// TestFailures tells what a user sees when something is wrong, and that
-// nothing is half-written then.
+// TestFailures checks the messages for common failures, and that they leave nothing half written.
 func TestFailures(t *testing.T) {
 	w := newWorld(t, "e2e-fail", kubernetes("single")...)
 	good, err := os.ReadFile(w.inventory)
@@ -47,8 +46,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// fails runs kinstall, expects an exit code and texts in what it says on
-// standard error or output.
+// fails checks a result's exit code, and that its output contains the texts.
 func fails(t *testing.T, r result, code int, texts ...string) {
 	t.Helper()
 	if r.code != code {
@@ -137,7 +135,7 @@ func wrongChecksum(t *testing.T, w *world) {
 	archive, pinned := etcdArchive(t, w.mirror.Dir), strings.Repeat("0", 64)
 	w.edit(t, "source = var.mirror", `source = var.mirror
   sha256 = { etcd = "`+pinned+`" }`)
-	// The inventory is a good one: what is refused is the file.
+	// The inventory is valid. Only the downloaded file is rejected.
 	w.mustRun(t, "validate", w.inventory)
 	fails(t, w.run(t, "apply", "-yes", w.inventory), 1, "etcd",
 		"SHA-256 is "+digest(t, archive), "expected "+pinned+"; refused", "artifacts.sha256")
@@ -194,7 +192,8 @@ func digest(t *testing.T, file string) string {
 func fullDisk(t *testing.T, w *world) {
 	w.ssh(t, "taishan", "mkdir -p /opt/cni/bin && mount -t tmpfs -o size=1M tmpfs /opt/cni/bin")
 	defer w.ssh(t, "taishan", "umount /opt/cni/bin")
-	// The artifact may be there since a run before: then it is asked for again.
+	// If an earlier run already installed the artifact, the mount hides it and it is installed
+	// again.
 	r := w.run(t, "apply", "-yes", w.inventory)
 	fails(t, r, 1, "taishan", "cni", "No space left on device")
 	if left := w.ssh(t, "taishan", "ls -A /opt/cni/bin"); strings.Contains(left, ".kinstall") {
@@ -233,7 +232,7 @@ func afterwards(t *testing.T, w *world) {
 	if err := json.Unmarshal([]byte(w.ssh(t, "taishan", "cat "+fact.StatePath)), &state); err != nil {
 		t.Fatal(err)
 	}
-	// What a run before got done is not done again.
+	// Steps that an earlier run completed are not repeated.
 	if len(state.Resources) < 10 {
 		t.Errorf("the run that met a full disk recorded only %d resources", len(state.Resources))
 	}

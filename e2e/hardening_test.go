@@ -17,9 +17,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// hardeningScript prints what kube-bench reads: programs with their users and
-// arguments, modes and owners of files, and the configuration files that the
-// arguments name.
+// hardeningScript prints the data that kube-bench reads: processes with their users and arguments,
+// file modes and owners, and the configuration files.
 const hardeningScript = `for p in /proc/[0-9]*; do
 	exe=$(readlink "$p/exe") || continue
 	case ${exe##*/} in kube-apiserver|kube-controller-manager|kube-scheduler|kubelet|kube-proxy|etcd) ;; *) continue ;; esac
@@ -33,7 +32,7 @@ for f in /var/lib/kubelet/config.yaml /var/lib/kube-proxy/config.yaml /etc/kuber
 done
 `
 
-// lookAt reads a machine as a checker of the benchmark does.
+// lookAt collects a machine's configuration, as a CIS benchmark tool does.
 func lookAt(t *testing.T, w *world, host string) hardeningtest.Seen {
 	t.Helper()
 	seen := hardeningtest.Seen{Flags: map[string]map[string]string{}, Users: map[string]string{}, Files: map[string]hardeningtest.File{}}
@@ -85,8 +84,8 @@ func lookAt(t *testing.T, w *world, host string) hardeningtest.Seen {
 	return seen
 }
 
-// benchmark holds real processes and files against the table of hardening.
-// waived are rules by their demand, with why the lab can't keep to them.
+// benchmark checks real processes and files against the hardening rules. waived maps the demand of
+// each rule that the lab cannot meet to the reason.
 func benchmark(t *testing.T, w *world, waived map[string]string) {
 	programs := map[string][]string{
 		"shaolin": {hardening.APIServer, hardening.ControllerManager, hardening.Etcd, hardening.Scheduler, hardening.Kubelet, hardening.KubeProxy},
@@ -120,7 +119,7 @@ func benchmark(t *testing.T, w *world, waived map[string]string) {
 	}
 }
 
-// anonymousRequests asks an API server without credentials.
+// anonymousRequests checks which paths an API server serves without credentials.
 func anonymousRequests(t *testing.T, w *world) {
 	for path, want := range map[string]string{"/readyz": "200", "/livez": "200", "/healthz": "200", "/version": "401", "/api": "401", "/readyz/ping": "401"} {
 		got := w.ssh(t, "shaolin", fmt.Sprintf("curl -sk -o /dev/null -w '%%{http_code}' https://%s:6443%s", addresses["shaolin"], path))
@@ -130,7 +129,7 @@ func anonymousRequests(t *testing.T, w *world) {
 	}
 }
 
-// auditLog finds who read a secret, and not what is in it.
+// auditLog checks that the audit log records who read a Secret, but not its content.
 func auditLog(t *testing.T, w *world) {
 	const content = "nobody-may-log-this"
 	w.mustKubectl(t, "create", "secret", "generic", "audited", "--from-literal=password="+content)

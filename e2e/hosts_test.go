@@ -12,8 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestHosts tells how hosts come and go on a living cluster, with pods that are
-// to run all the while.
+// TestHosts adds and removes nodes in a running cluster, while a workload must keep running.
 func TestHosts(t *testing.T) {
 	partOf(t, "changes")
 	w := newWorld(t, "e2e-hosts", kubernetes("hosts")...)
@@ -40,7 +39,7 @@ func TestHosts(t *testing.T) {
 
 type hostsStory struct {
 	*world
-	blocks map[string]string // of hosts that are not in the inventory
+	blocks map[string]string // blocks of the hosts that are not in the inventory
 }
 
 // remove takes a host's block out of the inventory.
@@ -51,7 +50,7 @@ func (s *hostsStory) remove(t *testing.T, host string) {
 	s.write(t, rest)
 }
 
-// add puts it back.
+// add restores a host's block in the inventory.
 func (s *hostsStory) add(t *testing.T, host string) {
 	t.Helper()
 	all, err := os.ReadFile(s.inventory)
@@ -61,7 +60,7 @@ func (s *hostsStory) add(t *testing.T, host string) {
 	s.write(t, string(all)+"\n"+s.blocks[host])
 }
 
-// settled expects these nodes, all of them Ready, and that a plan finds nothing.
+// settled checks that exactly these nodes are Ready, and that the plan is empty.
 func (s *hostsStory) settled(t *testing.T, want ...string) {
 	t.Helper()
 	slices.Sort(want)
@@ -86,13 +85,13 @@ func (s *hostsStory) settled(t *testing.T, want ...string) {
 	})
 }
 
-// starts are the programs of a host with when they were started.
+// starts returns a host's component processes with their start times.
 func (s *hostsStory) starts(t *testing.T, host string) string {
 	t.Helper()
 	return s.ssh(t, host, `for p in etcd kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy containerd; do for pid in $(pidof $p); do echo "$p $(cut -d' ' -f22 /proc/$pid/stat)"; done; done`)
 }
 
-// pods are the pods of the deployment that run, by node.
+// pods counts the deployment's running pods by node.
 func (s *hostsStory) pods(t *testing.T) map[string]int {
 	t.Helper()
 	found := map[string]int{}
@@ -104,7 +103,7 @@ func (s *hostsStory) pods(t *testing.T) map[string]int {
 	return found
 }
 
-// spread has the deployment run on both workers.
+// spread restarts the deployment, so that it runs on both workers.
 func (s *hostsStory) spread(t *testing.T) {
 	t.Helper()
 	s.mustKubectl(t, "rollout", "restart", "deployment/web")
@@ -155,7 +154,7 @@ func workerComes(t *testing.T, s *hostsStory) {
 	s.mustKubectl(t, "rollout", "status", "deployment/web", "--timeout=60s", "--request-timeout=0")
 }
 
-// members are those of etcd that have a vote, by their names.
+// members returns the names of etcd's voting members.
 func (s *hostsStory) members(t *testing.T) string {
 	t.Helper()
 	return s.ssh(t, "shaolin", `etcdctl --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /etc/kubernetes/pki/etcd/healthcheck-client.crt --key /etc/kubernetes/pki/etcd/healthcheck-client.key member list | awk -F', ' '$2 == "started" && $6 == "false" { print $3 }' | sort | tr '\n' ' '`)
@@ -180,7 +179,7 @@ func mastersCome(t *testing.T, s *hostsStory) {
 	}
 }
 
-// cordon is what stands on a node: whether it is cordoned, and kinstall's mark.
+// cordon returns a node's unschedulable flag and kinstall's cordon annotation.
 func (s *hostsStory) cordon(t *testing.T, node string) string {
 	t.Helper()
 	return s.mustKubectl(t, "get", "node", node, "-o", `jsonpath={.spec.unschedulable} {.metadata.annotations.kinstall\.io/cordoned}`)
@@ -207,7 +206,7 @@ func maintenance(t *testing.T, s *hostsStory) {
 	if got := s.cordon(t, "huashan"); strings.TrimSpace(got) != "" {
 		t.Errorf("the node: %q", got)
 	}
-	// A cordon of somebody else's stays.
+	// A cordon that kinstall did not set is kept.
 	s.mustKubectl(t, "cordon", "huashan")
 	s.unchanged(t)
 	s.apply(t)
@@ -289,8 +288,7 @@ func workerLeaves(t *testing.T, s *hostsStory) {
 	s.settled(t, "shaolin", "wudang", "emei", "hengshan")
 }
 
-// cleared expects that nothing of kinstall's runs on a host, and what it wrote is
-// gone.
+// cleared checks that kinstall's processes and files are gone from a host.
 func (s *hostsStory) cleared(t *testing.T, host string) {
 	t.Helper()
 	if left := s.ssh(t, host, "pidof kubelet kube-proxy containerd kube-apiserver kube-controller-manager kube-scheduler httpd || true"); left != "" {

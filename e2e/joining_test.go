@@ -13,8 +13,9 @@ host "hengshan" {
 }
 `
 
-// What the kubelet block says when kinstall renews kubelets' certificates, and when
-// kubelets do. That they renew those by which they are known is the default.
+// Settings for the kubelet block. With planned, kinstall renews the kubelets' certificates. With
+// renewed, kubelets also renew their serving certificates; they renew their client certificates by
+// default.
 const (
 	planned = "  certificates = \"planned\"\n"
 	renewed = "  serving_certificates = \"requested\"\n"
@@ -23,13 +24,12 @@ const (
 // currentCertificate is where a kubelet keeps the certificate that it renews.
 const currentCertificate = "/var/lib/kubelet/pki/kubelet-client-current.pem"
 
-// servingCertificate is the same of the one with which it serves.
+// servingCertificate is where a kubelet keeps its serving certificate.
 const servingCertificate = "/var/lib/kubelet/pki/kubelet-server-current.pem"
 
-// TestJoining is the story of nodes' certificates: kubelets that live begin to renew
-// theirs without becoming NotReady, a worker joins with a token of which nothing
-// stays, requests for another node's name or address are refused, and certificates
-// that last for minutes are renewed while pods run.
+// TestJoining tests node certificates. Running kubelets switch to rotation without becoming
+// NotReady. A worker joins with a bootstrap token that leaves no trace. CSRs for another node's
+// name or address are denied. Short-lived certificates are renewed while pods run.
 func TestJoining(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-joining", kubernetes("joining")...)
@@ -37,7 +37,7 @@ func TestJoining(t *testing.T) {
 		t.Helper()
 		t.Logf("%s: %s", what, w.apply(t).elapsed.Round(100*time.Millisecond))
 	}
-	// The moments since which nodes are Ready: they change when one is not.
+	// ready returns each node's Ready transition time, which changes if the node becomes NotReady.
 	ready := func(t *testing.T) string {
 		t.Helper()
 		return w.mustKubectl(t, "get", "nodes", "-o", `jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=="Ready")].status} {.status.conditions[?(@.type=="Ready")].lastTransitionTime}{"\n"}{end}`)
@@ -55,11 +55,12 @@ func TestJoining(t *testing.T) {
 			return ""
 		})
 	}
-	// Through the API server, which verifies the kubelet's certificate.
+	// answers runs a command in a pod through the API server, which verifies the kubelet's
+	// certificate.
 	answers := func(t *testing.T, host string) {
 		t.Helper()
 		pod := w.mustKubectl(t, "get", "pods", "--field-selector", "spec.nodeName="+host, "-o", "jsonpath={.items[0].metadata.name}")
-		// A kubelet that was just restarted learns of its pods a moment after it serves.
+		// A restarted kubelet starts serving shortly before it learns about its pods.
 		eventually(t, 20*time.Second, "a pod on "+host+" answers", func() string {
 			if r := w.kubectl(t, "exec", pod, "--", "echo", "well"); strings.TrimSpace(r.stdout) != "well" {
 				return r.String()
@@ -136,7 +137,7 @@ cd /root
 openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout /dev/null -subj "`+c.subject+`" -addext "subjectAltName=`+c.alternatives+`" -out request.pem 2>/dev/null
 printf '{"apiVersion":"certificates.k8s.io/v1","kind":"CertificateSigningRequest","metadata":{"name":"foreign-`+c.name+`"},"spec":{"signerName":"kubernetes.io/kubelet-serving","usages":["digital signature","server auth"],"request":"%s"}}' "$(base64 -w 0 request.pem)" > request.json
 curl -sS --cacert /etc/kubernetes/pki/ca.crt --cert `+currentCertificate+` --key `+currentCertificate+` -H 'Content-Type: application/json' -d @request.json https://10.89.0.11:6443/apis/certificates.k8s.io/v1/certificatesigningrequests`)
-				if c.says == "" { // the API server itself (NodeRestriction)
+				if c.says == "" { // the API server itself rejects it (NodeRestriction)
 					if !strings.Contains(said, "can only create a node CSR with CN=system:node:hengshan") {
 						t.Errorf("a foreign %s: %s", c.name, said)
 					}

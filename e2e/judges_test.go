@@ -29,24 +29,24 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// judge is a program that is shown files as kinstall renders them.
+// judge is a real program that validates files rendered by kinstall.
 type judge struct {
 	program string
-	// reads are the files that it is shown together, directories with a slash at
-	// their end. Hosts without the first are none of its business.
+	// reads lists the files that the program gets together. Directories end with a slash. Hosts
+	// without the first entry are skipped.
 	reads []string
-	// ask is what it is asked with, as shell text.
+	// ask returns the shell script that runs the validation.
 	ask func(files map[string]string) string
-	// last is what a program says that can't be asked whether it would take its
-	// configuration: it is started with something missing that it looks at after
-	// everything else. "" for one that exits with 0.
+	// last is the expected error of a program that has no validation mode. Such a program is
+	// started without something that it needs only after reading its configuration. It is "" for a
+	// program that exits with 0.
 	last string
-	// never is what it says of what it takes in spite of a mistake.
+	// never is the warning that the program prints when it tolerates a mistake.
 	never string
 }
 
 func judges() []judge {
-	// words asks with the same words whatever the files.
+	// words returns a fixed command.
 	words := func(argv ...string) func(map[string]string) string {
 		return func(map[string]string) string { return shell.Join(argv...) }
 	}
@@ -57,11 +57,11 @@ func judges() []judge {
 		{program: "keepalived", reads: []string{"/etc/keepalived/", keepalivedScript}, ask: askKeepalived},
 		{program: "systemd", reads: []string{unitDirectory, scripts}, ask: askSystemd},
 		{program: "bird", reads: []string{"/etc/kinstall/bird.conf"}, ask: words("bird", "-p", "-c", "/etc/kinstall/bird.conf")},
-		// Ports have names where there is a switch.
+		// Port names resolve only on a real switch, so replace them with numbers.
 		{program: "ovs-ofctl", reads: []string{"/etc/kinstall/openvswitch.flows"},
 			ask: words("sh", "-c", "sed 's/tunnel0/1/g; s/pods0/2/g' /etc/kinstall/openvswitch.flows | ovs-ofctl -O OpenFlow14 parse-flows -")},
 		{program: "sh", reads: []string{scripts}, ask: words("sh", "-ec", "for script in "+scripts+"*.sh; do sh -n $script; done")},
-		// What iptables and ip think of rules and routes, in a network of its own.
+		// Run the rules and routes through iptables and ip, in a separate network namespace.
 		{program: "network.sh", reads: []string{scripts + "network.sh", "/etc/kinstall/routes"}, ask: words("unshare", "--net", "sh", "-ec", `
 			ip link add eth0 type veth
 			ip link set eth0 up
@@ -72,13 +72,13 @@ func judges() []judge {
 			exec `+scripts+"network.sh")},
 		{program: "sysctl", reads: []string{"/etc/sysctl.d/"}, ask: words("sh", "-c", "sysctl --dry-run -p /etc/sysctl.d/*kinstall.conf")},
 		{program: "modprobe", reads: []string{"/etc/modprobe.d/"}, ask: words("modprobe", "--showconfig"), never: "ignoring bad line"},
-		// The id of a process that lives is in the way of dockerd's own.
+		// A PID file of a running process stops dockerd after it reads its configuration.
 		{program: "dockerd", reads: []string{"/etc/docker/daemon.json"}, ask: words("sh", "-c", "echo $$ >pid; /usr/sbin/dockerd --pidfile=$PWD/pid"), last: "ensure docker is not running"},
 		{program: "docker", reads: []string{"/root/.docker/"}, ask: words("docker", "--config", "/root/.docker", "context", "ls"), never: "WARNING"},
-		// It takes what it does not know, and says so.
+		// containerd accepts unknown settings with a warning.
 		{program: "containerd", reads: []string{"/etc/containerd/config.toml"}, ask: words("/usr/local/bin/containerd", "--config", "/etc/containerd/config.toml", "config", "dump"), never: "unknown key"},
 		{program: "kubectl", reads: []string{"/etc/kubernetes/kubelet.conf", "/etc/kubernetes/controller-manager.conf", "/etc/kubernetes/scheduler.conf", "/var/lib/kube-proxy/kubeconfig.conf"}, ask: askKubectl},
-		// It tells others how it is at an address that is not the machine's.
+		// Stop CoreDNS by giving its health endpoint an address that the machine does not have.
 		{program: "coredns", reads: []string{corefile},
 			ask:  words("sh", "-c", "sed 's/health {/health 192.0.2.1:1 {/' "+corefile+" >Corefile; KUBERNETES_SERVICE_HOST=127.0.0.1 KUBERNETES_SERVICE_PORT=1 /coredns -conf Corefile"),
 			last: "listen tcp 192.0.2.1:1: bind: cannot assign requested address"},
@@ -87,7 +87,7 @@ func judges() []judge {
 			ask: askAPIServer, last: "unable to read admission control configuration"},
 		{program: "kube-controller-manager", reads: []string{manifests + "kube-controller-manager.yaml"}, ask: askPod("--kubeconfig=/missing"), last: "/missing: no such file"},
 		{program: "kube-scheduler", reads: []string{manifests + "kube-scheduler.yaml"}, ask: askPod(), last: `scheduler\.conf: no such file`},
-		// They take what they do not know, and say so.
+		// These accept unknown fields with a warning.
 		{program: "kubelet", reads: []string{"/var/lib/kubelet/config.yaml", unitDirectory + "kubelet.service"},
 			ask: askKubelet, last: "/missing: no such file", never: "strict decoding"},
 		{program: "kube-proxy", reads: []string{"/var/lib/kube-proxy/config.yaml", unitDirectory + "kube-proxy.service"},
@@ -95,7 +95,7 @@ func judges() []judge {
 	}
 }
 
-// unjudged are files that no program is shown here, and why.
+// unjudged lists the files that no program validates here, with the reason.
 func unjudged() map[string]string {
 	const registries = "containerd reads it when it pulls: TestRegistries"
 	return map[string]string{
@@ -114,7 +114,7 @@ func unjudged() map[string]string {
 	}
 }
 
-// Where kinstall has what several judges read.
+// Paths that several judges read.
 const (
 	unitDirectory    = "/etc/systemd/system/"
 	scripts          = "/usr/local/lib/kinstall/"
@@ -124,16 +124,16 @@ const (
 
 var ownAddress = regexp.MustCompile(`addr show to '?([0-9a-f.:]+)`)
 
-// askKeepalived gives the machine the host's address, and keepalived a password,
-// which is in no plan.
+// askKeepalived adds the host's address to the machine, and supplies the VRRP password, which plans
+// do not contain.
 func askKeepalived(files map[string]string) string {
 	address := ownAddress.FindStringSubmatch(files[keepalivedScript])[1]
 	return "ip address add " + address + " dev eth0; echo auth_pass secret >/etc/keepalived/kinstall-password.conf\n" +
 		shell.Join(resource.KeepalivedTest.Command()...) + "; code=$?; ip address delete " + address + " dev eth0; exit $code"
 }
 
-// askSystemd has all units of a host looked at, with what is added to units of
-// packages. What systemd finds is no error to it.
+// askSystemd verifies all units of a host, including drop-ins for packaged units. systemd does not
+// treat its findings as errors.
 func askSystemd(files map[string]string) string {
 	units := map[string]bool{}
 	for path := range files {
@@ -149,7 +149,7 @@ func askSystemd(files map[string]string) string {
 	return "said=$(systemd-analyze verify --man=no --recursive-errors=no " + shell.Join(slices.Sorted(maps.Keys(units))...) + ` 2>&1); echo "$said"; test -z "$said"`
 }
 
-// askKubectl has every kubeconfig read, with the credentials that it names.
+// askKubectl loads every kubeconfig, including the credentials that it references.
 func askKubectl(files map[string]string) string {
 	ask := "set -e\n"
 	for _, path := range slices.Sorted(maps.Keys(files)) {
@@ -160,25 +160,26 @@ func askKubectl(files map[string]string) string {
 	return ask
 }
 
-// askUnit starts what a unit starts, with further arguments, which win.
+// askUnit runs a unit's ExecStart command with extra arguments, which override the unit's own.
 func askUnit(unit string, arguments ...string) func(map[string]string) string {
 	return func(files map[string]string) string {
 		text := strings.ReplaceAll(files[unitDirectory+unit], "\\\n", "")
 		_, command, _ := strings.Cut(text, "\nExecStart=")
 		command, _, _ = strings.Cut(command, "\n")
-		// As systemd writes what a shell would take for its own.
+		// Convert systemd's escapes to shell syntax.
 		return strings.NewReplacer("%%", "%", "$$", `\$`).Replace(command) + " " + shell.Join(arguments...)
 	}
 }
 
-// askKubelet has the kubelet take the machine that it is on, whatever its kernel.
+// askKubelet runs the kubelet with cgroup v1 allowed, so that it works on any kernel.
 func askKubelet(files map[string]string) string {
 	const config = "/var/lib/kubelet/config.yaml"
 	return "grep -q failCgroupV1 " + config + " || echo 'failCgroupV1: false' >>" + config + "\n" +
 		askUnit("kubelet.service", "--kubeconfig=/missing", "--bootstrap-kubeconfig=")(files)
 }
 
-// askEtcd gives etcd's keys, which systemd would hand to it, and no place for its log.
+// askEtcd provides the keys that systemd would pass to etcd, and an invalid WAL directory that
+// stops it.
 func askEtcd(files map[string]string) string {
 	return `set -ae
 mkdir -p /run/credentials/etcd.service
@@ -188,7 +189,7 @@ cp /etc/kubernetes/pki/etcd/server.key /etc/kubernetes/pki/etcd/peer.key /run/cr
 ` + askUnit("etcd.service", "--wal-dir=/dev/null/missing")(files)
 }
 
-// askPod starts what a static pod starts, with some arguments in place of its own.
+// askPod runs a static pod's command, with some of its arguments replaced.
 func askPod(arguments ...string) func(map[string]string) string {
 	return func(files map[string]string) string {
 		for path, text := range files {
@@ -209,19 +210,19 @@ func askPod(arguments ...string) func(map[string]string) string {
 	}
 }
 
-// askAPIServer gives the API server an etcd, which it asks what it can do before it
-// reads its policies.
+// askAPIServer starts an etcd for the API server, which queries etcd's features before it reads its
+// policy files.
 func askAPIServer(files map[string]string) string {
 	const address = "http://127.0.0.1:2379"
 	return "etcd --data-dir=etcd --listen-client-urls=" + address + " --advertise-client-urls=" + address + " >etcd.log 2>&1 &\n" +
 		"trap 'kill $!' EXIT\n" + askPod("--etcd-servers="+address, "--admission-control-config-file=/missing")(files)
 }
 
-// judgesMachine is that of single.hcl.
+// judgesMachine is the host in single.hcl.
 const judgesMachine = "taishan"
 
-// TestJudges shows what kinstall renders to the programs that will read it, on a
-// machine that has them. A golden file does not know what a program thinks.
+// TestJudges validates kinstall's rendered files with the real programs that read them. A golden
+// file cannot show whether a program accepts its content.
 func TestJudges(t *testing.T) {
 	w := newWorld(t, "e2e-judges", kubernetes("single")...)
 	var nobody *office
@@ -238,7 +239,7 @@ func TestJudges(t *testing.T) {
 	t.Run("a refusal says why", func(t *testing.T) { w.refusals(t, hosts) })
 }
 
-// isShown reports whether the judge is shown a file.
+// isShown reports whether the judge reads a file.
 func (j judge) isShown(path string) bool {
 	return slices.ContainsFunc(j.reads, func(read string) bool {
 		return path == read || strings.HasSuffix(read, "/") && strings.HasPrefix(path, read)
@@ -267,11 +268,11 @@ func everyFileHasJudge(t *testing.T, hosts []rendered) {
 	}
 }
 
-// digits and names are all that tells many hosts' files apart: one of them will do.
+// digits matches numbers. Files that differ only in numbers and host names are validated once.
 var digits = regexp.MustCompile(`[0-9]+`)
 
-// refusals has load balancers' programs see mistakes: what they say of them is all
-// that the user is told.
+// refusals checks that the load balancers explain an invalid configuration, because their message
+// is all that the user sees.
 func (w *world) refusals(t *testing.T, hosts []rendered) {
 	for _, j := range judges() {
 		if !slices.Contains([]string{"/etc/nginx/", "/etc/haproxy/kinstall.cfg", "/etc/haproxy/kinstall-local.cfg", "/etc/keepalived/"}, j.reads[0]) {
@@ -307,15 +308,14 @@ func (w *world) hear(t *testing.T, j judge, hosts []rendered) {
 	}
 }
 
-// answer is what a program said of a host's files.
+// answer is a program's result for one host's files.
 type answer struct {
 	host string
 	code int
 	said string
 }
 
-// show shows a program every set of files that differs from the others in more
-// than numbers and the host's name.
+// show runs a judge on each distinct set of files, ignoring differences in numbers and host names.
 func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 	t.Helper()
 	var asked []string // hosts
@@ -349,7 +349,7 @@ func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 		t.Fatalf("%d answers to %d questions:\n%s", len(lines), len(asked), lines)
 	}
 	var answers []answer
-	for i, line := range lines { // in the order of the questions
+	for i, line := range lines { // in the order of asked
 		code, packed, _ := strings.Cut(line, " ")
 		number, err := strconv.Atoi(code)
 		if err != nil {
@@ -364,8 +364,8 @@ func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 	return answers
 }
 
-// showFiles puts one set of files after the other in place, asks about it, and
-// says "CODE WORDS", the words in base64.
+// showFiles installs each set of files in sequence, runs its script, and prints the exit code and
+// the base64-encoded output.
 const showFiles = `cd "$(mktemp -d)" && tar -x
 for number in $(ls | sort -n); do
 	cp -R "$number/files/." /
@@ -374,8 +374,7 @@ for number in $(ls | sort -n); do
 	(cd "$number/files" && find . -type f -print0) | (cd / && xargs -0 rm -f)
 done`
 
-// send runs a command on the machine with something on its standard input, and
-// returns what it printed.
+// send runs a command on the machine with the given standard input, and returns its output.
 func (w *world) send(t *testing.T, command string, input io.Reader) string {
 	t.Helper()
 	ssh := w.lab.SSH(t.Context(), judgesMachine, command)
@@ -411,8 +410,8 @@ func tarOf(t *testing.T, files map[string][]byte) io.Reader {
 	return &archive
 }
 
-// credentials are certificates and keys at every path that a file names: programs
-// read them before they say anything about the rest.
+// credentials returns a certificate or key for every path that the files reference, because
+// programs read those before they validate the rest.
 func credentials(t *testing.T, authority *office, hosts []rendered) map[string][]byte {
 	t.Helper()
 	public, err := x509.MarshalPKIXPublicKey(authority.key.Public())
@@ -436,9 +435,8 @@ func credentials(t *testing.T, authority *office, hosts []rendered) map[string][
 	return files
 }
 
-// installJudges brings the programs, of which none is started: packages, what the
-// machine's own inventory takes from releases, and kubectl. For those that are in
-// neither, something that can be run stands where units name it.
+// installPackages installs the packaged programs without starting them. Programs that come from
+// neither a package nor a release get a stub at the path that their units use.
 func (w *world) installPackages(t *testing.T) {
 	t.Helper()
 	w.ssh(t, judgesMachine, `set -e
@@ -463,7 +461,7 @@ func (w *world) installReleases(t *testing.T) {
 			continue // the toolbox
 		}
 		install := "set -e; file=$(mktemp); cat >$file\n"
-		if release.IsImage() { // of one layer, which holds the program
+		if release.IsImage() { // the image has one layer, which holds the program
 			install += "tar -x -O -f $file --wildcards '*.tar.gz' | tar -x -z -C /\n"
 		}
 		for _, member := range release.Members {

@@ -16,9 +16,8 @@ host "songshan" {
 }
 `
 
-// TestHostsAndVersions is the short form of TestHosts and TestUpgrade: a worker
-// comes, Kubernetes goes up by a minor version on both hosts, and the worker
-// leaves.
+// TestHostsAndVersions is a short version of TestHosts and TestUpgrade. It adds a worker, upgrades
+// both hosts by one minor version, and removes the worker.
 func TestHostsAndVersions(t *testing.T) {
 	buildPrevious(t)
 	w := newWorld(t, "e2e-living", kubernetes("single")...)
@@ -148,7 +147,7 @@ pool "spare" {
 			applied(t, "a pool of the worker")
 			has("songshan", `"maxPods":30`, `"containerLogMaxFiles":8`)
 			has("taishan", `"maxPods":42`, `"containerLogMaxFiles":5`)
-			// The taint of a node whose kubelet was away may be there for a moment longer.
+			// A node may keep a taint for a moment after its kubelet restarts.
 			eventually(t, 20*time.Second, "label and taint of the worker's node", func() string {
 				node := w.mustKubectl(t, "get", "node", "songshan", "-o", `jsonpath={.metadata.labels.tier} {.metadata.labels.disk} {.spec.taints[*].key}={.spec.taints[*].value}:{.spec.taints[*].effect}`)
 				if node != "spare hdd tier=spare:PreferNoSchedule" {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// example returns the first block of code in a page of the manual that has some words in it.
-// Blocks that begin with a file's name, as a comment, are written beside the inventory.
+// example returns the first code block in a docs page that contains words. Blocks that start with a
+// file name in a comment are written next to the inventory.
 func (w *world) example(t *testing.T, page, words string) string {
 	t.Helper()
 	manual, err := os.ReadFile("../docs/" + page)
@@ -33,7 +33,7 @@ func (w *world) example(t *testing.T, page, words string) string {
 	return found
 }
 
-// with applies some blocks, has them work, and removes them from the inventory.
+// with applies some inventory blocks, runs the check works, and removes the blocks again.
 func (w *world) with(t *testing.T, blocks string, works func()) {
 	t.Helper()
 	w.edit(t, routesBlock, routesBlock+"\n"+blocks)
@@ -45,8 +45,8 @@ func (w *world) with(t *testing.T, blocks string, works func()) {
 	w.unchanged(t)
 }
 
-// request asks a server of the lab, whatever certificate it has, over a connection of its own.
-// A failure is a response without a status.
+// request sends an HTTP request in the lab over a new connection, without verifying certificates.
+// On failure, it returns a response without a status.
 func (w *world) request(t *testing.T, method, url, body string) (*http.Response, string) {
 	t.Helper()
 	client := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: w.lab.DialContext, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
@@ -63,7 +63,7 @@ func (w *world) request(t *testing.T, method, url, body string) (*http.Response,
 	return response, string(said)
 }
 
-// answers waits until a page has some words in it.
+// answers waits until the page at url contains words.
 func (w *world) answers(t *testing.T, url, words string) {
 	t.Helper()
 	eventually(t, 2*time.Minute, url+" says "+words, func() string {

@@ -22,9 +22,9 @@ import (
 	"google.golang.org/grpc"
 )
 
-// TestMembers tells of members of etcd that come and go while a client writes
-// ten times a second and another reads: no answer may be lost, or contradict
-// another. kinstall is killed on the way, disks are wiped, members move.
+// TestMembers adds and removes etcd members while one client writes ten times per second and
+// another reads. No request may fail or return inconsistent data. The test also kills kinstall,
+// wipes disks and moves members.
 func TestMembers(t *testing.T) {
 	partOf(t, "changes")
 	m := newMembers(t, "e2e-members", kubernetes("members")...)
@@ -45,11 +45,11 @@ func TestMembers(t *testing.T) {
 	})
 }
 
-// members is a cluster whose members of etcd change.
+// members is a cluster whose etcd membership changes.
 type members struct {
 	*world
 	mu    sync.Mutex
-	hosts []string // that clients are told of
+	hosts []string // the endpoints that the clients use
 }
 
 var memberAddresses = map[string]string{"shaolin": "10.88.0.11", "wudang": "10.88.0.12", "emei": "10.88.0.13", "huashan": "10.88.0.14", "kunlun": "10.88.0.15"}
@@ -84,7 +84,8 @@ func (m *members) become(t *testing.T, names ...string) {
 	m.tell(names)
 }
 
-// tell has clients ask these members, too; those they knew may leave only later.
+// tell adds these members to the clients' endpoints. The old endpoints stay, because those members
+// leave later.
 func (m *members) tell(names []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -97,7 +98,7 @@ func (m *members) tell(names []string) {
 
 const etcdctlOnHost = "etcdctl --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /etc/kubernetes/pki/etcd/healthcheck-client.crt --key /etc/kubernetes/pki/etcd/healthcheck-client.key --endpoints https://127.0.0.1:2379 "
 
-// listed are the members by name as etcd has them, from one of them.
+// listed returns the member names that etcd reports on the given host.
 func (m *members) listed(t *testing.T, on string) []string {
 	t.Helper()
 	var names []string
@@ -112,8 +113,8 @@ func (m *members) listed(t *testing.T, on string) []string {
 	return names
 }
 
-// settled expects that exactly these hosts are members, that API servers know
-// them, and that nothing is left to do.
+// settled checks that exactly these hosts are members, that the API servers use them, and that the
+// plan is empty.
 func (m *members) settled(t *testing.T, names ...string) {
 	t.Helper()
 	want := slices.Sorted(slices.Values(names))
@@ -160,7 +161,7 @@ func (m *members) change(t *testing.T, names ...string) {
 	}
 }
 
-// pids are the processes of etcd by host.
+// pids returns the PID of etcd on each host.
 func (m *members) pids(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -188,8 +189,8 @@ func (m *members) even(t *testing.T) {
 	}
 }
 
-// killed applies, and kills kinstall when a command on a machine succeeds; then
-// it applies until the end.
+// killed starts an apply for each moment, and kills it when that etcdctl command succeeds on the
+// machine. It then runs a complete apply.
 func (m *members) killed(t *testing.T, on string, moments ...string) {
 	t.Helper()
 	for _, moment := range moments {
@@ -214,13 +215,13 @@ func (m *members) killedWhileTheyJoin(t *testing.T) {
 
 func (m *members) killedWhileTheyLeave(t *testing.T) {
 	m.become(t, "shaolin", "wudang", "emei")
-	// Clients learn the new list before anybody leaves; then it takes a moment.
+	// The API servers get the new endpoints before any member is removed.
 	m.killed(t, "shaolin", "member list >/dev/null && ! grep -q 10.88.0.15:2379 /etc/kubernetes/manifests/kube-apiserver.yaml",
 		"member list | wc -l | grep -q '[34]'")
 	m.settled(t, "shaolin", "wudang", "emei")
 }
 
-// wiped takes a member's disk away, as a machine that was installed anew.
+// wiped deletes a member's data, as if its machine had been reinstalled.
 func (m *members) wiped(t *testing.T) {
 	m.ssh(t, "emei", "systemctl stop etcd.service; rm -rf /var/lib/etcd/member")
 	plan := m.run(t, "plan", m.inventory).stdout
