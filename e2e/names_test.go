@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// namesForPods has pods resolve hosts' names, and those of a domain that a name
-// server outside of the cluster answers for; CoreDNS gets pods on several nodes.
+// namesForPods checks that pods resolve host names, and a domain served by an external DNS server.
+// It also checks that CoreDNS runs on several nodes.
 func namesForPods(t *testing.T, w *world) {
 	t.Helper()
 	server := w.nameServer(t, map[string]string{"intranet.corp.example.": "10.91.0.11"})
@@ -20,7 +20,7 @@ func namesForPods(t *testing.T, w *world) {
 	w.apply(t)
 	w.settles(t, time.Minute, "once CoreDNS is ready with it")
 	pod := podsByNode(t, w, "noise")["yandang"].name
-	// Nobody listens there, and fetch says where.
+	// Nothing listens on that port, so fetch prints the resolved address in its error.
 	for name, address := range map[string]string{"lushan": "10.91.0.12", "hengshan": "10.91.0.11", "intranet.corp.example": "10.91.0.11"} {
 		took := eventually(t, 3*time.Minute, "a pod resolves "+name, func() string {
 			r := w.kubectl(t, "exec", pod, "--", "fetch", "http://"+name+":1/")
@@ -34,8 +34,8 @@ func namesForPods(t *testing.T, w *world) {
 	if got := w.mustKubectl(t, "exec", pod, "--", "fetch", "http://noise.default.svc.cluster.local"); got == "" {
 		t.Error("services have no names any more")
 	}
-	// The scheduler weighs other things, too, and moves no pod afterwards: all that is
-	// sure is that they are not all on one node.
+	// The scheduler also weighs other factors and never moves a pod, so expect only that the pods
+	// are not all on one node.
 	eventually(t, time.Minute, "three pods of CoreDNS on several nodes", func() string {
 		nodes := strings.Fields(w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "--field-selector", "status.phase=Running", "-o", "jsonpath={.items[*].spec.nodeName}"))
 		slices.Sort(nodes)
@@ -46,7 +46,7 @@ func namesForPods(t *testing.T, w *world) {
 	})
 }
 
-// nameServer answers for some names on the operator's side of the lab.
+// nameServer starts a DNS server for some names on the operator's side of the lab.
 func (w *world) nameServer(t *testing.T, names map[string]string) (address string) {
 	t.Helper()
 	conn, err := w.lab.ListenPacket("udp4", outside+":0")
@@ -69,8 +69,8 @@ func (w *world) nameServer(t *testing.T, names map[string]string) (address strin
 	return conn.LocalAddr().String()
 }
 
-// answerTo is the answer to a question of DNS (RFC 1035, section 4.1): the address
-// of one of the names, none for whatever else is asked of them.
+// answerTo returns the response to a DNS query (RFC 1035, section 4.1). It answers A queries for
+// the names, and returns no record for other types.
 func answerTo(query []byte, names map[string]string) []byte {
 	const header = 12
 	var name strings.Builder
@@ -90,7 +90,7 @@ func answerTo(query []byte, names map[string]string) []byte {
 	address, known := names[name.String()]
 	switch {
 	case !known:
-		answer[3] = 3 // there is no such name
+		answer[3] = 3 // NXDOMAIN
 	case binary.BigEndian.Uint16(query[at+1:]) == 1:
 		answer[7] = 1
 		answer = append(answer, 0xc0, header, 0, 1, 0, 1, 0, 0, 0, 30, 0, 4)

@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestNetworkChange takes a living cluster from one network to the next. Pods
-// go on, and reach each other all the while.
+// TestNetworkChange migrates a running cluster through several pod networks. Pods keep running and
+// can reach each other throughout.
 func TestNetworkChange(t *testing.T) {
 	partOf(t, "networks")
 	w := networkWorld(t, "e2e-change", routesBlock)
@@ -24,8 +24,8 @@ func TestNetworkChange(t *testing.T) {
 	before := changeGoesWrong(t, w)
 	for _, next := range []struct {
 		network string
-		planned []string // of lushan and of the cluster
-		gone    string   // prints what must not be left on lushan
+		planned []string // expected changes on lushan and in the cluster
+		gone    string   // command that prints any leftovers on lushan
 	}{
 		{"flannel-vxlan-etcd", []string{"- staticroutes pods", "+ unit flanneld.service", "+ etcd /coreos.com/network/", "~ podmtu cni0"}, "ip -o route show root 10.244.0.0/16 | grep eth0"},
 		{"flannel-vxlan-kubernetes", []string{"- unit flanneld.service", "- etcd /coreos.com/network/", "+ object apps/v1/DaemonSet/kube-system/flannel"}, "ls /usr/local/bin/flanneld /etc/kubernetes/pki/etcd/flannel.key"},
@@ -62,9 +62,9 @@ func TestNetworkChange(t *testing.T) {
 	}
 }
 
-// changeGoesWrong begins a change to a network that one host does not take
-// part in: it stops there, and the hosts that were not changed yet lose
-// nothing. It returns the network block that is left.
+// changeGoesWrong starts a migration to a network that one host blocks. The apply stops at that
+// host, and the unchanged hosts keep working. It returns the network block that is in the inventory
+// afterward.
 func changeGoesWrong(t *testing.T, w *world) string {
 	t.Helper()
 	const tunnels = "INPUT -p udp --dport 8472 -j DROP"
@@ -81,7 +81,7 @@ func changeGoesWrong(t *testing.T, w *world) string {
 	}
 	w.mustKubectl(t, "exec", pods["hengshan"].name, "--", "ping", "-c", "1", "-W", "2", pods["yandang"].ip)
 
-	// Back, as the message says.
+	// Revert, as the error message suggests.
 	w.edit(t, block, routesBlock)
 	w.apply(t)
 	reach(t, w, "1500")
@@ -89,12 +89,12 @@ func changeGoesWrong(t *testing.T, w *world) string {
 	return routesBlock
 }
 
-// watchPods pings one pod from another, five times a second, until the
-// returned function is called, which says how many answers are missing.
+// watchPods pings one pod from another, five times per second, until the returned function is
+// called. That function reports the number of lost replies.
 func watchPods(t *testing.T, w *world, from, to pod) func() string {
 	t.Helper()
-	// In the pod itself: what runs there is not cut off by an API server that
-	// is started anew.
+	// Run ping in the background inside the pod, so that an API server restart does not interrupt
+	// it.
 	w.mustKubectl(t, "exec", from.name, "--", "sh", "-c", "ping -i 0.2 "+to.ip+" >/tmp/ping 2>&1 & echo $! >/tmp/pid")
 	return func() string {
 		w.mustKubectl(t, "exec", from.name, "--", "sh", "-c", "kill -INT $(cat /tmp/pid); sleep 1")

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestNetworkExternal has the user bring a network by an add-on, and whatever stands in for
-// kube-proxy: kinstall keeps out of both, before and after.
+// TestNetworkExternal installs the pod network as an add-on and disables kube-proxy. kinstall must
+// not configure either, before or after.
 func TestNetworkExternal(t *testing.T) {
 	partOf(t, "networks")
 	w := networkWorld(t, "e2e-external", `network "external" {}`)
@@ -65,8 +65,8 @@ func TestNetworkExternal(t *testing.T) {
 	}
 }
 
-// ownNetwork is a manifest as networks are published: a program on every node that writes
-// what containers' runtimes read.
+// ownNetwork returns a typical CNI manifest: a DaemonSet that writes the CNI configuration on every
+// node.
 func ownNetwork(t *testing.T, script string) string {
 	t.Helper()
 	quoted, err := json.Marshal(script)
@@ -95,8 +95,8 @@ spec:
 `
 }
 
-// simplestNetwork is a script that has a node's pods join a bridge: a user's own
-// network but for the routes between nodes.
+// simplestNetwork returns a script that configures a bridge for a node's pods. It sets no routes
+// between nodes.
 func simplestNetwork(subnet string) string {
 	return "mkdir -p /etc/cni/net.d && cat >/etc/cni/net.d/10-own.conflist <<'END'\n" +
 		fmt.Sprintf(`{"cniVersion":"1.0.0","name":"own","plugins":[{"type":"bridge","bridge":"own0","isGateway":true,"ipam":{"type":"host-local","ranges":[[{"subnet":%q}]],"routes":[{"dst":"0.0.0.0/0"}]}}]}`, subnet) +

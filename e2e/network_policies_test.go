@@ -9,14 +9,14 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestNetworkPolicies has policies of Kubernetes' keep packets from pods of another node,
-// and let others through.
+// TestNetworkPolicies checks that network policies block and allow traffic between pods on
+// different nodes.
 func TestNetworkPolicies(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-policies", kubernetes("addons")...)
 	inMirror(t, (*components.Builder).BuildKubeRouter)
 	withFlannel(t)
-	const enforced = " {\n  policies         = true\n  policies_version = \"2.1.0\"\n}" // what the lab builds
+	const enforced = " {\n  policies         = true\n  policies_version = \"2.1.0\"\n}" // the version that the lab builds
 	network := `network "routes"` + enforced
 	w.edit(t, routesBlock, network)
 	w.apply(t)
@@ -29,7 +29,7 @@ func TestNetworkPolicies(t *testing.T) {
 		}
 		return ""
 	})
-	// seen waits until a pod fetches a page from one of another node, or until it can't.
+	// seen waits until a request between pods on different nodes passes or is refused, as expected.
 	seen := func(t *testing.T, passes bool, from, to string) {
 		t.Helper()
 		eventually(t, 30*time.Second, fmt.Sprintf("packets from %s to %s pass: %v", from, to, passes), func() string {
@@ -54,7 +54,7 @@ func TestNetworkPolicies(t *testing.T) {
 			if r := w.run(t, "status", w.inventory); strings.Contains(r.stdout, "no effect") {
 				t.Errorf("%s", r)
 			}
-			// Kubelets have asked the pods since, once a second: policies don't keep them from it.
+			// Policies must not block the kubelets' probes, which run once per second.
 			if ready := w.mustKubectl(t, "get", "daemonset", "noise", "-o", "jsonpath={.status.numberReady}"); ready != "2" {
 				t.Errorf("%s pods are ready", ready)
 			}

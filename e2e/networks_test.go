@@ -18,15 +18,15 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// networkCase is a pod network that is proved on machines of its own.
+// networkCase is a pod network to test on its own machines.
 type networkCase struct {
 	name  string
 	block string
 	mtu   string
-	// daily is the one that make test proves.
+	// daily marks the network that `make test` covers.
 	daily bool
 	proxy string // kube_proxy.mode, if not the default
-	// also is checked beside what every network must do.
+	// also runs additional checks for this network.
 	also func(*testing.T, *world)
 }
 
@@ -44,7 +44,7 @@ func networkCases() []networkCase {
 	}
 }
 
-// servicesByNFTables sees that kube-proxy does as it was told.
+// servicesByNFTables checks that kube-proxy uses nftables and not iptables.
 func servicesByNFTables(t *testing.T, w *world) {
 	for host := range networkHosts() {
 		if rules := w.ssh(t, host, "nft list table ip kube-proxy; iptables-save | grep -c KUBE-SERVICES || true"); !strings.Contains(rules, "service-") || !strings.HasSuffix(rules, "\n0") {
@@ -60,8 +60,8 @@ func networkHosts() map[string]string {
 	return map[string]string{"hengshan": "10.91.0.11", "lushan": "10.91.0.12", "yandang": "10.91.0.13"}
 }
 
-// TestNetworks builds a cluster with each network on bare machines.
-// make test proves the daily one.
+// TestNetworks builds a cluster with each network on fresh machines. `make test` runs only the
+// daily one.
 func TestNetworks(t *testing.T) {
 	for _, network := range networkCases() {
 		t.Run(network.name, func(t *testing.T) {
@@ -87,12 +87,11 @@ func networkWorld(t *testing.T, lab, block string) *world {
 	return w
 }
 
-// outside is an address beyond the machines' default gateway, of a network
-// made for examples (RFC 5737). Nobody there knows the way to a pod.
+// outside is an address beyond the machines' default gateway, from a documentation range (RFC
+// 5737). It has no route to pods.
 const outside = "192.0.2.1"
 
-// serveOutside has a server on the operator's side of the lab that says who
-// asks it.
+// serveOutside starts a server on the operator's side of the lab that returns the client's address.
 func (w *world) serveOutside(t *testing.T) {
 	t.Helper()
 	if r := w.exec(t, "ip", "address", "replace", outside+"/32", "dev", "lo"); r.code != 0 {
@@ -111,13 +110,13 @@ func (w *world) serveOutside(t *testing.T) {
 	w.outside = "http://" + listener.Addr().String()
 }
 
-// withFlannel has flannel in the mirror.
+// withFlannel adds flannel to the mirror.
 func withFlannel(t *testing.T) {
 	t.Helper()
 	inMirror(t, (*components.Builder).BuildFlannel)
 }
 
-// inMirror has in the mirror what only some stories need.
+// inMirror adds a component that only some tests need to the mirror.
 func inMirror(t *testing.T, build func(*components.Builder, context.Context) (components.Mirror, error)) {
 	t.Helper()
 	cache, err := components.DefaultCacheDir()
@@ -132,8 +131,7 @@ func inMirror(t *testing.T, build func(*components.Builder, context.Context) (co
 	}
 }
 
-// proveNetwork builds a cluster of two hosts, adds one, reboots it, and takes it
-// away again.
+// proveNetwork builds a cluster of two hosts, then adds a third, reboots it and removes it.
 func proveNetwork(t *testing.T, network networkCase) {
 	w := networkWorld(t, "e2e-networks", network.block)
 	if network.proxy != "" {
@@ -147,18 +145,18 @@ func proveNetwork(t *testing.T, network networkCase) {
 	r := w.apply(t)
 	t.Logf("applied in %s", r.elapsed.Round(100*time.Millisecond))
 	for _, host := range []string{"hengshan", "yandang"} {
-		// What dockerd would leave behind: kinstall's own rules must do.
+		// dockerd would set this policy, so kinstall's own rules must allow the traffic.
 		w.ssh(t, host, "iptables -P FORWARD DROP")
 	}
 	w.create(t, networkWorkload)
 	reach(t, w, network.mtu)
 
-	// A host comes: of the others, only what the network has to tell them changes.
+	// Add a host. On the other hosts, only the entries about it change.
 	subnets, pods := podCIDRs(t, w), podsByNode(t, w, "noise")
 	w.write(t, three)
 	touched := map[string][]string{}
 	for _, line := range changed(w.run(t, "plan", "-verbose", w.inventory).stdout) {
-		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") { // which has the lock file
+		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") { // pki-copy changes because it contains the lock file
 			touched[host] = append(touched[host], change)
 		}
 	}
@@ -206,7 +204,7 @@ func proveNetwork(t *testing.T, network networkCase) {
 		return ""
 	})
 
-	// A host leaves: the others forget the way to it, and keep their own subnets.
+	// Remove a host. The others drop their routes to it and keep their subnets.
 	w.write(t, two)
 	if err := w.lab.Stop(t.Context(), "lushan"); err != nil {
 		t.Fatal(err)
@@ -222,7 +220,7 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.unchanged(t)
 }
 
-// without returns the inventory as it is, and without a host.
+// without returns the current inventory, and the inventory without a host.
 func (w *world) without(t *testing.T, host string) (all, rest string) {
 	t.Helper()
 	content, err := os.ReadFile(w.inventory)
@@ -237,8 +235,8 @@ func (w *world) without(t *testing.T, host string) (all, rest string) {
 	return string(content), before + after
 }
 
-// inTheWay puts things into a network's way, one of each kind, and takes them
-// away again: a plan names them, and nothing is changed.
+// inTheWay creates one conflict of each kind that network preflight checks detect. The plan must
+// report them all and change nothing. It then removes the conflicts.
 func inTheWay(t *testing.T, w *world) {
 	t.Helper()
 	const cables = `for cable in $(ip -o link show master br0 | cut -d : -f 2 | cut -d @ -f 1); do ip link set $cable mtu %d; done`
@@ -249,7 +247,8 @@ func inTheWay(t *testing.T, w *world) {
 	w.ssh(t, "yandang", "ip link add virbr7 type bridge && ip address add 10.244.9.1/24 dev virbr7 && ip link set virbr7 up")
 	w.ssh(t, "yandang", "ip route add 10.96.128.0/24 via 10.91.0.254")
 	w.ssh(t, "yandang", "echo net.ipv4.ip_forward=0 >/etc/sysctl.d/99-zzz.conf")
-	// The operator knows hengshan from who takes its address.
+	// Pin hengshan's MAC address, so that kinstall still reaches it while another host claims its
+	// IP address.
 	mac := w.ssh(t, "hengshan", "ip -o link show eth0 | grep -o 'link/ether [0-9a-f:]*' | cut -d ' ' -f 2")
 	if r := w.exec(t, "ip", "neighbour", "replace", "10.91.0.11", "lladdr", mac, "nud", "permanent", "dev", "br0"); r.code != 0 {
 		t.Fatal(r)
@@ -285,7 +284,7 @@ func inTheWay(t *testing.T, w *world) {
 	}
 	w.ssh(t, "lushan", "ip address delete 10.91.0.11/32 dev eth0")
 	w.ssh(t, "yandang", "ip neighbour flush all; pkill -x socat; rm /etc/sysctl.d/99-zzz.conf; ip route delete 10.96.128.0/24; ip link delete virbr7")
-	_ = taker.Wait() // with the error of a program that was ended
+	_ = taker.Wait() // returns an error, because the process was killed
 	if r := w.exec(t, "sh", "-c", fmt.Sprintf(cables, 1500)); r.code != 0 {
 		t.Fatal(r)
 	}
@@ -294,9 +293,9 @@ func inTheWay(t *testing.T, w *world) {
 	}
 }
 
-// newHostChanges is all that a plan changes on a host when lushan joins, as
-// docs/guides/networks.md promises; nil for a network that makes no such promise. Every
-// host knows every other one's name.
+// newHostChanges returns the changes on an existing host when lushan joins, as
+// docs/guides/networks.md lists them. It returns nil for a network without such a guarantee. The
+// hosts file always changes.
 func newHostChanges(network string) []string {
 	const copied, name = "~ file /etc/kinstall/hosts", "~ block /etc/hosts#hosts"
 	switch network {
@@ -312,9 +311,8 @@ func newHostChanges(network string) []string {
 	return nil
 }
 
-// networkWorkload is a pod on each machine, which serves 50 MB of noise. The
-// first process of a container ignores signals that it does not handle, and a
-// machine that shuts down would wait for it.
+// networkWorkload is a pod on each machine that serves 50 MB of random data. It traps TERM, because
+// a container's PID 1 ignores unhandled signals and would delay a shutdown.
 var networkWorkload = `
 apiVersion: v1
 kind: Service
@@ -328,15 +326,14 @@ spec:
           periodSeconds: 1
 `
 
-// reach waits for a pod on each node, and has each ping the others, fetch their
-// noise, call the service, and call a server outside of the cluster, which sees
-// the node and not the pod.
+// reach waits for a pod on each node. Each pod must ping the others, download their data, call the
+// Service, and call an external server, which must see the node's address.
 func reach(t *testing.T, w *world, mtu string) {
 	t.Helper()
 	subnets := podCIDRs(t, w)
 	hosts := slices.Sorted(maps.Keys(subnets))
 	var pods map[string]pod
-	// Not what the API says of them: after a reboot that is old for a while.
+	// Read the addresses inside the pods, because the API is stale for a while after a reboot.
 	eventually(t, 2*time.Minute, "a pod on each node", func() string {
 		pods = podsByNode(t, w, "noise")
 		for _, host := range hosts {
@@ -348,7 +345,7 @@ func reach(t *testing.T, w *world, mtu string) {
 		}
 		return ""
 	})
-	sums := map[string]string{} // of the noise, by the address of who serves it
+	sums := map[string]string{} // digests of the served data, by pod address
 	for _, host := range hosts {
 		if prefix, _, _ := strings.Cut(subnets[host], ".0/24"); !strings.HasPrefix(pods[host].ip, prefix+".") {
 			t.Errorf("the pod on %s has the address %s; the node's subnet is %s", host, pods[host].ip, subnets[host])
@@ -390,7 +387,7 @@ func reach(t *testing.T, w *world, mtu string) {
 	}
 }
 
-// podCIDRs are the nodes' subnets, as the API has them.
+// podCIDRs returns each node's pod CIDR from the API.
 func podCIDRs(t *testing.T, w *world) map[string]string {
 	t.Helper()
 	subnets := map[string]string{}
@@ -401,8 +398,8 @@ func podCIDRs(t *testing.T, w *world) map[string]string {
 	return subnets
 }
 
-// openVSwitch takes something away on one host: a plan sees it and an apply puts
-// it back. The switch's own process ends, and its flows come back by themselves.
+// openVSwitch damages the switch on one host in several ways. The plan must detect each, and apply
+// must repair it. After a restart of the switch daemon, the flows must return without an apply.
 func openVSwitch(t *testing.T, w *world) {
 	const flows = "ovs-ofctl -O OpenFlow14 --names --no-stats dump-flows br0 | sort"
 	want := w.ssh(t, "yandang", flows)
@@ -426,7 +423,7 @@ func openVSwitch(t *testing.T, w *world) {
 		}
 		w.unchanged(t)
 	}
-	// Flows that are loaded again lose no packet.
+	// Reloading the flows loses no packets.
 	lost := w.ssh(t, "yandang", "(for i in 1 2 3; do sleep 0.5; systemctl reload kinstall-openvswitch.service; done) & ping -q -i 0.01 -c 250 "+
 		podsByNode(t, w, "noise")["hengshan"].ip+"; wait")
 	if !strings.Contains(lost, " 0% packet loss") {
@@ -450,13 +447,13 @@ func openVSwitch(t *testing.T, w *world) {
 	reach(t, w, w.ssh(t, "yandang", "ip -o link show dev pods0 | sed 's/.* mtu \\([0-9]*\\) .*/\\1/'"))
 }
 
-// flannelLeases compares what etcd holds with the nodes' objects.
+// flannelLeases compares flannel's leases in etcd with the Node objects.
 func flannelLeases(t *testing.T, w *world) {
 	compareLeases(t, w, "hengshan", podCIDRs(t, w), networkHosts())
 }
 
-// compareLeases compares what a member of etcd holds with the address plan:
-// subnets and addresses by host.
+// compareLeases compares the leases in an etcd member with the planned subnets and addresses of the
+// hosts.
 func compareLeases(t *testing.T, w *world, member string, subnets, addresses map[string]string) {
 	t.Helper()
 	want := map[string]string{}

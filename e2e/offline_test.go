@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// TestOffline runs the commands of docs/guides/air-gapped.md for hosts without any source of packages.
-// This machine, which runs Debian 12, stands in for the manual's container.
+// TestOffline runs the commands of docs/guides/air-gapped.md for hosts without a package
+// repository. The local Debian 12 machine replaces the container that the guide uses.
 func TestOffline(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-offline", kubernetes("steps")...)
@@ -76,8 +76,8 @@ func TestOffline(t *testing.T) {
 	})
 }
 
-// TestOfflineDNF has a machine like those of the RHEL family bundle its packages, lose its
-// repository, and install from the bundle, as a user with sudo.
+// TestOfflineDNF bundles the packages of a RHEL-like machine, removes its repository, and installs
+// from the bundle as a user with sudo.
 func TestOfflineDNF(t *testing.T) {
 	partOf(t, "addons")
 	t.Setenv("KINSTALL_VAR_hosts", "1")
@@ -98,15 +98,15 @@ func TestOfflineDNF(t *testing.T) {
 	w.unchanged(t)
 }
 
-// TestLargeSite installs a container runtime on twenty hosts behind a line of 50 Mbit/s, and
-// counts all that the operator sends.
+// TestLargeSite installs a container runtime on twenty hosts over a 50 Mbit/s link, and counts the
+// bytes that kinstall sends.
 func TestLargeSite(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-large-site", "testdata/large-site.hcl", operatorPart, containersPart)
 	w.edit(t, "artifacts {", "artifacts {\nmirror_hosts = [\"host-0\"]")
 	w.mustRun(t, "bundle", w.inventory, "-out", "site")
 	var oneHost int64
-	if err := filepath.Walk(w.dir, func(_ string, info fs.FileInfo, err error) error { // with the toolbox
+	if err := filepath.Walk(w.dir, func(_ string, info fs.FileInfo, err error) error { // includes the toolbox
 		if err == nil && !info.IsDir() {
 			oneHost += info.Size()
 		}

@@ -121,7 +121,7 @@ func TestOperationsEtcdMember(t *testing.T) {
 			w.unchanged(t)
 		}},
 		{"one member is rolled back", func(t *testing.T) {
-			// This restart also makes another member the leader, which remembers how far emei gets.
+			// This restart also makes another member the leader, which tracks emei's progress.
 			w.ssh(t, "emei", "systemctl stop etcd; cp -a /var/lib/etcd/member /root/early; systemctl start etcd")
 			w.ssh(t, "emei", "for i in $(seq 20); do "+etcdTestCtl+"put precious yes; done; "+etcdTestCtl+"get precious")
 			w.ssh(t, "emei", "systemctl stop etcd; rm -r /var/lib/etcd/member; cp -a /root/early /var/lib/etcd/member; systemctl start --no-block etcd")

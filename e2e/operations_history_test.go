@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// historyCheckout copies the directory, as a colleague or a CI job has it.
+// historyCheckout copies the directory, as a colleague or a CI job would.
 func historyCheckout(t *testing.T, w *world, dir string) *world {
 	t.Helper()
 	if r := w.exec(t, "cp", "-a", w.dir+"/.", dir); r.code != 0 {

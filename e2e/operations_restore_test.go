@@ -67,7 +67,8 @@ func TestDisasterRecoveryCommandsAreTested(t *testing.T) {
 	}
 }
 
-// newRecoveryWorld boots a story's machines, with the file names of docs/guides/disaster-recovery.md.
+// newRecoveryWorld boots a test's machines, and uses the file names of
+// docs/guides/disaster-recovery.md.
 func newRecoveryWorld(t *testing.T, name, story string) *world {
 	t.Helper()
 	w := newWorld(t, name, kubernetes(story)...)
@@ -299,7 +300,7 @@ ip route add $route
 touch /run/renumbered
 `, old, address, then)
 	w.upload(t, host, "/root/renumber.sh", []byte(script))
-	// After this session has ended: it would lose its connection.
+	// Wait until this SSH session has ended, because the new address would break its connection.
 	w.ssh(t, host, `systemd-run -q sh -c "while kill -0 $PPID; do sleep 0.1; done; sh /root/renumber.sh"`)
 	w.edit(t, `"`+old+`"`, `"`+address+`"`)
 	for _, name := range []string{"known_hosts", "ssh_config"} {

@@ -41,7 +41,7 @@ func (s settingsStory) editUntilEnd(t *testing.T, old, replacement string) {
 	s.edit(t, old, replacement)
 }
 
-// expect checks the exit code and the output, wherever its lines are wrapped.
+// expect checks the exit code and the output, ignoring line wrapping.
 func (settingsStory) expect(t *testing.T, r result, code int, texts ...string) {
 	t.Helper()
 	output := strings.Join(strings.Fields(r.stdout+r.stderr), " ")

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestOperationsStatus breaks what users depend on while all components keep running.
-// Status and plan must name the cause, and apply must repair what it safely can.
+// TestOperationsStatus breaks cluster functions while all components keep running. Status and plan
+// must name the cause, and apply must make the repairs that are safe.
 func TestOperationsStatus(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-health", kubernetes("health")...)

@@ -10,9 +10,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 )
 
-// overlay lays the blocks of parts over an inventory and returns its text. All that
-// the inventory says itself stays, but for single values that a part has, too: of
-// two maps (settings) that are merged, the inventory's keys win.
+// overlay merges the blocks of parts into an inventory and returns the text. A part overrides
+// single values. When two maps (settings) are merged, the inventory's keys win.
 func overlay(t *testing.T, inventory string, parts ...string) []byte {
 	t.Helper()
 	parse := func(path string) *hclwrite.File {

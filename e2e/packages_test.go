@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestPackages has kinstall as its users get it, from the .deb and by go install: on a
-// machine with Debian 13 that never saw a checkout, and for the cluster that it becomes.
+// TestPackages tests kinstall as users get it, from the .deb and with `go install`. It runs on a
+// Debian 13 machine without a checkout, and installs a cluster on that machine.
 func TestPackages(t *testing.T) {
 	partOf(t, "packages")
 	t.Setenv("KINSTALL_LAB_RELEASE", "trixie")
@@ -48,8 +48,8 @@ test "${COMPREPLY[*]}" = validate'`)
 		t.Fatalf("the .deb on a fresh machine: %v\n%s", err, out)
 	}
 
-	// This repository is at GitHub's address, and git may go to no other. Built as for the
-	// .deb, most of it is compiled already.
+	// Redirect the GitHub URL to this checkout, and allow git no other protocol. The build flags
+	// match the .deb's, so most packages are already cached.
 	checkout := script(`git rev-parse --show-toplevel`)
 	script(`commit=$(git rev-parse HEAD)
 export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://` + checkout + `.insteadOf" GIT_CONFIG_VALUE_0=https://github.com/kinstall/kinstall
@@ -57,7 +57,7 @@ mkdir "$1/empty" && cd "$1/empty"
 GOPRIVATE=github.com/kinstall/kinstall GOBIN="$1/installed" CGO_ENABLED=0 go install -trimpath "github.com/kinstall/kinstall/cmd/kinstall@$commit"`)
 
 	for _, way := range []string{"packaged", "installed"} {
-		// Starts the program beside it with an empty folder in the checkout's place.
+		// The wrapper runs kinstall with an empty directory mounted over the checkout.
 		w.kinstall = filepath.Join(w.dir, way, "outside")
 		wrapper := fmt.Sprintf(`#!/bin/sh
 exec unshare --mount sh -c 'mount -t tmpfs none "$0" && exec "$@"' '%s' "${0%%/*}/kinstall" "$@"

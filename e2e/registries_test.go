@@ -35,9 +35,8 @@ import (
 
 const registryPassword = "s3cret 'of the registry"
 
-// TestRegistries has a real containerd and kubelet pull from a private
-// registry with an authority of its own, by way of a proxy, and from a mirror
-// of Docker Hub.
+// TestRegistries pulls images with a real containerd and kubelet: from a private registry with its
+// own CA, through a proxy, and from a Docker Hub mirror.
 func TestRegistries(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-pull", kubernetes("single")...)
@@ -94,7 +93,7 @@ func TestRegistries(t *testing.T) {
 	if !slices.Contains(proxy.calls(), "CONNECT "+private.address) {
 		t.Errorf("the private registry was not asked through the proxy: %v", proxy.calls())
 	}
-	// For the manifest at least: the blobs may be there already, both images have the same.
+	// Check only the manifest. Both images have the same blobs, which may already be cached.
 	if !slices.ContainsFunc(hub.calls()[pushed:], func(call string) bool {
 		return strings.Contains(call, " /v2/library/toolbox/manifests/")
 	}) {
@@ -121,7 +120,7 @@ spec:
     command: [sleep, "3600"]
 `
 
-// operatorAddress is where the machines find the operator.
+// operatorAddress returns the address at which the machines reach the operator's side.
 func operatorAddress(t *testing.T, w *world) string {
 	t.Helper()
 	r := w.exec(t, "ip", "-o", "-4", "address", "show", "dev", "br0", "scope", "global")
@@ -134,7 +133,7 @@ func operatorAddress(t *testing.T, w *world) string {
 	return ""
 }
 
-// witness is a server on the operator's side, which remembers what it was asked.
+// witness is a server on the operator's side that records its requests.
 type witness struct {
 	address string
 
@@ -148,7 +147,8 @@ func (s *witness) calls() []string {
 	return slices.Clone(s.asked)
 }
 
-// serve answers on a free port of the operator, by TLS if there is a certificate.
+// serve starts a server on a free port of the operator's side. It uses TLS if there is a
+// certificate.
 func serve(t *testing.T, l *lab.Lab, operator string, certificate tls.Certificate, handler http.Handler) *witness {
 	t.Helper()
 	listener, err := l.Listen("tcp4", net.JoinHostPort(operator, "0"))
@@ -170,7 +170,7 @@ func serve(t *testing.T, l *lab.Lab, operator string, certificate tls.Certificat
 	return s
 }
 
-// serveRegistry serves images to who knows the password.
+// serveRegistry starts a registry, which requires the password if one is given.
 func serveRegistry(t *testing.T, l *lab.Lab, operator, password string, certificate tls.Certificate) *witness {
 	images := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
 	return serve(t, l, operator, certificate, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -213,7 +213,7 @@ func (s *witness) push(t *testing.T, w *world, repository string, authority []by
 	}
 }
 
-// serveProxy tunnels what it is asked to (RFC 9110, 9.3.6).
+// serveProxy starts a proxy that supports only CONNECT (RFC 9110, 9.3.6).
 func serveProxy(t *testing.T, l *lab.Lab, operator string) *witness {
 	return serve(t, l, operator, tls.Certificate{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodConnect {
@@ -237,7 +237,7 @@ func serveProxy(t *testing.T, l *lab.Lab, operator string) *witness {
 	}))
 }
 
-// registryCertificate makes an authority, and a certificate of it for an address.
+// registryCertificate creates a CA and a server certificate for an address.
 func registryCertificate(t *testing.T, address string) (tls.Certificate, []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -19,18 +19,18 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// corefile is where a host's files have the Corefile of the cluster's objects.
+// corefile is the key in rendered.files for the Corefile from the cluster's objects.
 const corefile = "/Corefile"
 
-// rendered is what kinstall writes on a host.
+// rendered holds the files that kinstall writes on a host.
 type rendered struct {
 	host  string            // "inventories/large.hcl/worker003"
 	name  string            // "worker003"
 	files map[string]string // by path
 }
 
-// renderedHosts compiles every example, the golden cases of package plan, the
-// inventories of this package's stories, and each pod network.
+// renderedHosts compiles every example, the golden cases of package plan, the inventories of this
+// package's tests, and each pod network.
 func renderedHosts(t *testing.T, authority *office) []rendered {
 	t.Helper()
 	var hosts []rendered
@@ -81,7 +81,7 @@ func renderedHosts(t *testing.T, authority *office) []rendered {
 		for _, host := range slices.Sorted(maps.Keys(byHost)) {
 			hosts = append(hosts, rendered{name + "/" + host, host, byHost[host]})
 		}
-		// Balancers that leave a server out, while that is changed.
+		// Add the load balancer configurations that omit a server during its update.
 		for _, step := range p.Steps {
 			if step.Rollout == nil {
 				continue
@@ -96,12 +96,12 @@ func renderedHosts(t *testing.T, authority *office) []rendered {
 	return hosts
 }
 
-// everyInventory loads inventories by name, with the lab's version of Kubernetes
-// in place of others: no other programs are there.
+// everyInventory loads all inventories by name. It substitutes the lab's Kubernetes version,
+// because only those binaries are available.
 func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}
-	operator, err := inventory.ReadFile(operatorPart) // as stories have it
+	operator, err := inventory.ReadFile(operatorPart) // appended as in the other tests
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if strings.Contains(string(content), "\ncluster \"") { // others are parts
+			if strings.Contains(string(content), "\ncluster \"") { // other files are fragments
 				load(strings.TrimPrefix(path, "../"), path, strings.NewReplacer())
 			}
 		}
@@ -158,7 +158,7 @@ func (noAuthorities) Stage(string) resource.Stage                           { re
 func (noAuthorities) Exists(string) bool                                    { return false }
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
-// operatorContent is what stands in a file that an inventory names.
+// operatorContent returns sample content for a local file that an inventory references.
 func operatorContent(authority *office, path string) []byte {
 	switch filepath.Ext(path) {
 	case ".pem", ".crt":

@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// machineScript prints what a reset is to leave as it was, a line each. Left out is what
-// docs/guides/operations.md says stays, and what changes by itself.
+// machineScript prints the state that a reset must restore, one item per line. It omits the
+// exceptions listed in docs/guides/operations.md, and state that changes by itself.
 const machineScript = `export LC_ALL=C
 find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /tmp -o -path /var/tmp -o -path /var/log/journal -o -path /var/log/apt -o -path /var/lib/apt -o -path /var/cache -o -path /var/lib/systemd -o -path /var/www \) -prune -o \
 	! -name '*.log' ! -name 'utmp' ! -name 'wtmp' ! -name 'btmp' ! -name 'lastlog' ! -path '/var/lib/dpkg/*' ! -path '/root/.ssh/*' ! -name 'ld.so.cache' -printf 'file %y %04m %u:%g %p %l\n'
@@ -34,13 +34,13 @@ done
 awk '{ print "mount", $2 }' /proc/mounts | grep -v -E '^mount /(proc|sys|dev|run)(/|$)'
 pgrep -a 'etcd|kube|containerd|flannel|nginx|haproxy' | sed 's/^[0-9]* /process /'`
 
-// TestReset tells how machines are given back: a worker and a master whose cluster goes
-// on, then the cluster. What they were like before kinstall is what they are like then.
+// TestReset resets a worker and a control-plane node while the cluster keeps running, and then the
+// whole cluster. Each machine must return to its state before installation.
 func TestReset(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-reset", kubernetes("hosts")...)
 	all := []string{"shaolin", "wudang", "emei", "huashan", "hengshan"}
-	// Something of the user's that kinstall replaces.
+	// A user's file that kinstall replaces.
 	for _, host := range all {
 		w.ssh(t, host, "mkdir -p /etc/containerd && echo '# the user'\\''s own' >/etc/containerd/config.toml && chmod 0640 /etc/containerd/config.toml")
 	}

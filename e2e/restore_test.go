@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestRestore takes one cluster through what its backups are for: a change that is to be
-// undone, a quorum that is lost, and machines that are all gone.
+// TestRestore restores one cluster in three situations: an unwanted change, a lost quorum, and the
+// loss of all machines.
 func TestRestore(t *testing.T) {
 	partOf(t, "operations")
 	w := newRecoveryWorld(t, "e2e-restore", "hosts")
@@ -25,14 +25,14 @@ func TestRestore(t *testing.T) {
 		t.Helper()
 		w.create(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: "+name+", labels: {story: told}}\n")
 	}
-	// follows expects that what runs in the cluster hears of changes: controllers,
-	// schedulers and kubelets have no higher revisions in mind than etcd has.
+	// follows checks that controllers, schedulers and kubelets still receive changes. They would
+	// not if they remembered a higher revision than etcd's.
 	follows := func(t *testing.T) {
 		t.Helper()
 		w.mustKubectl(t, "rollout", "restart", "-n", "kube-system", "deployment/coredns")
 		w.mustKubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m", "--request-timeout=0")
 	}
-	// says expects a status, of which the first line has the text.
+	// says waits for a status with this exit code, whose first line contains the text.
 	says := func(t *testing.T, code int, first string) {
 		t.Helper()
 		eventually(t, 2*time.Minute, "status says "+first, func() string {
@@ -52,7 +52,7 @@ func TestRestore(t *testing.T) {
 		{"its leader keeps snapshots", func(t *testing.T) {
 			kept := ""
 			for _, host := range masters {
-				kept += w.ssh(t, host, "rm -f /var/lib/etcd-backups/*; systemctl start kinstall-backup && ls /var/lib/etcd-backups") // the timer may have been there first
+				kept += w.ssh(t, host, "rm -f /var/lib/etcd-backups/*; systemctl start kinstall-backup && ls /var/lib/etcd-backups") // the timer may already have taken a snapshot
 			}
 			if strings.Count(kept, ".db") != 1 {
 				t.Errorf("snapshots: %s", kept)

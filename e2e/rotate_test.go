@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// TestRotate replaces each authority of a cluster while clients ask ten times a second, and
-// kinstall is killed.
+// TestRotate rotates each CA and the service account key while clients send ten requests per
+// second. It kills kinstall along the way.
 func TestRotate(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-rotate", kubernetes("hosts")...)
 	_, fewer := w.without(t, "hengshan")
 	w.write(t, fewer)
 	p := newAsker(t, w)
-	// watched does something while the API is asked by who trusts what pki/ has at first.
+	// watched runs do while a client sends API requests. The client trusts the CAs that are in pki/
+	// at the start.
 	watched := func(t *testing.T, do func()) {
 		t.Helper()
 		asked := p.from(t, "the API through the balancer", "", "kubernetes.default.svc", net.JoinHostPort(addresses["shaolin"], "8443"))
@@ -29,8 +30,9 @@ func TestRotate(t *testing.T) {
 		t.Logf("rotate %s took %s", strings.Join(args, " "), r.elapsed.Round(100*time.Millisecond))
 		return r
 	}
-	// interrupted has kinstall killed in each stage, when the first master has its file: what is
-	// trusted, the old one included, what the new one has signed, and what is trusted alone.
+	// interrupted kills kinstall in each stage, as soon as the first control-plane node has that
+	// stage's file: the bundle with both CAs, a certificate from the new CA, and the bundle with
+	// only the new CA.
 	interrupted := func(t *testing.T, authority string, files ...string) {
 		t.Helper()
 		for _, file := range files {
@@ -43,11 +45,11 @@ func TestRotate(t *testing.T) {
 			t.Logf("killed after %s, when %s had %s", time.Since(b.begin).Round(100*time.Millisecond), on, file)
 		}
 	}
-	// sound: programs in pods still talk to the API, and there is nothing to do.
+	// sound checks that pods can still use the API, and that the plan is empty.
 	services := []string{"first", "second", "third", "fourth"}
 	sound := func(t *testing.T) {
 		t.Helper()
-		w.kubeconfig = "" // what the old authority has signed is good for nothing
+		w.kubeconfig = "" // certificates from the old CA are no longer valid
 		name := services[0]
 		services = services[1:]
 		w.create(t, "apiVersion: v1\nkind: Service\nmetadata: {name: "+name+"}\nspec: {ports: [{port: 1}]}\n")

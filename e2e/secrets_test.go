@@ -17,8 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// secretWatch is the program of e2e/secretwatch at work, on a machine or on the
-// operator's side.
+// secretWatch is a running e2e/secretwatch process, on a machine or on the operator's side.
 type secretWatch struct {
 	where  string
 	cmd    *exec.Cmd
@@ -27,13 +26,13 @@ type secretWatch struct {
 	stderr bytes.Buffer
 }
 
-// secretReport is what it says in the end; see e2e/secretwatch.
+// secretReport is the output of e2e/secretwatch.
 type secretReport struct {
 	Readable, Processes, Errors []string
 	Files, Samples              int
 }
 
-// watchSecrets starts it, and waits until it looks.
+// watchSecrets starts secretwatch and waits until it is watching.
 func watchSecrets(t *testing.T, where string, cmd *exec.Cmd, directories, except, secrets []string) *secretWatch {
 	t.Helper()
 	w := &secretWatch{where: where, cmd: cmd}
@@ -59,7 +58,7 @@ func watchSecrets(t *testing.T, where string, cmd *exec.Cmd, directories, except
 	return w
 }
 
-// end has it end and say what it saw.
+// end stops secretwatch and returns its report.
 func (w *secretWatch) end(t *testing.T) secretReport {
 	t.Helper()
 	var report secretReport
@@ -76,7 +75,7 @@ func (w *secretWatch) end(t *testing.T) secretReport {
 	return report
 }
 
-// decoded adds to words what those of them say that are base64.
+// decoded returns words, plus the decoded form of each word that is base64.
 func decoded(words []string) []string {
 	all := slices.Clone(words)
 	for _, word := range words {
@@ -93,10 +92,9 @@ const (
 	privateKey  = "PRIVATE KEY-----"
 )
 
-// TestSecrets follows secrets through real runs: the password of a registry, two
-// of them, and every private key that is there in the end. None may be read by
-// others at any moment, stand among the arguments or in the environment of a
-// process, in what kinstall prints, in a log, or in what it leaves behind.
+// TestSecrets tracks two registry passwords and all final private keys through real runs. None may
+// ever be readable by other users, or appear in process arguments, environments, kinstall's output,
+// logs or leftover files.
 func TestSecrets(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-secrets", kubernetes("single")...)
@@ -136,7 +134,7 @@ func TestSecrets(t *testing.T) {
 	watches := []*secretWatch{
 		watchSecrets(t, host, w.lab.SSH(t.Context(), host, "/root/secretwatch"),
 			[]string{"/etc", "/root", "/run", "/tmp", "/var/tmp", "/var/lib/kinstall", "/var/lib/kubelet", "/usr/local"},
-			// Of containers, systemd and udev; and what the cluster gives its pods.
+			// Exclude the directories of containers, systemd and udev, and the pods' volumes.
 			[]string{"/run/containerd", "/run/systemd", "/run/udev", "/run/netns", "/var/lib/kubelet/pods"}, append([]string{privateKey}, known...)),
 		watchSecrets(t, "operator", exec.Command(program), []string{w.dir}, nil, append([]string{privateKey}, known...)),
 	}
@@ -160,12 +158,12 @@ func TestSecrets(t *testing.T) {
 		t.Errorf("the other password is no change: %s", r)
 	}
 	w.edit(t, "kubelet {\n", "kubelet {\n  args = { \"v\" = \"loud\" }\n")
-	run(1, "apply", "-yes", w.inventory) // files are kept, put back and told of
+	run(1, "apply", "-yes", w.inventory) // files are backed up, rolled back and reported
 	w.edit(t, "kubelet {\n  args = { \"v\" = \"loud\" }\n", "kubelet {\n")
 	w.edit(t, "cluster \"solo\" {\n", "cluster \"solo\" {\n  cert_validity     = \"17520h\"\n  cert_renew_before = \"9000h\"\n")
 	run(0, "apply", "-yes", w.inventory) // all keys are replaced
 
-	// All private keys that are there now, line by line.
+	// Collect the lines of all current private keys.
 	var secrets []string
 	keys := regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----\n(.*?)-----END`)
 	collect := func(content []byte) {
@@ -189,7 +187,7 @@ func TestSecrets(t *testing.T) {
 	if ofAuthorities == 0 || len(secrets) == ofAuthorities {
 		t.Fatalf("%d lines of keys on the operator's side, %d on the host", ofAuthorities, len(secrets)-ofAuthorities)
 	}
-	// The last line of a key may be a few characters that stand anywhere.
+	// The last line of a key may be short enough to match by chance.
 	secrets = slices.DeleteFunc(secrets, func(line string) bool { return len(line) < 16 })
 	secrets = append(secrets, known...)
 
@@ -232,7 +230,7 @@ func TestSecrets(t *testing.T) {
 		clean("what is left behind", w.ssh(t, host, `find /tmp /var/tmp /run/kinstall* -type f -exec cat {} + ; echo `+"end"))
 		t.Logf("left behind:\n%s", left)
 	}
-	// What was put aside to go back is kept no longer than it may be needed.
+	// Rollback copies are deleted when they are no longer needed.
 	if aside := w.ssh(t, host, `grep -rlE -e '`+privateKey+`' /var/lib/kinstall || true`); aside != "" {
 		t.Errorf("private keys below /var/lib/kinstall:\n%s", aside)
 	}

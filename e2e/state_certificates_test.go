@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// yearsLater makes anew what a cluster's authorities have issued, as it is after years:
-// everything has ended but the authorities themselves.
+// yearsLater reissues a cluster's certificates as if years had passed: all have expired except the
+// CAs.
 type yearsLater struct {
 	issuers map[string]*x509.Certificate // by their subjects
 	keys    map[string]crypto.Signer
@@ -58,7 +58,7 @@ func decodePEM(t *testing.T, path string) []byte {
 
 var embedded = regexp.MustCompile(`(client-certificate-data: )(\S+)`)
 
-// file is a file of a host after those years.
+// file returns the content of a host's file with its certificates expired.
 func (y *yearsLater) file(t *testing.T, content []byte) []byte {
 	t.Helper()
 	content = embedded.ReplaceAllFunc(content, func(line []byte) []byte {
@@ -96,7 +96,7 @@ func (y *yearsLater) cert(t *testing.T, der []byte) []byte {
 		return der
 	}
 	cert.NotBefore, cert.NotAfter = time.Now().AddDate(-2, 0, 0), time.Now().AddDate(-1, 0, 0)
-	cert.SignatureAlgorithm = x509.UnknownSignatureAlgorithm // as the issuer's key has it
+	cert.SignatureAlgorithm = x509.UnknownSignatureAlgorithm // derived from the issuer's key
 	der, err = x509.CreateCertificate(rand.Reader, cert, y.issuers[issuer], cert.PublicKey, y.keys[issuer])
 	if err != nil {
 		t.Fatal(err)
@@ -104,8 +104,8 @@ func (y *yearsLater) cert(t *testing.T, der []byte) []byte {
 	return der
 }
 
-// TestStateCertificatesEnded switches machines on after years: etcd's members, API servers
-// and kubelets trust nobody. One apply, and all is well.
+// TestStateCertificatesEnded boots machines whose certificates have all expired, so that etcd, API
+// servers and kubelets reject each other. One apply must recover the cluster.
 func TestStateCertificatesEnded(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-ended", kubernetes("hosts")...)

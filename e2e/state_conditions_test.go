@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// earlierLives are states that machines are brought into before an installation, with
-// what the plan says of them.
+// earlierLives are leftovers to create on machines before an installation, with the problem that
+// the plan must report.
 var earlierLives = []struct {
 	host, command, problem string
 }{
@@ -46,8 +46,8 @@ var earlierLives = []struct {
 		"a firewall stands before it: other hosts don't get through to port 10250 (the kubelet)"},
 }
 
-// earlierLife: what machines have from before is named with the command that removes it,
-// and after those commands nothing is in the way.
+// earlierLife checks that the plan reports each leftover with a command that removes it, and that
+// no problem remains after those commands.
 func earlierLife(t *testing.T, w *world) {
 	var want []string
 	for _, life := range earlierLives {
@@ -72,16 +72,16 @@ func earlierLife(t *testing.T, w *world) {
 			w.ssh(t, p.Host, commands)
 		}
 	}
-	// What the plan has no whole command for.
+	// The plan has no complete command for these.
 	w.ssh(t, "huashan", "nft delete table inet hostfw")
 	w.ssh(t, "emei", "rm /var/lib/kubelet; mkdir /var/lib/kubelet")
 	if problems := w.problems(t); len(problems) > 0 {
 		t.Fatalf("after the plan's own commands: %+v", problems)
 	}
-	w.ssh(t, "emei", "umount /opt/cni") // it would not be there after a power cut
+	w.ssh(t, "emei", "umount /opt/cni") // the mount would not survive a power cut
 }
 
-// problems are what a plan says is in the way.
+// problems returns the problems that a plan reports.
 func (w *world) problems(t *testing.T) []plan.Problem {
 	t.Helper()
 	r := w.run(t, "plan", "-json", w.inventory)

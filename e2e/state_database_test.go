@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestStateDatabaseFull fills etcd's database: the plan says so, and an apply with a
-// larger quota makes room.
+// TestStateDatabaseFull fills etcd's database. The plan must report it, and an apply with a larger
+// quota must fix it.
 func TestStateDatabaseFull(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-full", kubernetes("single")...)

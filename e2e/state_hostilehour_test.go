@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// askers are a pod on each node that asks the pod of the other one, the API and the
-// name service ten times a second, from the pod network. What fails stands in files of
-// the host.
+// askers is a pod on each node that queries the other node's pod, the API and the cluster DNS ten
+// times per second, over the pod network. It logs failures to files on the host.
 const askers = `
 apiVersion: v1
 kind: Service
@@ -50,18 +49,17 @@ spec:
         readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
 `
 
-// asks are what the askers ask for, by the names of their files.
+// asks are the askers' targets, which are also the names of their log files.
 var asks = []string{"pods", "API", "DNS"}
 
-// hostileHour is a story of what befalls the host huashan, one after the other.
+// hostileHour applies a series of disturbances to the host huashan.
 type hostileHour struct {
 	*world
 	nodes map[string]string // addresses of the services, by node
 	table strings.Builder
 }
 
-// lost counts by what was asked for the requests without an answer that a node's pod
-// began since a time.
+// lost counts the failed requests of a node's pod since the given time, by target.
 func (h *hostileHour) lost(t *testing.T, node string, since time.Time) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
@@ -77,7 +75,7 @@ func (h *hostileHour) lost(t *testing.T, node string, since time.Time) map[strin
 	return counts
 }
 
-// calm waits until nothing has been lost for some seconds, on no node.
+// calm waits until no node has lost a request for several seconds.
 func (h *hostileHour) calm(t *testing.T, limit time.Duration) {
 	t.Helper()
 	const quiet = 8 * time.Second // longer than a request may take
@@ -99,8 +97,8 @@ func (h *hostileHour) calm(t *testing.T, limit time.Duration) {
 	})
 }
 
-// befalls has something happen, waits until all is well again, and notes for how many
-// seconds the pods on both nodes got no answers.
+// befalls causes a disturbance and waits for recovery. It records the outage in seconds for the
+// pods on both nodes.
 func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)) {
 	t.Helper()
 	t.Run(what, func(t *testing.T) {
@@ -114,14 +112,13 @@ func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)
 				row += fmt.Sprintf(" %.1f |", float64(lost[ask])/10)
 			}
 		}
-		t.Log(row) // an hour that is broken off has figures, too
+		t.Log(row) // so that an aborted run still has results
 		h.table.WriteString(row + "\n")
 	})
 }
 
-// TestStateHostileHour has one disturbance after the other befall a node of a living
-// cluster, and prints for how long its pods and those of the other node were without
-// answers: the table of docs/concepts/reliability.md.
+// TestStateHostileHour applies a series of disturbances to a node of a running cluster. It prints
+// the outages of the pods on both nodes, as the table in docs/concepts/reliability.md.
 func TestStateHostileHour(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-hostile", kubernetes("hosts")...)
@@ -133,7 +130,7 @@ func TestStateHostileHour(t *testing.T) {
 	passes(t, w)
 }
 
-// passes lets the hour pass on a cluster that stands.
+// passes runs the disturbances on an installed cluster.
 func passes(t *testing.T, w *world) {
 	t.Helper()
 	h := &hostileHour{world: w, nodes: map[string]string{"shaolin": "10.96.77.11", "huashan": "10.96.77.14"}}
@@ -160,7 +157,7 @@ func passes(t *testing.T, w *world) {
 		if err := w.lab.Cut(t.Context(), "huashan"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(20 * time.Second) // for so long it is pulled
+		time.Sleep(20 * time.Second) // time without the cable
 		if err := w.lab.Heal(t.Context(), "huashan"); err != nil {
 			t.Fatal(err)
 		}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// stateWorld is a master with the load balancer, emei, and a worker, huashan, which had a
-// life before.
+// stateWorld boots emei, a control-plane node with the load balancer, and huashan, a worker. The
+// tests add leftovers from earlier use.
 func stateWorld(t *testing.T, balancer string) *world {
 	t.Helper()
 	partOf(t, "states")
@@ -28,8 +28,8 @@ func nodesReady(t *testing.T, w *world) {
 	})
 }
 
-// TestStatePackages installs a cluster where a package source is dead, apt is busy, dpkg
-// was interrupted, IPv6 is off for nginx, services have a proxy, and swap has a unit.
+// TestStatePackages installs a cluster on hosts with a dead package source, a busy apt, an
+// interrupted dpkg, IPv6 disabled for nginx, a default proxy for services, and a swap unit.
 func TestStatePackages(t *testing.T) {
 	w := stateWorld(t, "nginx")
 	for _, host := range []string{"emei", "huashan"} {
@@ -47,7 +47,8 @@ systemctl enable --quiet var-missing.swap`)
 	if plan := w.run(t, "plan", w.inventory); !strings.Contains(plan.stdout, "var-missing.swap turns swap on") || !strings.Contains(plan.stdout, "/etc/nginx/sites-enabled/default") {
 		t.Errorf("the plan does not say what becomes of swap and of nginx' own site: %s", plan)
 	}
-	// The hook holds the lists' lock, as a slow mirror would. Only what emei lacks is fetched.
+	// The hook holds the lock of the package lists, as a slow mirror would. Only the packages that
+	// emei lacks are fetched.
 	w.ssh(t, "emei", `systemd-run --quiet --unit=own-update apt-get update -o 'APT::Update::Pre-Invoke::=sleep 90'
 until [ -e /var/lib/apt/lists/lock ]; do sleep 0.1; done`)
 	if r := w.apply(t); !strings.Contains(r.stdout+r.stderr, "waiting for apt-get (PID ") {
@@ -65,8 +66,8 @@ systemctl show -p ConditionResult --value var-missing.swap | grep -x no`)
 	}
 }
 
-// TestStateBalancerOfOnesOwn finds the port in the configuration of the very program that
-// is to have it.
+// TestStateBalancerOfOnesOwn checks that the plan detects a port conflict in the user's own
+// configuration of the same HAProxy that kinstall would use.
 func TestStateBalancerOfOnesOwn(t *testing.T) {
 	w := stateWorld(t, "haproxy")
 	w.ssh(t, "emei", `set -e
@@ -81,5 +82,5 @@ systemctl restart haproxy`)
 	w.ssh(t, "emei", "sed -i 's/:8443/:8444/' /etc/haproxy/haproxy.cfg && systemctl restart haproxy")
 	w.apply(t)
 	nodesReady(t, w)
-	w.ssh(t, "emei", "ss -Hltn 'sport = :8444' | grep -q .") // the user's own is still served
+	w.ssh(t, "emei", "ss -Hltn 'sport = :8444' | grep -q .") // the user's listener still works
 }

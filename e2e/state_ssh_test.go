@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// TestStateSSH installs a machine as people reach theirs: at an address of its own for
-// management, by a user whose sudo wants a password, through two others that only
-// ~/.ssh/config names, and called otherwise than its host block. Before and after, its sshd is
-// hardened.
+// TestStateSSH installs a machine with a realistic SSH setup: a separate management address, a user
+// whose sudo needs a password, two jump hosts that only ~/.ssh/config names, and a name that
+// differs from the host block. Its sshd is hardened before and after the installation.
 func TestStateSSH(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-ssh", append(kubernetes("single"), "testdata/gates.hcl")...)
@@ -21,7 +20,7 @@ func TestStateSSH(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.edit(t, string(gates), "") // they are no hosts of the cluster's
+	w.edit(t, string(gates), "") // the jump hosts are not part of the cluster
 	s := &sshState{world: w, home: t.TempDir()}
 	for _, part := range []struct {
 		name string
@@ -33,25 +32,25 @@ func TestStateSSH(t *testing.T) {
 		{"no forwarding on a living cluster", s.hardenedLater},
 	} {
 		if !t.Run(part.name, part.test) {
-			return // each goes on from the one before
+			return // each part depends on the previous one
 		}
 	}
 }
 
 type sshState struct {
 	*world
-	home string // with the operator's ssh configuration
+	home string // contains the SSH configuration
 }
 
 const sudoPassword = "a word for sudo"
 
-// as runs kinstall with the operator's own configuration.
+// as runs kinstall with the test's own SSH configuration.
 func (s *sshState) as(t *testing.T, args ...string) result {
 	t.Helper()
 	return s.exec(t, append([]string{"env", "HOME=" + s.home, "SSH_AUTH_SOCK=", s.kinstall}, args...)...)
 }
 
-// root runs a command on the machine, wherever its sshd listens by then.
+// root runs a command as root, at the machine's management address and port.
 func (s *sshState) root(t *testing.T, command string) string {
 	t.Helper()
 	r := s.exec(t, "ssh", "-F", "none", "-i", filepath.Join(s.lab.OperatorDir(), "id_ed25519"), "-p", "2222",
@@ -156,7 +155,7 @@ func (s *sshState) address(t *testing.T) {
 	if err := os.Remove(filepath.Join(s.home, ".ssh", "config")); err != nil {
 		t.Fatal(err)
 	}
-	// How the host is reached is remembered: that is all there is to do.
+	// The only change is the recorded SSH address.
 	fails(t, s.as(t, "apply", "-yes", s.inventory), 0)
 	fails(t, s.as(t, "plan", "-detailed-exitcode", s.inventory), 0)
 	if state := s.root(t, "cat /var/lib/kinstall/state.json"); !strings.Contains(state, `"ssh_address": "10.89.0.111"`) {

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// disturbance is something that takes away what kinstall has set on a host.
+// disturbance is an event that removes some of kinstall's settings from a host.
 type disturbance struct {
 	name  string
-	does  string // as shell text, on the host
-	again string // what the host says that it has set again; "" if nothing was to be lost
+	does  string // shell script to run on the host
+	again string // the expected repair message; "" if no setting is lost
 }
 
-// networkd gives systemd-networkd the machine's interface, with the address it has.
-// It wants to know interfaces from a udev of its own, which the lab's machines lack.
+// networkd hands the machine's interface to systemd-networkd, with its current address. networkd
+// needs udev data, so the script fakes it: lab machines have no udev.
 const networkd = `address=$(ip -o -4 addr show dev eth0 scope global | tr -s ' ' | cut -d ' ' -f 4)
 gateway=$(ip -4 route show default | cut -d ' ' -f 3)
 mkdir -p /etc/systemd/network /etc/systemd/system/systemd-networkd.service.d
@@ -50,8 +50,8 @@ systemctl enable --quiet systemd-networkd.service
 systemctl restart systemd-networkd.service
 `
 
-// networkManager has the interface after networkd, with the address it has, and knows
-// interfaces from the same udev.
+// networkManager hands the interface from networkd to NetworkManager, with its current address and
+// the same fake udev data.
 const networkManager = `set -e
 apt-get -qq update
 apt-get -qq -y install --no-install-recommends network-manager >/dev/null 2>&1
@@ -68,7 +68,7 @@ systemctl restart own-udev.service NetworkManager.service
 nmcli --wait 30 connection up eth0
 `
 
-// cloudHosts writes /etc/hosts anew at each boot, as cloud-init's manage_etc_hosts does.
+// cloudHosts rewrites /etc/hosts at each boot, like cloud-init's manage_etc_hosts.
 const cloudHosts = `cat >/etc/systemd/system/cloud-hosts.service <<'END'
 [Unit]
 Before=network-online.target
@@ -84,8 +84,8 @@ systemctl daemon-reload
 systemctl enable --quiet --now cloud-hosts.service
 `
 
-// firewall is the host's own: it lets in what docs/guides/networks.md names, and flushes
-// everybody's rules when it is started anew, as Debian's /etc/nftables.conf does.
+// firewall is a host firewall that allows the ports in docs/guides/networks.md. Like Debian's
+// /etc/nftables.conf, it flushes all rules when it restarts.
 const firewall = `cat >/etc/nftables.conf <<'END'
 #!/usr/sbin/nft -f
 flush ruleset
@@ -118,7 +118,7 @@ mv /root/kinstall.conf /etc/systemd/networkd.conf.d/`, routes},
 	}
 }
 
-// staysWorkload is a pod on each node with a port of its host.
+// staysWorkload is a pod on each node with a host port.
 var staysWorkload = `
 apiVersion: v1
 kind: Service
@@ -130,8 +130,8 @@ spec:
 ` + onEachNode("stays", `[sh, -c, "trap 'exit 0' TERM; mkdir -p /www && hostname >/www/index.html && httpd -f -p 8080 -h /www & wait"]`) + `        ports: [{containerPort: 8080, hostPort: 8088}]
 `
 
-// missingFor says what does not work of a cluster of two nodes: a pod on each asks the
-// other one, the service by its name, and the API; each host's port leads to its pod.
+// missingFor returns the first connectivity failure in a cluster of two nodes. Each pod must reach
+// the other pod, the Service by name and the API, and each host port must lead to its pod.
 func (w *world) missingFor(t *testing.T, nodes map[string]string) string {
 	t.Helper()
 	pods := podsByNode(t, w, "stays")
@@ -150,13 +150,13 @@ func (w *world) missingFor(t *testing.T, nodes map[string]string) string {
 	return ""
 }
 
-// repaired is what a host says since a time that it has set again.
+// repaired returns the log of a host's repair service since the given time.
 func (w *world) repaired(t *testing.T, host, since string) string {
 	t.Helper()
 	return w.ssh(t, host, fmt.Sprintf("journalctl --quiet --no-pager -o cat --since %q -u kinstall-repair.service", since))
 }
 
-// setAgain waits until a host says that it has set something again, "" for nothing.
+// setAgain waits until the repair log contains what. An empty what always matches.
 func (w *world) setAgain(t *testing.T, host, since, what string) {
 	t.Helper()
 	eventually(t, 80*time.Second, "the host says what it has set again", func() string {
@@ -167,9 +167,8 @@ func (w *world) setAgain(t *testing.T, host, since, what string) {
 	})
 }
 
-// TestStateStays has a host lose what kinstall has set, each time in another way that
-// people have reported. It is whole again within a minute, without an apply, and after
-// the next boot.
+// TestStateStays removes kinstall's settings from a host in several commonly reported ways. The
+// host must repair itself within a minute without an apply, and also after the next boot.
 func TestStateStays(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-stays", kubernetes("hosts")...)

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// TestStateUsable has machines with a life before, and what happens to them later,
-// keep pods from starting, from reaching each other and from resolving names: apply
-// and plan say so until it is mended.
+// TestStateUsable uses leftovers and later faults to prevent pods from starting, reaching each
+// other and resolving names. Plan and apply must report each fault until it is fixed.
 func TestStateUsable(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-usable", kubernetes("usable")...)
@@ -24,7 +23,7 @@ func TestStateUsable(t *testing.T) {
 	})
 }
 
-// saysSo runs apply and plan: both must name what does not work, and how to mend it.
+// saysSo runs plan and apply. Both must name the fault and its fix.
 func saysSo(t *testing.T, w *world, want ...string) {
 	t.Helper()
 	planned := w.run(t, "plan", "-detailed-exitcode", w.inventory)
@@ -49,7 +48,7 @@ mount -t tmpfs -o size=100m,mode=750 tmpfs /var/lib/kubelet`)
 	for _, host := range []string{"shaolin", "huashan"} {
 		w.ssh(t, host, "echo 'nameserver 127.0.0.1' >/etc/resolv.conf")
 	}
-	// Both are in the way before anything is changed.
+	// Preflight checks report both before anything is changed.
 	saysSo(t, w, "pods would get the network of /etc/cni/net.d/10-calico.conflist", "asks a name server at 127.0.0.1", "upstreams = [")
 	w.ssh(t, "huashan", "mv /etc/cni/net.d/10-calico.conflist /root/")
 	w.edit(t, "dns {\n", "dns {\n  upstreams = [\"none\"]\n")

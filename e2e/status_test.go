@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// TestStatus has one thing after the other go wrong on a living cluster, and wants each
-// named at the top of the page; then it is mended, and all is well.
+// TestStatus causes a series of faults in a running cluster. Status must report each at the top of
+// the page, and report a healthy cluster after the fix.
 func TestStatus(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-status", kubernetes("vip")...)
-	for _, host := range []string{"wudang", "emei"} { // a quorum that can do without one
+	for _, host := range []string{"wudang", "emei"} { // three members, so that etcd tolerates one failure
 		w.edit(t, `host "`+host+`" {`, `host "`+host+`" {`+"\n  roles = [\"etcd\"]")
 	}
 	const renewed = `cert_renew_before = "1h"`
@@ -22,7 +22,7 @@ func TestStatus(t *testing.T) {
 	w.edit(t, routesBlock, "etcd {\n  args = { \"quota-backend-bytes\" = \"16777216\" }\n}\n\n"+routesBlock)
 	w.apply(t)
 
-	// says waits until the lines above the page have a text; "" is for "healthy".
+	// says waits until the findings at the top of the page contain text. "" means healthy.
 	says := func(t *testing.T, text string) {
 		t.Helper()
 		code := 1

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// TestSteps has the examples of docs/guides/steps.md run as they stand there.
+// TestSteps runs the examples of docs/guides/steps.md unchanged.
 func TestSteps(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-steps", kubernetes("steps")...)
@@ -57,7 +57,7 @@ step "last" {
 			if begun.StatusCode != http.StatusAccepted {
 				t.Fatalf("%s: %s", begun.Status, said)
 			}
-			// Their common storage.
+			// Simulate shared storage by copying it.
 			const storage = "/var/lib/docker-registry"
 			packed := w.ssh(t, "huashan", "tar -cC "+storage+" . | base64 --wrap 0")
 			w.ssh(t, "hengshan", fmt.Sprintf("echo %s | base64 --decode | tar -xC %s", packed, storage))

@@ -12,9 +12,8 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// upgradeWorkload is a service of two pods of which one may go at a time. A pod
-// serves on for a while when it is told to end, as its clients learn of that
-// later than it does.
+// upgradeWorkload is a Service with two pods, of which one may be evicted at a time. A terminating
+// pod keeps serving for a while, because its clients learn of the termination later.
 const upgradeWorkload = `
 apiVersion: apps/v1
 kind: Deployment
@@ -52,10 +51,9 @@ spec:
   ports: [{port: 80, targetPort: 8080, nodePort: 30080}]
 `
 
-// TestUpgrade takes a cluster from the previous minor version to the newest,
-// with clients of its API and of a service on it who ask ten times a second. A
-// version that does not start is taken back on the first master before, and
-// kinstall is killed three times on the way.
+// TestUpgrade upgrades a cluster by one minor version while clients query the API and a Service ten
+// times per second. First, a version that fails to start is rolled back on the first control-plane
+// node. kinstall is killed three times during the upgrade.
 func TestUpgrade(t *testing.T) {
 	partOf(t, "changes")
 	shared, err := prepared()
@@ -143,7 +141,7 @@ func TestUpgrade(t *testing.T) {
 	})
 }
 
-// sound expects that nothing is newer than an API server.
+// sound checks that no kubelet is newer than the oldest API server.
 func sound(t *testing.T, w *world, all []string) {
 	t.Helper()
 	oldest := ""
@@ -160,7 +158,7 @@ func sound(t *testing.T, w *world, all []string) {
 	}
 }
 
-// upgradedTo expects that all nodes have a version, are Ready and take pods.
+// upgradedTo checks that all nodes run the version, are Ready and are schedulable.
 func upgradedTo(t *testing.T, w *world, all []string, version string) {
 	t.Helper()
 	lines := strings.Split(w.mustKubectl(t, "get", "nodes", "--no-headers"), "\n")
@@ -173,7 +171,7 @@ func upgradedTo(t *testing.T, w *world, all []string, version string) {
 		t.Errorf("%d nodes, not %d", len(lines), len(all))
 	}
 	for _, host := range masters {
-		if runs := w.ssh(t, host, "/proc/$(pidof kube-apiserver)/exe --version"); !strings.Contains(runs, version) { // firewalls let nobody ask it from outside
+		if runs := w.ssh(t, host, "/proc/$(pidof kube-apiserver)/exe --version"); !strings.Contains(runs, version) { // firewalls block queries from outside
 			t.Errorf("the API server of %s: %s", host, runs)
 		}
 		for _, name := range []string{"kube-controller-manager", "kube-scheduler"} {
@@ -184,7 +182,7 @@ func upgradedTo(t *testing.T, w *world, all []string, version string) {
 	}
 }
 
-// badVersion offers a version of which the API server's image lacks the program.
+// badVersion offers a version whose API server image lacks the binary.
 func badVersion(t *testing.T, w *world, mirror, good string) {
 	const bad = "1.36.99"
 	version := components.Default().Kubernetes

@@ -1,9 +1,8 @@
-// Package e2e proves kinstall on real machines: real sshd, systemd, etcd,
-// containerd, kubelets and API servers, booted by package lab from components
-// built by package components.
+// Package e2e tests kinstall on real machines, with real sshd, systemd, etcd, containerd, kubelets
+// and API servers. Package lab boots the machines, and package components builds the binaries.
 //
-// Where the lab can't run, the tests are skipped and say why; with
-// KINSTALL_E2E=required (as in CI) they fail instead.
+// If the lab cannot run, the tests are skipped with a reason. With KINSTALL_E2E=required (as in
+// CI), they fail instead.
 package e2e
 
 import (
@@ -26,22 +25,22 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// world is a lab with machines, and an operator's directory with an inventory.
+// world is a lab with machines, and a working directory with an inventory.
 type world struct {
 	lab        *lab.Lab
-	dir        string // of the inventory, pki/ and the lock file
+	dir        string // holds the inventory, pki/ and the lock file
 	inventory  string // path
 	kinstall   string // binary
 	mirror     components.Mirror
 	kubeconfig string
 	outside    string // URL of a server outside of the cluster, if there is one
-	hosts      string // file that programs find at /etc/hosts, "" for the machine's own
+	hosts      string // file that replaces /etc/hosts for programs; "" for the real one
 }
 
-// preparedDir holds what was prepared; "" if nothing was.
+// preparedDir is the temporary directory of prepared, or "" if prepared has not run.
 var preparedDir string
 
-// prepared is what all worlds share and what takes long: built once a process.
+// prepared builds the mirror and the kinstall binary once per process. All worlds share them.
 var prepared = sync.OnceValues(func() (world, error) {
 	cache, err := components.DefaultCacheDir()
 	if err != nil {
@@ -59,7 +58,7 @@ var prepared = sync.OnceValues(func() (world, error) {
 		return world{}, err
 	}
 	preparedDir = dir
-	// A copy: another checkout may be filling the same mirror with its own.
+	// Use a copy, because another checkout may write its own toolbox to the same mirror.
 	toolbox, err := os.ReadFile(filepath.Join(mirror.Dir, strings.Replace(components.Toolbox, ":", "/", 1)+".tar"))
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, toolboxFile), toolbox, 0o644)
@@ -79,8 +78,7 @@ var prepared = sync.OnceValues(func() (world, error) {
 	return world{kinstall: binary, mirror: mirror}, nil
 })
 
-// buildPrevious brings the previous minor version of Kubernetes into the mirror
-// that all worlds share.
+// buildPrevious adds the previous minor version of Kubernetes to the shared mirror.
 func buildPrevious(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -96,8 +94,8 @@ func buildPrevious(t *testing.T) {
 	}
 }
 
-// partOf leaves a test to make test-PART and make test-all: KINSTALL_TESTS names the
-// parts that are to run, with commas, or is "all".
+// partOf skips a test unless it runs under `make test-PART` or `make test-all`. KINSTALL_TESTS is a
+// comma-separated list of parts, or "all".
 func partOf(t *testing.T, part string) {
 	t.Helper()
 	if wanted := strings.Split(os.Getenv("KINSTALL_TESTS"), ","); !slices.Contains(wanted, part) && !slices.Contains(wanted, "all") {
@@ -105,46 +103,46 @@ func partOf(t *testing.T, part string) {
 	}
 }
 
-// toolboxFile is the toolbox's archive beside each inventory.
+// toolboxFile is the toolbox image archive next to each inventory.
 const toolboxFile = "toolbox.tar"
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	// Not by asking for what was prepared: where no test did, that would build it.
+	// Do not call prepared here, because that would build everything if no test needed it.
 	if preparedDir != "" {
 		os.RemoveAll(preparedDir)
 	}
 	os.Exit(code)
 }
 
-// Parts that the inventories of stories have in common.
+// Inventory fragments that the tests share.
 const (
 	operatorPart   = "testdata/operator.hcl"
 	containersPart = "testdata/sandbox-containers.hcl"
 	nodesPart      = "testdata/sandbox-nodes.hcl"
 )
 
-// kubernetes names the parts of an inventory of nodes with containerd.
+// kubernetes returns the fragments of an inventory for Kubernetes nodes with containerd.
 func kubernetes(story string) []string {
 	return []string{"testdata/" + story + ".hcl", operatorPart, containersPart, nodesPart}
 }
 
-// newWorld boots the machines of an inventory, all of them bare, and removes
-// them when the test ends (KINSTALL_E2E_KEEP leaves them for a look). The
-// inventory is made of parts, one after the other.
+// newWorld concatenates parts into an inventory and boots fresh machines for it. They are removed
+// when the test ends. KINSTALL_E2E_KEEP keeps them after a failure.
 func newWorld(t *testing.T, name string, parts ...string) *world {
 	t.Helper()
 	return newMixedWorld(t, name, nil, parts...)
 }
 
-// newMixedWorld is newWorld where some machines, by their names, run another release.
+// newMixedWorld is like newWorld, with releases that override the operating system of some
+// machines.
 func newMixedWorld(t *testing.T, name string, releases map[string]string, parts ...string) *world {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("end-to-end tests are left out with -short")
 	}
-	// A lab of its own for each test and checkout: neither make lab's machines
-	// nor those of a test run elsewhere are taken down.
+	// Each test and checkout has its own lab, so that it never removes the machines of `make lab`
+	// or of another test run.
 	l, err := lab.Open(lab.NameFor(name, "."))
 	if err != nil {
 		t.Fatal(err)
@@ -179,7 +177,7 @@ func newMixedWorld(t *testing.T, name string, releases map[string]string, parts 
 	}
 
 	ctx := t.Context()
-	if err := l.Down(ctx); err != nil { // what an aborted run left
+	if err := l.Down(ctx); err != nil { // clean up after an aborted run
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -187,7 +185,7 @@ func newMixedWorld(t *testing.T, name string, releases map[string]string, parts 
 			t.Logf("machines of lab %s kept (bin/lab -name %s status); the inventory was copied to %s", l.Name(), l.Name(), w.keep())
 			return
 		}
-		// Nobody will look at their disks: their power is cut.
+		// The disks are discarded, so cut the power instead of shutting down.
 		ctx := context.Background()
 		machines, err := l.Status()
 		for _, m := range machines {
@@ -250,7 +248,7 @@ func (w *world) load(t *testing.T) *inventory.Inventory {
 	return inv
 }
 
-// machines lists the hosts of the inventory as the lab wants them.
+// machines returns a lab machine for each host in the inventory.
 func (w *world) machines(t *testing.T) []lab.Machine {
 	t.Helper()
 	var machines []lab.Machine
@@ -260,7 +258,7 @@ func (w *world) machines(t *testing.T) []lab.Machine {
 	return machines
 }
 
-// result is what a program run on the operator's side said.
+// result is the output and exit code of a program on the operator's side.
 type result struct {
 	stdout, stderr string
 	code           int
@@ -299,7 +297,7 @@ func (w *world) execContext(ctx context.Context, t *testing.T, argv ...string) r
 	return r
 }
 
-// run runs kinstall and returns what it said, whatever its exit code.
+// run runs kinstall and returns the result, regardless of the exit code.
 func (w *world) run(t *testing.T, args ...string) result {
 	t.Helper()
 	return w.exec(t, append([]string{w.kinstall}, args...)...)
@@ -352,8 +350,7 @@ func (w *world) settles(t *testing.T, limit time.Duration, when string) {
 	})
 }
 
-// administrator is the file with the admin kubeconfig, written when it is first
-// asked for.
+// administrator returns the path of the admin kubeconfig, and creates the file on first use.
 func (w *world) administrator(t *testing.T) string {
 	t.Helper()
 	if w.kubeconfig == "" {
@@ -384,8 +381,8 @@ func (w *world) mustKubectl(t *testing.T, args ...string) string {
 	return strings.TrimSpace(r.stdout)
 }
 
-// onEachNode is the manifest of a pod on every node, masters included, that runs a
-// command of the toolbox. Further fields of its container may follow.
+// onEachNode returns a DaemonSet that runs a toolbox command on every node, including control-plane
+// nodes. The caller may append container fields.
 func onEachNode(name, command string) string {
 	return strings.NewReplacer("NAME", name, "COMMAND", command).Replace(`apiVersion: apps/v1
 kind: DaemonSet
@@ -415,9 +412,8 @@ func (w *world) create(t *testing.T, manifest string) {
 	w.mustKubectl(t, "apply", "-f", file)
 }
 
-// eventually waits until a condition holds; the condition returns "" when it
-// does and else what is wrong, in words of its own: what a program printed may be
-// empty.
+// eventually waits until condition returns "". A failing condition must describe the failure
+// itself, because a program's output may be empty.
 func eventually(t *testing.T, limit time.Duration, what string, condition func() string) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -454,7 +450,7 @@ func changed(printed string) []string {
 	return all
 }
 
-// chapter is a part of a story, which needs the ones before it.
+// chapter is a subtest that depends on the ones before it.
 type chapter struct {
 	name string
 	test func(*testing.T)
