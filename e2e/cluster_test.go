@@ -283,7 +283,7 @@ func etcdRefuses(t *testing.T, w *world) {
 	}
 }
 
-// processes fingerprints what must not restart: pids and start times.
+// processes returns the PIDs and start times of the components, to detect restarts.
 func processes(t *testing.T, w *world) map[string]string {
 	t.Helper()
 	all := map[string]string{}

@@ -252,7 +252,7 @@ func (s *dockerStory) fromBare(t *testing.T) {
 	}
 }
 
-// bridges compares what Docker says of its network with the plan.
+// bridges compares Docker's bridge network with the plan.
 func (s *dockerStory) bridges(t *testing.T) {
 	t.Helper()
 	for host, subnet := range s.subnets {

@@ -235,7 +235,7 @@ func (m *members) wiped(t *testing.T) {
 	m.settled(t, "shaolin", "wudang", "emei")
 }
 
-// returns has a host be a member again that has the data of the one it was.
+// returns adds a former member again, which still has its old data.
 func (m *members) returns(t *testing.T) {
 	if m.ssh(t, "huashan", "ls -d /var/lib/etcd/member") == "" {
 		t.Fatal("huashan has no data any more")
@@ -250,7 +250,7 @@ func (m *members) returns(t *testing.T) {
 	m.ssh(t, "huashan", "test -d /var/lib/etcd/member.removed/wal")
 }
 
-// quorum takes the data of two members away: no list can be changed.
+// quorum removes the data of two members, so that no membership change is possible.
 func (m *members) quorum(t *testing.T) {
 	for _, host := range []string{"wudang", "huashan"} {
 		m.ssh(t, host, "mv /var/lib/etcd/member /var/lib/etcd/kept")
@@ -265,8 +265,8 @@ func (m *members) quorum(t *testing.T) {
 	m.settled(t, "shaolin", "wudang", "huashan")
 }
 
-// replacedMember takes the disk of one of three members away, and has it join
-// anew. Nobody else is touched.
+// replacedMember deletes the data of one of three members, and checks that it rejoins. No other
+// member is touched.
 func replacedMember(t *testing.T, w *world) {
 	before := processes(t, w)
 	w.ssh(t, "emei", "systemctl stop etcd.service; rm -rf /var/lib/etcd/member")
@@ -287,12 +287,12 @@ func replacedMember(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// traffic is what clients of etcd saw.
+// traffic is the result of the etcd clients' requests.
 type traffic struct {
 	written, read       atomic.Int64
 	mu                  sync.Mutex
 	failed, contradicts []string
-	longest             time.Duration // from a question to its answer, all attempts included
+	longest             time.Duration // the slowest request, including retries
 }
 
 func (s *traffic) note(list *[]string, format string, args ...any) {
@@ -301,9 +301,9 @@ func (s *traffic) note(list *[]string, format string, args ...any) {
 	*list = append(*list, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
-// write has a client write, ten times a second, and another read what a quorum
-// stands behind, until the returned function is called. Clients ask the members
-// that they know one after the other, as those of Kubernetes do.
+// write runs one client that writes ten times per second and one that does linearizable reads,
+// until the returned function is called. Like Kubernetes, the clients try the known members one
+// after the other.
 func (m *members) write(t *testing.T) (end func() string) {
 	t.Helper()
 	const dir = "/etc/kubernetes/pki/"
@@ -328,7 +328,7 @@ func (m *members) write(t *testing.T) (end func() string) {
 		clients[host] = client
 	}
 	s := &traffic{}
-	// ask puts a question to one member after the other, until one answers.
+	// ask tries each member until one responds.
 	ask := func(ctx context.Context, do func(context.Context, *clientv3.Client) error) {
 		begin := time.Now()
 		for ctx.Err() == nil {

@@ -237,7 +237,8 @@ func serveProxy(t *testing.T, l *lab.Lab, operator string) *witness {
 	}))
 }
 
-// registryCertificate creates a CA and a server certificate for an address.
+// registryCertificate creates a self-signed CA certificate that is also valid as a server
+// certificate for address.
 func registryCertificate(t *testing.T, address string) (tls.Certificate, []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

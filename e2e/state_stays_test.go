@@ -156,7 +156,7 @@ func (w *world) repaired(t *testing.T, host, since string) string {
 	return w.ssh(t, host, fmt.Sprintf("journalctl --quiet --no-pager -o cat --since %q -u kinstall-repair.service", since))
 }
 
-// setAgain waits until the repair log contains what. An empty what always matches.
+// setAgain waits until the host's repair log contains the given text, which may be empty.
 func (w *world) setAgain(t *testing.T, host, since, what string) {
 	t.Helper()
 	eventually(t, 80*time.Second, "the host says what it has set again", func() string {

@@ -417,7 +417,7 @@ func phone(t *testing.T, browser context.Context) {
 			b.picture(fmt.Sprintf("%s-phone-dark-%v", name, dark))
 			b.wants("fits", `document.documentElement.scrollWidth <= 360`)
 		}
-		if name != "problems" { // this plan has no diffs
+		if name != "problems" { // this plan has no details to compare
 			b.click(`[data-value="true"]`)
 			b.wants("fits side by side", `document.documentElement.scrollWidth <= 360`)
 		}

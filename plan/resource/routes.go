@@ -197,7 +197,7 @@ func way(r fact.Route) string {
 	return "via " + r.Via
 }
 
-// within reports whether a destination lies in one of the ranges.
+// within reports whether one of the ranges contains destination.
 func within(ranges []string, destination string) bool {
 	d, err := netip.ParsePrefix(destination)
 	if err != nil {

@@ -129,8 +129,7 @@ func TestMisfits(t *testing.T) {
 	})
 }
 
-// The step is deferred until the kubelet has a valid serving certificate. Without a certificate to
-// take over, nothing is kept until then.
+// The step is deferred until the kubelet has a valid serving certificate.
 func TestServingCertificateDiff(t *testing.T) {
 	ca := newAuthority(t)
 	wanted := resource.Certificate{Path: "/kubelet-server-current.pem", Authority: "kubernetes", Issuer: ca.pem,
