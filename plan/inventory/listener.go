@@ -46,7 +46,7 @@ func listenBlock() *block {
 			{name: "target_port", kind: port(), computed: "port",
 				doc:     "Where the service listens on its hosts, as a NodePort.",
 				example: `30443`},
-			{name: "roles", kind: list("roles", oneOf(RoleEtcd, RoleMaster, RoleWorker, RoleContainer), true), computed: "any",
+			{name: "roles", kind: roleList(), computed: "any",
 				doc:     "The service is on hosts with one of these roles.",
 				example: `["worker"]`},
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",

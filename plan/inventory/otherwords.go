@@ -13,9 +13,9 @@ import (
 // otherValues are values of other tools. A row is for those places where the word
 // it means may stand.
 var otherValues = []struct{ words, means, say string }{
-	{"control-plane controlplane controller kube-control-plane kube-master server", RoleMaster,
-		`Write "master", and "etcd" beside it for those that are members of etcd.`},
-	{"controller+worker single", RoleMaster, `Write "master", and set taints = [], so that pods run there, too.`},
+	{"controlplane controller kube-control-plane kube-master server", RoleMaster,
+		`Write "control-plane". Add the role "etcd" if the host is also an etcd member.`},
+	{"controller+worker single", RoleMaster, `Write "control-plane", and set taints = [] so that pods also run on the host.`},
 	{"node kube-node agent compute", RoleWorker, `Write "worker".`},
 	{"calico cilium canal weave antrea kube-router kube-ovn", NetworkExternal,
 		`Write network "external" {}, and apply the manifests of that network once there is an API server: docs/guides/networks.md has an example.`},

@@ -54,17 +54,17 @@ load_balancer "nginx" {
 # Three members survive the loss of one machine.
 host "master-1" {
   address = "192.0.2.11"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "master-2" {
   address = "192.0.2.12"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "master-3" {
   address = "192.0.2.13"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "worker-1" {

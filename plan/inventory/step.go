@@ -71,7 +71,7 @@ func stepBlock() *block {
 			{name: "hosts", kind: list("host names", hostName, false), computed: "any",
 				doc:     "It is for these hosts.",
 				example: `["huashan"]`},
-			{name: "roles", kind: list("roles", oneOf(RoleEtcd, RoleMaster, RoleWorker, RoleContainer), true), computed: "any",
+			{name: "roles", kind: roleList(), computed: "any",
 				doc:     "It is for hosts with one of these roles.",
 				example: `["worker"]`},
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",

@@ -9,7 +9,7 @@ runtime "cri-o" {}
 
 host "kunlun" {
   address = "10.0.0.1"
-  roles   = ["control-plane", "etcd"]
+  roles   = ["controlplane", "etcd"]
 }
 
 host "emei" {

@@ -1,0 +1,28 @@
+package inventory
+
+import (
+	"slices"
+
+	"github.com/zclconf/go-cty/cty"
+)
+
+// roleControlPlane is the usual spelling of RoleMaster. Only inventory files contain it.
+const roleControlPlane = "control-plane"
+
+// roleList is the kind of every attribute that lists roles. It stores "control-plane" as
+// RoleMaster, so that both spellings give the same plan, fingerprints and files on hosts.
+func roleList() kind {
+	k := list("roles", oneOf(RoleEtcd, roleControlPlane, RoleMaster, RoleWorker, RoleContainer), false)
+	store := k.set
+	k.set = func(e env, v cty.Value, dst any) []*problem {
+		problems := store(e, v, dst)
+		roles := dst.(*[]string)
+		if i := slices.Index(*roles, roleControlPlane); i >= 0 {
+			(*roles)[i] = RoleMaster
+		}
+		slices.Sort(*roles)
+		*roles = slices.Compact(*roles)
+		return problems
+	}
+	return k
+}
