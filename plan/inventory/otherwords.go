@@ -39,7 +39,7 @@ var otherNames = []struct{ in, words, say string }{
 	{"host", "arch", "Write architecture."},
 	{"host", "os os_family", "Leave it out: the host is asked."},
 	{"host", "environment env", `For a proxy of the runtime: runtime { proxy { https = "…" } }.`},
-	{"host top", "hooks files commands scripts", "kinstall brings what a cluster needs: files and commands of your own are your configuration management's."},
+	{"host top", "hooks files commands scripts", `Write a top-level step "NAME" block for your own files and commands. See docs/guides/steps.md.`},
 	{"top", "addons helm charts manifests", `Write a block addon "NAME" for each, with manifests or a Helm chart.`},
 	{"top etcd", "backup backups snapshot snapshots", `Members keep snapshots by themselves; a block of its own says how often: backup { every = "6h" }.`},
 	{"cluster", "kubernetes_version k8s_version", "Write version."},
