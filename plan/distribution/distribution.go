@@ -60,7 +60,7 @@ type Release struct {
 func Releases() []Release { return slices.Clone(releases) }
 
 // Choice names what a host may run, for advice.
-func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or one made from it, or newer" }
+func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or a derivative, or newer" }
 
 // Of returns the release that a host runs; false if its distribution is not known. A
 // release that is not in the table is taken for the one before it, and is untried. One

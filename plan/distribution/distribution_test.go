@@ -81,7 +81,7 @@ func TestTableIsInOrder(t *testing.T) {
 	for i := 1; i < len(releases); i++ {
 		before, r := releases[i-1], releases[i]
 		if before.ID == r.ID && compareVersions(before.Version, r.Version) >= 0 {
-			t.Errorf("%s %s stands after %s", r.Name, r.Version, before.Version)
+			t.Errorf("%s %s is listed after %s", r.Name, r.Version, before.Version)
 		}
 	}
 }
@@ -89,21 +89,21 @@ func TestTableIsInOrder(t *testing.T) {
 // TestDocumented: docs/reference/distributions.md has what the table says.
 func TestDocumented(t *testing.T) {
 	var releasesTable, packagesTable strings.Builder
-	releasesTable.WriteString("| distribution | | packages | firewall | confinement | C library | remark |\n|---|---|---|---|---|---|---|\n")
+	releasesTable.WriteString("| distribution | support | package manager | default firewall | security module | C library | remark |\n|---|---|---|---|---|---|---|\n")
 	for _, r := range releases {
-		fmt.Fprintf(&releasesTable, "| %s %s | %s | %s | %s | %s | glibc %s | %s |\n", r.Name, r.Version, r.Support, r.Family.Manager, r.Family.Firewall, r.Family.Confinement, r.Glibc, r.Remark)
+		fmt.Fprintf(&releasesTable, "| %s %s | %s | %s | %s | %s | glibc %s | %s |\n", r.Name, r.Version, supportText[r.Support], r.Family.Manager, r.Family.Firewall, r.Family.Confinement, r.Glibc, r.Remark)
 	}
 	var pathsTable strings.Builder
-	pathsTable.WriteString("| Debian's path | where | there |\n|---|---|---|\n")
+	pathsTable.WriteString("| Debian's path | distribution | path |\n|---|---|---|\n")
 	for _, path := range sortedKeys(paths) {
 		for _, where := range sortedKeys(paths[path]) {
 			fmt.Fprintf(&pathsTable, "| `%s` | %s | `%s` |\n", path, where, paths[path][where])
 		}
 	}
-	packagesTable.WriteString("| Debian's package | where | there |\n|---|---|---|\n")
+	packagesTable.WriteString("| Debian's package | distribution | packages |\n|---|---|---|\n")
 	for _, name := range sortedKeys(packages) {
 		for _, where := range sortedKeys(packages[name]) {
-			there := "not to be had"
+			there := "unavailable"
 			if other := packages[name][where]; len(other) > 0 {
 				there = "`" + strings.Join(other, "`, `") + "`"
 			}
@@ -135,6 +135,9 @@ func TestDocumented(t *testing.T) {
 		t.Errorf("%s has another table: go test ./plan/distribution -update", page)
 	}
 }
+
+// supportText names the support levels in the reference.
+var supportText = map[Support]string{Tried: "tested", Untried: "untested", Refused: "unsupported"}
 
 func sortedKeys[V any](m map[string]V) []string {
 	var keys []string

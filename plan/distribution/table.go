@@ -1,7 +1,7 @@
 package distribution
 
 var (
-	debian = &Family{Name: "Debian", Manager: APT, Firewall: "none in force", Confinement: "AppArmor"}
+	debian = &Family{Name: "Debian", Manager: APT, Firewall: "none", Confinement: "AppArmor"}
 	redHat = &Family{Name: "RHEL", Manager: DNF, Firewall: "firewalld", Confinement: "SELinux"}
 )
 
@@ -14,13 +14,13 @@ const oldLibrary = "too old for containerd 2.1 and newer"
 var releases = []Release{
 	{Family: debian, ID: "debian", Name: "Debian", Version: "11", Support: Untried, Glibc: "2.31", Docker: "20.10", Remark: oldLibrary},
 	{Family: debian, ID: "debian", Name: "Debian", Version: "12", Support: Tried, Glibc: "2.36", Docker: "20.10"},
-	{Family: debian, ID: "debian", Name: "Debian", Version: "13", Support: Tried, Glibc: "2.41", Remark: "tried with each runtime, network and load balancer; other tests run on Debian 12"},
+	{Family: debian, ID: "debian", Name: "Debian", Version: "13", Support: Tried, Glibc: "2.41", Remark: "tested with each runtime, network and load balancer; other tests run on Debian 12"},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "20.04", Support: Untried, Glibc: "2.31", Remark: oldLibrary},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "22.04", Support: Untried, Glibc: "2.35"},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "24.04", Support: Untried, Glibc: "2.39"},
-	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "26.04", Support: Untried, Glibc: "2.43", Remark: "tests run on [a machine that looks like it](#what-was-tried-of-ubuntu)"},
-	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "8", Support: Refused, Glibc: "2.28", Remark: "its kernel and its cgroups are of another time"},
-	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "9", Support: Untried, Glibc: "2.34", Remark: "tests run on [a machine that looks like it](#what-was-tried-of-rhel)"},
+	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "26.04", Support: Untried, Glibc: "2.43", Remark: "tests run on [an imitation](#test-coverage-for-ubuntu)"},
+	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "8", Support: Refused, Glibc: "2.28", Remark: "its kernel and cgroups are too old"},
+	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "9", Support: Untried, Glibc: "2.34", Remark: "tests run on [an imitation](#test-coverage-for-rhel)"},
 	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "10", Support: Untried, Glibc: "2.39"},
 }
 
