@@ -170,7 +170,7 @@ func TestInsecureAccess(t *testing.T) {
 			failed = append(failed, rule.Demand)
 		}
 	}
-	if diff := cmp.Diff([]string{"no tokens in files", "no ABAC policies"}, failed); diff != "" {
+	if diff := cmp.Diff([]string{"no static token file", "no ABAC policies"}, failed); diff != "" {
 		t.Errorf("rules that fail (-want +got):\n%s", diff)
 	}
 	for _, s := range p.Steps {

@@ -42,7 +42,7 @@ func TestDocumentation(t *testing.T) {
 // with what it demands, where that is seen, and at which level kinstall sees to it.
 func markdown() string {
 	var b strings.Builder
-	b.WriteString("| CIS | demand | looked at | level |\n|---|---|---|---|\n")
+	b.WriteString("| CIS | requirement | check | level |\n|---|---|---|---|\n")
 	notes := []string{}
 	for _, r := range hardening.Rules() {
 		id := r.ID
@@ -69,7 +69,7 @@ func markdown() string {
 			notes = append(notes, fmt.Sprintf("- **%s**: %s\n", name, r.Note))
 		}
 	}
-	b.WriteString("\nTo some of them:\n\n" + strings.Join(notes, ""))
+	b.WriteString("\n## Notes\n\n" + strings.Join(notes, ""))
 	return b.String()
 }
 
@@ -90,7 +90,7 @@ func expected(test any) string {
 	return ": " + hardeningtest.Demand(is)
 }
 
-func TestTableIsWhole(t *testing.T) {
+func TestRulesAreComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for _, r := range hardening.Rules() {
 		name := r.ID + r.Demand
