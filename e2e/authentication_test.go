@@ -230,7 +230,7 @@ current-context: guard
 		{"what API servers would refuse", func(t *testing.T) {
 			w.edit(t, "https://id.invalid", strings.Replace(corp.url, "https:", "http:", 1))
 			for _, command := range [][]string{{"validate", w.inventory}, {"apply", "-yes", w.inventory}} {
-				if r := w.run(t, command...); r.code != 1 || !strings.Contains(said(r), "inventory.hcl:16,23") || !strings.Contains(said(r), "not asked over https") {
+				if r := w.run(t, command...); r.code != 1 || !strings.Contains(said(r), "inventory.hcl:16,23") || !strings.Contains(said(r), "does not use https") {
 					t.Errorf("%s: %s", command, r)
 				}
 			}

@@ -73,7 +73,7 @@ func brokenHCL(t *testing.T, w *world) {
 	w.edit(t, `roles   = ["etcd", "master"]`, "roles   = [\"etcd\", \"mater\"]\n  adddress  = 1")
 	untouched(t, w, func() {
 		r := w.run(t, "apply", "-yes", w.inventory)
-		fails(t, r, 1, `"mater" is none of`, `Did you mean "master"?`, `no attribute "adddress"`, `Did you mean "address"?`)
+		fails(t, r, 1, `"mater" is not one of`, `Did you mean "master"?`, `no attribute "adddress"`, `Did you mean "address"?`)
 	})
 }
 

@@ -188,7 +188,7 @@ func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 // A single host could not fail the virtual IP over, and the next apply would reject that inventory.
 func TestVirtualAddressStaysShared(t *testing.T) {
 	_, err := load(t, "virtual-address").Without([]string{"balancer-2"})
-	if err == nil || err.Error() != "only balancer-1 would be left to have "+vip+" without balancer-2" {
+	if err == nil || err.Error() != "only balancer-1 would be left to hold the virtual IP "+vip+" without balancer-2" {
 		t.Error(err)
 	}
 }

@@ -28,7 +28,7 @@ type PodSecurity struct {
 func admissionBlock() *block {
 	return &block{
 		name: "admission",
-		doc:  "What judges objects before the API servers store them. NodeRestriction and Kubernetes' own defaults are always on.",
+		doc:  "Admission control in the API servers. NodeRestriction is always enabled, in addition to the default plugins of Kubernetes.",
 		example: `admission {
   enable = ["AlwaysPullImages"]
 
@@ -37,14 +37,14 @@ func admissionBlock() *block {
   }
 }`,
 		attrs: []attr{
-			{name: "enable", kind: list("names of plugins", admissionPlugin, false),
-				doc:     "Admission plugins beside the defaults.",
+			{name: "enable", kind: list("plugin names", admissionPlugin, false),
+				doc:     "Admission plugins to enable in addition to the defaults.",
 				example: `["AlwaysPullImages"]`},
-			{name: "disable", kind: list("names of plugins", dispensablePlugin, false),
-				doc:     "Default plugins to leave out. NodeRestriction, ServiceAccount and NamespaceLifecycle are refused.",
+			{name: "disable", kind: list("plugin names", dispensablePlugin, false),
+				doc:     "Default plugins to disable. You can't disable NodeRestriction, ServiceAccount or NamespaceLifecycle.",
 				example: `["DefaultIngressClass"]`},
 			{name: "config_file", kind: filePath(),
-				doc:     "File of this machine with an AdmissionConfiguration (apiserver.config.k8s.io/v1). Plugins have their configuration in it, not by path.",
+				doc:     "Local file with an AdmissionConfiguration (apiserver.config.k8s.io/v1). Embed the configuration of each plugin; references by path don't work.",
 				example: `"admission.yaml"`},
 		},
 		blocks: []*block{podSecurityBlock()},
@@ -55,16 +55,16 @@ func podSecurityBlock() *block {
 	standard := choice("privileged", "baseline", "restricted")
 	return &block{
 		name: "pod_security",
-		doc:  "Pod Security Standards of namespaces that have no labels for them. kube-system is exempt: what runs a cluster needs the host.",
+		doc:  "Default Pod Security Standards for namespaces that have no Pod Security labels. kube-system is exempt, because cluster components need access to the host.",
 		attrs: []attr{
 			{name: "enforce", kind: standard, fallback: `"baseline"`,
-				doc: "Pods that don't keep to it are refused."},
+				doc: "Pods that violate this level are rejected."},
 			{name: "audit", kind: standard, fallback: `"restricted"`,
-				doc: "Pods that don't keep to it are marked in the audit log."},
+				doc: "Pods that violate this level are marked in the audit log."},
 			{name: "warn", kind: standard, fallback: `"restricted"`,
-				doc: "Whoever makes a pod that doesn't keep to it is warned."},
+				doc: "Users who create a pod that violates this level get a warning."},
 			{name: "exempt_namespaces", kind: list("namespaces", dnsLabel, false),
-				doc:     "Further namespaces that are not judged.",
+				doc:     "Additional namespaces that are exempt.",
 				example: `["storage"]`},
 		},
 	}
@@ -82,10 +82,10 @@ func (r *rules) admission() {
 	r.knownPlugins(disabled, dispensablePlugin)
 	for i, name := range disabled.names {
 		if slices.Contains(enabled.names, name) {
-			r.report(conflictingAttributes.at(disabled.at(i), "%s is to be enabled and to be disabled: an API server refuses both.", name).advise("Keep one of them."))
+			r.report(conflictingAttributes.at(disabled.at(i), "The admission plugin %s is both enabled and disabled. The API server rejects this.", name).advise("Keep one of them."))
 		}
 		if name == "PodSecurity" && a.PodSecurity != nil {
-			r.report(conflictingAttributes.at(disabled.at(i), "The plugin PodSecurity is disabled, and the block pod_security is carried out by it.").advise("Keep one of them."))
+			r.report(conflictingAttributes.at(disabled.at(i), "The plugin PodSecurity is disabled, but the pod_security block needs it.").advise("Keep one of them."))
 		}
 	}
 }
@@ -132,11 +132,11 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 			r.report(f.at(list.at(i)))
 		case slices.Contains(names, name):
 		case later:
-			r.report(unknownChoice.at(list.at(i), "API servers have the admission plugin %s since Kubernetes %s.", name, since).advise("Leave it out until then."))
+			r.report(unknownChoice.at(list.at(i), "The admission plugin %s requires Kubernetes %s or newer.", name, since).advise("Remove it until you upgrade."))
 		default:
-			diag := unknownChoice.at(list.at(i), "There is no admission plugin %s: an API server would not start.", quote(name)).advise("`kube-apiserver --help` lists them.").suggest(name, names)
+			diag := unknownChoice.at(list.at(i), "There is no admission plugin %s. The API server would not start.", quote(name)).advise("`kube-apiserver --help` lists them.").suggest(name, names)
 			if name == "PodSecurityPolicy" {
-				diag.advise("It was removed in 1.25. Pod Security Standards have taken its place: admission { pod_security { enforce = \"baseline\" } }.")
+				diag.advise("It was removed in 1.25. Use Pod Security Standards instead: admission { pod_security { enforce = \"baseline\" } }.")
 			}
 			r.report(diag)
 		}
@@ -176,7 +176,7 @@ func admissionPlugin(s string) *problem {
 		return problemf(invalidText, "%s is not the name of an admission plugin.", quote(s)).advise("Write it like \"AlwaysPullImages\".")
 	}
 	if s == "AlwaysAdmit" {
-		return problemf(unknownChoice, "AlwaysAdmit would let everything through that no other plugin refuses, and does nothing.").advise("Leave it out.")
+		return problemf(unknownChoice, "AlwaysAdmit has no effect: it admits every request that no other plugin rejects.").advise("Leave it out.")
 	}
 	return nil
 }
@@ -187,7 +187,7 @@ func dispensablePlugin(s string) *problem {
 		return f
 	}
 	if slices.Contains([]string{"NodeRestriction", "ServiceAccount", "NamespaceLifecycle"}, s) {
-		return problemf(unknownChoice, "Without %s nodes and pods are not confined to what is theirs.", s).advise("Leave it out.")
+		return problemf(unknownChoice, "%s can't be disabled. The cluster needs it to isolate nodes and pods.", s).advise("Leave it out.")
 	}
 	return nil
 }

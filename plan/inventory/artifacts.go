@@ -35,7 +35,7 @@ const MirrorPort = 10270
 func artifactsBlock() *block {
 	return &block{
 		name: "artifacts",
-		doc:  "Where binaries and images come from. Every one is verified by its SHA-256 before it is used.",
+		doc:  "The source of binaries and images. kinstall verifies the SHA-256 of each artifact before it uses it.",
 		example: `artifacts {
   source = "https://mirror.example.com/kinstall"
   images = { "registry.example/app:1" = "images/app.tar" }
@@ -45,22 +45,22 @@ func artifactsBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "source", kind: artifactSource(), computed: "the official locations",
-				doc:     "A directory or file:// URL on this machine, or an https:// URL of a mirror. A mirror holds what `wget -x` of the official locations would give: HOST/PATH.",
+				doc:     "A local directory, a file:// URL, or the https:// URL of a mirror. A mirror has the layout HOST/PATH, as `wget -x` of the official locations creates it.",
 				example: `"https://mirror.example.com/kinstall"`},
-			{name: "ca_file", kind: filePath(), computed: "the system's authorities",
-				doc:     "Authorities (PEM) that verify an https source.",
+			{name: "ca_file", kind: filePath(), computed: "the system's CAs",
+				doc:     "CA certificates (PEM) that verify an https source.",
 				example: `"mirror-ca.pem"`},
 			{name: "hosts_download", kind: boolean(), fallback: `false`,
-				doc:     "Each host downloads binaries itself, instead of getting them through SSH from this machine, whose connection may be slow. One that can't gets them from here, as all do images from registries.",
+				doc:     "If `true`, each host downloads binaries itself instead of receiving them from your workstation over SSH. This helps if your connection is slow. If a host can't download a binary, kinstall uploads it. Images from registries always come through your workstation.",
 				example: "true"},
 			{name: "mirror_hosts", kind: list("host names", hostName, false),
-				doc:     "Hosts that get each file once during an apply, and serve it to the others over TLS, at port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
+				doc:     "Hosts that receive each file once per apply and serve it to the other hosts over TLS, on port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
 				example: `["shaolin"]`},
 			{name: "sha256", kind: textMap("map of digests", artifactName, digest),
-				doc:     "Digests by artifact name (`kubelet`, `etcd`, `image/pause`, `image/REFERENCE` for those of images), which win over the source's own checksum files. Names that are none are refused.",
+				doc:     "Pinned digests by artifact name: `kubelet`, `etcd`, `image/pause`, or `image/REFERENCE` for other images. They override the source's checksum files. An unknown name is an error.",
 				example: `{ kubelet = "4d6ac1c2b5ff2fbd64c3d1a7f8fc87e9b1d9a3e9bf3a2d5a3f29cbbd0f37bb7c" }`},
 			{name: "images", kind: imageMap(),
-				doc:     "Further image archives to import on every node, by image reference; paths relative to the inventory.",
+				doc:     "Additional image archives to import on every node, by image reference. Paths are relative to the inventory.",
 				example: `{ "registry.example/app:1" = "images/app.tar" }`},
 		},
 	}

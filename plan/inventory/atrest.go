@@ -42,30 +42,30 @@ const KMSDirectory = "/var/run/kmsplugin"
 func atRestBlock() *block {
 	return &block{
 		name:  "encryption",
-		doc:   "Has API servers encrypt what they store in etcd. Without this block it lies there in the clear; with it, with another key or without it again, apply rewrites what is there (docs/concepts/security.md).",
+		doc:   "Encryption at rest for data in etcd. Without this block, the data is stored unencrypted. When you add the block, change the key or remove the block, apply rewrites the stored objects. See [Security](../concepts/security.md).",
 		field: "AtRest",
 		example: `encryption {
   provider = "secretbox"
   key      = "2026-11"
 }`,
 		attrs: []attr{
-			{name: "provider", kind: choice(ProviderSecretbox, ProviderAESCBC, ProviderKMS), computed: "`\"kms\"` with an endpoint, else `\"secretbox\"`",
-				doc:     "`secretbox`: XSalsa20 and Poly1305. `aescbc`: AES-CBC, for those who must have AES; it does not notice values that were tampered with. `kms`: a KMS plugin (v2) that runs on every master has the key.",
+			{name: "provider", kind: choice(ProviderSecretbox, ProviderAESCBC, ProviderKMS), computed: "`\"kms\"` if endpoint is set, otherwise `\"secretbox\"`",
+				doc:     "`secretbox`: XSalsa20 and Poly1305. `aescbc`: AES-CBC, if you must use AES; it does not detect tampering. `kms`: a KMS v2 plugin holds the key; the plugin must run on every control-plane node.",
 				example: `"secretbox"`},
 			{name: "resources", kind: list("resources", oneOf(ResourceConfigMaps, ResourceSecrets), true), fallback: `["secrets"]`,
-				doc:     "What is stored encrypted: `secrets`, `configmaps`.",
+				doc:     "Resources to encrypt: `secrets`, `configmaps`.",
 				example: `["secrets", "configmaps"]`},
 			{name: "key", kind: text("name", encryptionKey), fallback: `"key1"`,
-				doc:     "Name of the key. It lies in pki.dir as encryption-NAME.key; one that is not there is made. Another name is another key: apply changes over to it. With `kms` it is the plugin's.",
+				doc:     "Name of the key. The key is stored in pki.dir as encryption-NAME.key, and kinstall generates it if it is missing. To rotate the key, change the name and apply. With `kms`, this is the name of the plugin.",
 				example: `"2026-11"`},
 			{name: "key_file", kind: filePath(),
-				doc:     "File of this machine with a key of yours in base64: 32 bytes, with `aescbc` 16, 24 or 32. The first apply copies it into pki.dir.",
+				doc:     "Local file with your own key in base64. The key has 32 bytes (with `aescbc`: 16, 24 or 32). The first apply copies it into pki.dir.",
 				example: `"secrets/etcd-2026-11.key"`},
 			{name: "endpoint", kind: text("socket", kmsSocket),
 				doc:     "With `kms`: the plugin's socket, in " + KMSDirectory + ".",
 				example: `"unix:///var/run/kmsplugin/socket.sock"`},
 			{name: "timeout", kind: duration(time.Second), fallback: `"3s"`,
-				doc:     "With `kms`: how long one request to the plugin may take.",
+				doc:     "With `kms`: the timeout of one request to the plugin.",
 				example: `"5s"`},
 		},
 	}
@@ -93,24 +93,24 @@ func (r *rules) atRest() {
 	kms := a.Provider == ProviderKMS
 	switch {
 	case len(a.Resources) == 0:
-		r.report(invalidEncryption.at(r.subject(&a.Resources, a), "Nothing would be encrypted.").advise("Name what is, like: resources = [\"secrets\"]; or remove the block."))
+		r.report(invalidEncryption.at(r.subject(&a.Resources, a), "resources is empty, so nothing would be encrypted.").advise("List the resources, like resources = [\"secrets\"], or remove the block."))
 	case kms && a.Endpoint == "":
-		r.report(missingAttribute.at(r.subject(&a.Provider, a), "Nothing says where the KMS plugin is.").advise("Add it, like: endpoint = \"unix://" + KMSDirectory + "/socket.sock\""))
+		r.report(missingAttribute.at(r.subject(&a.Provider, a), "The provider \"kms\" needs the endpoint of the KMS plugin.").advise("Add it, like: endpoint = \"unix://" + KMSDirectory + "/socket.sock\""))
 	case kms && a.KeyFile != "":
-		r.report(invalidEncryption.at(r.subject(&a.KeyFile, a), "With kms the plugin has the key.").advise("Remove key_file."))
+		r.report(invalidEncryption.at(r.subject(&a.KeyFile, a), "key_file can't be used with the provider \"kms\", because the plugin holds the key.").advise("Remove key_file."))
 	case !kms && a.Endpoint != "":
-		r.report(invalidEncryption.at(r.subject(&a.Endpoint, a), "%s is a KMS plugin's, and the provider is %s.", quote(a.Endpoint), quote(a.Provider)).advise("Remove endpoint, or write: provider = \"kms\""))
+		r.report(invalidEncryption.at(r.subject(&a.Endpoint, a), "The endpoint %s is for a KMS plugin, but the provider is %s.", quote(a.Endpoint), quote(a.Provider)).advise("Remove endpoint, or write: provider = \"kms\""))
 	}
 	if r.rolesKnown() && r.standalone() {
-		r.report(invalidEncryption.at(r.subject(nil, a), "No host is a master: there are no API servers that would encrypt.").advise("Remove the block."))
+		r.report(invalidEncryption.at(r.subject(nil, a), "Encryption at rest needs API servers, but no host has the role \"control-plane\".").advise("Remove the block."))
 	}
 }
 
 // encryptionKey is fit for the names of files, and for the front of values in etcd, where a
 // colon ends it.
 var encryptionKey = matching(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`, invalidName,
-	"is not the name of a key: lower-case letters, digits, '-' and '.', 63 at most, a letter or digit first and last.", "Write it like \"2026-11\".")
+	"is not a valid key name: expected at most 63 lower-case letters, digits, '-' and '.', beginning and ending with a letter or digit.", "Write it like \"2026-11\".")
 
 // kmsSocket is a path of at most 107 bytes, for which the kernel has room (unix(7)).
 var kmsSocket = matching(`^unix://`+KMSDirectory+`/[A-Za-z0-9][A-Za-z0-9._-]{0,87}$`, invalidPath, "is not a socket in "+KMSDirectory+".",
-	"Have the plugin listen there, and write it like \"unix://"+KMSDirectory+"/socket.sock\".")
+	"Put the plugin's socket in that directory, and write it like \"unix://"+KMSDirectory+"/socket.sock\".")

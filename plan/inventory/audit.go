@@ -26,31 +26,31 @@ type Audit struct {
 func auditBlock() *block {
 	return &block{
 		name: "audit",
-		doc:  "The API servers' audit log. Without this block there is one with `hardening = \"cis\"` (see cluster).",
+		doc:  "Audit logging in the API servers. With `cluster.hardening = \"cis\"`, audit logging is on even without this block.",
 		example: `audit {
   policy_file = "audit-policy.yaml"
   max_age     = 90
 }`,
 		attrs: []attr{
 			{name: "enabled", kind: boolean(), fallback: `true`,
-				doc:     "`false`: no audit log.",
+				doc:     "`false` turns off audit logging.",
 				example: `false`},
-			{name: "policy_file", kind: filePath(), computed: "a policy that writes down who did what, leaves out the cluster's own chatter, and never holds a secret's content",
-				doc:     "File of this machine with the policy (audit.k8s.io/v1, one document).",
+			{name: "policy_file", kind: filePath(), computed: "a policy that records who did what, omits routine requests of cluster components, and never logs the content of a Secret",
+				doc:     "Local file with the audit policy (audit.k8s.io/v1, one document).",
 				example: `"audit-policy.yaml"`},
 			{name: "log_path", kind: text("path on the hosts", logFile), fallback: `"/var/log/kubernetes/audit/audit.log"`,
-				doc: "The log on each master. Its directory is open to root alone and for nothing else."},
+				doc: "Path of the log on each control-plane node. Use a dedicated directory, because kinstall restricts it to root."},
 			{name: "max_age", kind: number(1, 3650), fallback: `30`,
-				doc:     "How many days a file that is full is kept.",
+				doc:     "Number of days to keep a rotated log file.",
 				example: `90`},
 			{name: "max_backups", kind: number(1, 1000), fallback: `10`,
-				doc:     "How many files that are full are kept.",
+				doc:     "Number of rotated log files to keep.",
 				example: `20`},
 			{name: "max_size", kind: number(1, 10000), fallback: `100`,
-				doc:     "Megabytes after which the next file is begun.",
+				doc:     "Size in megabytes at which the log is rotated.",
 				example: `200`},
 			{name: "webhook_file", kind: filePath(),
-				doc:     "File of this machine, a kubeconfig that says where events are sent, too. What it names by path must be data in it instead.",
+				doc:     "Local kubeconfig for a webhook that also receives the audit events. Embed certificates and keys; references by path don't work.",
 				example: `"audit-webhook.kubeconfig"`},
 		},
 	}
@@ -75,8 +75,8 @@ func logFile(s string) *problem {
 		return nil
 	}
 	if f := dataDirectory("kubernetes-audit")(dir); f != nil {
-		return problemf(invalidPath, "%s is in no directory of its own: that becomes open to root alone.", quote(s)).
-			advise("Use one below /var/log, like \"/var/log/kubernetes/audit/audit.log\".")
+		return problemf(invalidPath, "%s is not in a dedicated directory. kinstall restricts the log's directory to root.", quote(s)).
+			advise("Use a subdirectory of /var/log, like \"/var/log/kubernetes/audit/audit.log\".")
 	}
 	return nil
 }

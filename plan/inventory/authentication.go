@@ -35,7 +35,7 @@ type OIDC struct {
 func authenticationBlock() *block {
 	return &block{
 		name: "authentication",
-		doc:  "Whom the API servers let in, beside clients with certificates and service accounts. docs/concepts/security.md has examples.",
+		doc:  "Authentication methods in addition to client certificates and service accounts. See [Security](../concepts/security.md) for examples.",
 		example: `authentication {
   oidc "corp" {
     issuer_url     = "https://id.example.com"
@@ -46,13 +46,13 @@ func authenticationBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "config_file", kind: filePath(),
-				doc:     "File of this machine with an AuthenticationConfiguration (apiserver.config.k8s.io/v1), for what the block oidc has no words for: expressions, mappings of your own. Instead of oidc blocks. Without `anonymous` in it, kinstall adds its own limits of requests without credentials.",
+				doc:     "Local file with an AuthenticationConfiguration (apiserver.config.k8s.io/v1). Use it instead of oidc blocks if you need expressions or custom claim mappings. If the file has no `anonymous` field, kinstall adds its own restrictions for anonymous requests.",
 				example: `"authentication.yaml"`},
 			{name: "token_file", kind: filePath(),
-				doc:     "File of this machine with tokens that never expire: lines of TOKEN,USER,UID and perhaps groups (`\"one,two\"`). It is readable by root alone on masters, and never shown. Needs allow_static_tokens.",
+				doc:     "Local file with static tokens, which never expire. Each line is TOKEN,USER,UID, optionally followed by groups (`\"one,two\"`). On control-plane nodes only root can read the file, and kinstall never shows it. Requires allow_static_tokens.",
 				example: `"secrets/tokens.csv"`},
 			{name: "allow_static_tokens", kind: boolean(), fallback: `false`,
-				doc:     "`true`: you know that tokens in a file can't be revoked without a restart of all API servers, and that the CIS Benchmark (1.2.2) fails.",
+				doc:     "Set to `true` to accept the risks of token_file: revoking a token requires a restart of all API servers, and CIS Benchmark check 1.2.2 fails.",
 				example: `true`},
 		},
 		blocks: []*block{oidcBlock()},
@@ -62,10 +62,10 @@ func authenticationBlock() *block {
 func oidcBlock() *block {
 	return &block{
 		name:   "oidc",
-		doc:    "An OpenID Connect provider whose ID tokens log people in. There may be several, each with an issuer of its own.",
+		doc:    "An OpenID Connect (OIDC) provider whose ID tokens authenticate users. Each provider must have a different issuer.",
 		many:   true,
 		unique: true,
-		label: &label{name: "NAME", doc: "What you call it. Users and groups of it are known as NAME:user and NAME:group unless the prefixes say otherwise.",
+		label: &label{name: "NAME", doc: "A name that you choose. By default, the provider's users and groups are named NAME:user and NAME:group.",
 			kind: text("name", dnsLabel)},
 		field: "OIDC",
 		example: `oidc "corp" {
@@ -79,32 +79,32 @@ func oidcBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "issuer_url", kind: text("https URL", issuerURL), required: true,
-				doc:     "The issuer as its tokens name it (`iss`). API servers fetch its keys by what stands below it at /.well-known/openid-configuration.",
+				doc:     "The issuer, as in the `iss` claim of its tokens. API servers discover its keys through /.well-known/openid-configuration under this URL.",
 				example: `"https://id.example.com/realms/corp"`},
 			{name: "discovery_url", kind: text("https URL", issuerURL), computed: "issuer_url with /.well-known/openid-configuration",
-				doc:     "Where API servers fetch the issuer's configuration, in full, when it is somewhere else.",
+				doc:     "Full URL of the issuer's discovery document, if it is not at the default location.",
 				example: `"https://oidc.internal.example.com/.well-known/openid-configuration"`},
 			{name: "client_id", kind: single("text", func(_ env, s string) (string, *problem) { return s, claimText(s) }), alias: true,
 				field:   "Audiences",
-				doc:     "The client that tokens are issued for; short for audiences with one element.",
+				doc:     "The client that tokens are issued for. Shorthand for audiences with one element.",
 				example: `"kubernetes"`},
 			{name: "audiences", kind: list("audiences", claimText, false), required: true,
-				doc:     "Whom tokens must be issued for (`aud`): one of these.",
+				doc:     "Accepted audiences. A token's `aud` claim must match one of them.",
 				example: `["kubernetes", "kubectl"]`},
-			{name: "ca_file", kind: filePath(), computed: "the authorities of the API servers' hosts",
-				doc:     "File of this machine with the authorities (PEM) that vouch for the provider's certificate.",
+			{name: "ca_file", kind: filePath(), computed: "the CAs of the control-plane nodes",
+				doc:     "Local file with the CA certificates (PEM) that verify the provider.",
 				example: `"id-ca.pem"`},
 			{name: "username_claim", kind: text("claim", claimText), fallback: `"sub"`,
-				doc:     "The claim that is the user's name. With `email`, tokens that say `email_verified: false` are refused.",
+				doc:     "The claim that holds the user name. With `email`, tokens with `email_verified: false` are rejected.",
 				example: `"email"`},
 			{name: "username_prefix", kind: optionalText(namePrefix), computed: "the block's name and a colon",
-				doc:     "What the user's name gets in front. `\"\"` for nothing: the provider then decides on whole names, but for those that begin with `system:`.",
+				doc:     "Prefix for user names. With `\"\"`, the provider controls the whole name, but names that begin with `system:` are rejected.",
 				example: `"corp:"`},
 			{name: "groups_claim", kind: text("claim", claimText),
-				doc:     "The claim with the user's groups: a text, or a list of them.",
+				doc:     "The claim that holds the user's groups, as a string or a list of strings.",
 				example: `"groups"`},
 			{name: "groups_prefix", kind: optionalText(namePrefix), computed: "with groups_claim, the block's name and a colon",
-				doc:     "What groups get in front; as username_prefix.",
+				doc:     "Prefix for group names. It works like username_prefix.",
 				example: `"corp:"`},
 			{name: "required_claims", kind: textMap("map of claims", claimText, claimText),
 				doc:     "Claims that tokens must have, with their values.",
@@ -136,15 +136,15 @@ func (r *rules) authentication() {
 		return
 	}
 	if len(a.OIDC) > 0 && a.ConfigFile != "" && r.good(&a.ConfigFile) {
-		r.report(conflictingAttributes.at(r.subject(&a.ConfigFile, a), "API servers read one AuthenticationConfiguration, and both config_file and the block oidc say what is in it.").
-			advise("Write the provider into the file, or leave config_file out."))
+		r.report(conflictingAttributes.at(r.subject(&a.ConfigFile, a), "config_file and oidc blocks can't be combined, because API servers read only one AuthenticationConfiguration.").
+			advise("Move the provider into the file, or remove config_file."))
 	}
 	if len(a.OIDC) > maxProviders {
-		r.report(invalidAccess.at(r.subject(nil, a.OIDC[maxProviders]), "This is the %dth provider; API servers take %d.", maxProviders+1, maxProviders))
+		r.report(invalidAccess.at(r.subject(nil, a.OIDC[maxProviders]), "This is provider number %d. API servers accept at most %d.", maxProviders+1, maxProviders))
 	}
 	r.providers(a.OIDC)
 	if len(a.OIDC) > 0 || a.ConfigFile != "" {
-		r.excludedArgs("the block authentication says it already, in a file beside which API servers refuse this flag", func(flag string) bool {
+		r.excludedArgs("the authentication block generates a configuration file, and API servers reject this flag together with that file", func(flag string) bool {
 			return strings.HasPrefix(flag, "oidc-") || flag == "authentication-config"
 		})
 	}
@@ -152,10 +152,10 @@ func (r *rules) authentication() {
 		return
 	}
 	if a.AllowStaticTokens {
-		r.report(insecureAccess.at(r.subject(&a.TokenFile, a), "Tokens in a file never expire, and can't be revoked without a restart of all API servers. The CIS Benchmark's check 1.2.2 fails."))
+		r.report(insecureAccess.at(r.subject(&a.TokenFile, a), "Static tokens never expire, and revoking one requires a restart of all API servers. CIS Benchmark check 1.2.2 fails."))
 	} else {
-		r.report(unallowedAccess.at(r.subject(&a.TokenFile, a), "Tokens in a file never expire, and can't be revoked without a restart of all API servers.").
-			advise("Use certificates, service accounts or an identity provider (oidc); or say that you know: allow_static_tokens = true"))
+		r.report(unallowedAccess.at(r.subject(&a.TokenFile, a), "Static tokens never expire, and revoking one requires a restart of all API servers.").
+			advise("Use certificates, service accounts or an identity provider (oidc). To accept the risk, set allow_static_tokens = true."))
 	}
 }
 
@@ -172,21 +172,21 @@ func (r *rules) providers(all []*OIDC) {
 			}
 			same := strings.TrimRight(*url, "/")
 			if other := urls[same]; other != nil {
-				r.report(invalidAccess.at(r.subject(url, o), "%s is the URL of the provider %q already.", quote(*url), other.Name).advise("Each provider has an issuer of its own; for several clients of one, name them in audiences."))
+				r.report(invalidAccess.at(r.subject(url, o), "%s is already the URL of the provider %q.", quote(*url), other.Name).advise("Each provider needs a different issuer. To accept several clients of one issuer, list them in audiences."))
 			}
 			urls[same] = o
 		}
 		if p := o.UsernamePrefix; p != nil && *p == "-" {
-			r.report(literalPrefix.at(r.subject(&o.UsernamePrefix, o), "Users will be called \"-alice\": role bindings for \"alice\" won't hold for them."))
+			r.report(literalPrefix.at(r.subject(&o.UsernamePrefix, o), "Users will have names like \"-alice\", so role bindings for \"alice\" won't apply."))
 		}
 		if p := o.GroupsPrefix; p != nil && *p == "-" {
-			r.report(literalPrefix.at(r.subject(&o.GroupsPrefix, o), "Groups will be called \"-admins\": role bindings for \"admins\" won't hold for them."))
+			r.report(literalPrefix.at(r.subject(&o.GroupsPrefix, o), "Groups will have names like \"-admins\", so role bindings for \"admins\" won't apply."))
 		}
 		if len(o.Audiences) == 0 && r.good(&o.Audiences) {
-			r.report(invalidAccess.at(r.subject(&o.Audiences, o), "Tokens would be taken that are issued for nobody in particular.").advise("Name the client that they are for, like: client_id = \"kubernetes\""))
+			r.report(invalidAccess.at(r.subject(&o.Audiences, o), "audiences is empty, so tokens would not be restricted to a client.").advise("Set the client that tokens are issued for, like: client_id = \"kubernetes\""))
 		}
 		if o.GroupsClaim == "" && o.GroupsPrefix != nil && r.good(&o.GroupsClaim, &o.GroupsPrefix) {
-			r.report(invalidAccess.at(r.subject(&o.GroupsPrefix, o), "It is not said which claim has the groups that get this prefix.").advise("Add it, like: groups_claim = \"groups\""))
+			r.report(invalidAccess.at(r.subject(&o.GroupsPrefix, o), "groups_prefix is set, but groups_claim is not.").advise("Add it, like: groups_claim = \"groups\""))
 		}
 	}
 }
@@ -206,7 +206,7 @@ func issuerURL(s string) *problem {
 	if f := plainURL("https", "http")(s); f != nil || strings.HasPrefix(s, "https:") {
 		return f
 	}
-	return problemf(invalidText, "The issuer is not asked over https: whoever is on the way could log in as anybody, and API servers refuse it.").
+	return problemf(invalidText, "The issuer's URL does not use https. An attacker on the network could impersonate any user, so API servers reject it.").
 		advise("Write it like \"https://id.example.com\".")
 }
 
@@ -224,7 +224,7 @@ const reservedName = "system:"
 // namePrefix is what names get in front that somebody else chose.
 func namePrefix(s string) *problem {
 	if strings.HasPrefix(s, reservedName) {
-		return problemf(invalidText, "%s begins like the names of Kubernetes' own users and groups, which nobody from outside may have.", quote(s)).
+		return problemf(invalidText, "%s begins with \"system:\", which Kubernetes reserves for its own users and groups.", quote(s)).
 			advise("Choose another one, like \"corp:\".")
 	}
 	return anyText(s)

@@ -45,7 +45,7 @@ const (
 func authorizationBlock() *block {
 	return &block{
 		name: "authorization",
-		doc:  "Who may do what, beside Node (kubelets) and RBAC, which are always asked.",
+		doc:  "Authorizers in addition to Node (for kubelets) and RBAC, which are always enabled.",
 		example: `authorization {
   webhook "policy" {
     kubeconfig_file  = "secrets/policy.kubeconfig"
@@ -55,10 +55,10 @@ func authorizationBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "abac_policy_file", kind: filePath(),
-				doc:     "File of this machine with ABAC policies, one a line (abac.authorization.kubernetes.io/v1beta1). They are asked last, and allow what RBAC does not. Needs allow_abac.",
+				doc:     "Local file with ABAC policies, one per line (abac.authorization.kubernetes.io/v1beta1). ABAC is evaluated last and can allow requests that RBAC does not allow. Requires allow_abac.",
 				example: `"abac.jsonl"`},
 			{name: "allow_abac", kind: boolean(), fallback: `false`,
-				doc:     "`true`: you know that ABAC lets through what RBAC refuses, that nobody sees it in the API, and that a change restarts all API servers.",
+				doc:     "Set to `true` to accept the risks of ABAC: it bypasses RBAC, its policies are not visible in the API, and each change restarts all API servers.",
 				example: `true`},
 		},
 		blocks: []*block{authorizationWebhookBlock()},
@@ -68,10 +68,10 @@ func authorizationBlock() *block {
 func authorizationWebhookBlock() *block {
 	return &block{
 		name:   "webhook",
-		doc:    "A service that API servers ask (SubjectAccessReview, v1). Several are asked in the order of the file.",
+		doc:    "An authorization webhook (SubjectAccessReview v1). API servers call webhooks in the order of their blocks.",
 		many:   true,
 		unique: true,
-		label: &label{name: "NAME", doc: "What it is called in metrics and logs; at most 32 characters.",
+		label: &label{name: "NAME", doc: "The webhook's name in metrics and logs, at most 32 characters.",
 			kind: text("name", webhookName)},
 		field: "Webhooks",
 		example: `webhook "policy" {
@@ -79,24 +79,24 @@ func authorizationWebhookBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "kubeconfig_file", kind: filePath(), required: true,
-				doc:     "File of this machine, a kubeconfig that says where the service is and how to log in there. It is readable by root alone on masters, and never shown. What it names by path must be data in it instead.",
+				doc:     "Local kubeconfig with the webhook's address and credentials. On control-plane nodes only root can read the file, and kinstall never shows it. Embed certificates and keys; references by path don't work.",
 				example: `"secrets/policy.kubeconfig"`},
 			{name: "before_rbac", kind: boolean(), fallback: `false`,
-				doc:     "`false`: it is asked what RBAC does not allow, and can allow it. `true`: it is asked first, and can refuse what RBAC allows. It is then not asked about health endpoints, nodes, system:masters, kube-system's service accounts and the programs of the control plane, so that its failure can't stop the cluster itself.",
+				doc:     "With `false`, the webhook is called for requests that RBAC does not allow, and can allow them. With `true`, it is called first and can deny requests that RBAC allows. So that its failure can't stop the cluster, it is then skipped for health endpoints, nodes, system:masters, service accounts in kube-system and control-plane components.",
 				example: `true`},
-			{name: "failure_policy", kind: choice(FailureNoOpinion, FailureDeny), computed: "`\"Deny\"` with before_rbac, else `\"NoOpinion\"`",
-				doc:     "What a request is that the service does not answer: refused, or left to those who are asked next.",
+			{name: "failure_policy", kind: choice(FailureNoOpinion, FailureDeny), computed: "`\"Deny\"` with before_rbac, otherwise `\"NoOpinion\"`",
+				doc:     "The result if the webhook does not respond. `Deny` rejects the request. `NoOpinion` passes it to the next authorizer.",
 				example: quoted(FailureDeny)},
 			{name: "match_conditions", kind: list("CEL expressions", celText, false),
-				doc:     "The service is asked about requests for which all of these hold; `request` is the SubjectAccessReview's spec. They are compiled when the inventory is read.",
+				doc:     "The webhook is called only if all of these expressions are true. `request` is the spec of the SubjectAccessReview. kinstall compiles the expressions when it reads the inventory.",
 				example: `["'system:masters' in request.groups == false"]`},
 			{name: "timeout", kind: durationWithin(100*time.Millisecond, 30*time.Second), fallback: `"3s"`,
-				doc: "How long an answer may take; 30 s at most. Requests wait for it."},
+				doc: "Timeout of one call, at most 30 s. The API request waits for the call."},
 			{name: "authorized_ttl", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long an answer that allows is remembered.",
+				doc:     "How long to cache a response that allows a request.",
 				example: `"1m"`},
 			{name: "unauthorized_ttl", kind: duration(time.Second), fallback: `"30s"`,
-				doc:     "How long another answer is.",
+				doc:     "How long to cache any other response.",
 				example: `"10s"`},
 		},
 	}
@@ -126,7 +126,7 @@ func (r *rules) authorization() {
 		r.matchConditions(w)
 	}
 	if len(a.Webhooks) > 0 {
-		r.excludedArgs("the block authorization says it already, in a file beside which API servers refuse this flag", func(flag string) bool {
+		r.excludedArgs("the authorization block generates a configuration file, and API servers reject this flag together with that file", func(flag string) bool {
 			return strings.HasPrefix(flag, "authorization-webhook-")
 		})
 	}
@@ -134,10 +134,10 @@ func (r *rules) authorization() {
 		return
 	}
 	if a.AllowABAC {
-		r.report(insecureAccess.at(r.subject(&a.ABACPolicyFile, a), "ABAC policies let through what RBAC refuses, and nobody sees that in the API."))
+		r.report(insecureAccess.at(r.subject(&a.ABACPolicyFile, a), "ABAC policies bypass RBAC, and they are not visible in the API."))
 	} else {
-		r.report(unallowedAccess.at(r.subject(&a.ABACPolicyFile, a), "ABAC policies let through what RBAC refuses, and nobody sees that in the API.").
-			advise("Write roles and bindings of RBAC; or say that you know: allow_abac = true"))
+		r.report(unallowedAccess.at(r.subject(&a.ABACPolicyFile, a), "ABAC policies bypass RBAC, and they are not visible in the API.").
+			advise("Use RBAC roles and bindings. To accept the risk, set allow_abac = true."))
 	}
 }
 
@@ -152,7 +152,7 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 		return // without Kubernetes nobody asks
 	}
 	if len(w.MatchConditions) > maxConditions {
-		r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, maxConditions), "There are %d conditions; %d are the most.", len(w.MatchConditions), maxConditions))
+		r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, maxConditions), "There are %d conditions; at most %d are allowed.", len(w.MatchConditions), maxConditions))
 		return
 	}
 	compiler := authorizationcel.NewCompiler(ExpressionEnvironment(*version))
@@ -164,8 +164,8 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 			if errors.As(err, &invalid) { // without saying again where it stands
 				detail = strings.TrimPrefix(invalid.Detail, "compilation failed: ERROR: <input>:")
 			}
-			r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, i), "An API server would refuse the expression: %s", detail).
-				advise("It is CEL over `request`, the spec of a SubjectAccessReview, and says true or false."))
+			r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, i), "The API server would reject the expression: %s", detail).
+				advise("Write a CEL expression that returns true or false. `request` is the spec of a SubjectAccessReview."))
 		}
 	}
 }
@@ -189,7 +189,7 @@ func webhookName(s string) *problem {
 	case len(s) > maxWebhookName:
 		return problemf(invalidName, "%s has more than %d characters.", quote(s), maxWebhookName)
 	case slices.Contains([]string{"node", "rbac", "abac"}, s):
-		return problemf(invalidName, "%s is the name of an authorizer of Kubernetes' own.", quote(s)).advise("Choose another one.")
+		return problemf(invalidName, "%s is the name of a built-in authorizer.", quote(s)).advise("Choose another one.")
 	}
 	return dnsLabel(s)
 }

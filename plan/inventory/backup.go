@@ -18,7 +18,7 @@ type Backup struct {
 func backupBlock() *block {
 	return &block{
 		name: "backup",
-		doc:  "The snapshots that members of etcd keep of all that the cluster stores. Each is taken on the host whose member leads. docs/guides/backups.md says how to look at them, docs/guides/disaster-recovery.md#restore how they are put back.",
+		doc:  "Scheduled etcd snapshots, which contain all data of the cluster. Each snapshot is taken on the host of the etcd leader. See [Backups](../guides/backups.md) and [Restore](../guides/disaster-recovery.md#restore).",
 		example: `backup {
   every = "6h"
   keep  = 8
@@ -26,18 +26,18 @@ func backupBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "enabled", kind: boolean(), fallback: `true`,
-				doc: "`false`: no snapshots are taken. Those that are there stay."},
+				doc: "`false` turns off scheduled snapshots. Existing snapshots are kept."},
 			{name: "every", kind: duration(time.Minute), fallback: `"12h"`,
-				doc:     "How often a snapshot is taken. When another member comes to lead, it may take up to twice as long once.",
+				doc:     "Interval between snapshots. After a leader change, one interval can be up to twice as long.",
 				example: `"6h"`},
 			{name: "keep", kind: number(1, 1000), fallback: `5`,
-				doc:     "How many snapshots each member keeps; the oldest go.",
+				doc:     "Number of snapshots that each member keeps. The oldest are deleted.",
 				example: `14`},
 			{name: "directory", kind: text("path on the hosts", backupDirectory), fallback: `"/var/lib/etcd-backups"`,
-				doc:     "Where they lie on the members, open to root alone.",
+				doc:     "Directory for snapshots on each member. Only root can access it.",
 				example: `"/srv/etcd-backups"`},
 			{name: "after", kind: text("command", shellCommand),
-				doc:     "A command of the shell that sends each new snapshot away, run by root on the member: `$SNAPSHOT` is its path. What it logs in with belongs into a file on the hosts: the command stands in plans.",
+				doc:     "Shell command that copies each new snapshot off the host. It runs as root on the member, with the snapshot's path in `$SNAPSHOT`. Plans show the command, so keep credentials in a file on the hosts.",
 				example: `"rclone copy $SNAPSHOT offsite:wuxia"`},
 		},
 	}
@@ -54,7 +54,7 @@ func (r *rules) backup() {
 		r.report(noBackups.at(r.subject(&b.Enabled, b), "backup.enabled is false."))
 	}
 	if r.good(&b.Directory, &e.DataDir) && (inTree(b.Directory, e.DataDir) || inTree(e.DataDir, b.Directory)) {
-		r.report(backupInData.at(r.eitherOf(&b.Directory, &e.DataDir), "backup.directory is %s, and etcd.data_dir %s.", quote(b.Directory), quote(e.DataDir)))
+		r.report(backupInData.at(r.eitherOf(&b.Directory, &e.DataDir), "backup.directory %s overlaps with etcd.data_dir %s.", quote(b.Directory), quote(e.DataDir)))
 	}
 }
 
@@ -72,7 +72,7 @@ func backupDirectory(s string) *problem {
 // shellCommand is one line for a shell.
 func shellCommand(s string) *problem {
 	if strings.TrimSpace(s) == "" {
-		return problemf(invalidText, "%s is no command.", quote(s)).advise("Leave it out to run none.")
+		return problemf(invalidText, "%s is an empty command.", quote(s)).advise("Write a command, or remove the attribute.")
 	}
 	return anyText(s)
 }

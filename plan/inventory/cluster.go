@@ -44,9 +44,9 @@ const (
 func clusterBlock() *block {
 	return &block{
 		name:     "cluster",
-		doc:      "The cluster as a whole.",
+		doc:      "Cluster-wide settings.",
 		required: true,
-		label: &label{name: "NAME", doc: "The cluster's name (RFC 1123 label); it stands in certificates and kubeconfigs.",
+		label: &label{name: "NAME", doc: "The cluster's name (an RFC 1123 label). It appears in certificates and kubeconfigs.",
 			kind: text("name", dnsLabel)},
 		example: `cluster "wuxia" {
   version   = "1.36.3"
@@ -56,44 +56,44 @@ func clusterBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "version", kind: text("version", kubernetesVersion), required: true, kubernetes: true,
-				doc:     "Kubernetes version, without a leading v. A patch release of one of the supported minors (see Versions).",
+				doc:     "Kubernetes version, without a leading v. It must be a patch release of a supported minor version.",
 				example: `"1.36.3"`},
 			{name: "endpoint", kind: endpoint(),
-				computed: "the first load balancer host's address and port; without one, the first master's address and 6443 (of two masters it has to be said)",
-				doc:      "What clients of the API dial: people, and the programs of workers unless load_balancer is `local`. A name that leads to a host of the inventory (its own name, or any name when there is a load balancer or a single master) gets a line in every host's /etc/hosts; other names must resolve by themselves on every host and stand in cert_sans. Names that hosts need otherwise (localhost, registries, proxies) are refused.",
+				computed: "the load balancer's address and port; without a load balancer host, the first control-plane node's address and 6443 (required with exactly two control-plane nodes)",
+				doc:      "The address that API clients connect to. Users connect to it, and so do components on workers unless the load balancer is `local`. kinstall adds a DNS name to /etc/hosts on every host if it can map the name to a host of the inventory. That is the case for a host's own name, and for any name if there is a load balancer host or a single control-plane node. Any other name must resolve on every host and be listed in cert_sans. You can't use a name that hosts need for something else (localhost, registries, proxies).",
 				example:  `"kubernetes.default.svc:8443"`},
 			{name: "pod_cidr", kind: prefix(), fallback: `"10.244.0.0/16"`,
-				doc: "The pods' network. Every node gets a subnet of it; it must not overlap with services or hosts."},
+				doc: "The pod network. Every node gets a subnet of it. It must not overlap with the service network or with host addresses."},
 			{name: "pod_subnet_size", kind: number(1, 128), computed: "24, or 64 when pod_cidr is IPv6",
-				doc:     "Prefix length of one node's part of pod_cidr; at most 16 more than that of pod_cidr.",
+				doc:     "Prefix length of each node's subnet of pod_cidr. It can exceed the prefix length of pod_cidr by at most 16.",
 				example: `24`},
 			{name: "service_cidr", kind: prefix(), fallback: `"10.96.0.0/12"`,
-				doc: "The services' network, of 16 to 1,048,576 addresses. Its first address is the API's, its tenth the name service's."},
-			{name: "pod_cidr_v6", kind: prefixV6(), computed: "none: the cluster has one address family",
-				doc:     "The pods' IPv6 network, for dual-stack beside the IPv4 one. It takes service_cidr_v6 and every host's address_v6, too. It is for new clusters: a node keeps its pod networks for life.",
+				doc: "The service network, with 16 to 1,048,576 addresses. The API gets the first address, and cluster DNS the tenth."},
+			{name: "pod_cidr_v6", kind: prefixV6(), computed: "none (single-stack)",
+				doc:     "The IPv6 pod network of a dual-stack cluster. It also requires service_cidr_v6, and address_v6 on every host. Set it when you create the cluster, because a node's pod subnets can't change.",
 				example: `"fd00:10:244::/56"`},
 			{name: "pod_subnet_size_v6", kind: number(1, 128), computed: "64 when there is a pod_cidr_v6",
-				doc:     "Prefix length of one node's part of pod_cidr_v6; at most 16 more than that of pod_cidr_v6.",
+				doc:     "Prefix length of each node's subnet of pod_cidr_v6. It can exceed the prefix length of pod_cidr_v6 by at most 16.",
 				example: `64`},
 			{name: "service_cidr_v6", kind: prefixV6(),
-				doc:     "The services' IPv6 network, of 16 to 1,048,576 addresses: a prefix length from /108 to /124.",
+				doc:     "The IPv6 service network, with 16 to 1,048,576 addresses (/108 to /124).",
 				example: `"fd00:10:96::/112"`},
 			{name: "domain", kind: text("DNS domain", domainName), fallback: `"cluster.local"`,
 				doc: "DNS domain of services."},
 			{name: "cert_sans", kind: list("names and addresses", certName, false),
-				doc:     "Further names and addresses for every API server's certificate.",
+				doc:     "Additional subject alternative names (SANs) for every API server certificate.",
 				example: `["api.example.com", "203.0.113.7"]`},
 			{name: "cert_validity", kind: duration(time.Hour), fallback: `"8760h"`,
-				doc: "How long certificates are valid; an hour at least."},
+				doc: "Lifetime of certificates, at least one hour."},
 			{name: "cert_renew_before", kind: duration(time.Minute), fallback: `"720h"`,
-				doc: "How long before its expiry a plan renews a certificate."},
+				doc: "A plan renews a certificate when it expires within this time."},
 			{name: "ca_validity", kind: duration(24 * time.Hour), fallback: `"87600h"`,
-				doc: "How long authorities are valid."},
+				doc: "Lifetime of certificate authorities (CAs)."},
 			{name: "hardening", kind: choice(HardeningCIS, HardeningBaseline), fallback: quoted(HardeningCIS),
-				doc:     "`cis`: what the CIS Kubernetes Benchmark asks for and an installer can see to, an audit log among it. `baseline`: what costs workloads and their owners nothing. docs/concepts/security.md lists both; your own args and settings win over either.",
+				doc:     "`cis`: the controls of the CIS Kubernetes Benchmark that an installer can implement, including an audit log. `baseline`: only the controls that don't affect workloads or their owners. See [CIS benchmark](cis.md). Your own args and settings override both levels.",
 				example: quoted(HardeningBaseline)},
 			{name: "feature_gates", kind: textMap("map of bools", featureGate, oneOf("true", "false")),
-				doc:     "Feature gates of API servers, controller managers, schedulers, kubelets and kube-proxies. A gate that a program does not know keeps it from starting; gates in a component's own args or settings win.",
+				doc:     "Feature gates for API servers, controller managers, schedulers, kubelets and kube-proxy. A component does not start with a gate that it does not know. Gates in a component's own args or settings take precedence.",
 				example: `{ InPlacePodVerticalScaling = true }`},
 		},
 	}
@@ -120,11 +120,11 @@ func (d *decoder) completeCluster(c *Cluster) {
 func (r *rules) certificates() {
 	c := &r.inv.Cluster
 	if r.good(&c.CertValidity, &c.CertRenewBefore) && c.CertRenewBefore >= c.CertValidity {
-		r.report(renewWindow.at(r.eitherOf(&c.CertRenewBefore, &c.CertValidity), "Certificates are valid for %s and due for renewal %s before that ends.",
+		r.report(renewWindow.at(r.eitherOf(&c.CertRenewBefore, &c.CertValidity), "Certificates are valid for %s, but are due for renewal %s before they expire.",
 			durationText(c.CertValidity), durationText(c.CertRenewBefore)))
 	}
 	if r.good(&c.CertValidity, &c.CAValidity) && c.CertValidity > c.CAValidity {
-		r.report(renewWindow.at(r.eitherOf(&c.CertValidity, &c.CAValidity), "Certificates would be valid for %s, their authorities only for %s.",
+		r.report(renewWindow.at(r.eitherOf(&c.CertValidity, &c.CAValidity), "Certificates would be valid for %s, but their CAs only for %s.",
 			durationText(c.CertValidity), durationText(c.CAValidity)))
 	}
 }

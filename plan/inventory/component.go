@@ -12,11 +12,11 @@ func componentBlock(name, program, flag, value string, owned func() []owned) *bl
 	example := `{ "` + flag + `" = ` + value + ` }`
 	return &block{
 		name:    name,
-		doc:     "What you add to " + program + ".",
+		doc:     "Additional flags for " + program + ".",
 		example: name + " {\n  args = " + example + "\n}",
 		attrs: []attr{
 			{name: "args", kind: args(owned),
-				doc:     "Further flags, names without dashes. They win over kinstall's own; those that kinstall must set are refused.",
+				doc:     "Flags by name, without leading dashes. They override kinstall's defaults. You can't set the flags that kinstall manages.",
 				example: example},
 		},
 	}

@@ -177,7 +177,7 @@ func unknownAttributeIn(b *block, attr *hclsyntax.Attribute) *problem {
 		return p.advise("%s", say)
 	}
 	if len(b.attrs) > 0 {
-		p.advise("It takes: %s.", strings.Join(b.attrNames(), ", "))
+		p.advise("Valid attributes: %s.", strings.Join(b.attrNames(), ", "))
 	}
 	return p
 }
@@ -192,7 +192,7 @@ func unknownBlockIn(b *block, blk *hclsyntax.Block) *problem {
 		return p.advise("%s", say)
 	}
 	if len(b.blocks) > 0 {
-		p.advise("The blocks here are: %s.", strings.Join(b.blockNames(), ", "))
+		p.advise("Valid blocks: %s.", strings.Join(b.blockNames(), ", "))
 	}
 	return p
 }
@@ -228,7 +228,7 @@ func (d *decoder) nestedBlocks(b *block, body *hclsyntax.Body, target any, sc sc
 			key = fmt.Sprintf("%s %q", n.name, blk.Labels[0])
 		}
 		if other := first[key]; other != nil && (!n.many || n.unique && labelled) {
-			d.report(duplicateBlock.at(blk.DefRange().Ptr(), "There is a block %s already, at %s.", key, place(other.DefRange())))
+			d.report(duplicateBlock.at(blk.DefRange().Ptr(), "A block %s already exists at %s.", key, place(other.DefRange())))
 			if !n.many {
 				continue
 			}
@@ -308,7 +308,7 @@ func (d *decoder) attribute(b *block, a attr, at *hclsyntax.Attribute, target an
 		return
 	}
 	if other, ok := d.src[ptr]; ok {
-		d.report(conflictingAttributes.at(at.Range().Ptr(), "%s says again what is said at %s.", a.name, place(other.rng)))
+		d.report(conflictingAttributes.at(at.Range().Ptr(), "%s duplicates the setting at %s.", a.name, place(other.rng)))
 		return
 	}
 	v, ok := d.eval(at.Expr, sc)

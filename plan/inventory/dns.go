@@ -37,7 +37,7 @@ type Stub struct {
 func dnsBlock() *block {
 	return &block{
 		name: "dns",
-		doc:  "The cluster's name service.",
+		doc:  "Cluster DNS (CoreDNS).",
 		example: `dns {
   nodes     = true
   upstreams = ["192.0.2.53"]
@@ -48,20 +48,20 @@ func dnsBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "kind", kind: choice("coredns", "none"), fallback: `"coredns"`,
-				doc: "`none` installs no name service."},
+				doc: "`none` installs no cluster DNS."},
 			{name: "version", kind: text("version", atLeast("CoreDNS", "1.11.0", "")), fallback: quoted(defaultCoreDNS),
-				doc: "CoreDNS' version, without a leading v."},
-			{name: "upstreams", kind: upstreams(), computed: "those in the /etc/resolv.conf of the node it runs on",
-				doc:     "Name servers for names outside the cluster: IP addresses, with a port if it is not 53. `[\"none\"]`, or an empty list, leaves such names unanswered.",
+				doc: "CoreDNS version, without a leading v."},
+			{name: "upstreams", kind: upstreams(), computed: "the servers in /etc/resolv.conf of the node that runs the pod",
+				doc:     "DNS servers for names outside the cluster: IP addresses, with a port if it is not 53. With `[\"none\"]` or an empty list, such names don't resolve.",
 				example: `["192.0.2.53"]`},
 			{name: "nodes", kind: boolean(), fallback: `false`,
-				doc:     "Pods resolve the hosts' names, and the endpoint's, as hosts do by their /etc/hosts. When a host comes or goes, the name service learns it within two minutes, without a restart.",
+				doc:     "If `true`, pods can resolve the names of the hosts and of the endpoint, as hosts do through /etc/hosts. CoreDNS learns of an added or removed host within two minutes, without a restart.",
 				example: `true`},
-			{name: "replicas", kind: number(1, 100), computed: "2, or 1 where there is one node",
-				doc:     "How many pods it has. They are kept apart, on different nodes, where there are enough.",
+			{name: "replicas", kind: number(1, 100), computed: "2, or 1 in a single-node cluster",
+				doc:     "Number of CoreDNS pods. They run on different nodes if there are enough nodes.",
 				example: `3`},
 			{name: "spread", kind: list("label keys", anyLabelKey, false),
-				doc:     "Labels of nodes over whose values its pods are spread as evenly as nodes allow, besides over the nodes themselves.",
+				doc:     "Node labels to use as topology keys. The pods are spread as evenly as possible across the values of these labels, and always across nodes.",
 				example: `["topology.kubernetes.io/zone"]`},
 		},
 		blocks: []*block{stubBlock()},
@@ -71,10 +71,10 @@ func dnsBlock() *block {
 func stubBlock() *block {
 	return &block{
 		name:   "stub",
-		doc:    "A domain, with all below it, that other name servers answer for. `10.in-addr.arpa` and the like are domains, too: the names of addresses.",
+		doc:    "A stub domain. CoreDNS forwards the domain and its subdomains to other DNS servers. Reverse zones such as `10.in-addr.arpa` also work.",
 		many:   true,
 		unique: true,
-		label: &label{name: "DOMAIN", doc: "The domain; not the cluster's own, nor one above or below it.",
+		label: &label{name: "DOMAIN", doc: "The domain. It must not be the cluster domain, or a parent or subdomain of it.",
 			kind: text("DNS domain", domainName), field: "Zone"},
 		field: "Stubs",
 		example: `stub "corp.example" {
@@ -82,7 +82,7 @@ func stubBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "servers", kind: nameServers(), required: true,
-				doc:     "Its name servers: IP addresses that pods can reach, with a port if it is not 53.",
+				doc:     "The domain's DNS servers: IP addresses that pods can reach, with a port if it is not 53.",
 				example: `["10.0.0.53", "10.0.0.54:5353"]`},
 		},
 	}
@@ -98,11 +98,11 @@ func (r *rules) dns() {
 		if r.good(&s.Servers) {
 			r.nameServers(&s.Servers, s, s.Servers)
 			if len(s.Servers) == 0 {
-				r.report(noNameServer.at(r.subject(&s.Servers, s), "The domain %q has no name servers.", s.Zone))
+				r.report(noNameServer.at(r.subject(&s.Servers, s), "The domain %q has no DNS servers.", s.Zone))
 			}
 		}
 		if domain := r.inv.Cluster.Domain; r.good(&s.Zone, &r.inv.Cluster.Domain) && (within(s.Zone, domain) || within(domain, s.Zone)) {
-			r.report(clusterDomain.at(r.subject(&s.Zone, s), "The cluster's own domain is %q%s; names of services would be asked for elsewhere.", domain, r.elsewhere(&r.inv.Cluster.Domain)))
+			r.report(clusterDomain.at(r.subject(&s.Zone, s), "The stub domain overlaps with the cluster domain %q%s. Queries for Services would go to other DNS servers.", domain, r.elsewhere(&r.inv.Cluster.Domain)))
 		}
 	}
 	r.withoutDNS()
@@ -115,11 +115,11 @@ func (r *rules) withoutDNS() {
 		return
 	}
 	for _, s := range dns.Stubs {
-		r.report(foreignAttribute.at(r.subject(s, s), "With kind = \"none\" there is no name service of kinstall's.").advise("Remove the block stub."))
+		r.report(foreignAttribute.at(r.subject(s, s), "This block has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the stub block."))
 	}
 	for _, ptr := range []any{&dns.Nodes, &dns.Replicas, &dns.Spread} {
 		if r.isSet(ptr) {
-			r.report(foreignAttribute.at(r.subject(ptr, dns), "With kind = \"none\" there is no name service of kinstall's.").advise("Remove the attribute."))
+			r.report(foreignAttribute.at(r.subject(ptr, dns), "This attribute has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the attribute."))
 		}
 	}
 }
@@ -136,7 +136,7 @@ const maxNameServers = 15
 // ask itself for ever.
 func (r *rules) nameServers(ptr, target any, servers []string) {
 	if len(servers) > maxNameServers {
-		r.report(noNameServer.at(r.subject(ptr, target), "There are %d name servers; CoreDNS takes %d.", len(servers), maxNameServers))
+		r.report(noNameServer.at(r.subject(ptr, target), "There are %d DNS servers; CoreDNS accepts at most %d.", len(servers), maxNameServers))
 	}
 	for i, server := range servers {
 		addr, err := netip.ParseAddr(server)
@@ -148,7 +148,7 @@ func (r *rules) nameServers(ptr, target any, servers []string) {
 		}
 		for _, s := range r.stacks() {
 			if r.hasServices(s) && s.services.Contains(addr) {
-				r.report(networkOverlap.at(r.subject(ptr, target, i), "The name server %s lies inside %s %s%s: it would be the cluster's own, or one that needs it.",
+				r.report(networkOverlap.at(r.subject(ptr, target, i), "The DNS server %s is inside %s %s%s. That address is cluster DNS itself, or a Service that depends on it.",
 					server, s.serviceCIDR, s.services, r.elsewhere(s.services)))
 			}
 		}
@@ -162,7 +162,7 @@ const noUpstream = "none"
 // model says as "none", so that it differs from a list that was not written.
 func upstreams() kind {
 	return kind{
-		name: "list of name servers",
+		name: "list of DNS servers",
 		want: cty.List(cty.String),
 		set: func(_ env, v cty.Value, dst any) []*problem {
 			if v.LengthInt() == 0 {
@@ -181,7 +181,7 @@ func upstreams() kind {
 }
 
 func nameServers() kind {
-	return listOf("name servers", false, func(_ env, s string) (string, *problem) { return nameServer(s) })
+	return listOf("DNS servers", false, func(_ env, s string) (string, *problem) { return nameServer(s) })
 }
 
 // nameServer is the address of a name server that pods can reach: an IP
@@ -195,8 +195,8 @@ func nameServer(s string) (string, *problem) {
 	} else if ap, err := netip.ParseAddrPort(s); err == nil && ap.Port() != 0 {
 		addr, port = ap.Addr(), ap.Port()
 	} else {
-		return s, problemf(invalidAddress, "%s is not the address of a name server: expected an IP address, with a port if it is not 53.", quote(s)).
-			advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\"; [\"none\"] asks nobody.")
+		return s, problemf(invalidAddress, "%s is not the address of a DNS server: expected an IP address, with a port if it is not 53.", quote(s)).
+			advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\". upstreams = [\"none\"] turns off forwarding.")
 	}
 	switch {
 	case addr.Zone() != "":
@@ -204,11 +204,11 @@ func nameServer(s string) (string, *problem) {
 	case addr.Is4In6():
 		return s, problemf(invalidAddress, "%s is an IPv4 address mapped into IPv6.", quote(s)).advise("Write %q.", addr.Unmap())
 	case addr.IsLoopback():
-		return s, problemf(invalidAddress, "%s is a loopback address; the name service runs in a pod, where it is the pod itself.", quote(s)).
-			advise("Name the server behind it (`resolvectl status` on a host shows it), or leave upstreams out.")
+		return s, problemf(invalidAddress, "%s is a loopback address. CoreDNS runs in a pod, so it would query itself.", quote(s)).
+			advise("Use the DNS server that the host's resolver forwards to (`resolvectl status` on a host shows it), or remove upstreams.")
 	case addr.IsUnspecified(), addr.IsMulticast(), addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}), addr.Is6() && addr.IsLinkLocalUnicast():
 		return s, problemf(invalidAddress, "%s is not an address that a pod can reach.", quote(s)).
-			advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\"; [\"none\"] asks nobody.")
+			advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\". upstreams = [\"none\"] turns off forwarding.")
 	case port != 0:
 		return netip.AddrPortFrom(addr, port).String(), nil
 	}

@@ -15,7 +15,7 @@ func (r *rules) dualStack() {
 	if first == nil {
 		return
 	}
-	const hint = "Dual-stack takes pod_cidr_v6, service_cidr_v6 and the address_v6 of every host that runs containers; without it, leave out all of them."
+	const hint = "For dual-stack, set pod_cidr_v6, service_cidr_v6, and address_v6 on every host that runs containers. Otherwise remove all of them."
 	for _, a := range []struct {
 		name string
 		ptr  any
@@ -34,11 +34,11 @@ func (r *rules) dualStack() {
 	}
 	at := r.subject(&c.PodCIDRv6, c)
 	if r.good(&c.ServiceCIDR) && c.ServiceCIDR.Addr().Is6() {
-		r.report(mixedFamilies.at(at, "pod_cidr_v6 is the second family, beside IPv4; service_cidr %s is IPv6.", c.ServiceCIDR).
-			advise("Give the cluster IPv4 networks beside it, or leave pod_cidr_v6 out."))
+		r.report(mixedFamilies.at(at, "pod_cidr_v6 adds IPv6 to an IPv4 cluster, but service_cidr %s is IPv6.", c.ServiceCIDR).
+			advise("Use IPv4 networks for pod_cidr and service_cidr, or remove pod_cidr_v6."))
 	}
 	if n := &r.inv.Network; r.good(&n.Kind) && (n.Kind == NetworkBird || n.Kind == NetworkOpenVSwitch) {
-		r.report(networkFamily.at(at, "The network %q carries IPv4 only%s.", n.Kind, r.elsewhere(&n.Kind)).
+		r.report(networkFamily.at(at, "The network %q supports only IPv4%s.", n.Kind, r.elsewhere(&n.Kind)).
 			advise("Use network %q, %q or %q.", NetworkRoutes, NetworkFlannel, NetworkExternal))
 	}
 	if rt := &r.inv.Runtime; r.good(&rt.Kind) && rt.Kind == RuntimeDocker {

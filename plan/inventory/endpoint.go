@@ -67,8 +67,8 @@ func parseEndpoint(s string) (Endpoint, *problem) {
 		return Endpoint{}, problemf(invalidEndpoint, "%s is neither an IP address nor a DNS name in lower case.", quote(host))
 	}
 	if ownName(host) {
-		return Endpoint{}, problemf(invalidEndpoint, "%s means each machine itself, or all of them; it can't lead to one.", quote(host)).
-			advise("Use a name of its own, like \"kubernetes.default.svc:8443\", or an address.")
+		return Endpoint{}, problemf(invalidEndpoint, "%s refers to the local machine on every host, so it can't be the endpoint.", quote(host)).
+			advise("Use a dedicated name, like \"kubernetes.default.svc:8443\", or an IP address.")
 	}
 	return e, nil
 }
@@ -93,10 +93,10 @@ func (r *rules) endpoint() {
 			c.Endpoint = endpointAt(masters[0].Address, APIPort)
 		default:
 			if r.inv.LoadBalancer != nil {
-				r.report(missingEndpoint.at(r.subject(nil, r.inv.LoadBalancer), "Where the external load balancer is, only cluster.endpoint says.").advise("Add it to the block cluster, like: endpoint = \"api.example.com:6443\"."))
+				r.report(missingEndpoint.at(r.subject(nil, r.inv.LoadBalancer), "An external load balancer needs cluster.endpoint, which sets its address.").advise("Add it to the cluster block, like: endpoint = \"api.example.com:6443\"."))
 				return
 			}
-			r.report(missingEndpoint.at(r.subject(&c.Endpoint, c), "%d hosts are masters (%s), and there is no load balancer.", len(masters), listHosts(masters)))
+			r.report(missingEndpoint.at(r.subject(&c.Endpoint, c), "There are %d control-plane nodes (%s), but no load balancer.", len(masters), listHosts(masters)))
 		}
 		return
 	}
@@ -145,7 +145,7 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 		return true
 	case master && e.Port == APIPort:
 		if len(masters) > 1 && !r.inv.BalancesLocally() {
-			diag := endpointBypass.at(at, "The endpoint %q leads to %s alone.", e, h.called())
+			diag := endpointBypass.at(at, "The endpoint %q points only to %s.", e, h.called())
 			if r.inv.LoadBalancer == nil {
 				diag.advise("Add a load_balancer block.")
 			}
@@ -160,8 +160,8 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 		diag := endpointMismatch.at(at, "The endpoint's port is %d, but the API server on %s listens on %d.", e.Port, h.called(), APIPort)
 		r.report(diag.advise("Write %q, or add a load_balancer block with port = %d.", Endpoint{Host: e.Host, Port: APIPort}, e.Port))
 	default:
-		r.report(endpointMismatch.at(at, "The endpoint leads to %s, which is neither load balancer nor master.", h.called()).
-			advise("Use the address of a load balancer's host or of a master."))
+		r.report(endpointMismatch.at(at, "The endpoint points to %s, which is neither a load balancer nor a control-plane node.", h.called()).
+			advise("Use the address of a load balancer host or of a control-plane node."))
 	}
 	return false
 }
@@ -198,8 +198,8 @@ func (r *rules) endpointFree() bool {
 		}
 	}
 	if what := taken[e.Host]; what != "" && e.Address.IsValid() && e.Host != e.Address.String() {
-		r.report(invalidEndpoint.at(r.subject(e, &r.inv.Cluster), "%q is %s; as the endpoint it would lead to %s on every host.", e.Host, what, e.Address).
-			advise("Use a name of its own, like \"kubernetes.default.svc:%d\".", e.Port))
+		r.report(invalidEndpoint.at(r.subject(e, &r.inv.Cluster), "%q is %s. As the endpoint, it would resolve to %s on every host.", e.Host, what, e.Address).
+			advise("Use a dedicated name, like \"kubernetes.default.svc:%d\".", e.Port))
 		return false
 	}
 	return true
@@ -218,8 +218,8 @@ func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	if !slices.Contains(names, c.Endpoint.Host) && !strings.HasSuffix(c.Endpoint.Host, "."+c.Domain) {
 		return true
 	}
-	r.report(unresolvedEndpoint.at(r.subject(&c.Endpoint, c), "Nothing makes %q resolve on hosts: only the cluster's own name service knows it, and there are %d masters and no load balancer for it to lead to.", c.Endpoint.Host, len(masters)).
-		advise("Add a load_balancer block with hosts, or write an address: a master's, or that of a load balancer of your own, which you add to cert_sans."))
+	r.report(unresolvedEndpoint.at(r.subject(&c.Endpoint, c), "Hosts can't resolve %q, because only cluster DNS knows that name. With %d control-plane nodes and no load balancer host, kinstall has no address to map it to.", c.Endpoint.Host, len(masters)).
+		advise("Add a load_balancer block with hosts, or use an IP address: that of a control-plane node, or that of your own load balancer. Add your load balancer's address to cert_sans."))
 	return false
 }
 
@@ -242,8 +242,8 @@ func (r *rules) endpointCovered(masters []*hostDecl) {
 		if covers(names, addresses, c.Endpoint.Host) || direct {
 			continue
 		}
-		diag := uncoveredEndpoint.at(r.subject(&c.Endpoint, c), "%q is in no API server's certificate, and no host of the inventory has it.", c.Endpoint.Host)
-		r.report(diag.advise("If it leads to a load balancer of your own, add cert_sans = [%q] to the cluster block.", c.Endpoint.Host))
+		diag := uncoveredEndpoint.at(r.subject(&c.Endpoint, c), "%q is not in the API server certificates, and it is not a host of the inventory.", c.Endpoint.Host)
+		r.report(diag.advise("If it points to your own load balancer, add cert_sans = [%q] to the cluster block.", c.Endpoint.Host))
 		return
 	}
 }

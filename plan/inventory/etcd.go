@@ -39,22 +39,22 @@ func EtcdUsers() []string {
 func etcdBlock() *block {
 	return &block{
 		name: "etcd",
-		doc:  "The members on the hosts with the role etcd.",
+		doc:  "The etcd cluster, which runs on the hosts with the role `etcd`.",
 		example: `etcd {
   version = "3.6.16"
   args    = { "quota-backend-bytes" = 4294967296 }
 }`,
 		attrs: []attr{
-			{name: "version", kind: text("version", versionText), computed: "what goes with the Kubernetes version (see Versions), the newest without Kubernetes",
+			{name: "version", kind: text("version", versionText), computed: "the [default for the Kubernetes version](inventory.md#versions); without Kubernetes, the newest default",
 				doc:     "etcd's version, without a leading v.",
 				example: `"3.6.16"`},
 			{name: "data_dir", kind: text("path on the hosts", dataDirectory("etcd")), fallback: `"/var/lib/etcd"`,
-				doc: "Directory of its data."},
-			{name: "access", kind: choice(EtcdAccessRoles, EtcdAccessCertificates), computed: "`roles` where a network keeps its data in etcd; else it is left as it is",
-				doc:     "What clients may do. `roles`: what their programs need, by etcd's own users and roles (docs/concepts/security.md). `certificates`: everything, whoever has a certificate. Once there are roles they stay until this says `certificates`.",
+				doc: "etcd's data directory."},
+			{name: "access", kind: choice(EtcdAccessRoles, EtcdAccessCertificates), computed: "`roles` if the pod network stores its data in etcd; otherwise the current mode",
+				doc:     "Access control for etcd clients. `roles`: etcd users and roles give each client only the permissions that it needs (see [Security](../concepts/security.md)). `certificates`: any client certificate grants full access. Once enabled, roles stay on until you set `certificates`.",
 				example: quoted(EtcdAccessRoles)},
 			{name: "args", kind: args(ownedEtcdArgs),
-				doc:     "Further flags, names without dashes.",
+				doc:     "Additional flags by name, without leading dashes.",
 				example: `{ "quota-backend-bytes" = 4294967296 }`},
 		},
 	}
@@ -119,14 +119,14 @@ func (r *rules) etcdAccess(members []*hostDecl) {
 		return
 	}
 	if e.Access == EtcdAccessCertificates && n.Kind == NetworkFlannel && n.Store == StoreEtcd {
-		r.report(openEtcd.at(r.subject(&e.Access, e), "etcd.access is %q, and network %q keeps its data in etcd.", e.Access, n.Kind))
+		r.report(openEtcd.at(r.subject(&e.Access, e), "etcd.access is %q, and network %q stores its data in etcd.", e.Access, n.Kind))
 	}
 	if e.Access == EtcdAccessRoles && r.good(&e.Version) && !EtcdKeepsRoles(e.Version) {
-		r.report(leakyEtcd.at(r.eitherOf(&e.Version, &e.Access), "etcd.access is %q, and etcd's version %s.", e.Access, e.Version))
+		r.report(leakyEtcd.at(r.eitherOf(&e.Version, &e.Access), "etcd.access is %q, but etcd %s does not fully enforce roles.", e.Access, e.Version))
 	}
 	for _, m := range members {
 		if e.Access == EtcdAccessRoles && r.good(&m.Name) && slices.Contains(EtcdUsers(), m.Name) {
-			r.report(etcdUserName.at(r.of(m, &m.Name), "%s has the role \"etcd\", and is called as one of etcd's users: %s.", m.called(), strings.Join(EtcdUsers(), ", ")))
+			r.report(etcdUserName.at(r.of(m, &m.Name), "%s has the role \"etcd\", and its name is one of the etcd users: %s.", m.called(), strings.Join(EtcdUsers(), ", ")))
 		}
 	}
 }

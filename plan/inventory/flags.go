@@ -43,16 +43,16 @@ func known(program, version string) []string {
 // to be done.
 var removedFlags = []struct{ programs, flags, since, say string }{
 	{kubeletProgram, "pod-infra-container-image", "1.35", "Set runtime.sandbox_image instead."},
-	{kubeletProgram, "container-runtime", "1.27", "Leave it out: the block runtime says it."},
+	{kubeletProgram, "container-runtime", "1.27", "Use the runtime block instead."},
 	{kubeletProgram, "docker-endpoint image-pull-progress-deadline network-plugin network-plugin-mtu cni-conf-dir cni-bin-dir cni-cache-dir", "1.24",
-		"Leave it out: the blocks runtime and network say it."},
-	{apiServerProgram, "insecure-port insecure-bind-address port address", "1.24", "Leave it out: API servers listen with TLS alone."},
+		"Use the runtime and network blocks instead."},
+	{apiServerProgram, "insecure-port insecure-bind-address port address", "1.24", "API servers serve only TLS, so omit the flag."},
 	{controllerManagerProgram, "pod-eviction-timeout enable-taint-manager", "1.27",
-		"Leave it out. How long pods stay on a node that is lost: api_server.args = { default-unreachable-toleration-seconds = 300 }."},
-	{controllerManagerProgram + " " + schedulerProgram, "port address", "", "Leave it out, or set bind-address."},
+		"To set how long pods stay on an unreachable node, use api_server.args = { default-unreachable-toleration-seconds = 300 }."},
+	{controllerManagerProgram + " " + schedulerProgram, "port address", "", "Omit the flag, or set bind-address."},
 	{strings.Join([]string{apiServerProgram, controllerManagerProgram, schedulerProgram, kubeletProgram}, " "),
 		"logtostderr alsologtostderr log-dir log-file log-file-max-size one-output stderrthreshold skip-headers skip-log-headers add-dir-header log-backtrace-at", "",
-		"Leave it out: programs write their log to standard error, and the journal or the runtime keeps it."},
+		"Omit the flag. Components log to standard error, and the journal or the container runtime stores the log."},
 }
 
 // removal says what became of a flag, if that is known.
@@ -104,10 +104,10 @@ const maxFlag = 16 << 10
 
 func flagValue(s string) *problem {
 	if len(s) > maxFlag {
-		return problemf(invalidArgument, "The value %s has %d bytes; at most %d are allowed.", quote(s), len(s), maxFlag).advise("Put it into a file, if the program takes one.")
+		return problemf(invalidArgument, "The value %s has %d bytes; at most %d are allowed.", quote(s), len(s), maxFlag).advise("Put the value in a file, if the component can read it from one.")
 	}
 	if f := anyText(s); f != nil {
-		return problemf(invalidArgument, "%s", f.Detail).advise("Remove it; a flag is one line.")
+		return problemf(invalidArgument, "%s", f.Detail).advise("Remove the character. A flag's value must be a single line.")
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (r *rules) flagsOf(program, version string, table func() []owned, args *map
 		at := r.subject(args, target, flag)
 		diag := unknownFlag.at(at, "%s %s has no flag %s, and would not start with it.", program, MinorOf(version), quote(flag))
 		if program == etcdProgram { // it gets them by its environment
-			diag = idleFlag.at(at, "%s %s has no flag %s, and goes on without it.", program, MinorOf(version), quote(flag))
+			diag = idleFlag.at(at, "%s %s has no flag %s, and ignores it.", program, MinorOf(version), quote(flag))
 		}
 		near := spelling.Nearest(flag, list)
 		i := slices.IndexFunc(rows, func(o owned) bool { return o.flag == near })
@@ -199,7 +199,7 @@ func (r *rules) gate(name string, ptr, target any, path ...any) {
 	if list == nil || name == "" || slices.Contains(list, name) {
 		return
 	}
-	diag := unknownGate.at(r.subject(ptr, target, path...), "Kubernetes %s has no feature gate %s: no program would start with it.", MinorOf(version), quote(name))
+	diag := unknownGate.at(r.subject(ptr, target, path...), "Kubernetes %s has no feature gate %s. Components would not start with it.", MinorOf(version), quote(name))
 	r.report(diag.suggest(name, list))
 }
 
@@ -209,7 +209,7 @@ func (r *rules) gate(name string, ptr, target any, path ...any) {
 func (r *rules) laterSettings(version string, k *Kubelet) {
 	for setting, since := range map[string]string{"memoryReservationPolicy": "1.36", "tlsCurvePreferences": "1.36"} {
 		if _, set := k.Settings[setting]; set && CompareVersions(MinorOf(version), since) < 0 {
-			r.report(idleFlag.at(r.subject(&k.Settings, k, setting), "kubelet %s has no setting %s, and goes on without it.", MinorOf(version), quote(setting)).advise("Kubernetes %s has it.", since))
+			r.report(idleFlag.at(r.subject(&k.Settings, k, setting), "kubelet %s has no setting %s, and ignores it.", MinorOf(version), quote(setting)).advise("It requires Kubernetes %s or newer.", since))
 		}
 	}
 }
@@ -221,8 +221,8 @@ func fileAttributes() map[string]string {
 		"audit-policy-file":                 "audit.policy_file",
 		"audit-webhook-config-file":         "audit.webhook_file",
 		"authentication-config":             "authentication.config_file",
-		"authorization-webhook-config-file": "a block webhook in the block authorization",
-		"oidc-ca-file":                      "ca_file in a block oidc of the block authentication",
+		"authorization-webhook-config-file": "a webhook block of the authorization block",
+		"oidc-ca-file":                      "ca_file of an oidc block",
 	}
 }
 
@@ -236,9 +236,9 @@ func (r *rules) mountedFiles() {
 		block      any
 		seen       []string
 	}{
-		{"API servers", "Put it into /etc/kubernetes/pki on each master, which they see.",
+		{"API servers", "Put the file in /etc/kubernetes/pki on each control-plane node. That directory is mounted into the pods.",
 			&server.Args, server, []string{"/etc/ssl/certs", "/etc/kubernetes/pki"}},
-		{"Controller managers", "Of /etc/kubernetes/pki they see the cluster's own authority alone, ca.crt and ca.key.",
+		{"Controller managers", "From /etc/kubernetes/pki they can read only the cluster CA (ca.crt and ca.key).",
 			&manager.Args, manager, []string{"/etc/ssl/certs", "/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key", "/etc/kubernetes/pki/client-ca.crt"}},
 	} {
 		for _, flag := range slices.Sorted(maps.Keys(*program.args)) {
@@ -248,9 +248,9 @@ func (r *rules) mountedFiles() {
 				continue
 			}
 			if attribute := fileAttributes()[flag]; attribute != "" {
-				hint = fmt.Sprintf("Name a file of this machine in %s instead.", attribute)
+				hint = fmt.Sprintf("Set a local file in %s instead.", attribute)
 			}
-			r.report(invalidArgument.at(r.subject(program.args, program.block, flag), "%s run in pods and don't see %s of their hosts.", program.name, quote(file)).advise("%s", hint))
+			r.report(invalidArgument.at(r.subject(program.args, program.block, flag), "%s run in pods and can't read %s on the host.", program.name, quote(file)).advise("%s", hint))
 		}
 	}
 }

@@ -28,38 +28,38 @@ type callable struct {
 // on this machine at load time.
 func (d *decoder) callables() []callable {
 	return []callable{
-		{"cidrhost", `cidrhost("10.0.0.0/24", 5)`, "the address of that number in a network; negative numbers count from the end", cidrHost()},
+		{"cidrhost", `cidrhost("10.0.0.0/24", 5)`, "the address with that index in a network; a negative index counts from the end", cidrHost()},
 		{"cidrnetmask", `cidrnetmask("10.0.0.0/24")`, "the netmask of an IPv4 network", cidrNetmask()},
-		{"cidrsubnet", `cidrsubnet("10.0.0.0/16", 8, 3)`, "the subnet of that number, with so many bits more", cidrSubnet()},
+		{"cidrsubnet", `cidrsubnet("10.0.0.0/16", 8, 3)`, "the subnet with that index, with a prefix that is longer by the given number of bits", cidrSubnet()},
 
-		{"format", `format("rack-%02d", 7)`, "text with values put in, as in printf", stdlib.FormatFunc},
-		{"formatlist", `formatlist("%s.example.com", ["a", "b"])`, "format, for each element", stdlib.FormatListFunc},
-		{"join", `join(",", ["a", "b"])`, "elements joined to one text", stdlib.JoinFunc},
-		{"split", `split(",", "a,b")`, "text cut into elements", stdlib.SplitFunc},
-		{"replace", `replace("a_b", "_", "-")`, "text with every occurrence replaced", stdlib.ReplaceFunc},
-		{"regex", `regex("^[a-z]+", "abc1")`, "what a regular expression matches", stdlib.RegexFunc},
-		{"regexall", `regexall("[a-z]+", "ab1cd")`, "all that a regular expression matches", stdlib.RegexAllFunc},
+		{"format", `format("rack-%02d", 7)`, "a formatted string, as with printf", stdlib.FormatFunc},
+		{"formatlist", `formatlist("%s.example.com", ["a", "b"])`, "a list with format applied to each element", stdlib.FormatListFunc},
+		{"join", `join(",", ["a", "b"])`, "the elements joined into one string", stdlib.JoinFunc},
+		{"split", `split(",", "a,b")`, "the string split into a list", stdlib.SplitFunc},
+		{"replace", `replace("a_b", "_", "-")`, "the string with every occurrence replaced", stdlib.ReplaceFunc},
+		{"regex", `regex("^[a-z]+", "abc1")`, "the first match of a regular expression", stdlib.RegexFunc},
+		{"regexall", `regexall("[a-z]+", "ab1cd")`, "all matches of a regular expression", stdlib.RegexAllFunc},
 		{"lower", `lower("Emei")`, "in lower case", stdlib.LowerFunc},
 		{"upper", `upper("emei")`, "in upper case", stdlib.UpperFunc},
-		{"trimspace", `trimspace(" a ")`, "without space at both ends", stdlib.TrimSpaceFunc},
+		{"trimspace", `trimspace(" a ")`, "the string without leading and trailing whitespace", stdlib.TrimSpaceFunc},
 		{"trimprefix", `trimprefix("v1.2", "v")`, "without a prefix", stdlib.TrimPrefixFunc},
 		{"trimsuffix", `trimsuffix("a.hcl", ".hcl")`, "without a suffix", stdlib.TrimSuffixFunc},
-		{"substr", `substr("wudang", 0, 2)`, "a part of a text", stdlib.SubstrFunc},
+		{"substr", `substr("wudang", 0, 2)`, "a substring", stdlib.SubstrFunc},
 
-		{"concat", `concat(["a"], ["b"])`, "lists put together", stdlib.ConcatFunc},
-		{"contains", `contains(["a"], "a")`, "whether a list has an element", stdlib.ContainsFunc},
-		{"distinct", `distinct(["a", "a"])`, "without repetitions", stdlib.DistinctFunc},
-		{"element", `element(["a", "b"], 3)`, "an element, counting round and round", stdlib.ElementFunc},
-		{"flatten", `flatten([["a"], ["b"]])`, "lists in lists made one list", stdlib.FlattenFunc},
+		{"concat", `concat(["a"], ["b"])`, "the lists concatenated", stdlib.ConcatFunc},
+		{"contains", `contains(["a"], "a")`, "whether a list contains an element", stdlib.ContainsFunc},
+		{"distinct", `distinct(["a", "a"])`, "the list without duplicates", stdlib.DistinctFunc},
+		{"element", `element(["a", "b"], 3)`, "the element at an index, which wraps around", stdlib.ElementFunc},
+		{"flatten", `flatten([["a"], ["b"]])`, "nested lists flattened into one list", stdlib.FlattenFunc},
 		{"keys", `keys({ a = 1 })`, "the keys of a map, sorted", stdlib.KeysFunc},
-		{"length", `length(["a"])`, "how many elements or characters", lengthFunction()},
+		{"length", `length(["a"])`, "the number of elements or characters", lengthFunction()},
 		{"lookup", `lookup({ a = 1 }, "b", 0)`, "an element of a map, or a default", stdlib.LookupFunc},
-		{"merge", `merge({ a = 1 }, { b = 2 })`, "maps put together, later ones winning", stdlib.MergeFunc},
+		{"merge", `merge({ a = 1 }, { b = 2 })`, "the maps merged; later maps take precedence", stdlib.MergeFunc},
 		{"range", `range(3)`, "the numbers 0, 1, 2", stdlib.RangeFunc},
 		{"reverse", `reverse(["a", "b"])`, "in reverse order", stdlib.ReverseListFunc},
 		{"setproduct", `setproduct(["a"], ["1", "2"])`, "all combinations", stdlib.SetProductFunc},
 		{"slice", `slice(["a", "b", "c"], 0, 2)`, "a part of a list", stdlib.SliceFunc},
-		{"sort", `sort(["b", "a"])`, "texts in order", stdlib.SortFunc},
+		{"sort", `sort(["b", "a"])`, "the strings in sorted order", stdlib.SortFunc},
 		{"values", `values({ a = 1 })`, "the values of a map, in the order of its keys", stdlib.ValuesFunc},
 		{"zipmap", `zipmap(["a"], [1])`, "a map from keys and values", stdlib.ZipmapFunc},
 
@@ -68,9 +68,9 @@ func (d *decoder) callables() []callable {
 		{"tomap", `tomap({ a = 1 })`, "as a map", stdlib.MakeToFunc(cty.Map(cty.DynamicPseudoType))},
 		{"tonumber", `tonumber("3")`, "as a number", stdlib.MakeToFunc(cty.Number)},
 		{"toset", `toset(["a", "a"])`, "as a set", stdlib.MakeToFunc(cty.Set(cty.DynamicPseudoType))},
-		{"tostring", `tostring(3)`, "as text", stdlib.MakeToFunc(cty.String)},
+		{"tostring", `tostring(3)`, "as a string", stdlib.MakeToFunc(cty.String)},
 
-		{"abs", `abs(-1)`, "without the sign", stdlib.AbsoluteFunc},
+		{"abs", `abs(-1)`, "the absolute value", stdlib.AbsoluteFunc},
 		{"ceil", `ceil(1.2)`, "rounded up", stdlib.CeilFunc},
 		{"floor", `floor(1.8)`, "rounded down", stdlib.FloorFunc},
 		{"max", `max(1, 2)`, "the largest", stdlib.MaxFunc},
@@ -79,12 +79,12 @@ func (d *decoder) callables() []callable {
 		{"jsondecode", `jsondecode("[1]")`, "a value from JSON", decodes(decodeJSON)},
 		{"jsonencode", `jsonencode([1])`, "a value as JSON", stdlib.JSONEncodeFunc},
 		{"yamldecode", `yamldecode("a: 1")`, "a value from YAML", decodes(decodeYAML)},
-		{"file", `file("users.txt")`, "the text of a file, relative to the inventory", d.fileFunction()},
+		{"file", `file("users.txt")`, "the content of a file; the path is relative to the inventory", d.fileFunction()},
 		{"pathexpand", `pathexpand("~/x")`, "a path with ~ replaced by the home directory", d.pathExpand()},
 
-		{"can", `can(regex("^a", var.x))`, "whether an expression has a value", tryfunc.CanFunc},
+		{"can", `can(regex("^a", var.x))`, "whether an expression evaluates without an error", tryfunc.CanFunc},
 		{"coalesce", `coalesce(var.x, "a")`, "the first value that is not null", stdlib.CoalesceFunc},
-		{"try", `try(local.x.y, "a")`, "the first expression that has a value", tryfunc.TryFunc},
+		{"try", `try(local.x.y, "a")`, "the first expression that evaluates without an error", tryfunc.TryFunc},
 	}
 }
 
@@ -187,11 +187,11 @@ func cidrSubnet() function.Function {
 		}
 		width := p.Addr().BitLen()
 		if bits.Sign() < 0 || bits.Cmp(big.NewInt(int64(width-p.Bits()))) > 0 {
-			return cty.NilVal, function.NewArgErrorf(1, "%s can't have %s bits more", p, bits)
+			return cty.NilVal, function.NewArgErrorf(1, "the prefix of %s can't be extended by %s bits", p, bits)
 		}
 		more := int(bits.Int64())
 		if n.Sign() < 0 || n.BitLen() > more {
-			return cty.NilVal, function.NewArgErrorf(2, "%s has no subnet number %s with %d bits more", p, n, more)
+			return cty.NilVal, function.NewArgErrorf(2, "%s has no subnet number %s with %d additional bits", p, n, more)
 		}
 		length := p.Bits() + more
 		return cty.StringVal(netip.PrefixFrom(offset(p, n, width-length), length).String()), nil
@@ -267,7 +267,7 @@ func decodeYAML(text string) (cty.Value, error) {
 		return cty.NilVal, function.NewArgErrorf(0, "not YAML: %s", firstLine(err.Error()))
 	}
 	if len(converted) > maxSource {
-		return cty.NilVal, function.NewArgErrorf(0, "more than %d bytes with all aliases written out", maxSource)
+		return cty.NilVal, function.NewArgErrorf(0, "more than %d bytes after expanding aliases", maxSource)
 	}
 	return decodeJSON(string(converted))
 }

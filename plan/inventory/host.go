@@ -126,11 +126,11 @@ func (h *hostDecl) called() string {
 func hostBlock() *block {
 	return &block{
 		name:     "host",
-		doc:      "One machine, or with count or for_each a group of machines that differ in little.",
+		doc:      "One machine, or a group of similar machines if you set count or for_each.",
 		required: true,
 		many:     true,
 		apart:    true,
-		label: &label{name: "NAME", doc: "The host's name, which is also its node's: RFC 1123, at most 63 characters. A group's hosts are called NAME-0, NAME-1 … or NAME-KEY, unless name says otherwise.",
+		label: &label{name: "NAME", doc: "The name of the host and of its Kubernetes node (RFC 1123, at most 63 characters). The hosts of a group are named NAME-0, NAME-1 … or NAME-KEY, unless you set name.",
 			kind: text("name", hostName)},
 		example: `host "huashan" {
   address = "10.27.52.80"
@@ -157,52 +157,52 @@ host "db" {
 }`,
 		attrs: []attr{
 			{name: "count", kind: kind{name: "number"}, meta: true,
-				doc:     "How many hosts this block stands for; count.index is 0, 1, 2 … in it.",
+				doc:     "Number of hosts in the group. Inside the block, count.index is 0, 1, 2 …",
 				example: `3`},
 			{name: "for_each", kind: kind{name: "map, or set or list of strings"}, meta: true,
-				doc:     "A host for each element; each.key and each.value are its key and value (the same for sets and lists).",
+				doc:     "Creates a host for each element. each.key and each.value are the element's key and value; for sets and lists they are equal.",
 				example: `{ north = "10.27.54.10" }`},
 			{name: "name", kind: text("name", hostName), computed: "the label; in groups NAME-INDEX or NAME-KEY", meta: true,
-				doc:     "The host's name, when it is not to follow from the label.",
+				doc:     "Overrides the name that is derived from the label.",
 				example: `"rack${count.index}"`},
-			{name: "hostname", kind: text("machine's name", machineName), computed: "the host's name",
-				doc:     "What the machine calls itself, where that is another name: a plan looks for it, and preparation.set_hostname sets it. Capitals or a domain behind the same name need not be said. The node is called as the host block all the same.",
+			{name: "hostname", kind: text("hostname", machineName), computed: "the host's name",
+				doc:     "The machine's hostname, if it differs from the host's name. The plan checks the hostname, and preparation.set_hostname sets it. You don't need this attribute if the names differ only in case or by a domain suffix. The node is always named after the host block.",
 				example: `"K8SMST1"`},
 			{name: "address", kind: address(), required: true,
-				doc:     "Its address in the cluster, by which the other hosts reach it, and this machine, too, unless `ssh { address }` says otherwise.",
+				doc:     "The host's IP address in the cluster. Other hosts connect to it. kinstall also uses it for SSH, unless you set `ssh { address }`.",
 				example: `"10.27.52.80"`},
 			{name: "address_v6", kind: addressV6(),
-				doc:     "Its IPv6 address in a dual-stack cluster (see cluster.pod_cidr_v6), on the interface that has address. Every host that runs containers has one there.",
+				doc:     "The host's IPv6 address in a dual-stack cluster (see cluster.pod_cidr_v6), on the same interface as address. With dual-stack, every host that runs containers needs one.",
 				example: `"fd00:27:52::80"`},
 			{name: "architecture", kind: choice(ArchitectureAMD64, ArchitectureARM64), fallback: `"amd64"`,
-				doc:     "That of its processor. A cluster may have hosts of both.",
+				doc:     "CPU architecture. A cluster can mix both.",
 				example: `"arm64"`},
 			{name: "roles", kind: roleList(),
-				computed: "none, which is right for a host that is only a load balancer",
-				doc:      "`etcd`: an etcd member. `control-plane` (or `master`): API server, controller manager, scheduler and a kubelet. `worker`: a kubelet. `container`: a runtime and the network without Kubernetes; with such hosts only there is no cluster.version, no master, and etcd only for flannel.",
+				computed: "none, for a host that is only a load balancer",
+				doc:      "`etcd`: an etcd member. `control-plane`: API server, controller manager, scheduler and kubelet. `master` means the same, and is the spelling that `kinstall validate -resolved` prints. `worker`: a kubelet. `container`: a container runtime and the network, without Kubernetes. An inventory with only `container` hosts needs no cluster.version and no control plane, and needs etcd only for flannel.",
 				example:  `["etcd", "control-plane"]`},
 			{name: "pool", kind: text("name", dnsLabel), computed: "none",
-				doc:     "The pool that the host is in: what that block says holds for the host unless its own says otherwise. In groups it may be an expression: `count.index < 2 ? \"gpu\" : null`.",
+				doc:     "The host's node pool. The host inherits the pool's settings and can override them. In a group you can use an expression: `count.index < 2 ? \"gpu\" : null`.",
 				example: `"gpu"`},
-			{name: "labels", kind: labelMap(), computed: "masters: `{ \"node-role.kubernetes.io/control-plane\" = \"\" }`",
+			{name: "labels", kind: labelMap(), computed: "control-plane nodes: `{ \"node-role.kubernetes.io/control-plane\" = \"\" }`",
 				field:   "Own.Labels",
-				doc:     "Labels of the node, beside the default and those of its pool. null takes one of these away.",
+				doc:     "Node labels, added to the default label and the pool's labels. The value null removes an inherited label.",
 				example: `{ zone = "north" }`},
-			{name: "taints", kind: taints(), computed: "its pool's; else masters: `[\"node-role.kubernetes.io/control-plane:NoSchedule\"]`",
+			{name: "taints", kind: taints(), computed: "the pool's taints; otherwise, on control-plane nodes, `[\"node-role.kubernetes.io/control-plane:NoSchedule\"]`",
 				field:   "Own.Taints",
-				doc:     "All taints of the node, KEY[=VALUE]:EFFECT. Replaces those of its pool and the default: `taints = []` lets pods run on a master.",
+				doc:     "All taints of the node, as KEY[=VALUE]:EFFECT. The list replaces the pool's taints and the default. `taints = []` lets pods run on a control-plane node.",
 				example: `["dedicated=db:NoSchedule"]`},
 			{name: "state", kind: choice(StateActive, StateCordoned, StateDrained), fallback: `"active"`,
-				doc:     "What may run on the node. `active`: pods come and go. `cordoned`: no new pods come. `drained`: those that are there are evicted, too, as disruption budgets allow; static pods and those of DaemonSets stay. A node that somebody else has cordoned stays so (docs/guides/hosts.md).",
+				doc:     "`active`: the node is schedulable. `cordoned`: no new pods are scheduled on it. `drained`: its pods are also evicted, as far as PodDisruptionBudgets allow; static pods and DaemonSet pods stay. kinstall does not uncordon a node that someone else has cordoned. See [Hosts](../guides/hosts.md).",
 				example: `"drained"`},
-			{name: "pod_subnet", kind: prefix(), computed: "allocated, and kept in the lock file",
-				doc:     "Fixes the node's part of pod_cidr.",
+			{name: "pod_subnet", kind: prefix(), computed: "allocated and recorded in the lock file",
+				doc:     "Pins the node's subnet of pod_cidr.",
 				example: `"10.244.7.0/24"`},
-			{name: "pod_subnet_v6", kind: prefixV6(), computed: "allocated, and kept in the lock file, when there is a pod_cidr_v6",
-				doc:     "Fixes the node's part of pod_cidr_v6.",
+			{name: "pod_subnet_v6", kind: prefixV6(), computed: "with pod_cidr_v6: allocated and recorded in the lock file",
+				doc:     "Pins the node's subnet of pod_cidr_v6.",
 				example: `"fd00:10:244:7::/64"`},
 			{name: "tunnel_address", kind: interfaceAddress(), computed: "the host's address",
-				doc:     "With network \"openvswitch\": the address that other hosts send tunnelled packets to, with the length of its network. With datapath = \"userspace\" it is required, and kinstall sets it.",
+				doc:     "With network \"openvswitch\": the host's tunnel endpoint, with its prefix length. With datapath = \"userspace\" it is required, and kinstall assigns it on the host.",
 				example: `"10.92.0.11/24"`},
 		},
 		blocks: append(nodeBlocks("this host", "Own."), sshBlock(true)),
@@ -310,11 +310,11 @@ func (r *rules) roles() {
 			continue
 		}
 		if h.Has(RoleMaster) && h.Has(RoleWorker) {
-			r.report(roleConflict.at(r.of(h, &h.Roles), "%s is both master and worker.", h.called()).from(r.src[&h.Roles]))
+			r.report(roleConflict.at(r.of(h, &h.Roles), "%s is both a control-plane node and a worker.", h.called()).from(r.src[&h.Roles]))
 		}
 		if h.Has(RoleContainer) && h.IsNode() {
 			r.report(roleConflict.at(r.of(h, &h.Roles), "%s is a node and has the role \"container\".", h.called()).
-				advise("Remove \"container\"; nodes run containers anyway.").from(r.src[&h.Roles]))
+				advise("Remove \"container\". Every node already has a container runtime.").from(r.src[&h.Roles]))
 		}
 		if len(h.Roles) == 0 && !r.carriesBalancer(h) {
 			r.report(idleHost.at(r.of(h, &h.Roles), "%s has no role.", h.called()))
@@ -322,11 +322,11 @@ func (r *rules) roles() {
 	}
 	for _, h := range r.hosts {
 		if r.good(&h.Roles, &h.State) && r.isSet(&h.State) && h.State != StateActive && !h.IsNode() {
-			r.report(stateOfNoNode.at(r.of(h, &h.State), "%s is %s, and no node: it has neither the role \"worker\" nor \"master\".", h.called(), h.State).from(r.src[&h.State]))
+			r.report(stateOfNoNode.at(r.of(h, &h.State), "%s is %s, but it is not a node: it has neither the role \"worker\" nor \"control-plane\".", h.called(), h.State).from(r.src[&h.State]))
 		}
 	}
 	if r.rolesKnown() && !r.standalone() && len(r.with(RoleMaster)) == 0 {
-		r.report(noMaster.at(r.subject(nil, &r.inv.Cluster), "No host has the role \"master\"."))
+		r.report(noMaster.at(r.subject(nil, &r.inv.Cluster), "No host has the role \"control-plane\"."))
 	}
 }
 
@@ -336,7 +336,7 @@ var machineNameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za
 // machineName is what a machine may call itself, as hostname(7) has it.
 func machineName(s string) *problem {
 	if !machineNameForm.MatchString(s) || strings.Contains(s, "..") {
-		return problemf(invalidName, "%s is no name that a machine can have: expected letters, digits and what stands between them (-_.), 64 characters at most.", quote(s)).
+		return problemf(invalidName, "%s is not a valid hostname: expected at most 64 letters, digits, '-', '_' and '.', beginning and ending with a letter or digit.", quote(s)).
 			advise("`hostname` on the machine prints its name.")
 	}
 	return nil

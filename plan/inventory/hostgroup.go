@@ -24,7 +24,7 @@ func (d *decoder) members(blk *hclsyntax.Block, sc scope) (members []member, ok 
 	single := []member{{scope: sc, origin: origin{rng: blk.LabelRanges[0]}}}
 	switch {
 	case count != nil && forEach != nil:
-		d.report(conflictingAttributes.at(forEach.Range().Ptr(), "for_each and count exclude each other; count is set at %s.", place(count.Range())))
+		d.report(conflictingAttributes.at(forEach.Range().Ptr(), "for_each and count can't be combined; count is set at %s.", place(count.Range())))
 		return nil, false
 	case count != nil:
 		v, ok := d.eval(count.Expr, sc)

@@ -135,7 +135,7 @@ func (inv *Inventory) Without(names []string) (*Inventory, error) {
 			return nil, fmt.Errorf("no load balancer would be left without %s", leaving)
 		}
 		if len(balancer.Hosts) == 1 && lb.VirtualAddress.IsValid() {
-			return nil, fmt.Errorf("only %s would be left to have %s without %s", balancer.Hosts[0], lb.VirtualAddress, leaving)
+			return nil, fmt.Errorf("only %s would be left to hold the virtual IP %s without %s", balancer.Hosts[0], lb.VirtualAddress, leaving)
 		}
 		rest.LoadBalancer = &balancer
 	}

@@ -265,14 +265,14 @@ func TestInvalid(t *testing.T) {
 	}
 }
 
-func TestMistakeTable(t *testing.T) {
+func TestProblemClassesAreComplete(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, e := range problemClasses {
 		if e.summary == "" || e.meaning == "" || e.hint == "" || e.severity == hcl.DiagInvalid {
 			t.Errorf("not explained: %+v", e)
 		}
 		if seen[e.summary] {
-			t.Errorf("the summary %q stands twice", e.summary)
+			t.Errorf("the summary %q occurs twice", e.summary)
 		}
 		seen[e.summary] = true
 	}
@@ -298,7 +298,7 @@ func TestSchema(t *testing.T) {
 			}
 			for _, label := range labels {
 				if seen[a.name+" "+label] || seen[a.name+" "] {
-					t.Errorf("%s.%s stands twice", where, a.name)
+					t.Errorf("%s.%s is defined twice", where, a.name)
 				}
 				seen[a.name+" "+label] = true
 			}
@@ -341,7 +341,7 @@ func TestSchemaExamples(t *testing.T) {
 }
 
 // What editors of other systems make of an inventory says the same.
-func TestTextOfOtherSystems(t *testing.T) {
+func TestEncodingsAndLineEndings(t *testing.T) {
 	starter := string(Starter())
 	little, big := []byte("\xff\xfe"), []byte("\xfe\xff")
 	for _, unit := range utf16.Encode([]rune(starter)) {
@@ -434,8 +434,8 @@ func TestDiagnosticsAreBounded(t *testing.T) {
 		source, want string
 		most         int // bytes
 	}{
-		"UTF-16, cut off":          {string(wide[:len(wide)-1]), "no text in UTF-8", 600},
-		"UTF-16 without a mark":    {string(wide[2:]), "no text in UTF-8", 600},
+		"UTF-16, cut off":          {string(wide[:len(wide)-1]), "not UTF-8 text", 600},
+		"UTF-16 without a mark":    {string(wide[2:]), "not UTF-8 text", 600},
 		"a long line":              {"x = " + long, "Unknown attribute", 2000},
 		"a long text":              {string(Starter()) + "\netcd {\n data_dir = \"" + long + "\"\n}\n", "Invalid path", 2000},
 		"a long label":             {"host \"" + long + "\" {\n address = 1\n}\n" + string(Starter()), "Invalid name", 8000},
@@ -550,8 +550,8 @@ func TestEndpointDefaults(t *testing.T) {
 		"host's name":     {`endpoint = "a:6443"`, "", Endpoint{"a", 6443, netip.MustParseAddr("10.1.0.1")}},
 		"outside":         {"endpoint = \"10.9.9.9:443\"\n cert_sans = [\"10.9.9.9\"]", "", Endpoint{"10.9.9.9", 443, netip.MustParseAddr("10.9.9.9")}},
 		"name balanced":   {`endpoint = "api.example.com:8443"`, "load_balancer \"nginx\" {\n hosts = [\"b\"]\n}", Endpoint{"api.example.com", 8443, netip.MustParseAddr("10.1.0.2")}},
-		"virtual address": {"", "load_balancer \"nginx\" {\n hosts = [\"a\", \"b\"]\n vip = \"10.1.0.40\"\n}", Endpoint{"10.1.0.40", 8443, netip.MustParseAddr("10.1.0.40")}},
-		"its name":        {`endpoint = "api.example.com:8443"`, "load_balancer \"nginx\" {\n hosts = [\"a\", \"b\"]\n vip = \"10.1.0.40\"\n}", Endpoint{"api.example.com", 8443, netip.MustParseAddr("10.1.0.40")}},
+		"virtual IP":      {"", "load_balancer \"nginx\" {\n hosts = [\"a\", \"b\"]\n vip = \"10.1.0.40\"\n}", Endpoint{"10.1.0.40", 8443, netip.MustParseAddr("10.1.0.40")}},
+		"name of the VIP": {`endpoint = "api.example.com:8443"`, "load_balancer \"nginx\" {\n hosts = [\"a\", \"b\"]\n vip = \"10.1.0.40\"\n}", Endpoint{"api.example.com", 8443, netip.MustParseAddr("10.1.0.40")}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inv := mustLoad(t, fmt.Sprintf(one, tc.endpoint, tc.extra))
@@ -617,7 +617,7 @@ func TestColour(t *testing.T) {
 	}
 }
 
-func TestSourceCannotSteerTheTerminal(t *testing.T) {
+func TestSourceControlCharactersAreEscaped(t *testing.T) {
 	files := make(map[string]*hcl.File)
 	_, _, diags := loadText("cluster \"c\x1b[2J\" {\n version = \"1.36.3\" # \x1b[31m\n x\x1b = 1 # \u202e\n}\n", Options{Files: files})
 	if got := render(t, files, diags); strings.ContainsAny(got, "\x1b\u202e") {

@@ -95,7 +95,7 @@ func oneOf(words ...string) grammar {
 		if slices.Contains(words, s) {
 			return nil
 		}
-		f := problemf(unknownChoice, "%s is none of %s.", quote(s), enumerate(words))
+		f := problemf(unknownChoice, "%s is not one of %s.", quote(s), enumerate(words))
 		if say := otherValue(s, words); say != "" {
 			return f.advise("%s", say)
 		}
@@ -200,7 +200,7 @@ func prefixV6() kind {
 	return written("IPv6 network", func(_ env, s string) (netip.Prefix, *problem) {
 		p, f := network(s)
 		if f == nil && !p.Addr().Is6() {
-			f = problemf(invalidCIDR, "%s is an IPv4 network; this is the place of the IPv6 one.", quote(s)).
+			f = problemf(invalidCIDR, "%s is an IPv4 network, but this attribute needs an IPv6 network.", quote(s)).
 				advise("Write it like \"fd00:10:244::/56\".")
 		}
 		return p, f
@@ -211,7 +211,7 @@ func address() kind {
 	return written("IP address", func(_ env, s string) (netip.Addr, *problem) {
 		a, f := machineAddress(s)
 		if f != nil && !a.IsValid() && isDNSName(s) {
-			f.advise("Write the address by which the other machines reach it, like \"10.27.53.32\". A name to log in by goes into the host's block ssh: ssh { address = %s }.", quote(s))
+			f.advise("Write the IP address that other hosts connect to, like \"10.27.53.32\". To use a name for SSH, add ssh { address = %s } to the host block.", quote(s))
 		}
 		return a, f
 	})
@@ -221,7 +221,7 @@ func addressV6() kind {
 	return written("IPv6 address", func(_ env, s string) (netip.Addr, *problem) {
 		a, f := machineAddress(s)
 		if f == nil && !a.Is6() {
-			f = problemf(invalidAddress, "%s is an IPv4 address; this is the place of the IPv6 one.", quote(s)).
+			f = problemf(invalidAddress, "%s is an IPv4 address, but this attribute needs an IPv6 address.", quote(s)).
 				advise("Write it like \"fd00:27:52::80\".")
 		}
 		return a, f
@@ -266,7 +266,7 @@ func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (stri
 		if element.IsNull() {
 			f = problemf(wrongType, "The element is null.")
 		} else if s, f = convert(i, element.AsString()); f == nil && !repeats && slices.Contains(items, s) {
-			f = problemf(repeatedElement, "%s stands in the list already.", quote(s))
+			f = problemf(repeatedElement, "%s is already in the list.", quote(s))
 		}
 		if f != nil {
 			f.path = []any{i}

@@ -29,7 +29,7 @@ type Kubelet struct {
 func kubeletBlock() *block {
 	return &block{
 		name: "kubelet",
-		doc:  "What you add to every kubelet. Pools and hosts may have args and settings of their own.",
+		doc:  "Kubelet settings for all nodes. Pools and hosts can override args and settings.",
 		example: `kubelet {
   settings = {
     maxPods      = 200
@@ -37,17 +37,17 @@ func kubeletBlock() *block {
   }
 }`,
 		attrs: []attr{
-			{name: "certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRotated), computed: "`rotated`; `planned` where a signer has the key of the authority `kubernetes`",
-				doc:     "Who renews the certificates by which kubelets are known to the API. `rotated`: the kubelets, through the API, without anybody's doing. `planned`: kinstall, whenever it is run. See docs/concepts/node-certificates.md. May be changed on a living cluster.",
+			{name: "certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRotated), computed: "`rotated`; `planned` if an external signer holds the key of the CA `kubernetes`",
+				doc:     "How kubelet client certificates are renewed. `rotated`: kubelets renew them automatically through the API. `planned`: kinstall renews them when you run it. See [Node certificates](../concepts/node-certificates.md).",
 				example: quoted(CertificatesPlanned)},
 			{name: "serving_certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRequested), fallback: quoted(CertificatesPlanned),
-				doc:     "Who issues the certificates with which kubelets serve logs, exec and metrics. `planned`: kinstall, whenever it is run. `requested`: the cluster, at the kubelets' request; `apply` and `kinstall approve` (which a timer is to run) approve of requests that fit the inventory, see docs/concepts/node-certificates.md. May be changed on a living cluster.",
+				doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: kinstall issues them when you run it. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory; run `kinstall approve` from a timer. See [Node certificates](../concepts/node-certificates.md).",
 				example: quoted(CertificatesRequested)},
 			{name: "args", kind: args(ownedKubelet),
-				doc:     "Further flags, names without dashes. Prefer settings.",
+				doc:     "Additional flags by name, without leading dashes. Prefer settings.",
 				example: `{ v = 2 }`},
 			{name: "settings", kind: settings("KubeletConfiguration", checkKubelet),
-				doc:     "Merged over the generated KubeletConfiguration (kubelet.config.k8s.io/v1beta1); fields and types are checked. featureGates are merged over cluster.feature_gates.",
+				doc:     "Merged into the generated KubeletConfiguration (kubelet.config.k8s.io/v1beta1). kinstall checks field names and types. featureGates override cluster.feature_gates.",
 				example: `{ maxPods = 200 }`},
 		},
 	}

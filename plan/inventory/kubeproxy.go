@@ -15,17 +15,17 @@ type KubeProxy struct {
 func kubeProxyBlock() *block {
 	return &block{
 		name: "kube_proxy",
-		doc:  "kube-proxy on every node.",
+		doc:  "kube-proxy, which runs on every node.",
 		example: `kube_proxy {
   mode     = "nftables"
   settings = { conntrack = { maxPerCore = 65536 } }
 }`,
 		attrs: []attr{
 			{name: "mode", kind: choice("iptables", "nftables", "ipvs", "none"), fallback: `"iptables"`,
-				doc:     "How services are carried out; `none` installs no kube-proxy.",
+				doc:     "The proxy mode. `none` installs no kube-proxy.",
 				example: `"nftables"`},
 			{name: "settings", kind: settings("KubeProxyConfiguration", checkKubeProxy),
-				doc:     "Merged over the generated KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1); fields and types are checked.",
+				doc:     "Merged into the generated KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1). kinstall checks field names and types.",
 				example: `{ conntrack = { maxPerCore = 65536 } }`},
 		},
 	}

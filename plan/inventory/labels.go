@@ -111,7 +111,7 @@ func taints() kind {
 				}
 				for _, other := range parsed {
 					if other.Key == t.Key && other.Effect == t.Effect {
-						return s, problemf(repeatedElement, "%s has the key and effect of %q; a node holds only one of them.", quote(s), other)
+						return s, problemf(repeatedElement, "%s has the same key and effect as %q. A node can have only one of them.", quote(s), other)
 					}
 				}
 				parsed = append(parsed, t)
@@ -142,6 +142,6 @@ func parseTaint(s string) (Taint, *problem) {
 	case "NoSchedule", "PreferNoSchedule", "NoExecute":
 		return Taint{Key: key, Value: value, Effect: effect}, nil
 	}
-	taint, f := bad(fmt.Sprintf("the effect %s is none of NoSchedule, PreferNoSchedule, NoExecute", quote(effect)))
+	taint, f := bad(fmt.Sprintf("the effect %s is not NoSchedule, PreferNoSchedule or NoExecute", quote(effect)))
 	return taint, f.suggest(effect, []string{"NoSchedule", "PreferNoSchedule", "NoExecute"})
 }

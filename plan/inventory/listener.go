@@ -28,10 +28,10 @@ func (l *Listener) Takes(h Host) bool {
 func listenBlock() *block {
 	return &block{
 		name:   "listen",
-		doc:    "A TCP service of yours, which the load balancer passes on from a port of its hosts to a port of others: an ingress on labelled nodes, a registry.",
+		doc:    "An additional TCP service on the load balancer, such as an ingress controller or a registry. The load balancer forwards a port on its hosts to a port on the target hosts.",
 		many:   true,
 		unique: true,
-		label: &label{name: "NAME", doc: "What it is called in the load balancer's configuration.",
+		label: &label{name: "NAME", doc: "The listener's name in the load balancer's configuration.",
 			kind: text("name", dnsLabel)},
 		field: "Listeners",
 		example: `listen "ingress" {
@@ -41,16 +41,16 @@ func listenBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "port", kind: port(), required: true,
-				doc:     "Where the load balancer listens, on all its hosts.",
+				doc:     "The port on all load balancer hosts.",
 				example: `443`},
 			{name: "target_port", kind: port(), computed: "port",
-				doc:     "Where the service listens on its hosts, as a NodePort.",
+				doc:     "The port on the target hosts, such as a NodePort.",
 				example: `30443`},
 			{name: "roles", kind: roleList(), computed: "any",
-				doc:     "The service is on hosts with one of these roles.",
+				doc:     "Selects the hosts that have one of these roles as targets.",
 				example: `["worker"]`},
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",
-				doc:     "The service is on hosts with all of these labels, as the inventory gives them. Without roles and labels it is on every node.",
+				doc:     "Selects the hosts that have all of these labels in the inventory as targets. Without roles and labels, every node is a target.",
 				example: `{ ingress = "public" }`},
 		},
 	}
@@ -67,10 +67,10 @@ func (r *rules) listeners() {
 	for _, l := range lb.Listeners {
 		switch lb.Kind {
 		case BalancerExternal:
-			r.report(foreignAttribute.at(r.subject(l, l), "What a load balancer of yours listens on is not kinstall's to say.").advise("Remove the block listen."))
+			r.report(foreignAttribute.at(r.subject(l, l), "kinstall does not configure an external load balancer.").advise("Remove the listen block."))
 			continue
 		case BalancerLocal:
-			r.report(foreignAttribute.at(r.subject(l, l), "The load balancers of the kind local take connections from their own node alone.").advise("Remove the block listen, or choose the kind haproxy or nginx, on hosts that you name."))
+			r.report(foreignAttribute.at(r.subject(l, l), "A local load balancer accepts connections only from its own node.").advise("Remove the listen block, or use the kind haproxy or nginx with a list of hosts."))
 			continue
 		}
 		if r.good(&l.Port) {
@@ -88,16 +88,16 @@ const debianSite = 80
 func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
 	lb, at := r.inv.LoadBalancer, r.subject(&l.Port, l)
 	if other := ports[l.Port]; other != nil {
-		r.report(portConflict.at(at, "Port %d is that of the listener %q (%s).", l.Port, other.Name, r.place(&other.Port)))
+		r.report(portConflict.at(at, "Port %d is already used by the listener %q (%s).", l.Port, other.Name, r.place(&other.Port)))
 		return
 	}
 	ports[l.Port] = l
 	if r.good(&lb.Port) && l.Port == lb.Port {
-		r.report(portConflict.at(at, "Port %d is where the load balancer takes clients of the API%s.", l.Port, r.elsewhere(&lb.Port)))
+		r.report(portConflict.at(at, "Port %d is already the load balancer's port for the API%s.", l.Port, r.elsewhere(&lb.Port)))
 		return
 	}
 	if lb.Kind == BalancerNginx && l.Port == debianSite {
-		r.report(portConflict.at(at, "Port %d is where Debian's nginx serves a site of its own: beside it nothing else can listen there, and nginx would go on with its configuration of before.", l.Port).
+		r.report(portConflict.at(at, "Port %d is used by the default site of Debian's nginx package. nginx could not listen there, and would keep its previous configuration.", l.Port).
 			advise("Choose another port, or the kind haproxy."))
 		return
 	}
@@ -128,12 +128,12 @@ func (r *rules) listenerTargets(l *Listener) {
 		}
 		found = true
 		if l.Port == l.TargetPort && slices.Contains(r.inv.LoadBalancer.Hosts, h.Name) {
-			r.report(invalidListener.at(r.subject(&l.Port, l), "%s is a target of %q and carries the load balancer: both would listen on its port %d.", h.called(), l.Name, l.Port).
-				advise("Set another target_port, or leave that host out by roles or labels."))
+			r.report(invalidListener.at(r.subject(&l.Port, l), "%s is both a target of %q and a load balancer host, so both would listen on port %d.", h.called(), l.Name, l.Port).
+				advise("Set another target_port, or exclude that host with roles or labels."))
 			return
 		}
 	}
 	if !found {
-		r.report(invalidListener.at(r.subject(l, l), "No host has what %q asks of its targets.", l.Name).advise("Give hosts these roles and labels, or correct them here."))
+		r.report(invalidListener.at(r.subject(l, l), "No host matches the roles and labels of the listener %q.", l.Name).advise("Give hosts these roles and labels, or correct them here."))
 	}
 }

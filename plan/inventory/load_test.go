@@ -9,7 +9,7 @@ import (
 )
 
 // values that can only be a mistake are refused before they take all memory.
-func TestTooMuch(t *testing.T) {
+func TestOversizedValuesAreRejected(t *testing.T) {
 	doubling := func(first, form string) string {
 		text := "a0 = " + first + "\n"
 		for i := range 30 {
@@ -17,7 +17,7 @@ func TestTooMuch(t *testing.T) {
 		}
 		return text
 	}
-	const tooLarge = "This makes more than"
+	const tooLarge = "The result has more than"
 	for name, tc := range map[string]struct{ locals, want string }{
 		"replace":        {doubling(`"aaaaaaaaaa"`, `replace(X, "a", "aaaaaaaaaa")`), tooLarge},
 		"template":       {doubling(`"aaaaaaaaaa"`, `"${X}${X}"`), tooLarge},
@@ -46,7 +46,7 @@ func TestTooMuch(t *testing.T) {
 }
 
 // What large inventories do stays possible.
-func TestEnoughIsEvaluated(t *testing.T) {
+func TestLargeExpressionsAreAccepted(t *testing.T) {
 	mustLoad(t, `
 cluster "big" {
   version         = "1.36.3"

@@ -71,8 +71,8 @@ func (inv *Inventory) VirtualAddress() netip.Addr {
 func loadBalancerBlock() *block {
 	return &block{
 		name: "load_balancer",
-		doc:  "A layer-4 load balancer over all API servers, for the programs of workers and for people; programs on masters talk to the API server of their own host. Without this block, clusters of three masters and more have the kind `local`; smaller ones dial the endpoint: the only master, or a load balancer of yours that nobody looks at. Which kind to choose: [High availability](../guides/high-availability.md).",
-		label: &label{name: "KIND", doc: "`nginx`: nginx with its stream module, on the named hosts. `haproxy`: HAProxy, on the named hosts; it asks each API server whether it is ready. `local`: a HAProxy on every node, which only the node itself dials: no host matters to any other; people dial cluster.endpoint then. `external`: one of yours, which cluster.endpoint leads to; kinstall sees that each API server can be reached through it.",
+		doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`. In a smaller cluster, clients connect to the endpoint: the only control-plane node, or your own load balancer, which kinstall then does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
+		label: &label{name: "KIND", doc: "`nginx`: nginx with its stream module, on the listed hosts. `haproxy`: HAProxy on the listed hosts, with a readiness check of each API server. `local`: HAProxy on every node, for that node only, so no node depends on another host's load balancer; users connect to cluster.endpoint. `external`: your own load balancer at cluster.endpoint; kinstall checks that each API server is reachable through it.",
 			kind: choice(BalancerKinds()...)},
 		example: `load_balancer "nginx" {
   hosts = ["emei"]
@@ -80,23 +80,23 @@ func loadBalancerBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "hosts", kind: list("host names", hostName, false), required: true, labels: sharedBalancers(),
-				doc:     "Hosts that carry it. Clients dial vip, or without one the first host, unless cluster.endpoint says otherwise. With a vip, the first one is the first to have it.",
+				doc:     "Hosts that run the load balancer. Unless you set cluster.endpoint, clients connect to vip, or to the first host if there is no vip. The first host has the highest priority for the vip.",
 				example: `["emei"]`},
 			{name: "port", kind: port(), fallback: `8443`, labels: sharedBalancers(),
-				doc: "Where it listens. On a master this can't be 6443, which is the API server's."},
+				doc: "The port for the API. On a control-plane node it can't be 6443, which the API server uses."},
 			{name: "port", kind: port(), fallback: `7443`, labels: []string{BalancerLocal},
-				doc: "Where it listens, on 127.0.0.1 of each node."},
+				doc: "The port for the API, on 127.0.0.1 of each node."},
 			{name: "weights", kind: weights(), labels: installedBalancers(),
-				doc:     "Shares of the clients that API servers get, by the names of their hosts; 1 for those that are not named.",
+				doc:     "Relative weights of the API servers, by host name. A host that is not listed has the weight 1.",
 				example: `{ emei = 2 }`},
 			{name: "timeout", kind: silence(), fallback: `"1h"`, labels: installedBalancers(),
-				doc: "How long a connection may be silent in both directions before it is closed. Kubernetes' own clients say something every 30 s."},
+				doc: "Idle timeout: a connection is closed after this time without traffic in either direction. Kubernetes clients send a keepalive every 30 s."},
 			{name: "vip", kind: address(), labels: sharedBalancers(),
 				field:   "VirtualAddress",
-				doc:     "An address that hosts share: keepalived moves it to another of them when the one that has it fails. It is of the hosts' network, and no machine's own. Clients dial it unless cluster.endpoint says otherwise. See [high availability](../guides/high-availability.md#a-virtual-address).",
+				doc:     "A virtual IP (VIP). keepalived moves it to another load balancer host when its current host fails. It must be an unused address in the hosts' network. Clients connect to it unless you set cluster.endpoint. See [High availability](../guides/high-availability.md#a-virtual-address).",
 				example: `"10.27.53.40"`},
 			{name: "router_id", kind: number(1, 255), labels: sharedBalancers(), computed: "the last byte of vip",
-				doc:     "VRRP's virtual router ID. Whoever shares an address on the same link needs another one.",
+				doc:     "VRRP's virtual router ID. It must differ from that of every other VIP on the same link.",
 				example: `40`},
 		},
 		blocks: []*block{listenBlock()},
@@ -142,7 +142,7 @@ func (r *rules) loadBalancer() {
 	}
 	if r.isSet(&lb.Hosts) && r.good(&lb.Hosts) && len(lb.Hosts) == 0 {
 		r.bad[&lb.Hosts] = true
-		r.report(unknownHost.at(r.subject(&lb.Hosts, lb), "The list of the load balancer's hosts is empty.").advise("Name one host or more, or remove the block."))
+		r.report(unknownHost.at(r.subject(&lb.Hosts, lb), "The list of the load balancer's hosts is empty.").advise("List at least one host, or remove the block."))
 	}
 	for i, name := range lb.Hosts {
 		if h := r.lookUp(name, &lb.Hosts, lb, i); h != nil {
@@ -158,7 +158,7 @@ func (r *rules) loadBalancer() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(lb.Weights)) {
 		if h := r.lookUp(name, &lb.Weights, lb, name); h != nil && r.good(&h.Roles) && !h.Has(RoleMaster) {
-			r.report(unknownHost.at(r.subject(&lb.Weights, lb, name), "%s is no master: it has no API server that could have a weight.", h.called()))
+			r.report(unknownHost.at(r.subject(&lb.Weights, lb, name), "%s is not a control-plane node, so it can't have a weight.", h.called()))
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 func localsBlock() *block {
 	return &block{
 		name:    "locals",
-		doc:     "Named values, used as local.NAME. They may use variables and each other, in any order; several locals blocks are one.",
+		doc:     "Named values, which you refer to as local.NAME. They can use variables and each other, in any order. Several locals blocks are merged.",
 		many:    true,
 		apart:   true,
 		example: "locals {\n  net     = \"10.27.0.0/16\"\n  workers = cidrsubnet(local.net, 8, 53)\n}",
@@ -36,7 +36,7 @@ func (d *decoder) locals(body *hclsyntax.Body, sc *scope) {
 		for _, name := range sourceOrder(blk.Body.Attributes) {
 			a := blk.Body.Attributes[name]
 			if other := exprs[name]; other != nil {
-				d.report(duplicateDeclaration.at(a.NameRange.Ptr(), "The local value %q is declared already at %s.", name, place(other.NameRange)))
+				d.report(duplicateDeclaration.at(a.NameRange.Ptr(), "The local value %q is already declared at %s.", name, place(other.NameRange)))
 				continue
 			}
 			exprs[name] = a

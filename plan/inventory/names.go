@@ -22,12 +22,12 @@ func hostName(s string) *problem {
 		return nameProblem(s)
 	}
 	if ownName(s) || strings.HasPrefix(s, "localhost.") {
-		return problemf(invalidName, "%s means each machine itself, so it can't be the name of one.", quote(s)).
-			advise("Give the host a name of its own.")
+		return problemf(invalidName, "%s refers to the local machine on every host, so it can't be a host's name.", quote(s)).
+			advise("Choose another name.")
 	}
 	if _, err := netip.ParseAddr(s); err == nil {
 		return problemf(invalidName, "%s is an address, not a name.", quote(s)).
-			advise("Put the address into the attribute address, and give the host a name.")
+			advise("Put the address in the address attribute, and give the host a name.")
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func certName(s string) *problem {
 	if isDNSName(strings.TrimPrefix(s, "*.")) {
 		return nil
 	}
-	return problemf(invalidAddress, "%s is neither an IP address nor a DNS name (\"*.example.com\" is one too).", quote(s)).
+	return problemf(invalidAddress, "%s is neither an IP address nor a DNS name (wildcards like \"*.example.com\" are allowed).", quote(s)).
 		advise("Write names in lower case, without port and scheme.")
 }
 
@@ -112,10 +112,10 @@ func machineAddress(s string) (netip.Addr, *problem) {
 	case err != nil:
 		f := problemf(invalidAddress, "%s is not an IP address.", quote(s))
 		if prefix, err := netip.ParsePrefix(s); err == nil {
-			return addr, f.advise("Leave out the prefix length: %q.", prefix.Addr())
+			return addr, f.advise("Remove the prefix length: %q.", prefix.Addr())
 		}
 		if ap, err := netip.ParseAddrPort(s); err == nil {
-			return addr, f.advise("Leave out the port: %q; SSH's port is set with ssh { port = %d }.", ap.Addr(), ap.Port())
+			return addr, f.advise("Remove the port: %q. To set the SSH port, use ssh { port = %d }.", ap.Addr(), ap.Port())
 		}
 		return addr, f
 	case addr.Zone() != "":
@@ -123,13 +123,13 @@ func machineAddress(s string) (netip.Addr, *problem) {
 	case addr.Is4In6():
 		return addr, problemf(invalidAddress, "%s is an IPv4 address mapped into IPv6.", quote(s)).advise("Write %q.", addr.Unmap())
 	case !addr.IsGlobalUnicast():
-		return addr, problemf(invalidAddress, "%s is not an address by which other machines can reach this one.", quote(s))
+		return addr, problemf(invalidAddress, "%s is not an address that other hosts can reach.", quote(s))
 	}
 	return addr, nil
 }
 
 func zoneProblem(s string) *problem {
-	return problemf(invalidAddress, "%s has a zone, which means something on one machine only.", quote(s))
+	return problemf(invalidAddress, "%s has an IPv6 zone, which is valid on one machine only.", quote(s))
 }
 
 func network(s string) (netip.Prefix, *problem) {
@@ -148,7 +148,7 @@ func network(s string) (netip.Prefix, *problem) {
 		return p, problemf(invalidCIDR, "%s is an address inside the network %q.", quote(s), m).advise("Write %q.", m)
 	}
 	if !p.Addr().IsGlobalUnicast() { // Kubernetes refuses them as endpoints and service addresses
-		return p, problemf(invalidCIDR, "%s has addresses that no pod or service can have: unspecified, loopback, link-local or multicast ones.", quote(s)).
+		return p, problemf(invalidCIDR, "%s is an unspecified, loopback, link-local or multicast range, which pods and services can't use.", quote(s)).
 			advise("Choose a private network: one inside 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 or fd00::/8.")
 	}
 	return p, nil

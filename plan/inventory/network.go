@@ -101,8 +101,8 @@ func (inv *Inventory) Overhead() int {
 func networkBlock() *block {
 	return &block{
 		name: "network",
-		doc:  "How pods on different hosts reach each other. Without this block: routes.",
-		label: &label{name: "KIND", doc: "`routes`: a bridge on every node and static routes between them. `flannel`: flannel carries packets between the nodes' bridges. `bird`: nodes tell each other their routes by OSPF or BGP. `openvswitch`: Open vSwitch carries packets in tunnels. `external`: kinstall keeps out, your manifests bring a network. docs/guides/networks.md helps to choose.",
+		doc:  "The pod network (CNI), which connects pods on different hosts. The default is `routes`.",
+		label: &label{name: "KIND", doc: "`routes`: a bridge on every node, with static routes between the nodes. `flannel`: flannel connects the nodes' bridges. `bird`: nodes exchange routes with OSPF or BGP. `openvswitch`: Open vSwitch tunnels. `external`: kinstall installs no network, and you install one with your own manifests. To choose a kind, see [Networks](../guides/networks.md).",
 			kind: choice(NetworkKinds()...)},
 		example: `network "flannel" {
   backend = "vxlan"
@@ -110,31 +110,31 @@ func networkBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "mtu", kind: number(576, 65535), labels: bridgedNetworks(),
-				computed: "1450 in a VXLAN (1430 with dual-stack), 1462 in GRE, else 1500",
-				doc:      "MTU of the pods' interfaces. A plan says when the hosts' own interfaces have no room for it.",
+				computed: "1450 with VXLAN (1430 with dual-stack), 1462 with GRE, otherwise 1500",
+				doc:      "MTU of pod interfaces. The plan reports hosts whose interface MTU is too small for it.",
 				example:  `1450`},
 			{name: "backend", kind: choice(FlannelVXLAN, FlannelHostGW), labels: []string{NetworkFlannel}, fallback: quoted(FlannelVXLAN),
-				doc:     "`vxlan`: packets travel in UDP port 8472, through any network. `host-gw`: routes between hosts of one link.",
+				doc:     "`vxlan`: encapsulation on UDP port 8472, which works across routers. `host-gw`: direct routes, which require all hosts to be on one link.",
 				example: quoted(FlannelHostGW)},
 			{name: "store", kind: choice(StoreKubernetes, StoreEtcd), labels: []string{NetworkFlannel}, fallback: quoted(StoreKubernetes),
-				doc:     "Where flannel keeps who has which subnet. `kubernetes`: in the nodes' objects; it runs as a DaemonSet. `etcd`: in the cluster's etcd; it runs as a service of its own, before any container, and every node holds a certificate for etcd, which opens no more than that (`etcd.access`).",
+				doc:     "Where flannel stores the subnet of each host. `kubernetes`: in the Node objects; flannel runs as a DaemonSet. `etcd`: in the cluster's etcd; flannel runs as a systemd service and starts before any container. Every node then has an etcd client certificate, which is limited to flannel's data (see `etcd.access`).",
 				example: quoted(StoreEtcd)},
 			{name: "version", kind: text("version", atLeast("flannel", "0.20.0", "")), labels: []string{NetworkFlannel}, fallback: quoted(defaultFlannel),
 				doc: "flannel's version, without a leading v."},
 			{name: "mode", kind: choice(BirdOSPF, BirdBGP), labels: []string{NetworkBird}, fallback: quoted(BirdOSPF),
-				doc:     "`ospf`: nodes find each other; a new one touches no other. `bgp`: every node has a session with every other (iBGP); for links without multicast.",
+				doc:     "`ospf`: nodes discover each other, so adding a node changes no other node. `bgp`: a full iBGP mesh, for links without multicast.",
 				example: quoted(BirdBGP)},
 			{name: "asn", kind: number(1, 4294967294), labels: []string{NetworkBird}, fallback: "64512",
-				doc: "Number of the autonomous system, with mode = \"bgp\"."},
+				doc: "The autonomous system number, with mode = \"bgp\"."},
 			{name: "tunnel", kind: choice(TunnelVXLAN, TunnelGRE), labels: []string{NetworkOpenVSwitch}, fallback: quoted(TunnelVXLAN),
-				doc:     "`vxlan`: packets travel in UDP port 4789. `gre`: in IP protocol 47, with 12 bytes less each.",
+				doc:     "`vxlan`: UDP port 4789. `gre`: IP protocol 47, with 12 bytes less overhead per packet.",
 				example: quoted(TunnelGRE)},
 			{name: "datapath", kind: choice(DatapathKernel, DatapathUserspace), labels: []string{NetworkOpenVSwitch}, fallback: quoted(DatapathKernel),
-				doc: "Where Open vSwitch handles packets. `kernel`: in the kernel's module openvswitch. `userspace`: in its own process, where the kernel has no such module; every host needs an interface for the tunnels alone, and its tunnel_address."},
+				doc: "`kernel`: the kernel module openvswitch forwards packets. `userspace`: the Open vSwitch daemon forwards them, for kernels without that module. With `userspace`, every host needs a dedicated tunnel interface and a tunnel_address."},
 			{name: "interface", kind: text("interface", interfaceName), labels: []string{NetworkOpenVSwitch}, fallback: `"eth1"`,
-				doc: "With datapath = \"userspace\": the hosts' interface that tunnels go through. It becomes a port of a switch that holds tunnel_address, and has no address itself."},
+				doc: "With datapath = \"userspace\": the host interface for the tunnels. It becomes a port of a switch that holds tunnel_address, and has no address itself."},
 			{name: "policies", kind: boolean(), labels: bridgedNetworks(),
-				doc:     "`true`: NetworkPolicy objects are enforced, by kube-router on every node; else they have no effect. See [Network policies](../guides/networks.md#network-policies).",
+				doc:     "If `true`, kube-router enforces NetworkPolicy objects on every node. Otherwise they have no effect. See [Network policies](../guides/networks.md#network-policies).",
 				example: `true`},
 			{name: "policies_version", kind: text("version", atLeast("kube-router", "2.1.0", "")), labels: bridgedNetworks(),
 				computed: "`" + quoted(defaultKubeRouter) + "` with policies",
@@ -161,8 +161,8 @@ func (r *rules) network() {
 		return
 	}
 	if r.good(&c.PodCIDR, &c.ServiceCIDR) && !c.PodCIDR.Addr().Is4() && !c.ServiceCIDR.Addr().Is4() {
-		r.report(networkFamily.at(r.subject(&c.PodCIDR, c), "pod_cidr is %s; the network %q needs an IPv4 one.", c.PodCIDR, n.Kind).
-			advise("Use network \"external\" with manifests of a network that does IPv6."))
+		r.report(networkFamily.at(r.subject(&c.PodCIDR, c), "pod_cidr is %s, but the network %q needs an IPv4 range.", c.PodCIDR, n.Kind).
+			advise("Use network \"external\", and install a pod network that supports IPv6."))
 	}
 	r.policies()
 	if n.Kind == NetworkFlannel && r.good(&n.Store) && n.Store == StoreEtcd {
@@ -172,7 +172,7 @@ func (r *rules) network() {
 			}
 			// flannel has this check of its own.
 			if lo, hi := s.pods.Bits()+2, s.pods.Addr().BitLen()-2; *s.size < lo || *s.size > hi {
-				r.report(networkSize.at(r.eitherOf(s.size, s.pods), "flannel in etcd needs subnets of %d to %d bits in %s %s; %s is %d.", lo, hi, s.podCIDR, s.pods, s.podSubnetSize, *s.size).
+				r.report(networkSize.at(r.eitherOf(s.size, s.pods), "With its data in etcd, flannel needs a prefix length of %d to %d for subnets of %s %s; %s is %d.", lo, hi, s.podCIDR, s.pods, s.podSubnetSize, *s.size).
 					advise("Choose another %s or a larger %s, or store = %q.", s.podSubnetSize, s.podCIDR, StoreKubernetes))
 			}
 		}
@@ -185,10 +185,10 @@ func (r *rules) policies() {
 	switch {
 	case !n.Policies:
 	case r.standalone():
-		r.report(foreignAttribute.at(r.subject(&n.Policies, n), "Network policies are Kubernetes', and no host is a node of it.").advise("Remove the attribute."))
+		r.report(foreignAttribute.at(r.subject(&n.Policies, n), "Network policies need Kubernetes, but no host is a node.").advise("Remove the attribute."))
 	case r.isSet(&c.PodCIDRv6):
-		r.report(networkFamily.at(r.subject(&n.Policies, n), "kinstall has network policies enforced for IPv4 alone, and pods have IPv6 addresses, too%s.", r.elsewhere(&c.PodCIDRv6)).
-			advise("Use network %q with one that enforces them for both, or leave policies out.", NetworkExternal))
+		r.report(networkFamily.at(r.subject(&n.Policies, n), "kinstall enforces network policies only for IPv4, but pods also have IPv6 addresses%s.", r.elsewhere(&c.PodCIDRv6)).
+			advise("Use network %q with a pod network that enforces policies for both families, or remove policies.", NetworkExternal))
 	}
 }
 

@@ -20,8 +20,8 @@ type nodeSettings struct {
 // where its struct has them.
 func nodeBlocks(whose, field string) []*block {
 	return []*block{
-		overridable(kubeletBlock(), "What you add to the kubelet of "+whose+".", field+"Kubelet"),
-		overridable(runtimeBlock(), "What differs in the runtime of "+whose+"; its kind and versions are the same everywhere. A `registry` that is described here takes the place of the one of that name as a whole, and so does `proxy`; an empty `proxy` block means none.", field+"Runtime"),
+		overridable(kubeletBlock(), "Kubelet settings for "+whose+".", field+"Kubelet"),
+		overridable(runtimeBlock(), "Container runtime settings for "+whose+". The runtime's kind and versions are the same on all hosts. A `registry` block here completely replaces the inherited block of that name, and so does `proxy`. An empty `proxy` block turns off the proxy.", field+"Runtime"),
 	}
 }
 
@@ -132,9 +132,9 @@ func (r *rules) idleSettings() {
 		if !r.good(&h.Roles) || h.IsNode() {
 			continue
 		}
-		r.idle(h, "kubelet", "no kubelet: it has neither the role \"worker\" nor \"master\"", func(n *nodeSettings) any { return &n.Kubelet })
+		r.idle(h, "kubelet", "no kubelet: it has neither the role \"worker\" nor \"control-plane\"", func(n *nodeSettings) any { return &n.Kubelet })
 		if !h.RunsContainers() {
-			r.idle(h, "runtime", "no containers: it has none of the roles \"worker\", \"master\" and \"container\"", func(n *nodeSettings) any { return &n.Runtime })
+			r.idle(h, "runtime", "no containers: it has none of the roles \"worker\", \"control-plane\" and \"container\"", func(n *nodeSettings) any { return &n.Runtime })
 		}
 	}
 }
@@ -148,6 +148,6 @@ func (r *rules) idle(h *hostDecl, block, missing string, of func(*nodeSettings) 
 	}
 	if header, written := r.headers[of(&h.pool.nodeSettings)]; written {
 		r.report(idleSettings.at(r.of(h, &h.Pool), "%s runs %s; its pool %q has a block %s at %s.", h.called(), missing, h.pool.Name, block, place(header)).
-			advise("Take the host out of the pool, or the block out of the pool and into one with the other hosts.").from(r.src[&h.Pool]))
+			advise("Remove the host from the pool, or move the block to a separate pool for the other hosts.").from(r.src[&h.Pool]))
 	}
 }

@@ -18,43 +18,43 @@ var otherValues = []struct{ words, means, say string }{
 	{"controller+worker single", RoleMaster, `Write "control-plane", and set taints = [] so that pods also run on the host.`},
 	{"node kube-node agent compute", RoleWorker, `Write "worker".`},
 	{"calico cilium canal weave antrea kube-router kube-ovn", NetworkExternal,
-		`Write network "external" {}, and apply the manifests of that network once there is an API server: docs/guides/networks.md has an example.`},
-	{"crio cri-o podman", RuntimeContainerd, `Leave the block out, for containerd: it runs the same images.`},
-	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip: keepalived moves that address between them.`},
+		`Write network "external" {}, and apply that network's manifests once the API server runs. docs/guides/networks.md has an example.`},
+	{"crio cri-o podman", RuntimeContainerd, `Remove the block to use containerd, which runs the same images.`},
+	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip. keepalived moves the virtual IP between those hosts.`},
 }
 
 // otherNames are attributes and blocks of other tools, by the blocks in which people
 // write them; "top" is none.
 var otherNames = []struct{ in, words, say string }{
 	{"host", "internal_address private_address private_ip internal_ip node_ip ip access_ip ansible_host ansible_ssh_host public_address public_ip external_ip ssh_address",
-		`address is the one by which the hosts reach each other. One to log in by goes into the host's own block ssh: ssh { address = "…" }.`},
-	{"host ssh", "ansible_user ssh_user username", `Write user = "…" in the block ssh.`},
-	{"host ssh", "ansible_port ssh_port", `Write port = … in the block ssh.`},
-	{"host ssh", "private_key private_key_path private_key_file key_path ssh_key ssh_key_path identity_file ansible_ssh_private_key_file", `Write key_file = "…" in the block ssh.`},
+		`Use address for the IP address that other hosts connect to. To use another address for SSH, add ssh { address = "…" } to the host block.`},
+	{"host ssh", "ansible_user ssh_user username", `Write user = "…" in the ssh block.`},
+	{"host ssh", "ansible_port ssh_port", `Write port = … in the ssh block.`},
+	{"host ssh", "private_key private_key_path private_key_file key_path ssh_key ssh_key_path identity_file ansible_ssh_private_key_file", `Write key_file = "…" in the ssh block.`},
 	{"host ssh", "password ssh_password ssh_pass ansible_password ansible_ssh_pass",
-		"Log in with a key: key_file in the block ssh, or ssh-agent. sudo's password is asked for with -ask-become-password. An inventory has no secrets."},
-	{"host ssh", "sudo_password become_password become_pass ansible_become_password ansible_become_pass", "Leave it out, and add -ask-become-password to the command: it asks for sudo's password."},
-	{"host", "ansible_hostname hostname_override node_name machine_name", "Write hostname for what the machine calls itself; its node is called as the host's block."},
-	{"host", "interface private_interface network_interface", "Leave it out: the interface that has the host's address is taken."},
+		"Log in with a key: set key_file in the ssh block, or use ssh-agent. For a sudo password, use -ask-become-password. Keep secrets out of the inventory."},
+	{"host ssh", "sudo_password become_password become_pass ansible_become_password ansible_become_pass", "Remove it, and run kinstall with -ask-become-password, which prompts for the sudo password."},
+	{"host", "ansible_hostname hostname_override node_name machine_name", "Use hostname for the machine's hostname. The node is always named after the host block."},
+	{"host", "interface private_interface network_interface", "Remove it. kinstall uses the interface that has the host's address."},
 	{"host", "arch", "Write architecture."},
-	{"host", "os os_family", "Leave it out: the host is asked."},
-	{"host", "environment env", `For a proxy of the runtime: runtime { proxy { https = "…" } }.`},
+	{"host", "os os_family", "Remove it. kinstall detects the operating system."},
+	{"host", "environment env", `To set a proxy for the container runtime, write runtime { proxy { https = "…" } }.`},
 	{"host top", "hooks files commands scripts", `Write a top-level step "NAME" block for your own files and commands. See docs/guides/steps.md.`},
-	{"top", "addons helm charts manifests", `Write a block addon "NAME" for each, with manifests or a Helm chart.`},
-	{"top etcd", "backup backups snapshot snapshots", `Members keep snapshots by themselves; a block of its own says how often: backup { every = "6h" }.`},
+	{"top", "addons helm charts manifests", `Write an addon "NAME" block for each add-on, with manifests or a Helm chart.`},
+	{"top etcd", "backup backups snapshot snapshots", `kinstall schedules etcd snapshots by default. To change the interval, add a top-level block: backup { every = "6h" }.`},
 	{"cluster", "kubernetes_version k8s_version", "Write version."},
 	{"cluster", "pod_subnet pods_cidr pod_network_cidr cluster_cidr kube_pods_subnet", "Write pod_cidr."},
 	{"cluster", "service_subnet services_cidr service_cluster_ip_range kube_service_addresses", "Write service_cidr."},
 	{"cluster", "dns_domain cluster_domain", "Write domain."},
 	{"cluster", "control_plane_endpoint", "Write endpoint."},
 	{"cluster", "sans api_server_cert_sans apiserver_cert_extra_sans", "Write cert_sans."},
-	{"cluster top", "cni network_plugin", `Write a block of its own: network "KIND" {}.`},
-	{"cluster top", "container_runtime container_manager", `Write a block of its own: runtime "KIND" {}.`},
+	{"cluster top", "cni network_plugin", `Write a top-level block: network "KIND" {}.`},
+	{"cluster top", "container_runtime container_manager", `Write a top-level block: runtime "KIND" {}.`},
 	{"api_server controller_manager scheduler kubelet etcd", "extra_args", "Write args."},
-	{"kube_proxy", "args extra_args", "kube-proxy reads its configuration from a file: write the field into settings."},
-	{"registry", "insecure insecure_skip_verify skip_verify skip_tls_verify plain_http", `For a registry without TLS: mirrors = ["http://…"]. For a certificate of your own: ca_file.`},
-	{"oidc", "signing_algs signing_algorithms", "Leave it out: API servers take all algorithms that are safe."},
-	{"oidc", "client_secret", "Leave it out: whoever logs in needs it, API servers don't."},
+	{"kube_proxy", "args extra_args", "kube-proxy reads its configuration from a file. Set the field in settings."},
+	{"registry", "insecure insecure_skip_verify skip_verify skip_tls_verify plain_http", `For a registry without TLS, set mirrors = ["http://…"]. For a private CA, set ca_file.`},
+	{"oidc", "signing_algs signing_algorithms", "Remove it. API servers accept all secure algorithms."},
+	{"oidc", "client_secret", "Remove it. Only the client that logs in needs the secret."},
 }
 
 // otherFiles are what people have from other tools, by a line of it.
@@ -62,13 +62,13 @@ var otherFiles = []struct {
 	line *regexp.Regexp
 	what string
 }{
-	{regexp.MustCompile(`(?m)^apiVersion: *["']?k0sctl\.`), "a configuration of k0sctl"},
-	{regexp.MustCompile(`(?m)^apiVersion: *["']?kubeone\.`), "a configuration of KubeOne"},
-	{regexp.MustCompile(`(?m)^apiVersion: *["']?kubekey\.`), "a configuration of KubeKey"},
-	{regexp.MustCompile(`(?m)^apiVersion: *["']?kubeadm\.`), "a configuration of kubeadm"},
-	{regexp.MustCompile(`(?m)^apiVersion: `), "a manifest of Kubernetes"},
-	{regexp.MustCompile(`(?m)^[^#]*\bansible_[a-z_]+ *[=:]`), "an inventory of Ansible"},
-	{regexp.MustCompile(`(?m)^\[[A-Za-z0-9_.-]+(:(children|vars))?\]\s*$`), "an INI file, like inventories of Ansible"},
+	{regexp.MustCompile(`(?m)^apiVersion: *["']?k0sctl\.`), "a k0sctl configuration"},
+	{regexp.MustCompile(`(?m)^apiVersion: *["']?kubeone\.`), "a KubeOne configuration"},
+	{regexp.MustCompile(`(?m)^apiVersion: *["']?kubekey\.`), "a KubeKey configuration"},
+	{regexp.MustCompile(`(?m)^apiVersion: *["']?kubeadm\.`), "a kubeadm configuration"},
+	{regexp.MustCompile(`(?m)^apiVersion: `), "a Kubernetes manifest"},
+	{regexp.MustCompile(`(?m)^[^#]*\bansible_[a-z_]+ *[=:]`), "an Ansible inventory"},
+	{regexp.MustCompile(`(?m)^\[[A-Za-z0-9_.-]+(:(children|vars))?\]\s*$`), "an INI file, such as an Ansible inventory"},
 }
 
 // otherFile says whose file a source is that is not HCL; "" if that can't be told.
@@ -129,7 +129,7 @@ func elsewhere(name string, b *block) string {
 	if at == "" {
 		return ""
 	}
-	return "It stands in another block: " + at + "."
+	return "It belongs in another block: " + at + "."
 }
 
 // placeIn writes out where a name stands in the blocks nested in b.

@@ -31,18 +31,18 @@ func ownedBy(why, instead, names string) []owned {
 }
 
 const (
-	whyCertificates = "keys and certificates are issued and renewed by kinstall"
-	whySubnets      = "pod subnets are allocated in the plan"
-	whyProbes       = "the kubelet asks at the usual port whether it lives"
+	whyCertificates = "kinstall issues and renews keys and certificates"
+	whySubnets      = "the plan allocates pod subnets"
+	whyProbes       = "the kubelet's liveness probe uses the default port and path"
 	whyServices     = "certificates and DNS depend on it"
-	whyVersion      = "it is the version kinstall writes"
-	whyKind         = "it is what the file is"
-	whyCgroups      = "runtime and kubelet must have one cgroup driver"
-	whyAttribute    = "it has an attribute of its own"
+	whyVersion      = "it is the version of the generated file"
+	whyKind         = "it is the type of the generated file"
+	whyCgroups      = "the runtime and the kubelet must use the same cgroup driver"
+	whyAttribute    = "it has its own attribute"
 	useCgroups      = "Set runtime.cgroup_driver."
 	useHosts        = "Give hosts the role \"etcd\"."
 	useHostLabel    = "Change the label of the host block."
-	useNothing      = "Leave it out."
+	useNothing      = "Remove it."
 )
 
 // The tables below list names, not families: a flag that is not listed is the
@@ -50,33 +50,33 @@ const (
 
 // everyProgram is what no program may be started with.
 func everyProgram() []owned {
-	return ownedBy("programs are started to serve, not to print something and end", useNothing, "help version")
+	return ownedBy("the component would print a message and exit", useNothing, "help version")
 }
 
 func ownedAPIServerArgs() []owned {
 	const (
-		etcd       = "API servers are joined to the etcd members of this inventory"
-		authorizes = "kubelets are confined by Node and RBAC"
-		atRest     = "what lies in etcd must stay readable while keys change"
+		etcd       = "API servers use the etcd members of this inventory"
+		authorizes = "the Node and RBAC authorizers restrict kubelets"
+		atRest     = "data in etcd must stay readable during key rotation"
 	)
 	return slices.Concat(everyProgram(),
 		ownedBy(whyCertificates, useNothing, `cert-dir client-ca-file service-account-key-file service-account-signing-key-file tls-private-key-file
 			kubelet-certificate-authority kubelet-client-certificate kubelet-client-key proxy-client-cert-file proxy-client-key-file
 			requestheader-allowed-names requestheader-client-ca-file requestheader-extra-headers-prefix requestheader-group-headers requestheader-username-headers`),
-		ownedBy(whyCertificates, "For more names in it, set cluster.cert_sans.", "tls-cert-file"),
-		ownedBy(whyCertificates, "For more names in the certificate, set cluster.cert_sans.", "tls-sni-cert-key"),
+		ownedBy(whyCertificates, "To add names to the certificate, set cluster.cert_sans.", "tls-cert-file"),
+		ownedBy(whyCertificates, "To add names to the certificate, set cluster.cert_sans.", "tls-sni-cert-key"),
 		ownedBy(etcd, useNothing, "etcd-cafile etcd-certfile etcd-keyfile etcd-prefix"),
 		ownedBy(etcd, useHosts, "etcd-servers etcd-servers-overrides"),
-		ownedBy(atRest, "Write a block encryption.", "encryption-provider-config encryption-provider-config-automatic-reload"),
-		ownedBy(authorizes, "For webhooks, use the block authorization.", "authorization-config authorization-mode"),
-		ownedBy("RBAC and Node decide who may do what; ABAC would let through what they refuse", "If it must be, set authorization.abac_policy_file.", "authorization-policy-file"),
-		ownedBy("tokens in a file never expire and stand there in clear", "Use certificates, service accounts or an identity provider; if it must be, set authentication.token_file.", "token-auth-file"),
-		ownedBy("it follows from how kubelets get their certificates", "Set kubelet.certificates.", "enable-bootstrap-token-auth"),
+		ownedBy(atRest, "Use the encryption block.", "encryption-provider-config encryption-provider-config-automatic-reload"),
+		ownedBy(authorizes, "For webhooks, use the authorization block.", "authorization-config authorization-mode"),
+		ownedBy("ABAC bypasses the Node and RBAC authorizers", "If you need ABAC, set authorization.abac_policy_file.", "authorization-policy-file"),
+		ownedBy("static tokens never expire and are stored in plaintext", "Use certificates, service accounts or an identity provider. If you need static tokens, set authentication.token_file.", "token-auth-file"),
+		ownedBy("it depends on how kubelets get their certificates", "Set kubelet.certificates.", "enable-bootstrap-token-auth"),
 		ownedBy("tokens of running pods depend on it", "Set cluster.domain.", "service-account-issuer"),
-		ownedBy("the cluster's own pods need it", useNothing, "allow-privileged"),
+		ownedBy("the cluster's system pods need it", useNothing, "allow-privileged"),
 		ownedBy("each API server advertises its host's address", "Change the host's address.", "advertise-address"),
 		ownedBy("the load balancer reaches each API server at its host's address", useNothing, "bind-address"),
-		ownedBy("the load balancer and the firewall count on 6443", "To have clients dial another port, set load_balancer.port.", "secure-port"),
+		ownedBy("the load balancer and the firewall expect port 6443", "To give clients another port, set load_balancer.port.", "secure-port"),
 		ownedBy(whyServices, "Set cluster.service_cidr.", "service-cluster-ip-range"),
 	)
 }
@@ -86,8 +86,8 @@ func controllerArgs() []owned {
 	return slices.Concat(everyProgram(),
 		ownedBy(whyCertificates, useNothing, "authentication-kubeconfig authorization-kubeconfig cert-dir client-ca-file kubeconfig requestheader-client-ca-file tls-cert-file tls-private-key-file"),
 		ownedBy(whyProbes, useNothing, "authorization-always-allow-paths secure-port"),
-		ownedBy("masters must agree on one leader", useNothing, "leader-elect"),
-		ownedBy("it dials the API server of its own host", useNothing, "master"),
+		ownedBy("the control-plane nodes must elect one leader", useNothing, "leader-elect"),
+		ownedBy("the component uses the API server on its own host", useNothing, "master"),
 	)
 }
 
@@ -100,12 +100,12 @@ func ownedControllerManagerArgs() []owned {
 		ownedBy(whySubnets, "Set cluster.pod_subnet_size_v6.", "node-cidr-mask-size-ipv6"),
 		ownedBy("it is the cluster's name", "Change the label of the cluster block.", "cluster-name"),
 		ownedBy(whyServices, "Set cluster.service_cidr.", "service-cluster-ip-range"),
-		ownedBy("each controller has rights of its own", useNothing, "use-service-account-credentials"),
+		ownedBy("each controller uses its own service account", useNothing, "use-service-account-credentials"),
 	)
 }
 
 func ownedSchedulerArgs() []owned {
-	return append(controllerArgs(), ownedBy("it would replace kinstall's flags, and is not mounted into the pod", useNothing, "config")...)
+	return append(controllerArgs(), ownedBy("the file would replace kinstall's flags, and it is not mounted into the pod", useNothing, "config")...)
 }
 
 // ownedKubelet is by the names of
@@ -115,45 +115,45 @@ func ownedKubelet() []owned {
 	return slices.Concat(everyProgram(),
 		ownedBy(whyVersion, useNothing, "=apiVersion"),
 		ownedBy(whyKind, useNothing, "=kind"),
-		ownedBy("kubelets answer to nobody without a certificate or token", useNothing,
+		ownedBy("kubelets require a certificate or token from every client", useNothing,
 			"anonymous-auth=authentication/anonymous/enabled authentication-token-webhook=authentication/webhook/enabled read-only-port=readOnlyPort"),
-		ownedBy("kubelets ask the API server who may do what", useNothing, "authorization-mode=authorization/mode"),
+		ownedBy("kubelets delegate authorization to the API server", useNothing, "authorization-mode=authorization/mode"),
 		ownedBy(whyCertificates, useNothing, `bootstrap-kubeconfig cert-dir kubeconfig client-ca-file=authentication/x509/clientCAFile
 			rotate-certificates=rotateCertificates rotate-server-certificates=serverTLSBootstrap tls-cert-file=tlsCertFile tls-private-key-file=tlsPrivateKeyFile`),
 		ownedBy(whyCgroups, useCgroups, "cgroup-driver"),
-		ownedBy("the address follows from the service network", "Set cluster.service_cidr; or, for a cache of your own, clusterDNS in kubelet.settings.", "cluster-dns"),
+		ownedBy("the address is derived from the service network", "Set cluster.service_cidr. For your own DNS cache, set clusterDNS in kubelet.settings.", "cluster-dns"),
 		ownedBy("it is the cluster's domain", "Set cluster.domain.", "cluster-domain=clusterDomain"),
-		ownedBy("the file is written by kinstall", "Set kubelet.settings.", "config"),
-		ownedBy("the configuration is written by kinstall", "Set kubelet.settings.", "config-dir"),
-		ownedBy("it follows from the runtime", "Use the runtime block.", "container-runtime-endpoint=containerRuntimeEndpoint image-service-endpoint=imageServiceEndpoint"),
-		ownedBy("the API server, the preflight and the firewall's owner count on the usual ports", useNothing, "healthz-port=healthzPort port=port"),
-		ownedBy("the node's name is the host's", useHostLabel, "hostname-override"),
-		ownedBy("nothing but the control plane's manifests runs outside of the API", useNothing, "manifest-url=staticPodURL"),
-		ownedBy("the node's address is the host's", "Change the host's address.", "node-ip"),
-		ownedBy("labels are kept up to date through the API", "Set labels in the host's block.", "node-labels"),
+		ownedBy("kinstall generates the file", "Set kubelet.settings.", "config"),
+		ownedBy("kinstall generates the configuration", "Set kubelet.settings.", "config-dir"),
+		ownedBy("it depends on the container runtime", "Use the runtime block.", "container-runtime-endpoint=containerRuntimeEndpoint image-service-endpoint=imageServiceEndpoint"),
+		ownedBy("the API server, preflight checks and firewall rules expect the default ports", useNothing, "healthz-port=healthzPort port=port"),
+		ownedBy("the node is named after the host", useHostLabel, "hostname-override"),
+		ownedBy("only the control plane runs as static pods", useNothing, "manifest-url=staticPodURL"),
+		ownedBy("the node uses the host's address", "Change the host's address.", "node-ip"),
+		ownedBy("kinstall updates labels through the API", "Set labels in the host's block.", "node-labels"),
 		ownedBy(whySubnets, "Set pod_subnet in the host's block.", "pod-cidr=podCIDR"),
-		ownedBy("the control plane's manifests are written there", useNothing, "pod-manifest-path=staticPodPath"),
+		ownedBy("kinstall writes the control plane's manifests to that directory", useNothing, "pod-manifest-path=staticPodPath"),
 		ownedBy("nodes register themselves, and the plan waits for them", useNothing, "register-node=registerNode"),
-		ownedBy("taints are kept up to date through the API", "Set taints in the host's block.", "register-with-taints=registerWithTaints"),
-		ownedBy("kinstall writes what the kubelet reads there", "To have it on another disk, mount that at /var/lib/kubelet.", "root-dir"),
-		ownedBy("the kubelet would end at once", useNothing, "runonce"),
+		ownedBy("kinstall updates taints through the API", "Set taints in the host's block.", "register-with-taints=registerWithTaints"),
+		ownedBy("kinstall writes the kubelet's files to that directory", "To use another disk, mount it at /var/lib/kubelet.", "root-dir"),
+		ownedBy("the kubelet would exit immediately", useNothing, "runonce"),
 	)
 }
 
 func ownedEtcdArgs() []owned {
-	const members = "it follows from the hosts with the role etcd"
+	const members = "it is derived from the hosts with the role etcd"
 	return slices.Concat(everyProgram(),
 		ownedBy(members, useNothing, `advertise-client-urls discovery discovery-endpoints discovery-srv discovery-token initial-advertise-peer-urls
 			initial-cluster-state initial-cluster-token listen-client-http-urls listen-client-urls listen-peer-urls name`),
 		ownedBy(members, useHosts, "initial-cluster"),
 		ownedBy(whyCertificates, useNothing, "auto-tls cert-file key-file peer-auto-tls peer-cert-file peer-key-file peer-trusted-ca-file trusted-ca-file"),
-		ownedBy("etcd holds every secret; nobody reads it without a certificate", useNothing, "client-cert-auth"),
-		ownedBy("members join with a certificate only", useNothing, "peer-client-cert-auth"),
-		ownedBy("etcd would read nothing but that file", "Set etcd.args.", "config-file"),
-		ownedBy("kinstall prepares it", "Set etcd.data_dir.", "data-dir"),
-		ownedBy("it throws members away at every start", useNothing, "force-new-cluster"),
-		ownedBy("kinstall asks it there whether it lives", useNothing, "listen-metrics-urls"),
-		ownedBy("a member is backed up and removed by its data directory", "Set etcd.data_dir.", "wal-dir"),
+		ownedBy("etcd stores all Secrets, so every client needs a certificate", useNothing, "client-cert-auth"),
+		ownedBy("members need a certificate to join", useNothing, "peer-client-cert-auth"),
+		ownedBy("etcd would ignore all other settings", "Set etcd.args.", "config-file"),
+		ownedBy("kinstall prepares the directory", "Set etcd.data_dir.", "data-dir"),
+		ownedBy("it removes all other members at every start", useNothing, "force-new-cluster"),
+		ownedBy("kinstall checks etcd's health at that address", useNothing, "listen-metrics-urls"),
+		ownedBy("kinstall backs up and removes a member's data as one directory", "Set etcd.data_dir.", "wal-dir"),
 	)
 }
 
@@ -161,17 +161,17 @@ func ownedKubeProxySettings() []owned {
 	return slices.Concat(
 		ownedBy(whyVersion, useNothing, "=apiVersion"),
 		ownedBy(whyKind, useNothing, "=kind"),
-		ownedBy("it names the API server that nodes dial", "Set cluster.endpoint.", "=clientConnection/kubeconfig"),
+		ownedBy("it sets the API server that nodes connect to", "Set cluster.endpoint.", "=clientConnection/kubeconfig"),
 		ownedBy("it is the pod network", "Set cluster.pod_cidr.", "=clusterCIDR"),
-		ownedBy("the node's name is the host's", useHostLabel, "=hostnameOverride"),
+		ownedBy("the node is named after the host", useHostLabel, "=hostnameOverride"),
 		ownedBy(whyAttribute, "Set kube_proxy.mode.", "=mode"),
 	)
 }
 
 func ownedContainerdSettings() []owned {
 	return slices.Concat(
-		ownedBy("it is the version of the file that kinstall writes", useNothing, "=version"),
-		ownedBy("kubelets and kinstall itself reach containerd there", useNothing, "=grpc/address"),
+		ownedBy("it is the version of the generated file", useNothing, "=version"),
+		ownedBy("the kubelet and kinstall connect to containerd at that address", useNothing, "=grpc/address"),
 		ownedBy(whyCgroups, useCgroups, "=plugins/io.containerd.cri.v1.runtime/containerd/runtimes/runc/options/SystemdCgroup"),
 		ownedBy(whyAttribute, "Set runtime.sandbox_image.", "=plugins/io.containerd.cri.v1.images/pinned_images/sandbox"),
 	)
@@ -179,13 +179,13 @@ func ownedContainerdSettings() []owned {
 
 func ownedDockerSettings() []owned {
 	return slices.Concat(
-		ownedBy("docker0 has the first address of the host's part of pod_cidr", "Set pod_subnet in the host's block.", "=bip"),
-		ownedBy("pods of Kubernetes have a network of their own", useNothing, "=bridge"),
+		ownedBy("docker0 gets the first address of the host's pod subnet", "Set pod_subnet in the host's block.", "=bip"),
+		ownedBy("Kubernetes pods use their own network", useNothing, "=bridge"),
 		ownedBy(whyCgroups, useCgroups, "=exec-opts"),
 		ownedBy("it would let containers share addresses with docker0", useNothing, "=fixed-cidr"),
-		ownedBy("the service's own -H flag names them; dockerd refuses both", "Write a drop-in for docker.service.", "=hosts"),
+		ownedBy("docker.service sets them with -H, and dockerd rejects having both", "Write a drop-in for docker.service.", "=hosts"),
 		ownedBy(whyAttribute, "Set runtime.live_restore.", "=live-restore"),
-		ownedBy("it is the network's", "Set network.mtu.", "=mtu"),
-		ownedBy("they have an attribute of their own", "Set mirrors in the block registry \"docker.io\".", "=registry-mirrors"),
+		ownedBy("it is the MTU of the pod network", "Set network.mtu.", "=mtu"),
+		ownedBy("mirrors have their own attribute", "Set mirrors in the block registry \"docker.io\".", "=registry-mirrors"),
 	)
 }

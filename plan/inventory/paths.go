@@ -83,18 +83,18 @@ func dataDirectory(own string) grammar {
 			return f
 		}
 		taken := func(format string, args ...any) *problem {
-			return problemf(invalidPath, format, args...).advise("Use a directory of its own, like \"/var/lib/%s\" or \"/srv/%s\".", own, own)
+			return problemf(invalidPath, format, args...).advise("Use a dedicated directory, like \"/var/lib/%s\" or \"/srv/%s\".", own, own)
 		}
 		if inTree(s, "/var/lib/"+own) {
 			return nil
 		}
 		for _, tree := range systemTrees() {
 			if inTree(s, tree) {
-				return taken("%s belongs to the system or to a program: it lies in %s.", quote(s), tree)
+				return taken("%s is reserved: %s belongs to the system or to another component.", quote(s), tree)
 			}
 		}
 		if strings.Count(s, "/") < 2 || slices.Contains([]string{"/var/lib", "/var/local", "/var/opt"}, s) || path.Dir(s) == "/home" {
-			return taken("%s is a directory of the system itself.", quote(s))
+			return taken("%s is a system directory.", quote(s))
 		}
 		return nil
 	}

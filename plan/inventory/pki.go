@@ -33,12 +33,12 @@ type Encryption struct {
 func pkiBlock() *block {
 	subject := func(name, what, example string, g grammar) attr {
 		return attr{name: name, kind: text("text", g),
-			doc:     what + " in the names of authorities that kinstall creates. Those that exist keep their names.",
+			doc:     what + " in the subject of new CAs. Existing CAs keep their subject.",
 			example: example}
 	}
 	return &block{
 		name: "pki",
-		doc:  "Authorities and keys on this machine. docs/concepts/security.md tells where authorities may come from.",
+		doc:  "Certificate authorities (CAs) and keys on your workstation. To use your own CA, see [Security](../concepts/security.md).",
 		example: `pki {
   dir           = "secrets/pki"
   key_algorithm = "rsa-4096"
@@ -46,9 +46,9 @@ func pkiBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "dir", kind: filePath(), fallback: `"pki"`,
-				doc: "Directory of the authorities, relative to the inventory. Keep it private and backed up."},
+				doc: "Directory of the CAs, relative to the inventory. Keep it private, and back it up."},
 			{name: "key_algorithm", kind: choice(keyAlgorithms()...), fallback: quoted(string(resource.KeyDefault)),
-				doc:     "What keys are made with: those of certificates, which are renewed one member at a time when it changes, and of authorities that kinstall creates. An authority that exists keeps its key.",
+				doc:     "Key algorithm for certificates and new CAs. If you change it, apply reissues the certificates in a rolling update. An existing CA keeps its key.",
 				example: `"rsa-4096"`},
 			subject("organization", "Organization (O)", `"Wuxia Ltd"`, subjectText),
 			subject("organizational_unit", "Organizational unit (OU)", `"Platform"`, subjectText),
@@ -63,20 +63,20 @@ func pkiBlock() *block {
 func encryptionBlock() *block {
 	return &block{
 		name: "encryption",
-		doc:  "Has the private keys in pki.dir encrypted with age: by a passphrase, or for recipients. Keys that lie there in the clear are encrypted by the next apply, and the plan says so.",
+		doc:  "Encrypts the private keys in pki.dir with age, using a passphrase or recipients. The next apply encrypts existing plaintext keys, and the plan shows this.",
 		example: `encryption {
   recipients    = ["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"]
   identity_file = "~/.config/age/keys.txt"
 }`,
 		attrs: []attr{
 			{name: "passphrase", kind: boolean(), computed: "`true` without recipients",
-				doc:     "Asks for a passphrase, once in a run: on the terminal, or as -passphrase-file and -passphrase-env say.",
+				doc:     "If `true`, kinstall reads a passphrase once per run: from the terminal, -passphrase-file or -passphrase-env.",
 				example: `true`},
 			{name: "recipients", kind: list("recipients", ageRecipient, false),
-				doc:     "Whom keys are encrypted for: public keys of age. Everybody who applies needs to be one of them.",
+				doc:     "The age public keys to encrypt for. Everyone who runs apply must be a recipient.",
 				example: `["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"]`},
 			{name: "identity_file", kind: filePath(),
-				doc:     "With recipients: file of this machine with the age identity that reads the keys.",
+				doc:     "With recipients: local file with the age identity that decrypts the keys.",
 				example: `"~/.config/age/keys.txt"`},
 		},
 	}
@@ -105,9 +105,9 @@ func (r *rules) encryption() {
 		r.report(conflictingAttributes.at(r.subject(&e.Passphrase, e), "Keys are encrypted with a passphrase or for recipients, not both.").
 			advise("Keep passphrase, or recipients and identity_file."))
 	case !e.Passphrase && len(e.Recipients) == 0:
-		r.report(missingAttribute.at(r.subject(&e.Recipients, e), "Keys would be encrypted for nobody.").advise("Add recipients, or set passphrase = true."))
+		r.report(missingAttribute.at(r.subject(&e.Recipients, e), "The block sets neither recipients nor a passphrase.").advise("Add recipients, or set passphrase = true."))
 	case !e.Passphrase && e.IdentityFile == "":
-		r.report(missingAttribute.at(r.subject(nil, e), "Nothing says by which identity this machine reads the keys that it encrypts.").
+		r.report(missingAttribute.at(r.subject(nil, e), "recipients is set, but there is no identity_file to decrypt the keys with.").
 			advise("Add it, like: identity_file = \"~/.config/age/keys.txt\""))
 	}
 }
@@ -129,9 +129,9 @@ func subjectText(s string) *problem {
 	case f != nil:
 		return f
 	case strings.TrimSpace(s) != s || s == "":
-		return problemf(invalidText, "%s is empty, or begins or ends with a blank.", quote(s))
+		return problemf(invalidText, "%s is empty, or begins or ends with whitespace.", quote(s))
 	case utf8.RuneCountInString(s) > limit:
-		return problemf(invalidText, "%s has more than %d characters, which certificates have no room for.", quote(s), limit)
+		return problemf(invalidText, "%s has more than %d characters, which is the limit in certificates.", quote(s), limit)
 	case !utf8.ValidString(s):
 		return problemf(invalidText, "%s is not text in UTF-8.", quote(s))
 	}
@@ -151,9 +151,9 @@ func ageRecipient(s string) *problem {
 	if len(s) <= maxRecipient && recipientForm.MatchString(s) {
 		return nil
 	}
-	f := problemf(invalidText, "%s is not a recipient of age.", quote(s)).advise("Write it like \"age1…\"; `age-keygen -y FILE` prints that of an identity.")
+	f := problemf(invalidText, "%s is not an age recipient.", quote(s)).advise("Write it like \"age1…\". `age-keygen -y FILE` prints the recipient of an identity.")
 	if strings.HasPrefix(strings.ToUpper(s), "AGE-SECRET-KEY-") {
-		f = problemf(invalidText, "The value is a secret key of age, not a recipient.").advise("Keep secrets out of the inventory; `age-keygen -y FILE` prints the recipient.")
+		f = problemf(invalidText, "The value is an age secret key, not a recipient.").advise("Keep secrets out of the inventory; `age-keygen -y FILE` prints the recipient.")
 		f.secret()
 	}
 	return f

@@ -22,11 +22,11 @@ type poolDecl struct {
 func poolBlock() *block {
 	return &block{
 		name:   "pool",
-		doc:    "What hosts have in common, whichever blocks they stand in. A host is in the pool that its attribute `pool` names, and in no other. What is said for all hosts at the top of the inventory comes first, what the host's pool says over that, what its own block says over both: labels, args and settings are merged key by key (objects within settings, too); anything else, also a list and taints, replaces what was said before. See docs/guides/hosts.md.",
+		doc:    "A node pool: settings that several hosts share. A host joins at most one pool, with its `pool` attribute. The pool overrides the top-level blocks, and the host's own block overrides both. Labels, args and settings are merged key by key, including nested objects in settings. Any other value, including a list or taints, replaces the inherited value. See [Hosts](../guides/hosts.md).",
 		many:   true,
 		unique: true,
 		apart:  true,
-		label: &label{name: "NAME", doc: "What hosts name it by.",
+		label: &label{name: "NAME", doc: "The name that hosts use in their `pool` attribute.",
 			kind: text("name", dnsLabel)},
 		example: `pool "gpu" {
   labels = { accelerator = "gpu" }
@@ -51,10 +51,10 @@ host "gpu" {
 }`,
 		attrs: []attr{
 			{name: "labels", kind: labelMap(),
-				doc:     "Labels of its nodes, beside the default. null takes the default away.",
+				doc:     "Labels for the pool's nodes, added to the default label. The value null removes the default label.",
 				example: `{ accelerator = "gpu" }`},
-			{name: "taints", kind: taints(), computed: "those that hosts have by default",
-				doc:     "All taints of its nodes, KEY[=VALUE]:EFFECT, in place of the default.",
+			{name: "taints", kind: taints(), computed: "the host's default taints",
+				doc:     "All taints of the pool's nodes, as KEY[=VALUE]:EFFECT. The list replaces the default.",
 				example: `["accelerator=gpu:NoSchedule"]`},
 		},
 		blocks: nodeBlocks("the pool's hosts", ""),

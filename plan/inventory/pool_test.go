@@ -40,12 +40,12 @@ func TestPools(t *testing.T) {
 		want                  any
 	}{
 		{
-			name: "labels are laid over each other key by key",
+			name: "labels are merged key by key",
 			pool: `labels = { zone = "north", disk = "ssd" }`, host: `labels = { zone = "south", rack = "7" }`,
 			got: func(h Host) any { return h.Labels }, want: map[string]string{"zone": "south", "disk": "ssd", "rack": "7"},
 		},
 		{
-			name: "a host takes a label of its pool away",
+			name: "a host removes a label of its pool",
 			pool: `labels = { zone = "north", disk = "ssd" }`, host: `labels = { zone = null }`,
 			got: func(h Host) any { return h.Labels }, want: map[string]string{"disk": "ssd"},
 		},
@@ -58,7 +58,7 @@ func TestPools(t *testing.T) {
 			got: func(h Host) any { return h.Taints }, want: []Taint{{Key: "z", Value: "1", Effect: "NoExecute"}},
 		},
 		{
-			name: "and none are some", pool: `taints = ["x:NoSchedule"]`, host: `taints = []`,
+			name: "an empty list replaces the pool's taints", pool: `taints = ["x:NoSchedule"]`, host: `taints = []`,
 			got: func(h Host) any { return len(h.Taints) }, want: 0,
 		},
 		{
@@ -79,12 +79,12 @@ func TestPools(t *testing.T) {
 			},
 		},
 		{
-			name: "null is as if it were not there", top: "kubelet {\n settings = { maxPods = 100 }\n}",
+			name: "null means unset", top: "kubelet {\n settings = { maxPods = 100 }\n}",
 			pool: "kubelet {\n args = null\n settings = { maxPods = null }\n}", host: "kubelet {\n settings = null\n}",
 			got: func(h Host) any { return h.Kubelet.Settings["maxPods"] }, want: int64(100),
 		},
 		{
-			name: "nothing in a map says nothing", top: "kubelet {\n args = { v = 1 }\n}", pool: "kubelet {\n args = {}\n settings = {}\n}", host: "runtime {\n settings = {}\n}",
+			name: "an empty map overrides nothing", top: "kubelet {\n args = { v = 1 }\n}", pool: "kubelet {\n args = {}\n settings = {}\n}", host: "runtime {\n settings = {}\n}",
 			got: func(h Host) any { return []any{h.Kubelet.Args, len(h.Kubelet.Settings)} }, want: []any{map[string]string{"v": "1"}, 0},
 		},
 		{
@@ -98,11 +98,11 @@ func TestPools(t *testing.T) {
 			want: map[string]any{"a": map[string]any{"b": int64(1)}, "b": "text"},
 		},
 		{
-			name: "blocks that say nothing", pool: "kubelet {}\n runtime {}", host: "runtime {\n registry \"docker.io\" {}\n }",
+			name: "empty blocks", pool: "kubelet {}\n runtime {}", host: "runtime {\n registry \"docker.io\" {}\n }",
 			got: func(h Host) any { return len(h.Runtime.Registries) }, want: 1,
 		},
 		{
-			name: "what is the same everywhere", top: "kubelet {\n certificates = \"rotated\"\n}", host: "kubelet {\n args = { v = 2 }\n}",
+			name: "cluster-wide attributes are inherited", top: "kubelet {\n certificates = \"rotated\"\n}", host: "kubelet {\n args = { v = 2 }\n}",
 			got: func(h Host) any { return h.Kubelet.Certificates }, want: CertificatesRotated,
 		},
 		{
@@ -110,11 +110,11 @@ func TestPools(t *testing.T) {
 			got: func(h Host) any { return h.Runtime.CgroupDriver }, want: CgroupFS,
 		},
 		{
-			name: "a cgroup driver that a pool says as the kubelet's", pool: "kubelet {\n settings = { cgroupDriver = \"cgroupfs\" }\n}",
+			name: "a pool's cgroup driver from kubelet settings", pool: "kubelet {\n settings = { cgroupDriver = \"cgroupfs\" }\n}",
 			got: func(h Host) any { return h.Runtime.CgroupDriver }, want: CgroupFS,
 		},
 		{
-			name: "and a host with other settings than that", pool: "kubelet {\n settings = { cgroupDriver = \"cgroupfs\" }\n}", host: "runtime {\n settings = { debug = { level = \"info\" } }\n}",
+			name: "a host with its own runtime settings inherits that driver", pool: "kubelet {\n settings = { cgroupDriver = \"cgroupfs\" }\n}", host: "runtime {\n settings = { debug = { level = \"info\" } }\n}",
 			got: func(h Host) any { return h.Runtime.CgroupDriver }, want: CgroupFS,
 		},
 		{
@@ -122,7 +122,7 @@ func TestPools(t *testing.T) {
 			got: func(h Host) any { return []any{h.Runtime.Settings, h.Runtime.Version} }, want: []any{map[string]any{"debug": map[string]any{"level": "debug", "format": "json"}}, "2.4.1"},
 		},
 		{
-			name: "a registry takes the place of the one of that name",
+			name: "a registry replaces the one with the same name",
 			top:  "runtime \"containerd\" {\n registry \"docker.io\" {\n mirrors = [\"https://all\"]\n username = \"u\"\n password_file = \"p\"\n }\n registry \"other\" {}\n}",
 			pool: "runtime {\n registry \"docker.io\" {\n mirrors = [\"https://pool\"]\n }\n registry \"third\" {}\n}",
 			got: func(h Host) any {
@@ -135,7 +135,7 @@ func TestPools(t *testing.T) {
 			want: []string{"docker.iohttps://pool", "other", "third"},
 		},
 		{
-			name: "a proxy takes the other's place", top: "runtime \"containerd\" {\n proxy {\n http = \"http://all:1\"\n https = \"http://all:1\"\n }\n}", pool: "runtime {\n proxy {\n http = \"http://pool:1\"\n }\n}",
+			name: "a proxy replaces the inherited one", top: "runtime \"containerd\" {\n proxy {\n http = \"http://all:1\"\n https = \"http://all:1\"\n }\n}", pool: "runtime {\n proxy {\n http = \"http://pool:1\"\n }\n}",
 			got: func(h Host) any { return *h.Runtime.Proxy }, want: Proxy{HTTP: "http://pool:1"},
 		},
 		{
@@ -149,7 +149,7 @@ func TestPools(t *testing.T) {
 			}, want: []any{false, "50m", 4, "docker.io"},
 		},
 		{
-			name: "a host without a pool's word shares all hosts' settings", pool: `labels = { a = "b" }`,
+			name: "a pool without overrides keeps the top-level settings", pool: `labels = { a = "b" }`,
 			got: func(h Host) any { return h.Kubelet.Settings == nil && h.Kubelet.Args == nil && h.Runtime.Proxy == nil }, want: true,
 		},
 	} {
@@ -160,7 +160,7 @@ func TestPools(t *testing.T) {
 			}
 			first := inv.Hosts[0]
 			if first.Kubelet != &inv.Kubelet || first.Runtime != &inv.Runtime || len(first.Labels) != 1 || len(first.Taints) != 1 {
-				t.Errorf("a host for which nobody says anything: %+v", first)
+				t.Errorf("a host without overrides: %+v", first)
 			}
 			resolved := string(Resolved(inv))
 			again := mustLoad(t, resolved)
@@ -194,7 +194,7 @@ host "d" {
 		t.Errorf("%+v and %+v", b, c)
 	}
 	if b.Kubelet.Args["v"] != "" || inv.Kubelet.Settings != nil {
-		t.Error("what a host says reached others")
+		t.Error("a host's override changed other hosts")
 	}
 }
 
@@ -224,7 +224,7 @@ func TestSchemaExamplesOfPools(t *testing.T) {
 
 // Attributes are offered to pools and hosts unless the schema says that they are the
 // same everywhere; those that are must say so.
-func TestEverywhereTheSame(t *testing.T) {
+func TestClusterWideAttributesCannotBeOverridden(t *testing.T) {
 	for _, b := range []*block{kubeletBlock(), runtimeBlock()} {
 		n := poolBlock().nested(b.name)
 		for _, a := range b.attrs {

@@ -51,7 +51,7 @@ func (r *rules) sshPorts() {
 		if by != "" && !reported[*at] {
 			reported[*at] = true
 			r.report(portConflict.at(at, "Port %d of %s is used by %s; sshd can't listen there.", h.SSH.Port, h.called(), by).
-				advise("Have sshd listen on another port.").from(r.src[&h.SSH.Port]))
+				advise("Move sshd to another port.").from(r.src[&h.SSH.Port]))
 		}
 	}
 }
@@ -76,11 +76,11 @@ func (r *rules) nodePorts() {
 	ports, err := net.ParsePortRange(text)
 	at := r.subject(&server.Args, server, nodePortFlag)
 	if err != nil || ports.Size == 0 {
-		r.report(invalidArgument.at(at, "%s is not a range of ports: an API server would not start.", quote(text)).advise("Write it like %q.", usualNodePorts))
+		r.report(invalidArgument.at(at, "%s is not a port range. The API server would not start.", quote(text)).advise("Write it like %q.", usualNodePorts))
 		return
 	}
 	if ports.Size == 1 {
-		r.report(nodePortConflict.at(at, "A single service could have a port on nodes: %s.", text).advise("Write a range, like %q.", usualNodePorts))
+		r.report(nodePortConflict.at(at, "The NodePort range %s has only one port.", text).advise("Write a range, like %q.", usualNodePorts))
 	}
 	where := text
 	if set {
@@ -104,7 +104,7 @@ func (r *rules) nodePorts() {
 			if !r.isSet(port) {
 				taken[*port] = "the load balancer"
 			} else if r.good(port) && ports.Contains(*port) {
-				r.report(nodePortConflict.at(r.subject(port, block), "Port %d is among those that services get on every node: %s.", *port, where).advise("Choose a port outside that range."))
+				r.report(nodePortConflict.at(r.subject(port, block), "Port %d is inside the NodePort range %s.", *port, where).advise("Choose a port outside that range."))
 			}
 		}
 	}
@@ -115,6 +115,6 @@ func (r *rules) nodePorts() {
 		}
 	}
 	if set && len(both) > 0 {
-		r.report(nodePortConflict.at(at, "Services may get ports that nodes use themselves: %s.", strings.Join(both, ", ")).advise("Choose a range without them; %s is the usual one.", usualNodePorts))
+		r.report(nodePortConflict.at(at, "The NodePort range contains ports that nodes use: %s.", strings.Join(both, ", ")).advise("Choose a range without these ports. The default is %s.", usualNodePorts))
 	}
 }

@@ -20,21 +20,21 @@ type Preparation struct {
 func preparationBlock() *block {
 	return &block{
 		name: "preparation",
-		doc:  "What kinstall may change of the hosts themselves.",
+		doc:  "Operating system settings of the hosts.",
 		example: `preparation {
   set_hostname = true
   sysctls      = { "fs.inotify.max_user_watches" = 1048576 }
 }`,
 		attrs: []attr{
 			{name: "set_hostname", kind: boolean(), fallback: `false`,
-				doc:     "Whether to give each machine the name of its host block, or the block's hostname. Otherwise a machine of another name is an error.",
+				doc:     "If `true`, kinstall sets each machine's hostname to the host's name, or to its hostname attribute. Otherwise a different hostname is an error.",
 				example: `true`},
 			{name: "swap", kind: choice("off", "keep"), fallback: `"off"`,
-				doc: "`off` turns swap off and keeps it off; `keep` leaves it alone (the kubelet then needs failSwapOn = false)."},
+				doc: "`off` disables swap permanently. `keep` does not change it; the kubelet then needs failSwapOn = false."},
 			{name: "max_clock_skew", kind: duration(10 * time.Millisecond), fallback: `"2s"`,
-				doc: "How far the clocks of two hosts may be apart."},
+				doc: "The largest allowed difference between the clocks of two hosts."},
 			{name: "sysctls", kind: textMap("map of sysctls", sysctlName, sysctlValue),
-				doc:     "Further kernel settings for every host. They win over what hosts with containers get at least: fs.inotify.max_user_instances 8192 and fs.inotify.max_user_watches 1048576; a host that has more of these keeps it. What pods need of the kernel (`net.ipv4.ip_forward = 1` and its like) stays as kinstall sets it.",
+				doc:     "Additional kernel settings for every host. On hosts that run containers, kinstall raises fs.inotify.max_user_instances to at least 8192 and fs.inotify.max_user_watches to at least 1048576; values here override these minimums. You can't change settings that pod networking needs, such as `net.ipv4.ip_forward = 1`.",
 				example: `{ "fs.inotify.max_user_watches" = 1048576 }`},
 		},
 	}
@@ -98,13 +98,13 @@ func (r *rules) sysctlsOf(values *map[string]string, block any) {
 	for _, key := range slices.Sorted(maps.Keys(*values)) {
 		for _, s := range kubelets {
 			if strings.ReplaceAll(key, "/", ".") == s.Name && (*values)[key] != s.Value {
-				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s: kubelets refuse to start with anything else.", s.Name, s.Value).
-					advise("Leave it out; or have kubelets not look (kubelet.settings = { protectKernelDefaults = false }), and set it themselves."))
+				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s. Kubelets don't start with any other value.", s.Name, s.Value).
+					advise("Remove it. Or set kubelet.settings = { protectKernelDefaults = false }; the kubelets then set the value themselves."))
 			}
 		}
 		for _, s := range needed {
 			if strings.ReplaceAll(key, "/", ".") == s.Name && (*values)[key] != s.Value {
-				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s where containers run: pods' packets pass by it.", s.Name, s.Value).
+				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s on hosts that run containers, because pod networking depends on it.", s.Name, s.Value).
 					advise("Leave it out."))
 			}
 		}
@@ -142,7 +142,7 @@ var sysctlValueForm = regexp.MustCompile(`^[!-~]([ -~\t]*[!-~])?$`)
 
 func sysctlValue(s string) *problem {
 	if len(s) > 1024 || !sysctlValueForm.MatchString(s) {
-		return problemf(invalidSysctl, "%s is not the value of a kernel setting: expected printable ASCII on one line, without blanks at its ends.", quote(s))
+		return problemf(invalidSysctl, "%s is not a valid sysctl value: expected one line of printable ASCII, without leading or trailing spaces.", quote(s))
 	}
 	return nil
 }

@@ -16,11 +16,11 @@ var referencePages = []struct {
 	blocks      []string
 }{
 	{"inventory-hosts.md", "Hosts", []string{"host", "pool", "ssh", "preparation", "rollout"}},
-	{"inventory-cluster.md", "The cluster and its programs", []string{"cluster", "etcd", "backup", "api_server", "controller_manager", "scheduler", "kubelet", "kube_proxy", "artifacts"}},
+	{"inventory-cluster.md", "Cluster and components", []string{"cluster", "etcd", "backup", "api_server", "controller_manager", "scheduler", "kubelet", "kube_proxy", "artifacts"}},
 	{"inventory-network.md", "Networks, load balancers and runtimes", []string{"network", "load_balancer", "dns", "runtime"}},
 	{"inventory-security.md", "Security", []string{"pki", "authentication", "authorization", "audit", "admission", "encryption"}},
-	{"inventory-addons.md", "What stands on the cluster and beside it", []string{"addon", "step"}},
-	{mainPage, "Values", []string{"variable", "locals"}},
+	{"inventory-addons.md", "Add-ons and custom steps", []string{"addon", "step"}},
+	{mainPage, "Variables and locals", []string{"variable", "locals"}},
 }
 
 const (
@@ -41,7 +41,7 @@ func reference() map[string][]byte {
 	for _, page := range referencePages {
 		var out bytes.Buffer
 		if page.file != mainPage {
-			fmt.Fprintf(&out, "# Inventory: %s\n\n%sAll blocks: [The inventory](%s#blocks).\n\n", page.title, referenceMark, mainPage)
+			fmt.Fprintf(&out, "# Inventory: %s\n\n%sAll blocks: [Inventory reference](%s#blocks).\n\n", page.title, referenceMark, mainPage)
 		}
 		fmt.Fprintf(&index, "\n%s:\n\n", page.title)
 		for _, name := range page.blocks {
@@ -61,7 +61,7 @@ func reference() map[string][]byte {
 	referVersions(&index)
 	fmt.Fprintf(&index, "## Changes\n\nThe column \"can change\" says whether an attribute can change after installation. See [immutable and disruptive settings](%s).\n\n", changesPage)
 	pages[changesPage] = referChanges()
-	fmt.Fprintf(&index, "## Messages\n\n[What each means, and what to do](%s).\n", messagesPage)
+	fmt.Fprintf(&index, "## Messages\n\nSee [validation errors and warnings](%s).\n", messagesPage)
 	pages[mainPage] = index.Bytes()
 	pages[messagesPage] = referMessages()
 	return pages
@@ -79,15 +79,15 @@ func pageOf(name string) string {
 
 const referenceMark = "<!-- Written by the tests of plan/inventory (go test ./plan/inventory -update); don't edit. -->\n\n"
 
-const referenceHead = "# The inventory\n\n" + referenceMark + `An inventory is one HCL file. ` + "`kinstall init`" + ` writes one to start from, ` + "`kinstall validate`" + ` checks it without
-touching any machine, and ` + "`kinstall validate -resolved`" + ` shows it with every default filled in. Examples are in
+const referenceHead = "# Inventory reference\n\n" + referenceMark + `An inventory is one HCL file. ` + "`kinstall init`" + ` writes a starter file. ` + "`kinstall validate`" + ` checks the file without
+connecting to any host, and ` + "`kinstall validate -resolved`" + ` shows it with every default filled in. Examples are in
 [inventories](../../inventories).
 
-Blocks may stand in any order. Paths on this machine may be absolute, relative to the inventory, or begin with ` + "`~/`" + `.
+Blocks can be in any order. Local paths can be absolute, be relative to the inventory, or begin with ` + "`~/`" + `.
 Durations are written like ` + "`\"10s\"`, `\"5m\"`, `\"8760h\"`" + `. An attribute set to ` + "`null`" + ` counts as not set.
 
-Beside ` + "`NAME.hcl`" + `, ` + "`kinstall apply`" + ` keeps ` + "`NAME.lock.hcl`" + `: the pod subnets given to nodes and the digests of
-artifacts. It belongs into version control.
+Next to ` + "`NAME.hcl`" + `, ` + "`kinstall apply`" + ` writes the lock file ` + "`NAME.lock.hcl`" + `. It records the nodes' pod subnets and the digests of
+artifacts. Commit it to version control.
 
 `
 
@@ -108,11 +108,11 @@ func referBlock(out *bytes.Buffer, b *block, level int, outer string) {
 		out.WriteString(" Optional.")
 	}
 	if b.many {
-		out.WriteString(" May stand several times.")
+		out.WriteString(" You can repeat this block.")
 	}
 	out.WriteString("\n\n")
 	if b.overrides != nil {
-		fmt.Fprintf(out, "Takes %s of the block [`%s`](%s#%[2]s).\n\n", narrowedNames(b), b.name, pageOf(b.name))
+		fmt.Fprintf(out, "Accepts %s, as in the top-level [`%s`](%s#%[2]s) block.\n\n", narrowedNames(b), b.name, pageOf(b.name))
 		return
 	}
 	path := strings.Split(outer+b.name, " › ")
@@ -123,7 +123,7 @@ func referBlock(out *bytes.Buffer, b *block, level int, outer string) {
 		fmt.Fprintf(out, "```hcl\n%s\n```\n\n", b.example)
 	}
 	if len(b.attrs) > 0 {
-		out.WriteString("| attribute | type | default | can change | |\n|---|---|---|---|---|\n")
+		out.WriteString("| attribute | type | default | can change | description |\n|---|---|---|---|---|\n")
 		for _, a := range b.attrs {
 			if a.refusal != nil {
 				continue
@@ -184,7 +184,7 @@ func defaultText(a attr) string {
 }
 
 func referExpressions(out *bytes.Buffer) {
-	out.WriteString("## Expressions\n\nAttributes may be expressions of HCL: `var.NAME`, `local.NAME`, `\"text ${var.NAME}\"`, conditions, `for` expressions and calls of these functions. They can't refer to other blocks.\n\n| function | example | gives |\n|---|---|---|\n")
+	out.WriteString("## Expressions\n\nAn attribute's value can be an HCL expression: `var.NAME`, `local.NAME`, `\"text ${var.NAME}\"`, conditions, `for` expressions and calls of these functions. Expressions can't refer to other blocks.\n\n| function | example | result |\n|---|---|---|\n")
 	for _, c := range (&decoder{}).callables() {
 		fmt.Fprintf(out, "| `%s` | `%s` | %s |\n", c.name, c.use, c.doc)
 	}
@@ -192,17 +192,17 @@ func referExpressions(out *bytes.Buffer) {
 }
 
 func referVersions(out *bytes.Buffer) {
-	out.WriteString("## Versions\n\n| Kubernetes | etcd by default | etcd that works |\n|---|---|---|\n")
+	out.WriteString("## Versions\n\n| Kubernetes | default etcd | supported etcd |\n|---|---|---|\n")
 	for _, r := range releases() {
 		fmt.Fprintf(out, "| %s | %s | %s to %s |\n", r.minor, r.etcd, r.etcdMin, r.etcdMax)
 	}
-	fmt.Fprintf(out, "\nWith all of them by default: containerd %s, runc %s, cri-dockerd %s, CNI plugins %s, `%s`, CoreDNS %s, flannel %s, kube-router %s.\n\n",
+	fmt.Fprintf(out, "\nDefaults for all Kubernetes versions: containerd %s, runc %s, cri-dockerd %s, CNI plugins %s, `%s`, CoreDNS %s, flannel %s, kube-router %s.\n\n",
 		defaultContainerd, defaultRunc, defaultCRIDockerd, defaultCNI, defaultSandbox, defaultCoreDNS, defaultFlannel, defaultKubeRouter)
 }
 
 func referMessages() []byte {
 	var out bytes.Buffer
-	out.WriteString("# Inventory: messages\n\n" + referenceMark + "All problems are reported at once, each with its place and what was expected. Errors of HCL's own syntax are worded by its parser.\n\n| message | meaning | what to do |\n|---|---|---|\n")
+	out.WriteString("# Inventory: validation errors and warnings\n\n" + referenceMark + "kinstall reports all problems at once, each with its file, line and a hint. The first column is the `summary` field of the JSON output. Syntax errors come from the HCL parser and are not listed here.\n\n| message | meaning | what to do |\n|---|---|---|\n")
 	for _, e := range problemClasses {
 		summary := e.summary
 		if e.severity == hcl.DiagWarning {

@@ -64,7 +64,7 @@ func registriesOver(wide, said []*Registry) []*Registry {
 func proxyBlock() *block {
 	return &block{
 		name: "proxy",
-		doc:  "The proxy by which the runtime reaches registries. Pod and service networks, the cluster's domain and the endpoint are dialled directly in any case.",
+		doc:  "The HTTP proxy that the runtime uses to reach registries. The pod and service networks, the cluster domain and the endpoint always bypass the proxy.",
 		attrs: []attr{
 			{name: "http", kind: text("URL", plainURL("http", "https")),
 				doc:     "The proxy for http:// addresses.",
@@ -73,7 +73,7 @@ func proxyBlock() *block {
 				doc:     "The proxy for https:// addresses.",
 				example: `"http://proxy.example.com:3128"`},
 			{name: "no_proxy", kind: list("names and networks", noProxyEntry, false),
-				doc:     "What else is dialled directly: names, domains (`.example.com`), addresses and networks.",
+				doc:     "Additional destinations that bypass the proxy: names, domains (`.example.com`), addresses and networks.",
 				example: `[".example.com", "10.0.0.0/8"]`},
 		},
 	}
@@ -82,24 +82,24 @@ func proxyBlock() *block {
 func registryBlock() *block {
 	return &block{
 		name:   "registry",
-		doc:    "A registry of images: where else its images are to be had, whom to trust, as whom to log in.",
+		doc:    "Mirrors, CA and credentials for an image registry, such as a private registry.",
 		many:   true,
 		unique: true,
-		label: &label{name: "HOST", doc: "The registry as image references name it, with its port if they do: `docker.io`, `registry.example.com:5000`.",
+		label: &label{name: "HOST", doc: "The registry as it appears in image references, including any port: `docker.io`, `registry.example.com:5000`.",
 			kind: text("registry", registryName), field: "Name"},
 		field: "Registries",
 		attrs: []attr{
 			{name: "mirrors", kind: list("URLs", plainURL("https", "http"), false),
-				doc:     "Mirrors, asked in this order before the registry itself, without credentials. Docker has mirrors of `docker.io` only.",
+				doc:     "Mirrors, which the runtime tries in this order before the registry itself, without credentials. Docker supports mirrors only for `docker.io`.",
 				example: `["https://mirror.example.com"]`},
-			{name: "ca_file", kind: filePath(), computed: "the hosts' own authorities",
-				doc:     "File of this machine with the authorities (PEM) that vouch for the registry.",
+			{name: "ca_file", kind: filePath(), computed: "the hosts' system CAs",
+				doc:     "Local file with the CA certificates (PEM) that verify the registry.",
 				example: `"registry-ca.pem"`},
 			{name: "username", kind: text("user name", registryUser),
-				doc:     "Whom to log in as, with password_file.",
+				doc:     "User name for the registry. Requires password_file.",
 				example: `"puller"`},
 			{name: "password_file", kind: filePath(),
-				doc:     "File of this machine with the password; a newline at its end does not count. On nodes the kubelet logs in (/var/lib/kubelet/config.json), on Docker hosts without Kubernetes root's `docker` does (/root/.docker/config.json); containerd without Kubernetes has nobody to.",
+				doc:     "Local file with the password. A trailing newline is ignored. On nodes, the kubelet uses the credentials (/var/lib/kubelet/config.json). On Docker hosts without Kubernetes, root's `docker` command uses them (/root/.docker/config.json). containerd hosts without Kubernetes don't use them.",
 				example: `"secrets/registry-password"`},
 		},
 	}
@@ -112,26 +112,26 @@ func (r *rules) proxy(said *Runtime) {
 	if p == nil || !r.good(&p.HTTP, &p.HTTPS) || p.orNone() != nil || said != &r.inv.Runtime && !r.isSet(&p.NoProxy) {
 		return
 	}
-	r.report(missingAttribute.at(r.subject(p, p), "The block proxy names no proxy."))
+	r.report(missingAttribute.at(r.subject(p, p), "The proxy block sets neither http nor https."))
 }
 
 func (r *rules) registry(runtime string, registry *Registry) {
 	if r.good(&registry.Username, &registry.PasswordFile) && (registry.Username == "") != (registry.PasswordFile == "") {
-		r.report(invalidRegistry.at(r.subject(registry, registry), "To log in to %q takes a user name and a password.", registry.Name).
+		r.report(invalidRegistry.at(r.subject(registry, registry), "Logging in to %q requires both a user name and a password.", registry.Name).
 			advise("Set both username and password_file."))
 	}
 	if runtime != RuntimeDocker || !r.good(&registry.Name, &registry.Mirrors) {
 		return
 	}
 	if len(registry.Mirrors) > 0 && registry.Name != DockerHub {
-		r.report(invalidRegistry.at(r.subject(&registry.Mirrors, registry), "Docker has mirrors of %q only, not of %q.", DockerHub, registry.Name).
+		r.report(invalidRegistry.at(r.subject(&registry.Mirrors, registry), "Docker supports mirrors only for %q, not for %q.", DockerHub, registry.Name).
 			advise("Name the mirror in image references, or use runtime \"containerd\"."))
 		return
 	}
 	for i, mirror := range registry.Mirrors {
 		if _, host, _ := strings.Cut(mirror, "://"); strings.Contains(strings.TrimRight(host, "/"), "/") {
-			r.report(invalidRegistry.at(r.subject(&registry.Mirrors, registry, i), "Docker takes mirrors without a path, and %q has one.", mirror).
-				advise("Use a mirror with a host name of its own."))
+			r.report(invalidRegistry.at(r.subject(&registry.Mirrors, registry, i), "Docker does not support mirrors with a path, such as %q.", mirror).
+				advise("Use a mirror with its own host name."))
 		}
 	}
 }
@@ -148,7 +148,7 @@ func registryName(s string) *problem {
 	if registryForm.MatchString(s) && addressOrName(host) == nil && (!ported || isPort(port)) {
 		return nil
 	}
-	f := problemf(invalidText, "%s is not a registry: expected HOST or HOST:PORT, as image references begin.", quote(s))
+	f := problemf(invalidText, "%s is not a registry: expected HOST or HOST:PORT, as in image references.", quote(s))
 	if _, rest, ok := strings.Cut(s, "://"); ok && registryForm.MatchString(strings.TrimRight(rest, "/")) {
 		f.advise("Write %q.", strings.TrimRight(rest, "/"))
 	}

@@ -41,14 +41,14 @@ func (e env) chartSource(s string) (string, *problem) {
 		return e.resolvePath(s)
 	case strings.Contains(host, "@") || strings.Contains(s, "?"):
 		return "", problemf(invalidSource, "The URL has a user name, a password or a query.").secret().
-			advise("Keep credentials out of the inventory: download the file, and name its path. Registries take those of `docker login`.")
+			advise("Keep credentials out of the inventory. Download the file and use its path. For registries, kinstall uses the credentials from `docker login`.")
 	case !r.OCI && !strings.HasPrefix(s, "https://"), file == "", anyText(s) != nil, artifactLocation(r.Location) != nil, strings.ContainsAny(s, `\#%`):
 		return "", problemf(invalidSource, "%s is neither a path nor a plain URL with https:// or oci://.", quote(s)).
 			advise("Write it like \"https://example.com/app.yaml@sha256:…\".")
 	case digest(r.SHA256) != nil && r.OCI:
 		return "", problemf(invalidDigest, "%s does not end with its digest.", quote(s)).advise("Add \"@sha256:…\" as `helm pull` prints it.")
 	case digest(r.SHA256) != nil:
-		return "", problemf(invalidDigest, "%s does not end with its digest.", quote(s)).advise("Add \"@sha256:\" and what `curl -fsSL URL | sha256sum` prints.")
+		return "", problemf(invalidDigest, "%s does not end with its digest.", quote(s)).advise("Add \"@sha256:\" and the digest that `curl -fsSL URL | sha256sum` prints.")
 	}
 	return s, nil
 }

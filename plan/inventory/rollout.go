@@ -45,19 +45,19 @@ func (b Batch) String() string {
 func rolloutBlock() *block {
 	return &block{
 		name: "rollout",
-		doc:  "How changes of a living cluster go from host to host. What masters run is always changed one member at a time.",
+		doc:  "Rolling updates of a running cluster. Control-plane nodes are always updated one at a time.",
 		example: `rollout {
   workers = "20%"
 }`,
 		attrs: []attr{
 			{name: "workers", kind: batch(), fallback: `"10%"`,
-				doc:     "How many workers are changed at a time, once the first of them has been seen to work: a number, or a share of all workers.",
+				doc:     "The number or percentage of workers to update at a time, after the first worker has passed its health check.",
 				example: `"5"`},
 			{name: "drain", kind: boolean(), fallback: `true`,
-				doc:     "Whether a node is drained before its kubelet gets another minor version. `false` is for clusters whose disruption budgets forbid it on every node, as those of storage systems do: pods then stay where they are while the kubelet is changed.",
+				doc:     "Whether to drain a node before a minor upgrade of its kubelet. Set `false` if PodDisruptionBudgets forbid draining any node, as with some storage systems. Pods then stay on the node during the upgrade.",
 				example: `false`},
 			{name: "drain_timeout", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long the pods of a node that is drained are waited for: until disruption budgets allow that they are evicted, and until they have ended. Then the drain is given up, and the node is as it was.",
+				doc:     "How long to wait until PodDisruptionBudgets allow the eviction of a node's pods and the pods terminate. After the timeout, kinstall cancels the drain and restores the node's previous state.",
 				example: `"15m"`},
 		},
 	}
@@ -70,7 +70,7 @@ func batch() kind {
 		n, err := strconv.ParseUint(digits, 10, 16)
 		switch {
 		case err != nil || n == 0:
-			f := problemf(invalidBatch, "%s is not a number of hosts, nor a share of them.", quote(s))
+			f := problemf(invalidBatch, "%s is neither a number nor a percentage of hosts.", quote(s))
 			f.advise("Write \"3\" for three hosts at a time, or \"10%%\" for a tenth of them.")
 			return Batch{}, f
 		case percent && n > 100:

@@ -53,8 +53,8 @@ func runtimeBlock() *block {
 	containerd, docker := []string{RuntimeContainerd}, []string{RuntimeDocker}
 	return &block{
 		name: "runtime",
-		doc:  "The container runtime of nodes and of hosts with the role container. Without this block: containerd. Pools and hosts may have settings, registries and a proxy of their own.",
-		label: &label{name: "KIND", doc: "`containerd`: containerd from its own releases. `docker`: Docker Engine from the distribution's packages or its own releases; kubelets reach it through cri-dockerd. docs/guides/runtimes.md tells more.",
+		doc:  "The container runtime of nodes and of hosts with the role `container`. The default is containerd. Pools and hosts can override settings, registries and the proxy.",
+		label: &label{name: "KIND", doc: "`containerd`: containerd from its upstream releases. `docker`: Docker Engine from the distribution's package or an upstream release; kubelets connect to it through cri-dockerd. See [Runtimes](../guides/runtimes.md).",
 			kind: choice(RuntimeKinds()...)},
 		example: `runtime "containerd" {
   version = "2.4.2"
@@ -73,37 +73,37 @@ func runtimeBlock() *block {
   }
 }`,
 		attrs: []attr{
-			{name: "version", clusterWide: true, kind: text("version", atLeast("containerd", "2.0.0", "Its configuration has another form before.")),
+			{name: "version", clusterWide: true, kind: text("version", atLeast("containerd", "2.0.0", "Older versions use another configuration format.")),
 				labels: containerd, fallback: quoted(defaultContainerd),
 				doc: "containerd's version, without a leading v."},
 			{name: "runc_version", clusterWide: true, kind: text("version", atLeast("runc", "1.1.0", "")), labels: containerd, fallback: quoted(defaultRunc),
 				doc: "runc's version, without a leading v."},
 			{name: "version", clusterWide: true, kind: text("version", dockerVersion), labels: docker, computed: "the distribution's package",
-				doc:     "Docker Engine's version, without a leading v, for the static binaries of its own releases in place of a package. No checksums of them are published: pin `docker` in artifacts.sha256, or use a mirror.",
+				doc:     "Docker Engine version, without a leading v. It installs the upstream static binaries instead of a package. Docker publishes no checksums for them, so pin `docker` in artifacts.sha256 or use a mirror.",
 				example: `"28.5.1"`},
-			{name: "package", clusterWide: true, kind: text("package", packageName), labels: docker, computed: "`\"docker.io\"`, without version",
-				doc:     "The distribution's package with Docker Engine and its service docker.service. A package from elsewhere (`docker-ce`) needs its apt source on the hosts.",
+			{name: "package", clusterWide: true, kind: text("package", packageName), labels: docker, computed: "`\"docker.io\"`, unless version is set",
+				doc:     "The package that provides Docker Engine and docker.service. For a third-party package such as `docker-ce`, configure its repository on the hosts first.",
 				example: `"docker.io"`},
 			{name: "cri_dockerd_version", clusterWide: true, kind: text("version", atLeast("cri-dockerd", "0.3.0", "")), labels: docker, fallback: quoted(defaultCRIDockerd),
-				doc: "Version of cri-dockerd, by which kubelets reach Docker, without a leading v."},
+				doc: "Version of cri-dockerd, which connects kubelets to Docker, without a leading v."},
 			{name: "cni_version", clusterWide: true, kind: text("version", atLeast("CNI plugins", "1.0.0", "")), fallback: quoted(defaultCNI),
 				doc: "Version of the CNI plugins, without a leading v."},
 			{name: "sandbox_image", clusterWide: true, kind: text("image", imageReference), fallback: quoted(defaultSandbox),
-				doc: "Image of every pod's first container."},
-			{name: "cgroup_driver", kind: choice(CgroupSystemd, CgroupFS), computed: "kubelet.settings.cgroupDriver, else `\"systemd\"`",
-				doc:     "Who makes the containers' control groups, for the runtime and the kubelet alike.",
+				doc: "The pause image, which runs as the sandbox container of every pod."},
+			{name: "cgroup_driver", kind: choice(CgroupSystemd, CgroupFS), computed: "kubelet.settings.cgroupDriver, otherwise `\"systemd\"`",
+				doc:     "The cgroup driver of both the runtime and the kubelet.",
 				example: quoted(CgroupFS)},
 			{name: "log_max_size", kind: text("size", logSize), labels: docker, fallback: `"10m"`,
-				doc:     "Size of a container's log file after which the next one is begun: a number with k, m or g. Holds for containers made from then on.",
+				doc:     "Size at which a container's log file is rotated: a number with k, m or g. A change applies only to new containers.",
 				example: `"50m"`},
 			{name: "log_max_file", kind: number(1, 1000), labels: docker, fallback: "3",
-				doc:     "How many log files a container has at most.",
+				doc:     "Maximum number of log files per container.",
 				example: `5`},
 			{name: "live_restore", kind: boolean(), labels: docker, fallback: "true",
 				doc:     "Keeps containers running while dockerd restarts. Swarm needs false.",
 				example: `false`},
 			{name: "settings", kind: settings("runtime's settings", anySettings),
-				doc:     "Merged over containerd's generated config.toml, tables as objects, or over Docker's generated daemon.json.",
+				doc:     "Merged into containerd's generated config.toml (write TOML tables as objects) or Docker's generated daemon.json.",
 				example: `{ debug = { level = "debug" } }`},
 		},
 		blocks: []*block{proxyBlock(), registryBlock()},
@@ -138,12 +138,12 @@ func (r *rules) runtime() {
 		return
 	}
 	if rt.Kind == RuntimeDocker && r.isSet(&rt.Version) && r.isSet(&rt.Package) && r.good(&rt.Version, &rt.Package) {
-		r.report(conflictingAttributes.at(r.subject(&rt.Package, rt), "Docker comes from the package %q or from its own release, of the version at %s.", rt.Package, r.place(&rt.Version)).
+		r.report(conflictingAttributes.at(r.subject(&rt.Package, rt), "Docker can come from the package %q or from the release version at %s, but not from both.", rt.Package, r.place(&rt.Version)).
 			advise("Keep one of the two."))
 	}
 	if rt.Kind == RuntimeDocker && r.isSet(&rt.Version) && r.good(&rt.Version, &rt.CRIDockerdVersion) && slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) &&
 		CompareVersions(rt.Version, rt.DockerNeeded()) < 0 {
-		r.report(unsupportedVersion.at(r.subject(&rt.Version, rt), "cri-dockerd %s%s, by which kubelets reach Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
+		r.report(unsupportedVersion.at(r.subject(&rt.Version, rt), "cri-dockerd %s%s, which connects kubelets to Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
 			advise("Choose a newer version, or cri_dockerd_version = %q.", lastForDocker20))
 	}
 	r.oneCgroupDriver()
@@ -216,7 +216,7 @@ func (r *rules) separateDirectories(rt *Runtime) {
 	for _, key := range []string{"root", "data-root"} {
 		dir, ok := rt.Settings[key].(string)
 		if ok && (inTree(dir, etcd.DataDir) || inTree(etcd.DataDir, dir)) {
-			r.report(invalidPath.at(r.subject(&rt.Settings, rt, key), "%s is not a directory of the runtime's own: etcd.data_dir is %s%s.", quote(dir), quote(etcd.DataDir), r.elsewhere(&etcd.DataDir)).
+			r.report(invalidPath.at(r.subject(&rt.Settings, rt, key), "The runtime's directory %s overlaps with etcd.data_dir %s%s.", quote(dir), quote(etcd.DataDir), r.elsewhere(&etcd.DataDir)).
 				advise("Use two directories, neither inside the other."))
 		}
 	}
@@ -229,7 +229,7 @@ func (r *rules) foreignToRuntime(said *Runtime) {
 	for _, a := range b.attrs {
 		if ptr := a.at(said); r.isSet(ptr) && !b.has(a, &r.inv.Runtime) && !a.clusterWide {
 			r.report(foreignAttribute.at(r.subject(ptr, said), "%s is for %s %s, not for %q%s.", a.name, b.name, enumerate(a.labels), kind, r.elsewhere(&r.inv.Runtime.Kind)).
-				advise("Remove it: all hosts have one kind of runtime.").from(r.src[ptr]))
+				advise("Remove it. All hosts use the same kind of runtime.").from(r.src[ptr]))
 		}
 	}
 }
@@ -251,7 +251,7 @@ func (r *rules) oneCgroupDriver() {
 		at := r.subject(&from.Settings, from, "cgroupDriver")
 		if where := (places{*at, r.src[&rt.CgroupDriver].rng}); !reported[where] {
 			reported[where] = true
-			r.report(cgroupDrivers.at(at, "The kubelet would have %q, the runtime %q%s.", driver, rt.CgroupDriver, r.elsewhere(&rt.CgroupDriver)))
+			r.report(cgroupDrivers.at(at, "The kubelet would use the cgroup driver %q, but the runtime would use %q%s.", driver, rt.CgroupDriver, r.elsewhere(&rt.CgroupDriver)))
 		}
 	}
 	check(&r.inv.Kubelet, &r.inv.Runtime)

@@ -192,7 +192,7 @@ func overridable(b *block, doc, field string) *block {
 	for _, a := range b.attrs {
 		a.example, a.fallback, a.computed, a.required = a.shown(), "", "", false
 		if a.clusterWide {
-			a.refusal = problemf(commonSetting, "%s is the same on all hosts.", a.name).advise("Set it in the block %s at the top of the inventory.", b.name)
+			a.refusal = problemf(commonSetting, "%s must be the same on all hosts.", a.name).advise("Set it in the top-level %s block.", b.name)
 		}
 		n.attrs = append(n.attrs, a)
 	}

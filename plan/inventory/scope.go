@@ -60,7 +60,7 @@ func tooLarge(v cty.Value, at hcl.Range) *problem {
 	if left := maxValue; fits(v, &left, 0) {
 		return nil
 	}
-	return tooMuch.at(&at, "This makes more than %d MiB, a list of more than %d elements, or nests more than %d deep.", maxValue>>20, maxElements, maxNesting)
+	return tooMuch.at(&at, "The result has more than %d MiB, more than %d elements in a list, or more than %d levels of nesting.", maxValue>>20, maxElements, maxNesting)
 }
 
 // fits takes a value's size from what is left. It looks at no more than that: values
@@ -150,7 +150,7 @@ func unknownIn(t hcl.Traversal, sc scope) *problem {
 		names := map[string][]string{"count": {"index"}, "each": {"key", "value"}}[root]
 		if sc.group != root {
 			use := map[string]string{"count": "count = NUMBER", "each": "for_each = …"}[root]
-			return unknownReference.at(&rng, "%s means something only in a host block with %s.", root, use).
+			return unknownReference.at(&rng, "%s is available only in a host block with %s.", root, use).
 				advise("Add %s to the host block.", use)
 		}
 		if len(t) < 2 || !slices.Contains(names, member) {

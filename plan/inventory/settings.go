@@ -120,7 +120,7 @@ func ownedProblems(m map[string]any, table []owned) []*problem {
 			if !ok {
 				if name := settingName(o.setting[:i]); !replaced[name] {
 					replaced[name] = true
-					f := problemf(invalidSetting, "%s is an object, of which kinstall sets a part.", quote(name)).advise("Write { … } with the keys you mean.")
+					f := problemf(invalidSetting, "%s must be an object, because kinstall sets fields inside it.", quote(name)).advise("Write { … } with only the keys that you want to set.")
 					f.path = path
 					problems = append(problems, f)
 				}

@@ -51,9 +51,9 @@ func signerBlock() *block {
 	cfssl, command := []string{SignerCFSSL}, []string{SignerCommand}
 	return &block{
 		name: "signer",
-		doc:  "Who signs for authorities whose keys are not on this machine. Their certificates lie in pki.dir, with no key beside them; each certificate is asked for when it is due, and held to what was asked before it is used.",
+		doc:  "An external signer for CAs whose private keys are not on your workstation. pki.dir then holds only the CA certificates. kinstall requests each certificate when it is due, and verifies that it matches the request.",
 		many: true,
-		label: &label{name: "KIND", doc: "`cfssl`: a cfssl server, by its authenticated API. `command`: a program on this machine.",
+		label: &label{name: "KIND", doc: "`cfssl`: a cfssl server, through its authenticated API. `command`: a local program.",
 			kind: choice(SignerCFSSL, SignerCommand)},
 		field: "Signers",
 		example: `signer "cfssl" {
@@ -62,26 +62,26 @@ func signerBlock() *block {
   auth_key_file = "secrets/cfssl.key"
 }`,
 		attrs: []attr{
-			{name: "authorities", kind: list("authorities", oneOf(signedAuthorities()...), false), fallback: `["kubernetes", "etcd", "front-proxy"]`,
-				doc:     "Which authorities it signs for. kinstall keeps the key pair that signs service accounts' tokens in any case: it is no certificate authority.",
+			{name: "authorities", kind: list("CAs", oneOf(signedAuthorities()...), false), fallback: `["kubernetes", "etcd", "front-proxy"]`,
+				doc:     "The CAs that this signer signs for. kinstall always keeps the service account signing key, which is not a CA.",
 				example: `["kubernetes"]`},
 			{name: "url", kind: text("URL", plainURL("https", "http")), labels: cfssl,
-				doc:     "The server, without /api.",
+				doc:     "The server's URL, without /api.",
 				example: `"https://ca.example.com:8888"`},
 			{name: "profile", kind: text("name", profileName), labels: cfssl, computed: "the server's default",
-				doc:     "By which of the server's profiles it signs. The profile decides on usages and validity: it must have \"server auth\" and \"client auth\", and more time than cert_renew_before.",
+				doc:     "The server's signing profile, which sets key usages and lifetime. It must allow \"server auth\" and \"client auth\", and its lifetime must exceed cert_renew_before.",
 				example: `"kubernetes"`},
 			{name: "auth_key_file", kind: filePath(), labels: cfssl,
-				doc:     "File of this machine with the key of the server's auth_keys, in hexadecimal digits. It must be readable by you alone.",
+				doc:     "Local file with the hexadecimal key from the server's auth_keys. Only you may have read access to it.",
 				example: `"secrets/cfssl.key"`},
-			{name: "ca_file", kind: filePath(), labels: cfssl, computed: "the system's authorities",
-				doc:     "File of this machine with the authorities (PEM) that vouch for an https url.",
+			{name: "ca_file", kind: filePath(), labels: cfssl, computed: "the system's CAs",
+				doc:     "Local file with the CA certificates (PEM) that verify an https url.",
 				example: `"cfssl-ca.pem"`},
 			{name: "command", kind: arguments(), labels: command,
-				doc:     "Program and arguments, run for each certificate in the inventory's directory without a shell: the request (PEM) on standard input, the certificate (PEM) on standard output. KINSTALL_AUTHORITY and KINSTALL_NOT_AFTER stand in its environment.",
+				doc:     "The program and its arguments. kinstall runs it for each certificate, in the inventory's directory and without a shell. The program reads the CSR (PEM) from standard input and writes the certificate (PEM) to standard output. Its environment contains KINSTALL_AUTHORITY and KINSTALL_NOT_AFTER.",
 				example: `["./sign.sh", "--profile", "node"]`},
 			{name: "timeout", kind: duration(time.Second), fallback: `"30s"`,
-				doc:     "How long one certificate may take.",
+				doc:     "Timeout for signing one certificate.",
 				example: `"1m"`},
 		},
 	}
@@ -96,12 +96,12 @@ func (r *rules) signers() {
 			continue
 		}
 		if len(s.Authorities) == 0 {
-			r.report(invalidSigner.at(r.subject(&s.Authorities, s), "It signs for no authority."))
+			r.report(invalidSigner.at(r.subject(&s.Authorities, s), "authorities is empty, so the signer signs for no CA."))
 		}
 		for i, name := range s.Authorities {
 			if other := taken[name]; other != nil {
-				r.report(invalidSigner.at(r.subject(&s.Authorities, s, i), "The signer at %s signs for the authority %q already.", other.Place, name).
-					advise("Say in authorities which one signs for which."))
+				r.report(invalidSigner.at(r.subject(&s.Authorities, s, i), "The signer at %s already signs for the CA %q.", other.Place, name).
+					advise("Set authorities in each signer block, so that each CA has one signer."))
 				continue
 			}
 			taken[name] = s
@@ -116,14 +116,14 @@ func (r *rules) signer(s *Signer) {
 	}
 	switch {
 	case s.Kind == SignerCFSSL && s.URL == "":
-		r.report(invalidSigner.at(r.subject(nil, s), "It is not said where the cfssl server is.").advise("Add it, like: url = \"https://ca.example.com:8888\""))
+		r.report(invalidSigner.at(r.subject(nil, s), "The cfssl signer has no url.").advise("Add it, like: url = \"https://ca.example.com:8888\""))
 	case s.Kind == SignerCFSSL && s.AuthKeyFile == "":
-		r.report(invalidSigner.at(r.subject(nil, s), "Requests to cfssl are authenticated, and there is no key for that.").
-			advise("Add auth_key_file, with the key that stands in the server's auth_keys."))
+		r.report(invalidSigner.at(r.subject(nil, s), "The cfssl signer has no key to authenticate its requests.").
+			advise("Add auth_key_file, with the key from the server's auth_keys."))
 	case s.Kind == SignerCFSSL && s.CAFile != "" && !strings.HasPrefix(s.URL, "https:"):
-		r.report(invalidSigner.at(r.subject(&s.CAFile, s), "ca_file vouches for https servers, and %s is none.", quote(s.URL)).advise("Use https, or remove ca_file."))
+		r.report(invalidSigner.at(r.subject(&s.CAFile, s), "ca_file applies only to https, but the url is %s.", quote(s.URL)).advise("Use https, or remove ca_file."))
 	case s.Kind == SignerCommand && len(s.Command) == 0:
-		r.report(invalidSigner.at(r.subject(&s.Command, s), "It is not said what to run.").advise("Add it, like: command = [\"./sign.sh\"]"))
+		r.report(invalidSigner.at(r.subject(&s.Command, s), "The signer has no command.").advise("Add it, like: command = [\"./sign.sh\"]"))
 	}
 }
 
@@ -133,8 +133,8 @@ func (r *rules) signsInCluster(s *Signer) {
 	k := &r.inv.Kubelet
 	for field, asks := range map[*string]bool{&k.Certificates: k.Certificates == CertificatesRotated, &k.ServingCertificates: k.ServingCertificates == CertificatesRequested} {
 		if s != nil && asks && r.good(field) {
-			r.report(invalidSigner.at(r.subject(field, k), "Kubelets would ask the cluster for certificates, where nobody can sign them: the key of the authority \"kubernetes\" is with the signer at %s.", s.Place).
-				advise("Remove it, so that apply has kubelets' certificates signed; or keep the authority's key in pki."))
+			r.report(invalidSigner.at(r.subject(field, k), "Kubelets would request certificates from the cluster, but the cluster can't sign them. The signer at %s holds the key of the CA \"kubernetes\".", s.Place).
+				advise("Remove this attribute, so that apply requests the kubelets' certificates from the signer. Or keep the CA's key in pki.dir."))
 		}
 	}
 }
@@ -150,7 +150,7 @@ func arguments() kind {
 		set: func(_ env, v cty.Value, dst any) []*problem {
 			return setList(v, dst, true, func(i int, s string) (string, *problem) {
 				if i == 0 && s == "" {
-					return s, problemf(invalidText, "The program has no name.")
+					return s, problemf(invalidText, "The program name is empty.")
 				}
 				return s, anyText(s)
 			})

@@ -35,7 +35,7 @@ func (d *decoder) parse(path string) *hclsyntax.Body {
 	src, err := d.read(path)
 	if diag := unreadable(path, src, err); diag != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			diag.advise("`kinstall init` writes an inventory, `kinstall plan -out` a plan.")
+			diag.advise("To create an inventory, run `kinstall init`. To save a plan, run `kinstall plan -out`.")
 		}
 		d.report(diag)
 		return nil
@@ -67,11 +67,11 @@ func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 	if diags.HasErrors() {
 		at := startOf(path)
 		if what := otherFile(src); what != "" {
-			d.report(invalidFormat.at(&at, "This is %s; inventories of kinstall are in HCL.", what))
+			d.report(invalidFormat.at(&at, "This is %s, but a kinstall inventory is an HCL file.", what))
 		} else if what := looksLike(src); what != "" {
-			d.report(invalidFormat.at(&at, "This looks like %s, not like HCL: %s", what, diags[0].Detail).advise("`kinstall init` shows the form."))
+			d.report(invalidFormat.at(&at, "This looks like %s, not like HCL: %s", what, diags[0].Detail).advise("`kinstall init` writes an example inventory."))
 		} else if first := diags[0].Subject; first != nil && heredocWithBlanks.Match(src[min(first.Start.Byte, len(src)):]) {
-			d.report(invalidText.at(first, "Blanks follow the word that opens a heredoc.").advise("End the line right behind that word."))
+			d.report(invalidText.at(first, "There is whitespace after the heredoc's opening marker.").advise("End the line directly after the marker."))
 		} else {
 			d.diags = append(d.diags, diags...)
 		}
@@ -136,7 +136,7 @@ func notText(src []byte, path string) *problem {
 	before := src[:bytes.IndexFunc(src, func(r rune) bool { return r == utf8.RuneError || r == 0 })]
 	line := before[bytes.LastIndexByte(before, '\n')+1:]
 	at := hcl.Pos{Line: 1 + bytes.Count(before, []byte("\n")), Column: 1 + utf8.RuneCount(line), Byte: len(before)}
-	return invalidFormat.at(&hcl.Range{Filename: path, Start: at, End: at}, "Line %d has a byte that is no text in UTF-8.", at.Line).advise("Save it as UTF-8.")
+	return invalidFormat.at(&hcl.Range{Filename: path, Start: at, End: at}, "Line %d has a byte that is not UTF-8 text.", at.Line).advise("Save it as UTF-8.")
 }
 
 // looksLike guesses the format of a source that is not HCL by its first line that

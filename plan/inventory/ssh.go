@@ -44,7 +44,7 @@ type Bastion struct {
 func sshBlock(inHost bool) *block {
 	b := &block{
 		name: "ssh",
-		doc:  "How to reach the hosts. An ssh block inside a host block overrides single attributes for that host.",
+		doc:  "SSH access to the hosts. An ssh block inside a host block overrides individual attributes for that host.",
 		example: `ssh {
   user        = "debian"
   key_file    = "~/.ssh/id_ed25519"
@@ -56,7 +56,7 @@ func sshBlock(inHost bool) *block {
 }`,
 		attrs: []attr{
 			{name: "address", kind: text("name or address", loginAddress), computed: "the host's address",
-				doc:     "Where to log in, if that is not the host's address in the cluster: IP address, DNS name or a name in ~/.ssh/config (docs/guides/ssh.md). Only inside a host block.",
+				doc:     "The address for SSH, if it differs from the host's cluster address: an IP address, a DNS name or a Host from ~/.ssh/config (see [SSH](../guides/ssh.md)). Valid only inside a host block.",
 				example: `"huashan.mgmt.example.com"`},
 			{name: "user", kind: text("login name", login), fallback: `"root"`,
 				doc:     "Login name on the hosts.",
@@ -65,25 +65,25 @@ func sshBlock(inHost bool) *block {
 				doc: "Port of sshd."},
 			{name: "key_file", kind: singlePath(), alias: true,
 				field:   "KeyFiles",
-				doc:     "Private key to log in with; short for key_files with one element.",
+				doc:     "Private key for the login. Shorthand for key_files with one element.",
 				example: `"~/.ssh/id_ed25519"`},
 			{name: "key_files", kind: pathList(),
-				doc:     "Private keys to log in with, tried in this order.",
+				doc:     "Private keys for the login, used in this order.",
 				example: `["~/.ssh/id_ed25519"]`},
 			{name: "agent", kind: boolean(), computed: "true when there is no key file",
-				doc:     "Whether to ask the agent at SSH_AUTH_SOCK for keys.",
+				doc:     "Whether to use keys from the SSH agent at SSH_AUTH_SOCK.",
 				example: `true`},
 			{name: "known_hosts", kind: filePath(), fallback: `"~/.ssh/known_hosts"`,
-				doc:     "File of host keys, in OpenSSH's format; @cert-authority lines count. Host keys are always verified.",
+				doc:     "File of host keys in OpenSSH's format, including @cert-authority lines. kinstall always verifies host keys.",
 				example: `"known_hosts"`},
 			{name: "fingerprint", kind: text("fingerprint", fingerprint),
-				doc:     "Fingerprint of the host's key, instead of a line in known_hosts. Only inside a host block.",
+				doc:     "Fingerprint of the host key, instead of an entry in known_hosts. Valid only inside a host block.",
 				example: `"SHA256:uNiVztksCsDhcc0u9e8BrrQXVUpKZIDTMczCvj3tD2s"`},
 			{name: "become", kind: boolean(), computed: "true when user is not root",
-				doc:     "Whether to run privileged work through sudo (docs/guides/ssh.md#sudo-with-a-password).",
+				doc:     "Whether to run privileged commands with sudo. See [sudo with a password](../guides/ssh.md#sudo-with-a-password).",
 				example: `true`},
 			{name: "timeout", kind: duration(time.Second), fallback: `"10s"`,
-				doc: "How long one attempt to connect may take."},
+				doc: "Timeout of one connection attempt."},
 		},
 		blocks: []*block{bastionBlock()},
 	}
@@ -91,20 +91,20 @@ func sshBlock(inHost bool) *block {
 		for i := range b.attrs {
 			switch b.attrs[i].name {
 			case "fingerprint":
-				b.attrs[i].refusal = problemf(misplacedFingerprint, "fingerprint stands in the block ssh that all hosts share.")
+				b.attrs[i].refusal = problemf(misplacedFingerprint, "fingerprint is set in the top-level ssh block, which applies to all hosts.")
 			case "address":
-				b.attrs[i].refusal = problemf(unknownAttribute, "address stands in the block ssh that all hosts share, and each host has another.").
+				b.attrs[i].refusal = problemf(unknownAttribute, "address is set in the top-level ssh block, but each host needs its own address.").
 					advise("Move it into an ssh block inside that host's block.")
 			}
 		}
 		return b
 	}
-	b.doc = "What differs for this host from the ssh block for all. Attributes not set here are as there."
+	b.doc = "SSH settings for this host. Attributes that you don't set here come from the top-level ssh block."
 	b.example = ""
 	for i := range b.attrs {
 		if b.attrs[i].name != "fingerprint" && b.attrs[i].name != "address" {
 			b.attrs[i].example = b.attrs[i].shown()
-			b.attrs[i].fallback, b.attrs[i].computed = "", "as in the ssh block for all hosts"
+			b.attrs[i].fallback, b.attrs[i].computed = "", "from the top-level ssh block"
 		}
 		if b.attrs[i].alias {
 			b.attrs[i].computed = ""
@@ -116,28 +116,28 @@ func sshBlock(inHost bool) *block {
 func bastionBlock() *block {
 	return &block{
 		name: "bastion",
-		doc:  "A jump host, verified like any other. In a host's ssh block it replaces the common one as a whole; address = \"\" there means to dial the host directly.",
+		doc:  "A bastion (jump host). kinstall verifies its host key too. In a host's ssh block, it completely replaces the top-level bastion; set address = \"\" there to connect directly.",
 		attrs: []attr{
 			{name: "address", kind: text("name or address", bastionAddress), required: true,
-				doc:     "Where to dial it: IP address or DNS name.",
+				doc:     "The bastion's IP address or DNS name.",
 				example: `"gate.example.com"`},
 			{name: "port", kind: port(), fallback: `22`,
-				doc: "Port of its sshd."},
-			{name: "user", kind: text("login name", login), computed: "the user of the ssh block around it",
-				doc:     "Login name on it.",
+				doc: "The bastion's SSH port."},
+			{name: "user", kind: text("login name", login), computed: "user of the enclosing ssh block",
+				doc:     "Login name on the bastion.",
 				example: `"jump"`},
 			{name: "key_file", kind: singlePath(), alias: true,
 				field:   "KeyFiles",
-				doc:     "Private key to log in with; short for key_files with one element.",
+				doc:     "Private key for the login. Shorthand for key_files with one element.",
 				example: `"~/.ssh/id_ed25519"`},
-			{name: "key_files", kind: pathList(), computed: "those of the ssh block around it",
-				doc:     "Private keys to log in with.",
+			{name: "key_files", kind: pathList(), computed: "key_files of the enclosing ssh block",
+				doc:     "Private keys for the login.",
 				example: `["~/.ssh/id_ed25519"]`},
-			{name: "known_hosts", kind: filePath(), computed: "that of the ssh block around it",
+			{name: "known_hosts", kind: filePath(), computed: "known_hosts of the enclosing ssh block",
 				doc:     "File of host keys.",
 				example: `"known_hosts"`},
 			{name: "fingerprint", kind: text("fingerprint", fingerprint),
-				doc:     "Fingerprint of its host key, instead of a line in known_hosts.",
+				doc:     "Fingerprint of the bastion's host key, instead of an entry in known_hosts.",
 				example: `"SHA256:uNiVztksCsDhcc0u9e8BrrQXVUpKZIDTMczCvj3tD2s"`},
 		},
 	}
@@ -212,7 +212,7 @@ func loginAddress(s string) *problem {
 	}
 	f := addressOrName(s)
 	if f != nil {
-		f.advise("Write what you would behind ssh: an IP address or a name.")
+		f.advise("Write an IP address or a name, as you would for the ssh command.")
 	}
 	return f
 }

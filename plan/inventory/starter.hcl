@@ -1,4 +1,4 @@
-# A highly available Kubernetes cluster: three masters, one worker.
+# A highly available Kubernetes cluster: three control-plane nodes, one worker.
 #
 # Change the addresses below to those of your machines (Debian 12 or later,
 # reachable by SSH), then:
@@ -12,46 +12,46 @@
 cluster "my-cluster" {
   version = "1.36.3"
 
-  # What clients dial, if it is not the address of the load balancer below.
+  # The address for API clients. The default is the load balancer below.
   # endpoint = "api.example.com:8443"
 
-  # Networks of pods and services. They must not overlap with your machines'.
+  # The pod and service networks. They must not overlap with your machines' network.
   pod_cidr     = "10.244.0.0/16"
   service_cidr = "10.96.0.0/12"
 
-  # Further names and addresses under which the API shall be reachable.
+  # Additional names and addresses for the API server certificates.
   # cert_sans = ["api.example.com"]
 }
 
-# How to reach the machines. Host keys are always verified.
+# SSH access to the machines. Host keys are always verified.
 ssh {
   user        = "root"
   key_file    = "~/.ssh/id_ed25519"
   known_hosts = "~/.ssh/known_hosts"
 
-  # Log in as somebody else and use sudo:
+  # To log in as another user and use sudo:
   # user = "debian"
 
-  # Through a jump host:
+  # To connect through a bastion (jump host):
   # bastion {
   #   address = "gate.example.com"
   # }
 }
 
-# How pods on different machines reach each other: a route for each machine's
-# part of pod_cidr. Choose "external" to bring a network of your own.
+# The pod network: a static route to each node's subnet of pod_cidr.
+# Choose "external" to install your own CNI plugin.
 network "routes" {
-  # NetworkPolicy objects are enforced. Not with dual-stack, nor with "external".
+  # Enforce NetworkPolicy objects. Not available with dual-stack or "external".
   policies = true
 }
 
-# nginx before all API servers.
+# nginx in front of the API servers.
 load_balancer "nginx" {
   hosts = ["master-3"]
   port  = 8443
 }
 
-# Three members survive the loss of one machine.
+# Three etcd members tolerate the loss of one machine.
 host "master-1" {
   address = "192.0.2.11"
   roles   = ["etcd", "control-plane"]

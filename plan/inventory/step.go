@@ -55,10 +55,10 @@ func (s *UserStep) On(h Host) bool {
 func stepBlock() *block {
 	return &block{
 		name:   "step",
-		doc:    "Something of your own on hosts, beside the cluster: packages, files, a service. See [Steps of your own](../guides/steps.md).",
+		doc:    "Your own packages, files, service or script on hosts. See [Custom steps](../guides/steps.md).",
 		many:   true,
 		unique: true,
-		label: &label{name: "NAME", doc: "What plans call it.",
+		label: &label{name: "NAME", doc: "The step's name in plans.",
 			kind: text("name", dnsLabel)},
 		field: "Steps",
 		example: `step "exporter" {
@@ -69,64 +69,64 @@ func stepBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "hosts", kind: list("host names", hostName, false), computed: "any",
-				doc:     "It is for these hosts.",
+				doc:     "Selects these hosts.",
 				example: `["huashan"]`},
 			{name: "roles", kind: roleList(), computed: "any",
-				doc:     "It is for hosts with one of these roles.",
+				doc:     "Selects the hosts that have one of these roles.",
 				example: `["worker"]`},
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",
-				doc:     "It is for hosts with all of these labels, as the inventory gives them. Without hosts, roles and labels it is for all.",
+				doc:     "Selects the hosts that have all of these labels in the inventory. Without hosts, roles and labels, the step runs on all hosts.",
 				example: `{ zone = "north" }`},
 			{name: "count", kind: number(1, 1000), computed: "all",
-				doc:     "Only so many of these hosts get it. The lock file keeps the choice; the step moves when a host is drained or leaves.",
+				doc:     "Runs the step on only this many of the selected hosts. The lock file records the choice. The step moves to another host when its host is drained or removed.",
 				example: `2`},
 			{name: "spread", kind: text("label key", anyLabelKey),
-				doc:     "With `count`: a label over whose values the hosts are spread as evenly as can be.",
+				doc:     "With `count`: chooses the hosts as evenly as possible across the values of this label.",
 				example: `"zone"`},
 			{name: "before", kind: choice(Phases()...),
-				doc:     "The phase that waits for it on its hosts, with all later ones.",
+				doc:     "On the step's hosts, this phase and all later phases wait for the step.",
 				example: `"etcd"`},
 			{name: "after", kind: choice(Phases()[1:]...),
-				doc:     "The phase that it waits for. Without `before` and `after`, it goes beside the cluster's own changes.",
+				doc:     "The step waits for this phase. Without `before` and `after`, it runs in parallel with the cluster's own changes.",
 				example: `"addons"`},
 			{name: "packages", kind: list("packages", packageName, false),
-				doc:     "Packages of the hosts' distribution.",
+				doc:     "Packages to install from the hosts' distribution.",
 				example: `["prometheus-node-exporter"]`},
 			{name: "files", kind: pathMap("map of files", hostPath),
-				doc:     "Paths on the hosts, and for each the file of this machine that is to be there.",
+				doc:     "Maps each path on the hosts to the local file that is copied there.",
 				example: `{ "/etc/default/prometheus-node-exporter" = "steps/exporter" }`},
 			{name: "mode", kind: fileMode(), fallback: `"0644"`,
-				doc:     "Permissions of the files. What others may not read, no plan shows.",
+				doc:     "Permissions of the files. Plans don't show the content of files that are not world-readable.",
 				example: `"0600"`},
 			{name: "secret", kind: text("path on the hosts", hostPath),
-				doc:     "Path on the hosts of a file with a random value, the same on all of them, that only its owner may read. It is made by the first apply and kept in `pki/`.",
+				doc:     "Path on the hosts of a generated random secret. It is the same on all of the step's hosts, and only its owner can read it. The first apply generates it and stores it in `pki/`.",
 				example: `"/etc/docker/registry/secret"`},
 			{name: "certificate", kind: text("path on the hosts, with .crt", certificatePath),
-				doc:     "Path on the hosts of a certificate for a server of yours, which the authority `kubernetes` signs and `apply` renews. Its key lies beside it, with `.key`.",
+				doc:     "Path on the hosts of a TLS certificate for your own server. The CA `kubernetes` signs it, and `apply` renews it. The key has the same path, with the extension `.key`.",
 				example: `"/etc/docker/registry/tls.crt"`},
 			{name: "cert_sans", kind: list("names and addresses", certName, false),
-				doc:     "What the certificate is valid for, beside the host's own name and address. Names of the API are refused.",
+				doc:     "SANs of the certificate, in addition to the host's name and address. You can't use names of the Kubernetes API.",
 				example: `["registry.example.com"]`},
 			{name: "directory", kind: text("path on the hosts", dataDirectory("NAME")),
-				doc:     "A directory for the unit's data, which stays when the step leaves.",
+				doc:     "A data directory for the unit. It is kept when the step is removed.",
 				example: `"/srv/registry"`},
 			{name: "user", kind: text("login name", login), fallback: `"root"`,
-				doc:     "To whom the secret, the certificate's key and the directory belong: a user, with a group of the same name. Where neither the host nor a package has one, a system user is created.",
+				doc:     "Owner of the secret, the certificate's key and the directory. The group has the same name. If neither the host nor a package provides the user, kinstall creates a system user.",
 				example: `"docker-registry"`},
 			{name: "unit", kind: text("unit", unitName),
-				doc:     "A unit of systemd that is enabled and runs. It is restarted when one of the files changes, on one host after the other.",
+				doc:     "A systemd unit to enable and start. When one of the files changes, kinstall restarts the unit on one host at a time.",
 				example: `"prometheus-node-exporter.service"`},
 			{name: "sysctls", kind: textMap("map of sysctls", sysctlName, sysctlValue),
-				doc:     "Kernel settings of its hosts, set before its unit starts and at each boot.",
+				doc:     "Kernel settings for the step's hosts. They are set before the unit starts, and at each boot.",
 				example: `{ "vm.max_map_count" = 262144 }`},
 			{name: "run", kind: script(),
-				doc:     "A script for `sh -e`, run as root after all else of the step, on one host after the other. Plans show it. Without `unless` and `creates` it runs once, and again when it changes.",
+				doc:     "A script for `sh -e`. It runs as root after the rest of the step, on one host at a time. Plans show the script. Without `unless` and `creates`, it runs once, and again whenever it changes.",
 				example: `"update-ca-certificates"`},
 			{name: "unless", kind: script(),
-				doc:     "A script that succeeds where `run` is not needed. Every plan runs it, for 10 s at most: it must change nothing.",
+				doc:     "A script that succeeds if `run` is not needed. Every plan runs it, for at most 10 s, so it must not change anything.",
 				example: `"mountpoint -q /var/lib/etcd"`},
 			{name: "creates", kind: text("path on the hosts", hostPath),
-				doc:     "A path that `run` creates: where it exists, `run` is not needed.",
+				doc:     "A path that `run` creates. If the path exists, `run` is skipped.",
 				example: `"/etc/ssl/dhparam.pem"`},
 		},
 	}
@@ -136,18 +136,18 @@ func stepBlock() *block {
 func (r *rules) steps() {
 	for _, s := range r.inv.Steps {
 		if r.good(&s.Packages, &s.Files, &s.Sysctls, &s.Secret, &s.Certificate, &s.Directory, &s.Unit, &s.Run) && len(s.Packages)+len(s.Files)+len(s.Sysctls) == 0 && s.Secret+s.Certificate+s.Directory+s.Unit+s.Run == "" {
-			r.report(emptyStep.at(r.subject(&s.Name, s), "The step %q has neither packages nor files nor a unit.", s.Name))
+			r.report(emptyStep.at(r.subject(&s.Name, s), "The step %q installs and runs nothing.", s.Name))
 		}
 		if r.good(&s.Certificate, &s.CertSANs) && s.Certificate == "" && len(s.CertSANs) > 0 {
-			r.report(missingAttribute.at(r.subject(&s.CertSANs, s), "The step %q has names for a certificate, and no certificate.", s.Name))
+			r.report(missingAttribute.at(r.subject(&s.CertSANs, s), "The step %q has cert_sans, but no certificate.", s.Name))
 		}
 		for _, condition := range []*string{&s.Unless, &s.Creates} {
 			if r.good(&s.Run) && s.Run == "" && *condition != "" {
-				r.report(missingAttribute.at(r.subject(condition, s), "The step %q has a condition for a command, and no command.", s.Name).advise("Add run = \"…\"."))
+				r.report(missingAttribute.at(r.subject(condition, s), "The step %q has unless or creates, but no run.", s.Name).advise("Add run = \"…\"."))
 			}
 		}
 		if r.good(&s.Count) && s.Count == 0 && s.Spread != "" {
-			r.report(missingAttribute.at(r.subject(&s.Spread, s), "The step %q is spread, and has no count.", s.Name).advise("Say on how many hosts it runs, like count = 2."))
+			r.report(missingAttribute.at(r.subject(&s.Spread, s), "The step %q has spread, but no count.", s.Name).advise("Set the number of hosts, like count = 2."))
 		}
 		if s.Unless != "" && s.Creates != "" {
 			r.report(conflictingAttributes.at(r.subject(&s.Creates, s), "The step %q has both unless and creates.", s.Name).advise("Remove one of them."))
@@ -173,7 +173,7 @@ func script() kind {
 		case s == "" || strings.ContainsRune(s, 0):
 			return "", problemf(invalidText, "The script is empty, or has a NUL byte in it.").advise("Write it like \"update-ca-certificates\".")
 		case len(s) > maxScript:
-			return "", problemf(invalidText, "The script has %d bytes; %d are taken.", len(s), maxScript).advise("Put it among the step's files, and run that: \"sh /usr/local/lib/setup.sh\".")
+			return "", problemf(invalidText, "The script has %d bytes; at most %d are allowed.", len(s), maxScript).advise("Add the script to the step's files, and run that file: \"sh /usr/local/lib/setup.sh\".")
 		}
 		return s, nil
 	})
@@ -184,7 +184,7 @@ func fileMode() kind {
 	return written("permissions", func(_ env, s string) (uint32, *problem) {
 		mode, err := strconv.ParseUint(s, 8, 32)
 		if err != nil || mode > 0o777 || mode&0o400 == 0 || len(s) < 3 {
-			return 0, problemf(invalidText, "%s is no file's permissions.", quote(s)).advise("Write them like \"0644\", or \"0600\" for a secret.")
+			return 0, problemf(invalidText, "%s is not a valid file mode.", quote(s)).advise("Write it like \"0644\", or \"0600\" for a secret.")
 		}
 		return uint32(mode), nil
 	})
@@ -194,7 +194,7 @@ func certificatePath(s string) *problem {
 	if problem := hostPath(s); problem != nil || strings.HasSuffix(s, ".crt") {
 		return problem
 	}
-	return problemf(invalidPath, "%s does not end with .crt.", quote(s)).advise("Write it like \"/etc/nginx/tls.crt\": the key lies beside it, in tls.key.")
+	return problemf(invalidPath, "%s does not end with .crt.", quote(s)).advise("Write it like \"/etc/nginx/tls.crt\". kinstall stores the key in tls.key in the same directory.")
 }
 
 var unitForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9:_.@-]*\.(service|socket|timer|path|mount)$`)
@@ -203,5 +203,5 @@ func unitName(s string) *problem {
 	if len(s) <= 255 && unitForm.MatchString(s) {
 		return nil
 	}
-	return problemf(invalidName, "%s is no unit of systemd.", quote(s)).advise("Write its whole name, like \"dnsmasq.service\".")
+	return problemf(invalidName, "%s is not the name of a systemd unit.", quote(s)).advise("Include the suffix, like \"dnsmasq.service\".")
 }

@@ -83,9 +83,9 @@ func (r *rules) subnetSizes(s stack) {
 	at := r.eitherOf(s.size, s.pods)
 	switch {
 	case size > width-2:
-		r.report(networkSize.at(at, "Subnets of %d bits have no room for pods; expected at most %d.", size, width-2))
+		r.report(networkSize.at(at, "A /%d subnet is too small for pods; the prefix length can be at most %d.", size, width-2))
 	case size < bits:
-		r.report(networkSize.at(at, "A node's subnet (%d bits) would be larger than %s %s.", size, s.podCIDR, s.pods))
+		r.report(networkSize.at(at, "A node's subnet (/%d) would be larger than %s %s.", size, s.podCIDR, s.pods))
 	case size > bits+16:
 		r.report(networkSize.at(at, "%s is %d, %d more than the prefix of %s %s; at most 16 more are allowed.", s.podSubnetSize, size, size-bits, s.podCIDR, s.pods).
 			advise("Choose %s from %d to %d, or a smaller %s.", s.podSubnetSize, bits, min(bits+16, width-2), s.podCIDR))
@@ -107,7 +107,7 @@ func (r *rules) roomForNodes(s stack) {
 		}
 	}
 	if nodes > room {
-		r.report(podCIDRTooSmall.at(r.eitherOf(s.pods, s.size), "%s %s has %d subnets of %d bits, and the inventory %d nodes.",
+		r.report(podCIDRTooSmall.at(r.eitherOf(s.pods, s.size), "%s %s has %d subnets of size /%d, but the inventory has %d nodes.",
 			s.podCIDR, s.pods, room, *s.size, nodes).advise("Enlarge %s or raise %s.", s.podCIDR, s.podSubnetSize))
 	}
 }
@@ -129,10 +129,10 @@ func (r *rules) overlaps() {
 				continue
 			}
 			if pods && s.pods.Contains(*address) {
-				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s lies inside %s %s%s.", address, h.called(), s.podCIDR, s.pods, r.elsewhere(s.pods)).from(r.src[address]))
+				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.podCIDR, s.pods, r.elsewhere(s.pods)).from(r.src[address]))
 			}
 			if services && s.services.Contains(*address) {
-				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s lies inside %s %s%s.", address, h.called(), s.serviceCIDR, s.services, r.elsewhere(s.services)).from(r.src[address]))
+				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.serviceCIDR, s.services, r.elsewhere(s.services)).from(r.src[address]))
 			}
 		}
 	}
@@ -148,7 +148,7 @@ func (r *rules) podSubnets() {
 			}
 			at := r.of(h, subnet)
 			if r.good(&h.Roles) && !h.RunsContainers() {
-				r.report(invalidPodSubnet.at(at, "%s runs no pods: it is neither master nor worker.", h.called()).advise("Leave %s out.", s.podSubnet).from(r.src[subnet]))
+				r.report(invalidPodSubnet.at(at, "%s runs no pods: it is neither a control-plane node nor a worker.", h.called()).advise("Leave %s out.", s.podSubnet).from(r.src[subnet]))
 				continue
 			}
 			if r.hasPods(s) && r.good(s.size) {

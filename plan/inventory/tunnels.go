@@ -16,7 +16,7 @@ func (r *rules) tunnels() {
 		}
 		at, end := r.of(h, &h.TunnelAddress), h.TunnelAddress.Addr()
 		if !end.Is4() {
-			r.report(mixedFamilies.at(at, "%s is an %s address; tunnels between pods carry IPv4 in IPv4.", end, family(end)).advise("Write an IPv4 address.").from(r.src[&h.TunnelAddress]))
+			r.report(mixedFamilies.at(at, "%s is an %s address, but the tunnels support only IPv4.", end, family(end)).advise("Write an IPv4 address.").from(r.src[&h.TunnelAddress]))
 			continue
 		}
 		if other := ends[end]; other != nil {
@@ -34,7 +34,7 @@ func (r *rules) tunnels() {
 			prefix *netip.Prefix
 		}{{"pod_cidr", &c.PodCIDR}, {"service_cidr", &c.ServiceCIDR}} {
 			if r.good(taken.prefix) && taken.prefix.Overlaps(network) {
-				r.report(networkOverlap.at(at, "The tunnel_address %s of %s lies in %s, which overlaps with %s %s%s.", end, h.called(), network, taken.name, *taken.prefix, r.elsewhere(taken.prefix)).from(r.src[&h.TunnelAddress]))
+				r.report(networkOverlap.at(at, "The tunnel_address %s of %s is in %s, which overlaps with %s %s%s.", end, h.called(), network, taken.name, *taken.prefix, r.elsewhere(taken.prefix)).from(r.src[&h.TunnelAddress]))
 			}
 		}
 	}
@@ -63,12 +63,12 @@ func (r *rules) tunnelNetwork() {
 			first = h
 		}
 		if other := first.TunnelAddress.Masked(); other != network {
-			r.report(tunnelNetwork.at(at, "%s is in the network %s, the tunnel_address of %s in %s.", h.TunnelAddress.Addr(), network, first.called(), other).from(r.src[&h.TunnelAddress]))
+			r.report(tunnelNetwork.at(at, "%s is in the network %s, but the tunnel_address of %s is in %s.", h.TunnelAddress.Addr(), network, first.called(), other).from(r.src[&h.TunnelAddress]))
 			continue
 		}
 		for _, other := range r.hosts {
 			if r.good(&other.Address) && network.Contains(other.Address) {
-				r.report(tunnelNetwork.at(at, "The network %s of the tunnels holds the address %s of %s.", network, other.Address, other.called()).from(r.src[&h.TunnelAddress]))
+				r.report(tunnelNetwork.at(at, "The tunnel network %s contains the address %s of %s.", network, other.Address, other.called()).from(r.src[&h.TunnelAddress]))
 				break
 			}
 		}
@@ -89,10 +89,10 @@ func addressInNetwork(s string) (netip.Prefix, *problem) {
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
 		return p, problemf(invalidAddress, "%s is not ADDRESS/LENGTH.", quote(s)).
-			advise("Add the length of its network's prefix, like \"%s/24\".", addr)
+			advise("Add the prefix length, like \"%s/24\".", addr)
 	}
 	if p.Masked().Addr() == addr && p.Bits() < addr.BitLen()-1 {
-		return p, problemf(invalidAddress, "%s is a network, not an address in one.", quote(s)).
+		return p, problemf(invalidAddress, "%s is a network, not a host address.", quote(s)).
 			advise("Write the machine's own address, like \"%s/%d\".", addr.Next(), p.Bits())
 	}
 	return p, nil

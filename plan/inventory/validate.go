@@ -21,7 +21,7 @@ type rules struct {
 func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl, body *hclsyntax.Body) {
 	r := &rules{decoder: d, inv: inv, hosts: hosts, allPools: pools}
 	if len(hosts) == 0 && !d.hostsUnknown {
-		r.report(noHosts.at(startOf(body.SrcRange.Filename).Ptr(), "No host block gives a host."))
+		r.report(noHosts.at(startOf(body.SrcRange.Filename).Ptr(), "The inventory defines no hosts."))
 		d.hostsUnknown = true
 	}
 	r.uniqueHosts()
@@ -143,7 +143,7 @@ func (r *rules) kubernetes() {
 	}
 	for _, h := range r.hosts {
 		if r.good(&h.Roles) && h.Has(RoleContainer) {
-			r.report(roleConflict.at(r.of(h, &h.Roles), "%s has the role \"container\"; the network %q with store = %q reaches nodes of Kubernetes only.", h.called(), n.Kind, n.Store).
+			r.report(roleConflict.at(r.of(h, &h.Roles), "%s has the role \"container\", but the network %q with store = %q supports only Kubernetes nodes.", h.called(), n.Kind, n.Store).
 				advise("Set store = %q, or use network %q, %q or %q.", StoreEtcd, NetworkRoutes, NetworkBird, NetworkOpenVSwitch).from(r.src[&h.Roles]))
 		}
 	}

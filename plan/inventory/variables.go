@@ -24,7 +24,7 @@ const EnvironmentPrefix = "KINSTALL_VAR_"
 func variableBlock() *block {
 	return &block{
 		name:  "variable",
-		doc:   "A value given from outside: `-var NAME=VALUE`, `-var-file FILE` or the environment variable KINSTALL_VAR_NAME, in this order of precedence. Used as var.NAME.",
+		doc:   "An input variable, which you refer to as var.NAME. Set it with `-var NAME=VALUE`, `-var-file FILE` or the environment variable KINSTALL_VAR_NAME, in this order of precedence.",
 		many:  true,
 		apart: true,
 		label: &label{name: "NAME", doc: "The variable's name: letters, digits, '-' and '_'.", kind: kind{name: "name"}},
@@ -39,12 +39,12 @@ func variableBlock() *block {
   }
 }`,
 		attrs: []attr{
-			{name: "type", kind: kind{name: "type"}, computed: "the default's, when that is text, a number or a bool; else any",
+			{name: "type", kind: kind{name: "type"}, computed: "the type of a string, number or bool default; otherwise any",
 				doc: "string, number, bool, any, list(…), set(…), map(…), object({…}) or tuple([…]).", example: `list(string)`},
 			{name: "default", kind: kind{name: "any"},
 				doc: "The value when none is given. Without a default, a value must be given.", example: `3`},
 			{name: "description", kind: kind{name: "string"},
-				doc: "What it is for.", example: `"How many workers to have"`},
+				doc: "The purpose of the variable.", example: `"How many workers to have"`},
 		},
 		blocks: []*block{{
 			name: "validation",
@@ -52,9 +52,9 @@ func variableBlock() *block {
 			many: true,
 			attrs: []attr{
 				{name: "condition", kind: kind{name: "bool"}, required: true,
-					doc: "An expression over the variable itself.", example: `var.workers > 0`},
+					doc: "An expression that refers only to this variable.", example: `var.workers > 0`},
 				{name: "error_message", kind: kind{name: "string"}, required: true,
-					doc: "What to say when it is false.", example: `"There must be a worker."`},
+					doc: "The message to show if the condition is false.", example: `"There must be a worker."`},
 			},
 		}},
 	}
@@ -109,7 +109,7 @@ func (d *decoder) variables(body *hclsyntax.Body, sc scope) []*variable {
 			continue
 		}
 		if i := slices.IndexFunc(declared, func(o *variable) bool { return o.name == v.name }); i >= 0 {
-			d.report(duplicateDeclaration.at(&v.rng, "The variable %q is declared already at %s.", v.name, place(declared[i].rng)))
+			d.report(duplicateDeclaration.at(&v.rng, "The variable %q is already declared at %s.", v.name, place(declared[i].rng)))
 			continue
 		}
 		declared = append(declared, v)
@@ -297,7 +297,7 @@ func (d *decoder) variableValues(variables []*variable, values map[string]given)
 			// reported.
 		default:
 			d.report(missingVariable.at(&v.rng, "The variable %q has no default and was given no value.", v.name).
-				advise("Give it with -var %s=…, in a file with -var-file, or in the environment as %s%s.", v.name, EnvironmentPrefix, v.name))
+				advise("Set it with -var %s=…, with -var-file, or with the environment variable %s%s.", v.name, EnvironmentPrefix, v.name))
 		}
 	}
 	return result

@@ -15,7 +15,7 @@ func versionText(s string) *problem {
 	}
 	f := problemf(invalidVersion, "%s is not a version: expected three numbers with dots, like \"1.36.3\".", quote(s))
 	if rest := strings.TrimPrefix(s, "v"); rest != s && versionForm.MatchString(rest) {
-		f.advise("Leave out the v: %q.", rest)
+		f.advise("Remove the v: %q.", rest)
 	}
 	return f
 }
@@ -125,7 +125,7 @@ func kubernetesVersion(s string) *problem {
 	if f := versionText(s); f != nil {
 		number := strings.TrimPrefix(s, "v")
 		if patch := PatchOf(number); patch != "" {
-			f.advise("Name the patch release, too, like %q.", patch)
+			f.advise("Add the patch version, like %q.", patch)
 		} else if number != s && versionText(number) == nil && kubernetesVersion(number) != nil {
 			return kubernetesVersion(number)
 		}
@@ -134,7 +134,7 @@ func kubernetesVersion(s string) *problem {
 	if _, ok := releaseOf(s); !ok {
 		minors := SupportedMinors()
 		return problemf(unsupportedVersion, "Kubernetes %s is not supported: expected a patch release of %s.", s, strings.Join(minors, ", ")).
-			advise("Choose one of the supported minors, like %q.", minors[0]+".0")
+			advise("Choose a supported minor version, like %q.", minors[0]+".0")
 	}
 	return nil
 }
@@ -146,8 +146,8 @@ func etcdFits(etcd, kubernetes string) *problem {
 		return nil // reported at the Kubernetes version
 	}
 	if CompareVersions(etcd, r.etcdMin) < 0 || CompareVersions(MinorOf(etcd), r.etcdMax) > 0 {
-		return problemf(unsupportedVersion, "etcd %s does not go with Kubernetes %s: expected %s or newer, up to %s.", etcd, kubernetes, r.etcdMin, r.etcdMax).
-			advise("Leave it out to get %s, or choose a version in between.", r.etcd)
+		return problemf(unsupportedVersion, "etcd %s is not compatible with Kubernetes %s: expected %s or newer, up to %s.", etcd, kubernetes, r.etcdMin, r.etcdMax).
+			advise("Remove the attribute to use %s, or choose a version in that range.", r.etcd)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func (r *rules) virtualAddress() {
 	vip, at := lb.VirtualAddress, r.subject(&lb.VirtualAddress, lb)
 	if !vip.IsValid() {
 		if r.isSet(&lb.RouterID) {
-			r.report(invalidVirtualAddress.at(r.subject(&lb.RouterID, lb), "There is a router_id, and no vip.").advise("Add a vip, or remove router_id."))
+			r.report(invalidVirtualAddress.at(r.subject(&lb.RouterID, lb), "router_id is set, but vip is not.").advise("Add a vip, or remove router_id."))
 		}
 		return
 	}
@@ -31,10 +31,10 @@ func (r *rules) virtualAddress() {
 	}
 	switch {
 	case len(lb.Hosts) < 2:
-		refuse("Name two hosts or more in load_balancer.hosts, or remove vip.", "%s is to be shared, and only %s carries the load balancer.", vip, strings.Join(lb.Hosts, ""))
+		refuse("List at least two hosts in load_balancer.hosts, or remove vip.", "The virtual IP %s can't fail over, because only %s runs the load balancer.", vip, strings.Join(lb.Hosts, ""))
 		return
 	case len(lb.Hosts) > maxBalancers:
-		refuse(fmt.Sprintf("Name at most %d hosts.", maxBalancers), "%d hosts would share %s.", len(lb.Hosts), vip)
+		refuse(fmt.Sprintf("List at most %d hosts.", maxBalancers), "%d hosts would share the virtual IP %s.", len(lb.Hosts), vip)
 		return
 	}
 	for _, h := range r.hosts {
@@ -46,17 +46,17 @@ func (r *rules) virtualAddress() {
 			return
 		}
 		if slices.Contains(lb.Hosts, h.Name) && h.Address.IsValid() && h.Address.Is4() != vip.Is4() {
-			refuse(fmt.Sprintf("Choose an %s address of the hosts' network.", family(h.Address)), "%s is %s; %s, which is to have it, has the %s address %s.", vip, family(vip), h.called(), family(h.Address), h.Address)
+			refuse(fmt.Sprintf("Choose an %s address of the hosts' network.", family(h.Address)), "The virtual IP %s is %s, but the load balancer %s has the %s address %s.", vip, family(vip), h.called(), family(h.Address), h.Address)
 			return
 		}
 	}
 	for _, s := range r.stacks() {
 		if r.hasPods(s) && s.pods.Contains(vip) {
-			refuse("Choose a free address of the hosts' network.", "%s lies inside %s %s%s.", vip, s.podCIDR, s.pods, r.elsewhere(s.pods))
+			refuse("Choose a free address of the hosts' network.", "%s is inside %s %s%s.", vip, s.podCIDR, s.pods, r.elsewhere(s.pods))
 			return
 		}
 		if r.hasServices(s) && s.services.Contains(vip) {
-			refuse("Choose a free address of the hosts' network.", "%s lies inside %s %s%s.", vip, s.serviceCIDR, s.services, r.elsewhere(s.services))
+			refuse("Choose a free address of the hosts' network.", "%s is inside %s %s%s.", vip, s.serviceCIDR, s.services, r.elsewhere(s.services))
 			return
 		}
 	}
