@@ -1,8 +1,8 @@
-// Package distribution is the table of what Linux distributions differ in: which releases
-// are supported, who installs packages, and what packages and files are called.
+// Package distribution describes the differences between Linux distributions: supported releases,
+// package managers, package names and file paths.
 //
-// Everywhere else a package or a file has the name that Debian gives it. Here it is
-// translated, by what a host says of itself in os-release(5).
+// All other code uses Debian's names for packages and files. This package translates them, based on
+// the host's os-release(5).
 package distribution
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Manager is a program that installs packages.
+// Manager is a package manager.
 type Manager string
 
 // The managers.
@@ -26,18 +26,18 @@ const (
 type Family struct {
 	Name    string
 	Manager Manager
-	// What its installer sets up unless told otherwise, for the documentation.
+	// The distribution's default firewall and security module, for the reference.
 	Firewall, Confinement string
 }
 
-// Support says what may be expected of a release.
+// Support is the support level of a release.
 type Support string
 
-// The degrees of support.
+// The support levels.
 const (
-	Tried   Support = "tried"   // installed and changed on machines by kinstall's tests
+	Tried   Support = "tried"   // kinstall's tests install and change clusters on it
 	Untried Support = "untried" // accepted; no test has run on it
-	Refused Support = "refused" // nothing is installed on it
+	Refused Support = "refused" // plans reject it
 )
 
 // Release is a version of a distribution.
@@ -47,31 +47,31 @@ type Release struct {
 	Name    string // without the version: "Debian"
 	Version string // "12", "24.04"
 	Support Support
-	// Glibc is the version of the C library, "" if it is not known: programs that were
-	// built with a newer one don't start.
+	// Glibc is the version of the C library, or "" if it is unknown. Binaries that were built
+	// against a newer version don't start.
 	Glibc string
-	// Docker is the version of its package docker.io where that is an old one, else "".
+	// Docker is the version of the docker.io package if that is outdated, and otherwise "".
 	Docker string
-	// Remark is what else should be known, for the documentation.
+	// Remark is a note for the reference.
 	Remark string
 }
 
 // Releases returns the table, each distribution's releases from old to new.
 func Releases() []Release { return slices.Clone(releases) }
 
-// Choice names what a host may run, for advice.
+// Choice lists the supported distributions, for hints.
 func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or a derivative, or newer" }
 
-// Of returns the release that a host runs; false if its distribution is not known. A
-// release that is not in the table is taken for the one before it, and is untried. One
-// without a version, as Debian's testing, is the newest.
+// Of returns the release that a host runs, or false for an unknown distribution. A release that is
+// not in the table is treated as the previous one, and as untested. A release without a version,
+// such as Debian testing, is treated as the newest.
 //
-// Distributions that are made from RHEL count their releases as it does. What is made from
-// Debian or Ubuntu counts otherwise: nothing is known of it but its family.
+// RHEL derivatives use RHEL's version numbers. Debian and Ubuntu derivatives have their own, so
+// only their family is known.
 func Of(host *fact.Host) (Release, bool) {
 	id := host.OS
 	if id == "ol" || slices.ContainsFunc(host.OSLike, func(like string) bool { return like == "rhel" || like == "centos" }) {
-		id = "rhel" // Oracle says that it is like Fedora
+		id = "rhel" // Oracle Linux has ID_LIKE=fedora
 	}
 	found := -1
 	for i := range releases {
@@ -93,7 +93,7 @@ func Of(host *fact.Host) (Release, bool) {
 	return Release{}, false
 }
 
-// System names what hosts have in common that take the same packages: "debian-12-amd64",
+// System returns a name that is equal for hosts that can use the same packages: "debian-12-amd64",
 // "rocky-9-arm64".
 func System(host *fact.Host, architecture string) string {
 	version := host.OSVersion
@@ -103,7 +103,7 @@ func System(host *fact.Host, architecture string) string {
 	return host.OS + "-" + version + "-" + architecture
 }
 
-// sameRelease reports whether a version is the table's, or an update of it: "9.4" of "9".
+// sameRelease reports whether version is release or a point release of it, such as "9.4" of "9".
 func sameRelease(release, version string) bool {
 	return version == release || strings.HasPrefix(version, release+".")
 }
@@ -121,13 +121,13 @@ func compareVersions(a, b string) int {
 	return slices.Compare(numbers(a), numbers(b))
 }
 
-// Runs reports whether programs start that were built with a version of the C library.
+// Runs reports whether the release can run binaries that were built against a glibc version.
 func (r Release) Runs(glibc string) bool {
 	return r.Glibc == "" || compareVersions(r.Glibc, glibc) >= 0
 }
 
-// Packages returns what the package is there that Debian calls by a name: several where
-// its parts are packages of their own, none where it is not to be had.
+// Packages translates a Debian package name. It returns several names if the release splits the
+// package, and none if the package is unavailable.
 func (r Release) Packages(name string) []string {
 	row := packages[name]
 	if names, ok := row[r.ID+" "+r.Version]; ok {
@@ -141,15 +141,15 @@ func (r Release) Packages(name string) []string {
 	return []string{name}
 }
 
-// Installs reports whether packages are installed by a manager there. Where the
-// distribution is not known, it is asked for nothing.
+// Installs reports whether the release uses the package manager. It is false for an unknown
+// distribution.
 func (r Release) Installs(by Manager) bool { return r.Family != nil && r.Family.Manager == by }
 
-// Paths returns where a file lies that Debian has at a path, by the names of the families
-// that have it elsewhere.
+// Paths translates a Debian path. The result is keyed by the names of the families that use another
+// path.
 func Paths(path string) map[string]string { return paths[path] }
 
-// PackageNames returns all that a package is called anywhere, sorted.
+// PackageNames returns a package's names in all distributions, sorted.
 func PackageNames(name string) []string {
 	names := []string{name}
 	for _, other := range packages[name] {

@@ -76,7 +76,7 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// TestTableIsInOrder: Of takes a release for the last one before it.
+// Of relies on this order to fall back to the previous release.
 func TestTableIsInOrder(t *testing.T) {
 	for i := 1; i < len(releases); i++ {
 		before, r := releases[i-1], releases[i]
@@ -86,7 +86,7 @@ func TestTableIsInOrder(t *testing.T) {
 	}
 }
 
-// TestDocumented: docs/reference/distributions.md has what the table says.
+// TestDocumented checks that the tables in distributions.md are up to date.
 func TestDocumented(t *testing.T) {
 	var releasesTable, packagesTable strings.Builder
 	releasesTable.WriteString("| distribution | support | package manager | default firewall | security module | C library | remark |\n|---|---|---|---|---|---|---|\n")

@@ -5,12 +5,12 @@ var (
 	redHat = &Family{Name: "RHEL", Manager: DNF, Firewall: "firewalld", Confinement: "SELinux"}
 )
 
-// madeFromRHEL are the distributions that its rows are about.
+// madeFromRHEL names the distributions that the RHEL rows cover.
 const madeFromRHEL = "RHEL, Rocky Linux, AlmaLinux, CentOS Stream, Oracle Linux"
 
 const oldLibrary = "too old for containerd 2.1 and newer"
 
-// releases has one line a release, each distribution's from old to new.
+// releases lists each distribution's releases from old to new.
 var releases = []Release{
 	{Family: debian, ID: "debian", Name: "Debian", Version: "11", Support: Untried, Glibc: "2.31", Docker: "20.10", Remark: oldLibrary},
 	{Family: debian, ID: "debian", Name: "Debian", Version: "12", Support: Tried, Glibc: "2.36", Docker: "20.10"},
@@ -24,31 +24,30 @@ var releases = []Release{
 	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "10", Support: Untried, Glibc: "2.39"},
 }
 
-// packages says what is called otherwise than Debian has it, by family or by "ID VERSION"
-// of a release. No names: it is not to be had there.
+// packages maps a Debian package to its names elsewhere, by family or by a release's "ID VERSION".
+// An empty list means that the package is unavailable.
 var packages = map[string]map[string][]string{
 	"bird2":     {"RHEL": nil}, // only in EPEL, with other paths
 	"conntrack": {"RHEL": {"conntrack-tools"}},
-	// From Debian 13 on the command is a package of its own, which docker.io only recommends.
+	// Since Debian 13 the CLI is a separate package, which docker.io only recommends.
 	"docker.io":    {"debian 13": {"docker.io", "docker-cli"}, "RHEL": {"docker-ce"}},
 	"iproute2":     {"RHEL": {"iproute"}},
 	"iptables":     {"RHEL": {"iptables-nft"}},
 	"iputils-ping": {"RHEL": {"iputils"}},
-	// With what containers need of the kernel there: SELinux' policy for them, and from
-	// RHEL 10 on modules like br_netfilter, which its cloud images don't have.
+	// Containers also need their SELinux policy and, since RHEL 10, modules such as br_netfilter,
+	// which the cloud images lack.
 	"kmod": {"RHEL": {"kmod", "container-selinux", "policycoreutils-python-utils"}, "rhel 10": {"kmod", "container-selinux", "policycoreutils-python-utils", "kernel-modules-extra"}},
 	// semanage lets nginx listen at the API's port.
 	"nginx":               {"RHEL": {"nginx", "policycoreutils-python-utils"}},
 	"libnginx-mod-stream": {"RHEL": {"nginx-mod-stream"}},
-	"openvswitch-switch":  {"RHEL": nil}, // only in repositories of its own, with another unit
+	"openvswitch-switch":  {"RHEL": nil}, // only in separate repositories, with another unit
 	"procps":              {"RHEL": {"procps-ng"}},
 }
 
-// paths says where files lie that Debian has at another path, by family. Each has a
-// template of its own.
+// paths maps a Debian path to the path in other families. Each path has its own template.
 var paths = map[string]map[string]string{
-	// Files there are read in the order of their names: the module is loaded by mod-stream.conf.
+	// nginx reads these files in name order, and mod-stream.conf must load the module first.
 	"/etc/nginx/modules-enabled/99-kinstall-stream.conf": {"RHEL": "/usr/share/nginx/modules/zz-kinstall-stream.conf"},
-	// The units of the two have other variables.
+	// The units of Debian and RHEL use different variables.
 	"/etc/systemd/system/haproxy.service.d/kinstall.conf": {"RHEL": "/etc/systemd/system/haproxy.service.d/kinstall-rhel.conf"},
 }

@@ -1,10 +1,9 @@
-// Package hardening is the table of what makes a cluster hard to break into, as
-// the CIS Kubernetes Benchmark asks for it (1.12, with the numbers that
-// kube-bench's cis-1.12 has), and of some rules that the benchmark lacks.
+// Package hardening holds the table of hardening rules. They are the controls of the CIS Kubernetes
+// Benchmark 1.12, numbered as in kube-bench's cis-1.12, and a few additional rules.
 //
-// A rule says what it demands of a host, what kinstall sets for it, and at which
-// level. Package plan asks the table for the flags, settings and modes to set; tests
-// hold what is rendered, and real hosts, against the same rows (e2e/hardeningtest).
+// A rule defines its checks, the values that kinstall sets, and its hardening level. Package plan
+// gets flags, settings and file modes from the table. Tests check rendered files and real hosts
+// against the same rows (e2e/hardeningtest).
 package hardening
 
 import (
@@ -14,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// The programs that rules are about, as they are called in a list of processes.
+// The components that rules apply to, by process name.
 const (
 	APIServer         = "kube-apiserver"
 	ControllerManager = "kube-controller-manager"
@@ -26,28 +25,27 @@ const (
 
 // Rule is a row of the table.
 type Rule struct {
-	// ID is the benchmark's, "" for a rule of kinstall's own.
+	// ID is the benchmark's control number, or "" for an additional rule.
 	ID string
-	// Demand in a few words, as documentation has it.
+	// Demand is the requirement, as the reference shows it.
 	Demand string
-	// Level from which on kinstall sees to it: inventory.HardeningBaseline (always)
-	// or inventory.HardeningCIS.
+	// Level is the lowest level that includes the rule: inventory.HardeningBaseline or
+	// inventory.HardeningCIS.
 	Level string
-	// Manual rules are not scored by the benchmark: what is right depends on the
-	// cluster.
+	// Manual marks controls that the benchmark does not score, because the right value depends on
+	// the cluster.
 	Manual bool
-	// Since and Until are the first and last Kubernetes minors that know what the
-	// rule sets; "" for all that are supported.
+	// Since and Until are the first and last Kubernetes minor versions that support the rule's
+	// setting. "" means no limit.
 	Since, Until string
 	// Tests must all hold: each is a Flag, Setting, Files, Absent, User, Authorizers or
 	// AnonymousPaths.
 	Tests []any
-	// Note tells what a reader of the benchmark would not expect.
+	// Note explains a difference from the benchmark.
 	Note string
 }
 
-// Applies reports whether kinstall sees to the rule at a level, for a Kubernetes
-// version.
+// Applies reports whether the rule applies at a hardening level and Kubernetes version.
 func (r Rule) Applies(level, version string) bool {
 	minor := inventory.MinorOf(version)
 	return (r.Level == inventory.HardeningBaseline || level == inventory.HardeningCIS) &&
@@ -55,7 +53,7 @@ func (r Rule) Applies(level, version string) bool {
 		(r.Until == "" || inventory.CompareVersions(minor, r.Until) <= 0)
 }
 
-// Flags are the flags that the table sets of a program.
+// Flags returns the flags that the rules set for a component.
 func Flags(program, level, version string) map[string]string {
 	flags := map[string]string{}
 	each(level, version, func(t any) {
@@ -66,8 +64,7 @@ func Flags(program, level, version string) map[string]string {
 	return flags
 }
 
-// KubeletSettings are the settings that the table sets of the kubelet's
-// configuration.
+// KubeletSettings returns the KubeletConfiguration fields that the rules set.
 func KubeletSettings(level, version string) map[string]any {
 	settings := map[string]any{}
 	each(level, version, func(t any) {
@@ -78,8 +75,7 @@ func KubeletSettings(level, version string) map[string]any {
 	return settings
 }
 
-// Mode is the mode that the table sets of a file; 0 where it has nothing to say
-// of it.
+// Mode returns the mode that the rules set for a file, or 0 if they set none.
 func Mode(file, level, version string) uint32 {
 	mode := uint32(0)
 	each(level, version, func(t any) {
@@ -100,8 +96,8 @@ func each(level, version string, do func(test any)) {
 	}
 }
 
-// matches reports whether a path is one of those a pattern means: the pattern
-// itself, everything below "DIR/", or what path.Match says of "DIR/**/*.key".
+// matches reports whether file matches pattern. A pattern is an exact path, "DIR/" for a whole
+// tree, or "DIR/**/*.key" for the names in a tree that path.Match accepts.
 func matches(pattern, file string) bool {
 	if dir, name := path.Split(pattern); name == "" || path.Base(dir) == "**" {
 		root := path.Clean(dir)
@@ -118,40 +114,37 @@ func matches(pattern, file string) bool {
 	return pattern == file
 }
 
-// Flag is a test of a program's flag. A program that does not run on the host
-// has none to be wrong.
+// Flag tests a component's flag. The test passes on hosts that don't run the component.
 type Flag struct {
 	Program, Name string
 	Is            Is
-	// Set is the value that kinstall sets because of this rule; "" where the flag
-	// is among what the component needs anyway, or must not be set.
+	// Set is the value that kinstall sets for this rule. It is "" if the component needs the flag
+	// anyway, or if the flag must be unset.
 	Set string
 }
 
-// Setting is a test of a setting in a configuration file: the kubelet's, or
-// kube-proxy's with Proxy.
+// Setting tests a field of the kubelet's configuration, or of kube-proxy's if Proxy is true.
 type Setting struct {
 	Path  []string
 	Is    Is
-	Set   any // what kinstall sets because of this rule, nil as with Flag
+	Set   any // the value that kinstall sets for this rule, or nil
 	Proxy bool
 }
 
-// Files is a test of the modes and owners of files and directories, those that
-// exist.
+// Files tests the modes and owners of files and directories. It skips missing paths.
 type Files struct {
-	// Paths as they are, "DIR/" for a directory and all that is in it, or
-	// "DIR/**/*.key" for some of that.
+	// Paths are exact paths, "DIR/" for a whole tree, or "DIR/**/*.key" for matching names in a
+	// tree.
 	Paths []string
-	// Mode is the most that may be allowed; 0: it is not looked at.
+	// Mode is the most permissive mode allowed; 0 skips the check.
 	Mode uint32
-	// Owner is who must own them, USER:GROUP; "": it is not looked at.
+	// Owner is the required USER:GROUP; "" skips the check.
 	Owner string
-	// Set says that kinstall gives files this mode because of this rule.
+	// Set means that kinstall sets Mode for this rule.
 	Set bool
 }
 
-// Means reports whether a path is one of those that are looked at.
+// Means reports whether the test covers a path.
 func (f Files) Means(file string) bool {
 	return slices.ContainsFunc(f.Paths, func(p string) bool { return matches(p, file) })
 }
@@ -159,31 +152,31 @@ func (f Files) Means(file string) bool {
 // Absent is a test that a file does not exist.
 type Absent struct{ Path string }
 
-// User is a test of whom a program runs as.
+// User tests the user that a component runs as.
 type User struct{ Program, Name string }
 
-// Authorizers is a test of who decides what is allowed: a flag says so, or a file.
+// Authorizers tests the API server's authorizers, which come from a flag or a configuration file.
 type Authorizers struct{ Is Is }
 
-// AnonymousPaths is a test of what requests without credentials reach.
+// AnonymousPaths tests which paths allow anonymous requests.
 type AnonymousPaths struct{}
 
-// HealthPaths are what is open to requests without credentials: load balancers
-// and probes have none.
+// HealthPaths returns the paths that allow anonymous requests, because load balancers and probes
+// have no credentials.
 func HealthPaths() []string { return []string{"/healthz", "/livez", "/readyz"} }
 
-// Is is a demand on a value. Its zero value is any value at all.
+// Is is a condition on a value. The zero Is accepts any value that is set.
 type Is struct {
-	// Unset accepts that there is no value; alone, with Nothing, only that.
+	// Unset also accepts a missing value. Nothing accepts only a missing value.
 	Unset, Nothing bool
-	// Value, when not "", is what it must be.
+	// Value, if not "", is the required value.
 	Value string
-	// Not, when not "", is what it must not be.
+	// Not, if not "", is a forbidden value.
 	Not string
-	// Has and Lacks are elements of a list that must, and must not, be in it.
+	// Has is a required element of a list, and Lacks a forbidden one.
 	Has, Lacks string
-	// AtLeast, when not 0, is the least number.
+	// AtLeast, if not 0, is the minimum.
 	AtLeast int
-	// Within, when not empty, are the elements that may be in a list.
+	// Within, if not empty, lists the allowed elements.
 	Within []string
 }

@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the table in docs/reference/cis.md")
 
-// The table in the documentation is this one.
+// TestDocumentation checks that the table in cis.md is up to date.
 func TestDocumentation(t *testing.T) {
 	const page, begin, end = "../../docs/reference/cis.md", "<!-- table of package hardening -->\n", "<!-- end of table -->\n"
 	text, err := os.ReadFile(page)
@@ -38,8 +38,7 @@ func TestDocumentation(t *testing.T) {
 	}
 }
 
-// markdown is the table as documentation has it: a row for each rule, in order,
-// with what it demands, where that is seen, and at which level kinstall sees to it.
+// markdown returns the rules as a table, followed by their notes.
 func markdown() string {
 	var b strings.Builder
 	b.WriteString("| CIS | requirement | check | level |\n|---|---|---|---|\n")
@@ -73,7 +72,7 @@ func markdown() string {
 	return b.String()
 }
 
-// expected is what a value must be, where there is more to it than being there.
+// expected describes the required value, or returns "" if any value is accepted.
 func expected(test any) string {
 	is := hardening.Is{}
 	switch t := test.(type) {

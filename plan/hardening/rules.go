@@ -6,8 +6,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CipherSuites are those of TLS 1.2 with forward secrecy and AES-GCM: what both of
-// the benchmark's lists (1.2.29 and 4.2.12) have. Those of TLS 1.3 can't be chosen.
+// CipherSuites returns the TLS 1.2 suites with forward secrecy and AES-GCM, which controls 1.2.29
+// and 4.2.12 both allow. TLS 1.3 suites are not configurable.
 func CipherSuites() []string {
 	return []string{
 		"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
@@ -17,7 +17,7 @@ func CipherSuites() []string {
 	}
 }
 
-// strongSuites are what the benchmark takes for strong.
+// strongSuites returns the suites that the benchmark considers strong.
 func strongSuites() []string {
 	return append(CipherSuites(),
 		"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256",
@@ -25,8 +25,8 @@ func strongSuites() []string {
 		"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256")
 }
 
-// PodPIDs is how many processes and threads a pod may have: a fork bomb ends
-// there, a large Java program does not.
+// PodPIDs limits the processes and threads of a pod. It stops a fork bomb, but is enough for a
+// large Java application.
 const PodPIDs = 4096
 
 // EtcdUser is the system user, and its group, that etcd runs as and that owns its data.
@@ -34,12 +34,12 @@ const EtcdUser = "etcd"
 
 const root = "root:root"
 
-// private is a file that root alone reads.
+// private requires, and sets, the mode 0600.
 func private(paths ...string) any { return Files{Paths: paths, Mode: 0o600, Set: true} }
 
 func owned(paths ...string) any { return Files{Paths: paths, Owner: root} }
 
-// anyValue is of a flag that the component sets for its own sake.
+// anyValue requires a flag that the component needs anyway.
 func anyValue(program, name string) any { return Flag{Program: program, Name: name} }
 
 // Rules is the table, in the benchmark's order; kinstall's own rules come last.
@@ -157,7 +157,7 @@ func Rules() []Rule {
 	}
 }
 
-// DataDirectory stands for etcd's, wherever the inventory has it.
+// DataDirectory is a placeholder for the value of etcd.data_dir.
 const DataDirectory = "etcd.data_dir"
 
 func anyList(words []string) []any {

@@ -10,18 +10,18 @@ import (
 
 // Admission is the `admission` block.
 type Admission struct {
-	// Enable and Disable are names of admission plugins, beside the defaults.
+	// Enable and Disable name admission plugins to turn on or off, relative to the defaults.
 	Enable, Disable []string
-	// ConfigFile is an AdmissionConfiguration on the operator's machine; "": none.
+	// ConfigFile is the local path of an AdmissionConfiguration, or "".
 	ConfigFile  string
-	PodSecurity *PodSecurity // nil: what namespaces say themselves
+	PodSecurity *PodSecurity // nil: only the labels of namespaces apply
 }
 
-// PodSecurity is the `pod_security` block: the Pod Security Standards of namespaces
-// that say nothing themselves. Each is "privileged", "baseline" or "restricted".
+// PodSecurity is the `pod_security` block. It sets the Pod Security Standards for namespaces
+// without Pod Security labels. Each level is "privileged", "baseline" or "restricted".
 type PodSecurity struct {
 	Enforce, Audit, Warn string
-	// ExemptNamespaces are not judged, beside kube-system.
+	// ExemptNamespaces are exempt in addition to kube-system.
 	ExemptNamespaces []string
 }
 
@@ -90,19 +90,19 @@ func (r *rules) admission() {
 	}
 }
 
-// pluginList is where an inventory names admission plugins.
+// pluginList is a list of admission plugins with their source ranges.
 type pluginList struct {
 	names []string
-	at    func(i int) *hcl.Range // of one of them
+	at    func(i int) *hcl.Range // range of names[i]
 }
 
-// The flags that name plugins. Written as such they win over the block admission.
+// The API server flags that list plugins. In api_server.args they override the admission block.
 const (
 	enablePlugins  = "enable-admission-plugins"
 	disablePlugins = "disable-admission-plugins"
 )
 
-// pluginList is that of a flag, if there is one, and else that of the block.
+// pluginList returns the plugins of the flag if it is set, and otherwise those of the block.
 func (r *rules) pluginList(flag string, block *[]string) pluginList {
 	args := &r.inv.APIServer.Args
 	if value, ok := (*args)[flag]; ok {
@@ -114,8 +114,8 @@ func (r *rules) pluginList(flag string, block *[]string) pluginList {
 	return pluginList{*block, func(i int) *hcl.Range { return r.subject(block, &r.inv.Admission, i) }}
 }
 
-// knownPlugins looks for names that no API server of the inventory's version knows,
-// or that must not be there.
+// knownPlugins reports plugins that the inventory's Kubernetes version lacks, or that allowed
+// rejects.
 func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	known := admissionPlugins()
 	var names []string
@@ -128,7 +128,7 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	for i, name := range list.names {
 		since, later := known[name]
 		switch f := allowed(name); {
-		case f != nil: // of a flag; what the block says was held to it when it was read
+		case f != nil: // from a flag; the block's names were checked during decoding
 			r.report(f.at(list.at(i)))
 		case slices.Contains(names, name):
 		case later:
@@ -143,9 +143,9 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	}
 }
 
-// admissionPlugins are those that API servers come with, by the minor since which
-// they do; "" where all supported ones have it. It is what `kube-apiserver --help`
-// lists; one that is started with another name ends.
+// admissionPlugins maps each built-in plugin to the minor version that added it, or to "" if all
+// supported versions have it. The list comes from `kube-apiserver --help`. The API server exits if
+// it is given any other name.
 func admissionPlugins() map[string]string {
 	return map[string]string{
 		"AlwaysAdmit": "", "AlwaysDeny": "", "AlwaysPullImages": "",
@@ -181,7 +181,7 @@ func admissionPlugin(s string) *problem {
 	return nil
 }
 
-// dispensablePlugin is one that a cluster can do without.
+// dispensablePlugin accepts the plugins that may be disabled.
 func dispensablePlugin(s string) *problem {
 	if f := admissionPlugin(s); f != nil {
 		return f

@@ -11,21 +11,20 @@ import (
 
 // Artifacts is the `artifacts` block: where binaries and images come from.
 type Artifacts struct {
-	// Source is a directory (absolute path or file:// URL), an https:// URL
-	// of a mirror, or "" for the official locations. A mirror holds what
-	// `wget -x` of the official locations would give: HOST/PATH.
+	// Source is a directory (absolute path or file:// URL), the https:// URL of a mirror, or "" for
+	// the official locations. A mirror has the layout HOST/PATH, as `wget -x` creates it.
 	Source string
 	// CAFile verifies an https mirror; "" means the system's roots.
 	CAFile string
-	// HostsDownload has each host download binaries itself, where it can.
+	// HostsDownload makes each host download binaries itself, if it can.
 	HostsDownload bool
-	// MirrorHosts get each file once during an apply, and serve it to the others at MirrorPort.
+	// MirrorHosts receive each file once per apply and serve it to the other hosts on MirrorPort.
 	MirrorHosts []string
-	// SHA256 pins digests by artifact name ("kubelet", "etcd", "image/pause"),
-	// over what the source's own checksum files say.
+	// SHA256 pins digests by artifact name ("kubelet", "etcd", "image/pause"). They override the
+	// source's checksum files.
 	SHA256 map[string]string
-	// Images are further image archives to import on every node: image
-	// reference → absolute path of the archive on the operator's machine.
+	// Images maps an image reference to the absolute local path of an archive that every node
+	// imports.
 	Images map[string]string
 }
 
@@ -66,8 +65,8 @@ func artifactsBlock() *block {
 	}
 }
 
-// artifacts refuses unknown mirror hosts, and digests of what does not exist: a misspelt
-// name would pin nothing.
+// artifacts reports unknown mirror hosts and digests of unknown artifacts. A misspelled name would
+// silently pin nothing.
 func (r *rules) artifacts() {
 	a := &r.inv.Artifacts
 	if r.good(&a.MirrorHosts) {
@@ -97,8 +96,8 @@ func (r *rules) artifacts() {
 	}
 }
 
-// releaseNames are what artifacts.sha256 may pin beside the images of
-// artifacts.images; plan.Releases gives them these names.
+// releaseNames returns the artifacts that artifacts.sha256 can pin in addition to the user's
+// images. plan.Releases uses the same names.
 func releaseNames() []string {
 	names := []string{
 		"cni-plugins", "containerd", "cri-dockerd", "docker", "etcd", "flannel", "kube-proxy", "kubelet", "runc",

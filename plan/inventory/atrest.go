@@ -11,21 +11,21 @@ const (
 	ProviderKMS       = "kms"
 )
 
-// The resources that API servers may store encrypted.
+// The resources that API servers can encrypt at rest.
 const (
 	ResourceSecrets    = "secrets"
 	ResourceConfigMaps = "configmaps"
 )
 
-// AtRest is the `encryption` block: how API servers encrypt what they store in etcd.
+// AtRest is the top-level `encryption` block, which configures encryption at rest in etcd.
 type AtRest struct {
 	Provider  string   // one of the providers above
-	Resources []string // which are stored encrypted, sorted
-	// Key is the name of the key that is written with, or of the KMS plugin; it
-	// stands in front of each value in etcd.
+	Resources []string // resources to encrypt, sorted
+	// Key names the key for new writes, or the KMS plugin. The name is a prefix of each value in
+	// etcd.
 	Key string
-	// KeyFile is a file on the operator's machine with the key (base64); "": what
-	// pki.dir has under that name, or a new one.
+	// KeyFile is a local file with the key in base64. If it is "", the key of that name in pki.dir
+	// is used or generated.
 	KeyFile string
 	// KeyPlace is where the inventory names KeyFile, as FILE:LINE.
 	KeyPlace string
@@ -35,8 +35,8 @@ type AtRest struct {
 	Timeout  time.Duration
 }
 
-// KMSDirectory is where KMS plugins have their sockets: it is mounted into API
-// servers as long as they encrypt, so that a plugin may come and go.
+// KMSDirectory holds the sockets of KMS plugins. It is mounted into API servers whenever encryption
+// is on, so adding or removing a plugin needs no new mount.
 const KMSDirectory = "/var/run/kmsplugin"
 
 func atRestBlock() *block {
@@ -84,7 +84,7 @@ func (d *decoder) completeAtRest(a *AtRest) {
 	a.KeyPlace = d.place(&a.KeyFile)
 }
 
-// atRest checks that a provider has what it needs and nothing else.
+// atRest checks that exactly the attributes that the provider needs are set.
 func (r *rules) atRest() {
 	a := r.inv.AtRest
 	if a == nil || !r.good(&a.Provider, &a.Resources, &a.KeyFile, &a.Endpoint) {
@@ -106,11 +106,11 @@ func (r *rules) atRest() {
 	}
 }
 
-// encryptionKey is fit for the names of files, and for the front of values in etcd, where a
-// colon ends it.
+// encryptionKey accepts names that are safe in file names and in the prefix of etcd values, which
+// ends at a colon.
 var encryptionKey = matching(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`, invalidName,
 	"is not a valid key name: expected at most 63 lower-case letters, digits, '-' and '.', beginning and ending with a letter or digit.", "Write it like \"2026-11\".")
 
-// kmsSocket is a path of at most 107 bytes, for which the kernel has room (unix(7)).
+// kmsSocket limits the path to 107 bytes, the kernel's maximum (unix(7)).
 var kmsSocket = matching(`^unix://`+KMSDirectory+`/[A-Za-z0-9][A-Za-z0-9._-]{0,87}$`, invalidPath, "is not a socket in "+KMSDirectory+".",
 	"Put the plugin's socket in that directory, and write it like \"unix://"+KMSDirectory+"/socket.sock\".")

@@ -7,15 +7,16 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// textAttribute is a place of the schema where users write text.
+// textAttribute is an attribute or label that accepts user text.
 type textAttribute struct {
 	Path   []string // the blocks around it, outermost first
-	Labels []string `json:",omitempty"` // of the last block, which has the attribute with these labels only
+	Labels []string `json:",omitempty"` // the attribute exists only if the last block has one of these labels
 	Name   string   `json:",omitempty"` // "" for the last block's label
 	Shape  string   // "text", "list", "map", "keys" or "settings"
 }
 
-// Package plan tests what becomes of text at all places of the schema.
+// TestTextAttributes generates the list that package plan uses to test user text in every
+// attribute.
 func TestTextAttributes(t *testing.T) {
 	var all []textAttribute
 	var walk func(path []string, b *block)
@@ -32,7 +33,7 @@ func TestTextAttributes(t *testing.T) {
 			}
 			shapes := []string{}
 			switch want := a.kind.want; {
-			case want == cty.NilType: // variable's, and what makes groups
+			case want == cty.NilType: // attributes of variables and host groups
 			case want == cty.String:
 				shapes = []string{"text"}
 			case want.IsListType() && want.ElementType() == cty.String:

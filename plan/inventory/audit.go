@@ -6,20 +6,18 @@ import (
 	"strings"
 )
 
-// Audit is the `audit` block: what the API servers write down of each request,
-// and where.
+// Audit is the `audit` block, which configures the API servers' audit log.
 type Audit struct {
-	// Enabled is false to have no audit log though the level of hardening wants one.
+	// Enabled can turn off the audit log even if the hardening level requires one.
 	Enabled bool
-	// PolicyFile is an audit.k8s.io/v1 Policy on the operator's machine, absolute;
-	// "": kinstall's own.
+	// PolicyFile is the absolute local path of an audit.k8s.io/v1 Policy, or "" for the built-in
+	// policy.
 	PolicyFile string
-	// LogPath on the masters; MaxAge in days, MaxBackups in files and MaxSize in
-	// megabytes bound what is kept.
+	// LogPath is on the control-plane nodes. MaxAge (days), MaxBackups (files) and MaxSize
+	// (megabytes) limit retention.
 	LogPath                     string
 	MaxAge, MaxBackups, MaxSize int
-	// WebhookFile is a kubeconfig on the operator's machine that says where
-	// events are sent, too; "": nowhere.
+	// WebhookFile is a local kubeconfig for a webhook that also receives the events, or "".
 	WebhookFile string
 }
 
@@ -56,7 +54,7 @@ func auditBlock() *block {
 	}
 }
 
-// completeAudit has API servers write an audit log where the level of hardening wants one.
+// completeAudit turns on the audit log if the hardening level requires it.
 func (d *decoder) completeAudit(inv *Inventory, hosts []*hostDecl) {
 	if inv.Audit == nil && inv.Cluster.Hardening == HardeningCIS && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleMaster) }) {
 		inv.Audit = &Audit{}
@@ -64,8 +62,8 @@ func (d *decoder) completeAudit(inv *Inventory, hosts []*hostDecl) {
 	}
 }
 
-// logFile is the path of a log on the hosts, in a directory for nothing else,
-// which becomes private.
+// logFile accepts a log path in a dedicated directory, because kinstall restricts that directory to
+// root.
 func logFile(s string) *problem {
 	if f := hostPath(s); f != nil {
 		return f

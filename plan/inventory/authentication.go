@@ -6,25 +6,24 @@ import (
 	"strings"
 )
 
-// Authentication is the `authentication` block: whom API servers let in, beside
-// clients with certificates and service accounts.
+// Authentication is the `authentication` block. It adds authenticators besides client certificates
+// and service accounts.
 type Authentication struct {
-	// ConfigFile is an AuthenticationConfiguration on the operator's machine; "": what
-	// follows from OIDC.
+	// ConfigFile is the local path of an AuthenticationConfiguration. If it is "", the
+	// configuration is generated from OIDC.
 	ConfigFile string
-	OIDC       []*OIDC // in the order of the file; none with ConfigFile
-	// TokenFile on the operator's machine has static tokens, a secret; "": none. With
-	// it, AllowStaticTokens is set.
+	OIDC       []*OIDC // in file order; empty if ConfigFile is set
+	// TokenFile is a secret local file with static tokens, or "". It requires AllowStaticTokens.
 	TokenFile         string
 	AllowStaticTokens bool
 }
 
-// OIDC is an `oidc "NAME"` block: a provider whose ID tokens log people in.
+// OIDC is an `oidc "NAME"` block: an identity provider whose ID tokens authenticate users.
 type OIDC struct {
 	Name                    string
 	IssuerURL, DiscoveryURL string // https; DiscoveryURL may be ""
 	Audiences               []string
-	CAFile                  string // absolute path on this machine; "": the system's authorities
+	CAFile                  string // absolute local path; "": the system's CAs
 	UsernameClaim           string // default: sub
 	UsernamePrefix          *string
 	GroupsClaim             string  // "": tokens name no groups
@@ -162,7 +161,7 @@ func (r *rules) authentication() {
 // maxProviders is how many JWT authenticators API servers allow.
 const maxProviders = 64
 
-// providers have issuers of their own.
+// providers checks the oidc blocks. No two providers may share a URL.
 func (r *rules) providers(all []*OIDC) {
 	urls := map[string]*OIDC{}
 	for _, o := range all {
@@ -191,7 +190,7 @@ func (r *rules) providers(all []*OIDC) {
 	}
 }
 
-// excludedArgs refuses flags of API servers that a block takes the place of.
+// excludedArgs reports API server flags that conflict with a block.
 func (r *rules) excludedArgs(why string, excluded func(flag string) bool) {
 	component := &r.inv.APIServer
 	for _, flag := range slices.Sorted(maps.Keys(component.Args)) {
@@ -201,7 +200,7 @@ func (r *rules) excludedArgs(why string, excluded func(flag string) bool) {
 	}
 }
 
-// issuerURL is an https URL: API servers fetch from it the keys that they trust.
+// issuerURL requires https, because API servers trust the keys that they fetch from this URL.
 func issuerURL(s string) *problem {
 	if f := plainURL("https", "http")(s); f != nil || strings.HasPrefix(s, "https:") {
 		return f
@@ -218,10 +217,10 @@ func claimText(s string) *problem {
 	return anyText(s)
 }
 
-// reservedName begins the names of users and groups that are Kubernetes' own.
+// reservedName is the prefix of Kubernetes' built-in users and groups.
 const reservedName = "system:"
 
-// namePrefix is what names get in front that somebody else chose.
+// namePrefix accepts a prefix for user and group names from an identity provider.
 func namePrefix(s string) *problem {
 	if strings.HasPrefix(s, reservedName) {
 		return problemf(invalidText, "%s begins with \"system:\", which Kubernetes reserves for its own users and groups.", quote(s)).
@@ -230,7 +229,7 @@ func namePrefix(s string) *problem {
 	return anyText(s)
 }
 
-// optionalText tells "" from what is not written.
+// optionalText stores a pointer, to distinguish "" from an unset attribute.
 func optionalText(g grammar) kind {
 	return written("text", func(_ env, s string) (*string, *problem) { return &s, g(s) })
 }

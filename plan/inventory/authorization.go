@@ -15,11 +15,10 @@ import (
 	"k8s.io/apiserver/pkg/cel/environment"
 )
 
-// Authorization is the `authorization` block: who says what is allowed, beside Node
-// and RBAC.
+// Authorization is the `authorization` block. It adds authorizers besides Node and RBAC.
 type Authorization struct {
 	Webhooks []*AuthorizationWebhook // in the order of the file
-	// ABACPolicyFile is on the operator's machine; "": none. With it, AllowABAC is set.
+	// ABACPolicyFile is a local path, or "". It requires AllowABAC.
 	ABACPolicyFile string
 	AllowABAC      bool
 }
@@ -27,18 +26,19 @@ type Authorization struct {
 // AuthorizationWebhook is a `webhook "NAME"` block of the authorization.
 type AuthorizationWebhook struct {
 	Name           string
-	KubeconfigFile string // absolute path on this machine, a secret
-	// BeforeRBAC has it refuse what RBAC would allow; else it allows what RBAC does not.
+	KubeconfigFile string // absolute local path; the file is secret
+	// BeforeRBAC lets the webhook deny requests that RBAC would allow. Otherwise it can only allow
+	// additional requests.
 	BeforeRBAC bool
 	// FailurePolicy: FailureNoOpinion | FailureDeny.
 	FailurePolicy                           string
-	MatchConditions                         []string // CEL, all of which hold for what it is asked about
+	MatchConditions                         []string // CEL; the webhook is called only if all are true
 	Timeout, AuthorizedTTL, UnauthorizedTTL time.Duration
 }
 
-// What an authorization webhook that can't be asked means for a request.
+// Failure policies, which apply when an authorization webhook is unreachable.
 const (
-	FailureNoOpinion = "NoOpinion" // the others decide
+	FailureNoOpinion = "NoOpinion" // the next authorizer decides
 	FailureDeny      = "Deny"
 )
 
@@ -141,7 +141,7 @@ func (r *rules) authorization() {
 	}
 }
 
-// maxConditions is what API servers allow, less what kinstall adds.
+// maxConditions is the API server's limit minus the conditions that kinstall adds.
 const maxConditions = 60
 
 // matchConditions compiles expressions as an API server of the cluster's version
@@ -149,7 +149,7 @@ const maxConditions = 60
 func (r *rules) matchConditions(w *AuthorizationWebhook) {
 	version := &r.inv.Cluster.Version
 	if len(w.MatchConditions) == 0 || !r.good(&w.MatchConditions, version) || *version == "" {
-		return // without Kubernetes nobody asks
+		return // without Kubernetes the webhook is never called
 	}
 	if len(w.MatchConditions) > maxConditions {
 		r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, maxConditions), "There are %d conditions; at most %d are allowed.", len(w.MatchConditions), maxConditions))
@@ -161,7 +161,7 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 		for _, err := range errs {
 			detail := err.Error()
 			var invalid *field.Error
-			if errors.As(err, &invalid) { // without saying again where it stands
+			if errors.As(err, &invalid) { // drop the field path, which the source range replaces
 				detail = strings.TrimPrefix(invalid.Detail, "compilation failed: ERROR: <input>:")
 			}
 			r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, i), "The API server would reject the expression: %s", detail).
@@ -170,8 +170,9 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 	}
 }
 
-// ExpressionEnvironment is the CEL that API servers of a version begin with: what
-// the minor before it knows, too, so that both can run side by side.
+// ExpressionEnvironment returns the CEL environment in which API servers of a version compile
+// expressions. It is that of the previous minor version, so that both versions can run side by
+// side.
 func ExpressionEnvironment(kubernetes string) *environment.EnvSet {
 	v, err := version.ParseGeneric(kubernetes)
 	if err != nil {
@@ -180,10 +181,11 @@ func ExpressionEnvironment(kubernetes string) *environment.EnvSet {
 	return environment.MustBaseEnvSet(version.MajorMinor(v.Major(), v.Minor()-1))
 }
 
-// maxWebhookName leaves room for the name of the file in that of a volume.
+// maxWebhookName keeps the volume name, which contains the webhook's file name, within its length
+// limit.
 const maxWebhookName = 32
 
-// webhookName is that of an authorizer; those of Kubernetes' own are taken.
+// webhookName accepts an authorizer name other than the built-in ones.
 func webhookName(s string) *problem {
 	switch {
 	case len(s) > maxWebhookName:
@@ -197,7 +199,7 @@ func webhookName(s string) *problem {
 // maxExpression bounds a CEL expression, in bytes.
 const maxExpression = 8 << 10
 
-// celText is an expression as far as it can be judged alone.
+// celText checks an expression without compiling it.
 func celText(s string) *problem {
 	switch {
 	case strings.TrimSpace(s) == "":

@@ -2,7 +2,7 @@ package inventory
 
 import "testing"
 
-// Where there is no Kubernetes, there is no version to compile expressions for.
+// Without Kubernetes there is no version to compile expressions for.
 func TestAccessWithoutKubernetes(t *testing.T) {
 	inv := mustLoad(t, `cluster "c" {}
 

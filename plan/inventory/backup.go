@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Backup is the `backup` block: the snapshots that members of etcd keep.
+// Backup is the `backup` block, which configures scheduled etcd snapshots.
 type Backup struct {
 	Enabled   bool          // default true
 	Every     time.Duration // default 12h
 	Keep      int           // snapshots on each member; default 5
 	Directory string        // on the members; default /var/lib/etcd-backups
-	// After is a command line of the shell that is run with each new snapshot; "": none.
+	// After is a shell command that runs after each new snapshot, or "".
 	After string
 }
 
@@ -43,8 +43,8 @@ func backupBlock() *block {
 	}
 }
 
-// backup warns of a cluster without snapshots, and checks that they don't lie among etcd's
-// data.
+// backup warns if snapshots are off, and checks that the backup directory is separate from etcd's
+// data directory.
 func (r *rules) backup() {
 	b, e := &r.inv.Backup, &r.inv.Etcd
 	if r.hostsUnknown || len(r.with(RoleEtcd)) == 0 {
@@ -58,7 +58,7 @@ func (r *rules) backup() {
 	}
 }
 
-// backupDirectory is a directory for snapshots alone, which becomes private.
+// backupDirectory accepts a dedicated directory, because kinstall restricts it to root.
 func backupDirectory(s string) *problem {
 	if f := hostPath(s); f != nil {
 		return f

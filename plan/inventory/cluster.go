@@ -8,30 +8,30 @@ import (
 // Cluster is the `cluster "NAME"` block.
 type Cluster struct {
 	Name     string // RFC 1123 label
-	Version  string // Kubernetes version without the leading v: "1.36.3"; may be "" where there is no Kubernetes
+	Version  string // Kubernetes version without the leading v: "1.36.3"; may be "" without Kubernetes
 	Endpoint Endpoint
 	PodCIDR  netip.Prefix // default 10.244.0.0/16
 	// PodSubnetSize is the prefix length of one host's part of PodCIDR; default 24.
 	PodSubnetSize int
 	ServiceCIDR   netip.Prefix // default 10.96.0.0/12
-	// PodCIDRv6, PodSubnetSizeV6 (default 64) and ServiceCIDRv6 are those of the
-	// second address family; all unset in a cluster of one.
+	// PodCIDRv6, PodSubnetSizeV6 (default 64) and ServiceCIDRv6 are set only in a dual-stack
+	// cluster.
 	PodCIDRv6       netip.Prefix
 	PodSubnetSizeV6 int
 	ServiceCIDRv6   netip.Prefix
 	Domain          string // DNS domain of services; default "cluster.local"
 	// CertSANs are extra names and addresses for every API server certificate.
 	CertSANs []string
-	// CertValidity of leaf certificates (default 8760h), CertRenewBefore the
-	// window before expiry in which a plan renews them (default 720h), and
-	// CAValidity that of authorities (default 87600h).
+	// CertValidity is the lifetime of leaf certificates (default 8760h). A plan renews them
+	// CertRenewBefore ahead of expiry (default 720h). CAValidity is the lifetime of CAs (default
+	// 87600h).
 	CertValidity    time.Duration
 	CertRenewBefore time.Duration
 	CAValidity      time.Duration
-	// Hardening is how much of the table of package hardening is seen to:
-	// HardeningCIS (default) | HardeningBaseline.
+	// Hardening selects the rules of package hardening: HardeningCIS (default) or
+	// HardeningBaseline.
 	Hardening string
-	// FeatureGates of all of Kubernetes' programs: name → "true" or "false".
+	// FeatureGates apply to all Kubernetes components: name → "true" or "false".
 	FeatureGates map[string]string
 }
 

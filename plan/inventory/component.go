@@ -1,10 +1,9 @@
 package inventory
 
-// Component carries what a user adds to a Kubernetes component.
+// Component holds the user's settings for a control-plane component.
 type Component struct {
-	// Args are extra command line flags, name without dashes → value. They win
-	// over kinstall's own; flags that would break the cluster's promises are
-	// refused in validation.
+	// Args are additional flags, by name without leading dashes. They override kinstall's defaults.
+	// Validation rejects the flags that kinstall must control.
 	Args map[string]string
 }
 

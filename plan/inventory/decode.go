@@ -15,29 +15,29 @@ import (
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
-// decoder carries what one Load gathers on its way.
+// decoder holds the state of one Load.
 type decoder struct {
 	env   env
 	read  func(path string) ([]byte, error)
 	files map[string]*hcl.File
 	diags hcl.Diagnostics
-	// givenUnknown: some variables file could not be read.
+	// givenUnknown is true if a variables file could not be read.
 	givenUnknown bool
 
-	// src says where the field behind a pointer was written, bad that what was
-	// written there is wrong (and reported). Rules over several fields look
-	// only at fields that are not bad, so that one problem is reported once.
+	// src and bad are keyed by a pointer to a field. src holds the field's source position. bad
+	// marks a value whose error was already reported. Cross-field rules skip bad fields, so that
+	// each problem is reported once.
 	src map[any]origin
 	bad map[any]bool
-	// headers of optional blocks, by their target.
+	// headers holds the source range of each block's header, by the block's target struct.
 	headers map[any]hcl.Range
-	// functionNames are the functions expressions may call, in the order of the
-	// reference; none in a lock file.
+	// functionNames are the functions that expressions may call, in the order of the reference. A
+	// lock file has none.
 	functionNames []string
-	// forKubernetes is what is missing where there is Kubernetes.
+	// forKubernetes are missing attributes that are reported only if the inventory has Kubernetes.
 	forKubernetes []*problem
-	// hostsUnknown: some host block could not be expanded, so that rules that
-	// count or look up hosts would mislead.
+	// hostsUnknown is true if a host block could not be expanded. Rules that count or look up hosts
+	// are then skipped, because they would mislead.
 	hostsUnknown bool
 }
 
@@ -57,8 +57,8 @@ func (o origin) at(path ...any) *hcl.Range {
 	return &rng
 }
 
-// rangeAt descends into literal objects and lists as far as they are written
-// out; beyond that the whole expression is to blame.
+// rangeAt returns the range of the element at path. It descends only into object and list literals,
+// and otherwise returns the range of the enclosing expression.
 func rangeAt(expr hclsyntax.Expression, ctx *hcl.EvalContext, path []any) hcl.Range {
 	for len(path) > 0 {
 		switch e := expr.(type) {
@@ -101,7 +101,7 @@ func (d *decoder) report(problems ...*problem) {
 	}
 }
 
-// place names a field's source for a message about another one: "lab.hcl:12".
+// place returns a field's source position, such as "lab.hcl:12", or "" if the field is unset.
 func (d *decoder) place(ptr any) string {
 	if o, ok := d.src[ptr]; ok {
 		return place(o.rng)
@@ -113,7 +113,7 @@ func place(rng hcl.Range) string {
 	return fmt.Sprintf("%s:%d", rng.Filename, rng.Start.Line)
 }
 
-// good says that all these fields hold what the user meant, or a default.
+// good reports whether all of the fields hold a valid value or a default.
 func (d *decoder) good(ptrs ...any) bool {
 	return !slices.ContainsFunc(ptrs, func(ptr any) bool { return d.bad[ptr] })
 }
@@ -145,7 +145,7 @@ func (d *decoder) body(b *block, body *hclsyntax.Body, header hcl.Range, target 
 		if ptr := a.at(target); !d.isSet(ptr) && !d.bad[ptr] {
 			d.bad[ptr] = true
 			if misspelt[a.name] {
-				continue // what it was meant to say is not known, and that is reported
+				continue // the misspelled attribute is already reported
 			}
 			diag := missingAttribute.at(header.Ptr(), "The block %s needs the attribute %q: %s", b.name, a.name, a.doc).
 				advise("Add it, like: %s = %s", a.name, a.shown())
@@ -158,7 +158,7 @@ func (d *decoder) body(b *block, body *hclsyntax.Body, header hcl.Range, target 
 	}
 }
 
-// sourceOrder lists attributes as they stand in the file.
+// sourceOrder returns the attribute names in file order.
 func sourceOrder(attrs hclsyntax.Attributes) []string {
 	return slices.SortedFunc(maps.Keys(attrs), func(a, b string) int {
 		return attrs[a].NameRange.Start.Byte - attrs[b].NameRange.Start.Byte
@@ -197,8 +197,7 @@ func unknownBlockIn(b *block, blk *hclsyntax.Block) *problem {
 	return p
 }
 
-// instead says what to write for a name that the block does not have; "" if that can't
-// be told.
+// instead returns a hint for a name that the block does not have, or "".
 func (b *block) instead(name string) string {
 	if say := otherName(name, b); say != "" {
 		return say
@@ -272,7 +271,7 @@ func startOf(filename string) hcl.Range {
 	return hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 }
 
-// labels checks that a block has as many labels as its type wants.
+// labels checks that a block has the number of labels that its type requires.
 func (d *decoder) labels(n *block, blk *hclsyntax.Block) bool {
 	want := 0
 	if n.label != nil {
@@ -313,7 +312,7 @@ func (d *decoder) attribute(b *block, a attr, at *hclsyntax.Attribute, target an
 	}
 	v, ok := d.eval(at.Expr, sc)
 	if ok && v.IsKnown() && v.IsNull() {
-		return // as if it were not there
+		return // null means unset
 	}
 	d.src[ptr] = origin{rng: at.Expr.Range(), expr: at.Expr, ctx: sc.ctx}
 	if !ok || !v.IsWhollyKnown() {
@@ -323,7 +322,7 @@ func (d *decoder) attribute(b *block, a attr, at *hclsyntax.Attribute, target an
 	d.store(a.kind, v, ptr)
 }
 
-// store converts a value to what the kind wants, judges it and sets the field.
+// store converts and validates a value by its kind, and sets the field.
 func (d *decoder) store(k kind, v cty.Value, ptr any) {
 	o := d.src[ptr]
 	fail := func(f *problem) {
@@ -343,7 +342,7 @@ func (d *decoder) store(k kind, v cty.Value, ptr any) {
 	secret := slices.ContainsFunc(problems, func(f *problem) bool { return adviceOf(&f.Diagnostic).HideSource })
 	for _, f := range problems {
 		if secret {
-			f.secret() // they share a line
+			f.secret() // the secret may be on the same source line
 		}
 		fail(f)
 	}
@@ -377,8 +376,8 @@ func wrongTypeProblem(k kind, v cty.Value) *problem {
 	return f
 }
 
-// mismatch returns the first element that does not convert, with its key as
-// rangeAt wants it.
+// mismatch returns the first element that does not convert, and its key as a path element for
+// rangeAt.
 func mismatch(v cty.Value, want cty.Type) (key any, element cty.Value, ok bool) {
 	i := 0
 	for it := v.ElementIterator(); it.Next(); i++ {
@@ -411,8 +410,8 @@ func (d *decoder) defaults(b *block, target any) {
 	}
 }
 
-// fallback stores an attribute's default. A default that does not decode is
-// this package's own problem, but for a home directory that is not known.
+// fallback stores an attribute's default. A default fails to decode only if the home directory is
+// unknown, or through a bug in this package.
 func (d *decoder) fallback(a attr, ptr any) {
 	expr, diags := hclsyntax.ParseExpression([]byte(a.fallback), "default", hcl.InitialPos)
 	if diags.HasErrors() {

@@ -11,16 +11,16 @@ import (
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
-// A problemClass is one kind of thing that can be wrong with an inventory. Every
-// diagnostic of this package belongs to one.
+// A problemClass is one type of error or warning. Every diagnostic of this package belongs to a
+// class.
 type problemClass struct {
 	severity hcl.DiagnosticSeverity
 	summary  string
 	meaning  string // for the reference
-	hint     string // the general advice; the place where it happens may know better
+	hint     string // the default hint; advise replaces it with a specific one
 }
 
-// problemClasses are all of them, as the reference lists them.
+// problemClasses lists all classes, in the order of the reference.
 var problemClasses []*problemClass
 
 func newClass(severity hcl.DiagnosticSeverity, summary, meaning, hint string) *problemClass {
@@ -29,15 +29,15 @@ func newClass(severity hcl.DiagnosticSeverity, summary, meaning, hint string) *p
 	return c
 }
 
-// problem is a diagnostic of this package. What a grammar finds has no subject yet, but
-// the path to it inside the value: keys and indices.
+// problem is a diagnostic of this package. A problem from a grammar has no subject yet. Its path
+// holds the keys and indices that lead to the invalid element of the value.
 type problem struct {
 	hcl.Diagnostic
 	path []any
 }
 
-// at makes a diagnostic of this class. The detail says what was found and what
-// was expected instead; subject may be nil when there is no source to point at.
+// at returns a diagnostic of this class. The detail says what was found and what was expected.
+// subject is nil if there is no source to point at.
 func (c *problemClass) at(subject *hcl.Range, format string, args ...any) *problem {
 	return &problem{Diagnostic: hcl.Diagnostic{
 		Severity: c.severity,
@@ -52,14 +52,15 @@ func problemf(c *problemClass, format string, args ...any) *problem {
 	return c.at(nil, format, args...)
 }
 
-// at is the same problem with a subject.
+// at returns a copy of the problem with a subject.
 func (p *problem) at(subject *hcl.Range) *problem {
 	located := *p
 	located.Subject = subject
 	return &located
 }
 
-// from has the message show what the expression refers to: which host of a group it is.
+// from makes the message show the values that the expression refers to, which identify the host in
+// a group.
 func (p *problem) from(o origin) *problem {
 	if o.expr != nil {
 		p.Expression, p.EvalContext = o.expr, o.ctx
@@ -67,13 +68,13 @@ func (p *problem) from(o origin) *problem {
 	return p
 }
 
-// advise replaces the general advice by one that knows the case.
+// advise replaces the class's default hint.
 func (p *problem) advise(format string, args ...any) *problem {
 	p.Extra = &Advice{Hint: fmt.Sprintf(format, args...), HideSource: adviceOf(&p.Diagnostic).HideSource}
 	return p
 }
 
-// suggest advises to write the known word that one is most like, if there is any.
+// suggest sets a "Did you mean" hint if a known word is close to word.
 func (p *problem) suggest(word string, known []string) *problem {
 	if near := spelling.Nearest(word, known); near != "" {
 		p.advise("Did you mean %q?", near)
@@ -81,28 +82,26 @@ func (p *problem) suggest(word string, known []string) *problem {
 	return p
 }
 
-// secret keeps the source line off the screen.
+// secret hides the source line in the output.
 func (p *problem) secret() *problem {
 	p.Extra = &Advice{Hint: Hint(&p.Diagnostic), HideSource: true}
 	return p
 }
 
-// Advice is the Extra of this package's diagnostics: what the user can do,
-// kept apart from what is wrong.
+// Advice is the Extra of this package's diagnostics. It keeps the hint separate from the
+// description of the problem.
 type Advice struct {
 	Hint string
 	// HideSource says that the source line may hold a secret.
 	HideSource bool
-	// MoreErrors and MoreWarnings are the numbers of diagnostics that this one
-	// stands for: they are not shown.
+	// MoreErrors and MoreWarnings count the omitted diagnostics that this one summarizes.
 	MoreErrors, MoreWarnings int
 }
 
 // Hint returns the advice that goes with a diagnostic, "" when there is none.
 func Hint(diag *hcl.Diagnostic) string { return adviceOf(diag).Hint }
 
-// Count returns how many errors and warnings there are, those included that are not
-// shown.
+// Count returns the number of errors and warnings, including omitted ones.
 func Count(diags hcl.Diagnostics) (errors, warnings int) {
 	for _, diag := range diags {
 		switch advice := adviceOf(diag); {
@@ -117,7 +116,7 @@ func Count(diags hcl.Diagnostics) (errors, warnings int) {
 	return errors, warnings
 }
 
-// adviceOf is none for diagnostics of HCL itself.
+// adviceOf returns the zero Advice for diagnostics from the HCL library.
 func adviceOf(diag *hcl.Diagnostic) Advice {
 	if advice, ok := diag.Extra.(*Advice); ok && advice != nil {
 		return *advice
@@ -125,12 +124,11 @@ func adviceOf(diag *hcl.Diagnostic) Advice {
 	return Advice{}
 }
 
-// maxDiagnostics is how many are reported; what is left is counted.
+// maxDiagnostics is the number of diagnostics that are shown. The rest are only counted.
 const maxDiagnostics = 50
 
-// finish sorts the diagnostics by their place in the source, the inventory's
-// first, and folds those that say the same of one place, as happens when a
-// group's block is wrong.
+// finish sorts the diagnostics by source position, with the inventory file first. It merges
+// duplicates at one position, which an error in a host group produces for each host.
 func (d *decoder) finish(path string) {
 	subject := func(diag *hcl.Diagnostic) hcl.Range {
 		switch {
@@ -173,8 +171,8 @@ func (d *decoder) finish(path string) {
 	d.diags = limited(folded)
 }
 
-// limited keeps messages and their number to what can be read: errors before
-// warnings, and what is left as a count.
+// limited truncates long messages and keeps at most maxDiagnostics, preferring errors to warnings.
+// A final diagnostic counts the rest.
 func limited(diags hcl.Diagnostics) hcl.Diagnostics {
 	for _, diag := range diags {
 		diag.Summary, diag.Detail = shortened(diag.Summary, 200), shortened(diag.Detail, 2000)
@@ -203,7 +201,7 @@ func limited(diags hcl.Diagnostics) hcl.Diagnostics {
 	return append(diags, &rest.Diagnostic)
 }
 
-// shortened cuts a text in the middle of a line that nobody would read.
+// shortened truncates s to limit bytes and appends an ellipsis.
 func shortened(s string, limit int) string {
 	if len(s) <= limit {
 		return s

@@ -7,28 +7,26 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// DNS is the `dns` block: the cluster's name service.
+// DNS is the `dns` block, which configures cluster DNS.
 type DNS struct {
 	Kind    string // coredns | none; default coredns
 	Version string // without v
-	// Upstreams answer for names outside the cluster: IP addresses, with a port
-	// if it is not 53. Default: those in the /etc/resolv.conf of the node the
-	// name service happens to run on. The one word "none" leaves such names
-	// unanswered, for clusters without a name server to ask.
+	// Upstreams resolve names outside the cluster: IP addresses, with a port if it is not 53. The
+	// default is the servers in /etc/resolv.conf of the node that runs the CoreDNS pod. The single
+	// element "none" turns off forwarding.
 	Upstreams []string
-	// Nodes has pods resolve the names that stand in every host's /etc/hosts.
+	// Nodes lets pods resolve the names that kinstall adds to /etc/hosts on the hosts.
 	Nodes bool
-	// Stubs are domains with name servers of their own, in the order of the file.
+	// Stubs are the stub domains, in file order.
 	Stubs []*Stub
-	// Replicas is how many pods there are; 0 for two, or one where there is one
-	// node.
+	// Replicas is the number of CoreDNS pods. 0 means two, or one in a single-node cluster.
 	Replicas int
-	// Spread are labels of nodes over whose values the pods are spread as evenly as
-	// nodes allow, besides over the nodes themselves.
+	// Spread lists node labels that serve as topology keys. The pods are spread across their
+	// values, and always across nodes.
 	Spread []string
 }
 
-// Stub is a domain that name servers of its own answer for.
+// Stub is a domain that is forwarded to its own DNS servers.
 type Stub struct {
 	Zone    string   // "corp.example"
 	Servers []string // IP addresses, with a port if it is not 53
@@ -88,7 +86,8 @@ func stubBlock() *block {
 	}
 }
 
-// dns checks that the name servers can answer, and that no stub is the cluster's own domain.
+// dns checks that the DNS servers are usable, and that no stub domain overlaps with the cluster
+// domain.
 func (r *rules) dns() {
 	dns := &r.inv.DNS
 	if r.isSet(&dns.Upstreams) && r.good(&dns.Upstreams) {
@@ -108,7 +107,7 @@ func (r *rules) dns() {
 	r.withoutDNS()
 }
 
-// withoutDNS finds what is asked of a name service that is not installed.
+// withoutDNS reports CoreDNS settings if CoreDNS is not installed.
 func (r *rules) withoutDNS() {
 	dns := &r.inv.DNS
 	if !r.good(&dns.Kind) || dns.Kind != "none" {
@@ -124,16 +123,16 @@ func (r *rules) withoutDNS() {
 	}
 }
 
-// within reports whether a domain is another or below it.
+// within reports whether domain is other or a subdomain of it.
 func within(domain, other string) bool {
 	return domain == other || strings.HasSuffix(domain, "."+other)
 }
 
-// maxNameServers is how many CoreDNS takes to forward to.
+// maxNameServers is the limit of CoreDNS' forward plugin.
 const maxNameServers = 15
 
-// nameServers refuses the cluster's own name service as one that it asks: it would
-// ask itself for ever.
+// nameServers checks the number of servers. It rejects addresses in the service network, which
+// could make CoreDNS forward to itself.
 func (r *rules) nameServers(ptr, target any, servers []string) {
 	if len(servers) > maxNameServers {
 		r.report(noNameServer.at(r.subject(ptr, target), "There are %d DNS servers; CoreDNS accepts at most %d.", len(servers), maxNameServers))
@@ -155,11 +154,11 @@ func (r *rules) nameServers(ptr, target any, servers []string) {
 	}
 }
 
-// noUpstream is the one element that stands for "ask nobody".
+// noUpstream, as the only upstream, turns off forwarding.
 const noUpstream = "none"
 
-// upstreams is a list of name servers. An empty list asks nobody, which the
-// model says as "none", so that it differs from a list that was not written.
+// upstreams is a list of DNS servers. An empty list is stored as ["none"], to distinguish it from
+// an unset attribute.
 func upstreams() kind {
 	return kind{
 		name: "list of DNS servers",
@@ -184,9 +183,8 @@ func nameServers() kind {
 	return listOf("DNS servers", false, func(_ env, s string) (string, *problem) { return nameServer(s) })
 }
 
-// nameServer is the address of a name server that pods can reach: an IP
-// address, with a port if it is not 53, in its canonical form. It stands in a
-// Corefile as it is.
+// nameServer accepts an IP address that pods can reach, with an optional port. It returns the
+// canonical form, which is safe to write into a Corefile.
 func nameServer(s string) (string, *problem) {
 	var addr netip.Addr
 	var port uint16

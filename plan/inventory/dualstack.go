@@ -4,8 +4,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// dualStack checks that the second address family is complete or absent, that the first is
-// IPv4, and that network and runtime support it.
+// dualStack checks that either all IPv6 attributes are set or none, that the primary family is
+// IPv4, and that the network and runtime support dual-stack.
 func (r *rules) dualStack() {
 	c := &r.inv.Cluster
 	if !r.good(&c.PodCIDRv6, &c.ServiceCIDRv6) {
@@ -47,7 +47,7 @@ func (r *rules) dualStack() {
 	}
 }
 
-// firstOfDualStack points at the first thing that asks for it, nil if nothing does.
+// firstOfDualStack returns the range of the first dual-stack attribute that is set, or nil.
 func (r *rules) firstOfDualStack() *hcl.Range {
 	c := &r.inv.Cluster
 	for _, ptr := range []any{&c.PodCIDRv6, &c.ServiceCIDRv6, &c.PodSubnetSizeV6} {

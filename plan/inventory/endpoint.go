@@ -9,14 +9,12 @@ import (
 	"strings"
 )
 
-// Endpoint is what every client of the API dials.
+// Endpoint is the address that API clients connect to.
 type Endpoint struct {
 	Host string // DNS name or IP address
 	Port int
-	// Address is where Host leads: the load balancer's address, or Host itself
-	// when it is an IP address. When Host is a name, every host gets a line for
-	// it in the managed block of /etc/hosts. Invalid (zero) when the name is
-	// expected to resolve by itself.
+	// Address is the IP address of Host. If Host is a name, kinstall maps it to Address in
+	// /etc/hosts on every host. Address is zero if DNS is expected to resolve the name.
 	Address netip.Addr
 }
 
@@ -29,7 +27,7 @@ func endpoint() kind {
 	return written("HOST:PORT", func(_ env, s string) (Endpoint, *problem) { return parseEndpoint(s) })
 }
 
-// parseEndpoint leaves Address unset unless Host is one.
+// parseEndpoint sets Address only if Host is an IP address.
 func parseEndpoint(s string) (Endpoint, *problem) {
 	if strings.Contains(s, "://") {
 		f := problemf(invalidEndpoint, "%s is a URL; expected HOST:PORT.", quote(s))
@@ -59,7 +57,7 @@ func parseEndpoint(s string) (Endpoint, *problem) {
 		if f != nil {
 			return Endpoint{}, f
 		}
-		// One spelling for one address, so that comparisons hold.
+		// Use the canonical form, so that equal addresses compare equal.
 		e.Host, e.Address = addr.String(), addr
 		return e, nil
 	}
@@ -73,8 +71,8 @@ func parseEndpoint(s string) (Endpoint, *problem) {
 	return e, nil
 }
 
-// endpoint decides where the endpoint leads, or what it is when it was left
-// out, and checks that something listens there and that certificates cover it.
+// endpoint fills in the default endpoint and its address. It then checks that something listens
+// there, and that the API server certificates cover it.
 func (r *rules) endpoint() {
 	c := &r.inv.Cluster
 	balancers, known := r.balancers()
@@ -120,7 +118,8 @@ func endpointAt(addr netip.Addr, port int) Endpoint {
 	return Endpoint{Host: addr.String(), Port: port, Address: addr}
 }
 
-// endpointListens judges endpoints that lead to a host of the inventory.
+// endpointListens checks the port of an endpoint that points to the VIP or to a host of the
+// inventory.
 func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	e := &r.inv.Cluster.Endpoint
 	at := r.subject(e, &r.inv.Cluster)
@@ -136,7 +135,7 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	leads := func(h *hostDecl) bool { return h.Address == e.Address }
 	i := slices.IndexFunc(r.hosts, leads)
 	if i < 0 {
-		return true // somewhere outside
+		return true // not a host of the inventory
 	}
 	h := r.hosts[i]
 	balanced, master := slices.ContainsFunc(balancers, leads), slices.ContainsFunc(masters, leads)
@@ -166,8 +165,8 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	return false
 }
 
-// endpointFree says that the endpoint's name is not one that hosts find
-// something else by: it gets a line in their /etc/hosts.
+// endpointFree checks that the endpoint's name is not that of a registry or proxy, which the entry
+// in /etc/hosts would shadow.
 func (r *rules) endpointFree() bool {
 	e, rt := &r.inv.Cluster.Endpoint, &r.inv.Runtime
 	taken := map[string]string{}
@@ -205,10 +204,9 @@ func (r *rules) endpointFree() bool {
 	return true
 }
 
-// endpointResolves refuses names that nothing makes resolve on hosts: those by
-// which pods know the API, where neither a load balancer nor a single master
-// gives them an address. Of other names it is their user who says so, by
-// putting them into cert_sans.
+// endpointResolves rejects in-cluster names of the API, such as kubernetes.default.svc, if no load
+// balancer host or single control-plane node gives them an address. Other names are assumed to
+// resolve if the user lists them in cert_sans.
 func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	c := &r.inv.Cluster
 	if c.Endpoint.Address.IsValid() || !r.good(&c.Domain) {
@@ -223,20 +221,20 @@ func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	return false
 }
 
-// endpointCovered asks the certificates, by the very list they are issued by.
+// endpointCovered checks that the endpoint is among the SANs of the API server certificates.
 func (r *rules) endpointCovered(masters []*hostDecl) {
 	c := &r.inv.Cluster
 	if !r.good(&c.Domain, &c.ServiceCIDR, &c.CertSANs, &c.PodCIDRv6, &c.ServiceCIDRv6) {
 		return
 	}
-	// The Inventory has no hosts yet; APIServerSANs looks balancers up in it.
+	// r.inv has no hosts yet, but APIServerSANs needs them to look up load balancers.
 	view := *r.inv
 	for _, h := range r.hosts {
 		view.Hosts = append(view.Hosts, h.Host)
 	}
 	for _, h := range masters {
 		names, addresses := view.APIServerSANs(h.Host)
-		// An endpoint that is one master needs only that one's certificate.
+		// If the endpoint is one control-plane node, only that node's certificate must cover it.
 		direct := c.Endpoint.Address.IsValid() && c.Endpoint.Address != h.Address &&
 			slices.ContainsFunc(masters, func(m *hostDecl) bool { return m.Address == c.Endpoint.Address })
 		if covers(names, addresses, c.Endpoint.Host) || direct {

@@ -9,22 +9,21 @@ import (
 type Etcd struct {
 	Version string // without v; default: the version the Kubernetes minor was tested with
 	DataDir string // default /var/lib/etcd
-	// Access is how etcd decides what a client may do (EtcdAccessRoles,
-	// EtcdAccessCertificates); "" leaves it as it is. Default: roles where a network
-	// keeps its data in etcd.
+	// Access is EtcdAccessRoles, EtcdAccessCertificates, or "" to keep the cluster's current mode.
+	// The default is roles if the pod network stores its data in etcd.
 	Access string
 	Args   map[string]string
 }
 
-// How etcd decides what a client may do.
+// The access control modes of etcd.
 const (
-	EtcdAccessRoles        = "roles"        // what its program needs
-	EtcdAccessCertificates = "certificates" // whoever has a certificate may do everything
+	EtcdAccessRoles        = "roles"        // each client gets only the permissions that it needs
+	EtcdAccessCertificates = "certificates" // any client certificate grants full access
 )
 
 // Names of etcd's users: the common names of its clients' certificates.
 const (
-	EtcdUserRoot      = "root" // etcd's own; nobody has a certificate of that name
+	EtcdUserRoot      = "root" // built into etcd; no certificate has this name
 	EtcdUserKinstall  = "kinstall"
 	EtcdUserAPIServer = "kube-apiserver-etcd-client"
 	EtcdUserHealth    = "kube-etcd-healthcheck-client"
@@ -63,7 +62,7 @@ func etcdBlock() *block {
 func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {
 	n, e, version := &inv.Network, &inv.Etcd, &inv.Cluster.Version
 	if !d.isSet(&e.Access) && d.good(&e.Access, &n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd {
-		e.Access = EtcdAccessRoles // every host has a certificate: clients are held to what they need
+		e.Access = EtcdAccessRoles // every host has an etcd client certificate, so restrict its permissions
 	}
 	if d.isSet(&e.Version) {
 		return
@@ -72,7 +71,7 @@ func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {
 	case ok && d.good(version):
 		e.Version = r.etcd
 	case !d.isSet(version) && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleEtcd) }):
-		e.Version = releases()[0].etcd // without Kubernetes, or else there is an error
+		e.Version = releases()[0].etcd // no Kubernetes, or the missing version is reported elsewhere
 	default:
 		d.bad[&e.Version] = true
 	}
@@ -86,7 +85,7 @@ func (r *rules) etcd() {
 		}
 	}
 	n := &r.inv.Network
-	flannel := r.good(&n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd // which needs it
+	flannel := r.good(&n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd // flannel needs etcd even without Kubernetes
 	if !r.rolesKnown() || r.standalone() && !flannel {
 		return
 	}
@@ -111,8 +110,8 @@ func (r *rules) etcd() {
 	}
 }
 
-// etcdAccess finds members that etcd would take for clients, and clients that may
-// do more than they need.
+// etcdAccess warns if clients would have too many permissions. It also rejects members whose name
+// etcd would mistake for a user's.
 func (r *rules) etcdAccess(members []*hostDecl) {
 	n, e := &r.inv.Network, &r.inv.Etcd
 	if !r.good(&e.Access, &n.Kind, &n.Store) {

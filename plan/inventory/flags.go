@@ -11,14 +11,13 @@ import (
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
-// flagLists has what programs take, one list for each program and minor version. They
-// are written by TestFlags of e2e/components, which asks the programs themselves.
+// flagLists holds the valid flags of each component and minor version. TestFlags in e2e/components
+// generates the lists from the real binaries.
 //
 //go:embed flags/*.txt
 var flagLists embed.FS
 
-// The programs whose flags an inventory may set, by the names of their lists, and the
-// list of feature gates, which Kubernetes' programs have in common.
+// The names of the lists in flagLists. All Kubernetes components share the list of feature gates.
 const (
 	apiServerProgram         = "kube-apiserver"
 	controllerManagerProgram = "kube-controller-manager"
@@ -28,8 +27,8 @@ const (
 	gateList                 = "feature-gates"
 )
 
-// known is the list of a program at a version; nil where there is none: then nothing
-// is held against anybody.
+// known returns a component's flags at a version. It returns nil if there is no list, in which case
+// flags are not checked.
 func known(program, version string) []string {
 	list, err := flagLists.ReadFile("flags/" + program + "-" + MinorOf(version) + ".txt")
 	if err != nil {
@@ -38,9 +37,9 @@ func known(program, version string) []string {
 	return strings.Fields(string(list))
 }
 
-// removedFlags are flags that programs no longer have and people still do: since which
-// minor (CHANGELOG of Kubernetes), "" for before all that are supported, and what is
-// to be done.
+// removedFlags are removed flags that are still common in configurations. since is the minor
+// version that removed them (see the Kubernetes CHANGELOG), or "" if it is older than all supported
+// versions. say is the hint.
 var removedFlags = []struct{ programs, flags, since, say string }{
 	{kubeletProgram, "pod-infra-container-image", "1.35", "Set runtime.sandbox_image instead."},
 	{kubeletProgram, "container-runtime", "1.27", "Use the runtime block instead."},
@@ -55,7 +54,7 @@ var removedFlags = []struct{ programs, flags, since, say string }{
 		"Omit the flag. Components log to standard error, and the journal or the container runtime stores the log."},
 }
 
-// removal says what became of a flag, if that is known.
+// removal returns the version that removed a flag and a hint, or empty strings.
 func removal(program, flag, version string) (since, say string) {
 	for _, row := range removedFlags {
 		if slices.Contains(strings.Fields(row.programs), program) && slices.Contains(strings.Fields(row.flags), flag) && CompareVersions(version, row.since+".0") >= 0 {
@@ -65,7 +64,7 @@ func removal(program, flag, version string) (since, say string) {
 	return "", ""
 }
 
-// args makes a grammar for flags: well-formed and not owned.
+// args is the kind of a map of flags. It rejects malformed names and the flags in table.
 func args(table func() []owned) kind {
 	name := func(s string) *problem {
 		if f := flagName(s); f != nil {
@@ -98,8 +97,8 @@ func flagName(s string) *problem {
 	return f
 }
 
-// maxFlag bounds a flag's value, in bytes: all flags of a program together, and
-// each with its name, must fit what the kernel passes on (128 KiB for one).
+// maxFlag limits a flag's value, in bytes. The kernel limits each argument to 128 KiB, and also
+// limits their total size.
 const maxFlag = 16 << 10
 
 func flagValue(s string) *problem {
@@ -112,8 +111,8 @@ func flagValue(s string) *problem {
 	return nil
 }
 
-// flags checks that the programs know the flags and feature gates that the inventory sets,
-// at its versions.
+// flags checks that each component's version knows the flags and feature gates that the inventory
+// sets.
 func (r *rules) flags() {
 	inv := r.inv
 	if e := &inv.Etcd; r.good(&e.Version) {
@@ -145,7 +144,7 @@ func (r *rules) flags() {
 	r.mountedFiles()
 }
 
-// flagsOf judges each flag by itself: one that is wrong in another way hides none.
+// flagsOf checks each flag separately, so that one invalid flag does not hide errors in others.
 func (r *rules) flagsOf(program, version string, table func() []owned, args *map[string]string, target any) {
 	if len(*args) == 0 {
 		return
@@ -164,7 +163,7 @@ func (r *rules) flagsOf(program, version string, table func() []owned, args *map
 		}
 		at := r.subject(args, target, flag)
 		diag := unknownFlag.at(at, "%s %s has no flag %s, and would not start with it.", program, MinorOf(version), quote(flag))
-		if program == etcdProgram { // it gets them by its environment
+		if program == etcdProgram { // etcd gets its flags as environment variables and ignores unknown ones
 			diag = idleFlag.at(at, "%s %s has no flag %s, and ignores it.", program, MinorOf(version), quote(flag))
 		}
 		near := spelling.Nearest(flag, list)
@@ -185,7 +184,7 @@ func (r *rules) flagsOf(program, version string, table func() []owned, args *map
 	}
 }
 
-// gates judges those of a configuration file.
+// gates checks the featureGates field of a configuration file.
 func (r *rules) gates(found any, settings *map[string]any, target any) {
 	gates, _ := found.(map[string]any)
 	for _, gate := range slices.Sorted(maps.Keys(gates)) {
@@ -203,9 +202,9 @@ func (r *rules) gate(name string, ptr, target any, path ...any) {
 	r.report(diag.suggest(name, list))
 }
 
-// laterSettings are told to kubelets that don't know them yet: they log a warning and
-// go on. All others of KubeletConfiguration, and those of KubeProxyConfiguration, are
-// as old as the oldest minor that is supported.
+// laterSettings warns about settings that are newer than the kubelet, which logs a warning and
+// ignores them. All other fields of KubeletConfiguration and KubeProxyConfiguration exist in every
+// supported version.
 func (r *rules) laterSettings(version string, k *Kubelet) {
 	for setting, since := range map[string]string{"memoryReservationPolicy": "1.36", "tlsCurvePreferences": "1.36"} {
 		if _, set := k.Settings[setting]; set && CompareVersions(MinorOf(version), since) < 0 {
@@ -214,7 +213,7 @@ func (r *rules) laterSettings(version string, k *Kubelet) {
 	}
 }
 
-// fileAttributes are where the inventory takes files for API servers that a flag names.
+// fileAttributes maps API server flags that name a file to the attribute that uploads the file.
 func fileAttributes() map[string]string {
 	return map[string]string{
 		"admission-control-config-file":     "admission.config_file",
@@ -226,8 +225,8 @@ func fileAttributes() map[string]string {
 	}
 }
 
-// mountedFiles finds files that API servers and controller managers are to read and
-// don't see: they run in pods.
+// mountedFiles reports flags that name a host file which is not mounted into the static pod of the
+// API server or controller manager.
 func (r *rules) mountedFiles() {
 	server, manager := &r.inv.APIServer, &r.inv.ControllerManager
 	for _, program := range []struct {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What is said to be removed is in no list of a version that lacks it.
+// A flag in removedFlags must not be in the list of a version at or after its removal.
 func TestRemovedFlags(t *testing.T) {
 	for _, minor := range SupportedMinors() {
 		for _, row := range removedFlags {

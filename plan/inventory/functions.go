@@ -16,16 +16,15 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// callable is a function an expression may call, as the reference lists it.
+// callable is a function for expressions, with its entry in the reference.
 type callable struct {
 	name string
-	use  string // how it is called
+	use  string // example call
 	doc  string
 	fn   function.Function
 }
 
-// callables lists all functions by group. All are pure but file, which reads
-// on this machine at load time.
+// callables lists all functions by group. All are pure except file, which reads a local file.
 func (d *decoder) callables() []callable {
 	return []callable{
 		{"cidrhost", `cidrhost("10.0.0.0/24", 5)`, "the address with that index in a network; a negative index counts from the end", cidrHost()},
@@ -126,8 +125,7 @@ func integerArg(i int, v cty.Value) (*big.Int, error) {
 	return n, nil
 }
 
-// offset returns p's address plus n << shift; the caller has checked that it
-// stays inside.
+// offset returns p's address plus n << shift. The caller has checked that the result is inside p.
 func offset(p netip.Prefix, n *big.Int, shift int) netip.Addr {
 	base := new(big.Int).SetBytes(p.Addr().AsSlice())
 	base.Add(base, new(big.Int).Lsh(n, uint(shift)))
@@ -198,7 +196,7 @@ func cidrSubnet() function.Function {
 	}, param("network", cty.String), param("bits", cty.Number), param("number", cty.Number))
 }
 
-// lengthFunction also takes text, which the standard library's does not.
+// lengthFunction also accepts a string, unlike the function in cty's standard library.
 func lengthFunction() function.Function {
 	return function.New(&function.Spec{
 		Params: []function.Parameter{{Name: "value", Type: cty.DynamicPseudoType, AllowDynamicType: true, AllowUnknown: true}},
@@ -232,7 +230,7 @@ func decodeJSON(text string) (cty.Value, error) {
 	return ctyjson.Unmarshal([]byte(text), t)
 }
 
-// jsonTooDeep finds JSON that nests deeper than its readers should recurse.
+// jsonTooDeep reports whether JSON nests deeper than maxDepth, which protects recursive parsers.
 func jsonTooDeep(src []byte) bool {
 	depth, inString, escaped := 0, false, false
 	for _, b := range src {
@@ -254,8 +252,7 @@ func jsonTooDeep(src []byte) bool {
 	return false
 }
 
-// maxYAML bounds what is decoded as YAML: its reader takes many times the size
-// of a text.
+// maxYAML limits the input of yamldecode, because the parser needs many times that much memory.
 const maxYAML = 1 << 20
 
 func decodeYAML(text string) (cty.Value, error) {
@@ -272,7 +269,7 @@ func decodeYAML(text string) (cty.Value, error) {
 	return decodeJSON(string(converted))
 }
 
-// decodes is a function that makes a value of text.
+// decodes wraps a parser as an HCL function.
 func decodes(decode func(string) (cty.Value, error)) function.Function {
 	return function.New(&function.Spec{
 		Params: []function.Parameter{param("text", cty.String)},

@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// The targets hold for any input: no panic, errors or a result, diagnostics that
-// can be printed and stay short, and a result that can be written and read again.
-// `make test-fuzz` runs each for a minute; what they found lies in testdata/fuzz.
+// For any input, Load must not panic and must return either errors or a result. Diagnostics must be
+// printable and short, and a result must survive a round trip. `make test-fuzz` runs each target
+// for a minute. Inputs that found bugs are in testdata/fuzz.
 
-// mostPrinted bounds what is printed of one Load, in bytes.
+// mostPrinted limits the output of one Load, in bytes.
 const mostPrinted = 256 << 10
 
 func checkPrinted(t *testing.T, files map[string]*hcl.File, diags hcl.Diagnostics) {
@@ -68,8 +68,8 @@ func FuzzInventory(f *testing.F) {
 	})
 }
 
-// FuzzVariables reads a variables file in HCL and in JSON, and the same text as
-// from the command line and the environment.
+// FuzzVariables uses the input as an HCL variables file, a JSON variables file, a -var value and an
+// environment variable.
 func FuzzVariables(f *testing.F) {
 	for _, pattern := range []string{"testdata/*/*/more.*", "testdata/*/*/vars"} {
 		files, err := filepath.Glob(pattern)
@@ -105,7 +105,7 @@ func FuzzVariables(f *testing.F) {
 	})
 }
 
-// FuzzLock reads a lock file; one that is accepted is written and read again.
+// FuzzLock checks that every accepted lock file survives a round trip.
 func FuzzLock(f *testing.F) {
 	for _, pattern := range []string{"testdata/lock.hcl", "testdata/*/*/inventory.lock.hcl", "../../inventories/*.lock.hcl"} {
 		files, err := filepath.Glob(pattern)

@@ -9,11 +9,11 @@ import (
 	"unicode"
 )
 
-// grammar judges one text; nil means it is fine.
+// grammar validates one string. It returns nil if the string is valid.
 type grammar func(s string) *problem
 
-// matching is the grammar of what a pattern matches; what says of another text what is
-// wrong with it, and hint, if there is one, what to write.
+// matching returns a grammar that accepts strings that match pattern. The message for other strings
+// is the quoted string followed by what. hint may be empty.
 func matching(pattern string, class *problemClass, what, hint string) grammar {
 	form := regexp.MustCompile(pattern)
 	return func(s string) *problem {
@@ -28,7 +28,7 @@ func matching(pattern string, class *problemClass, what, hint string) grammar {
 	}
 }
 
-// quote shows a user's text, however long or strange, on one line.
+// quote truncates and escapes user input so that it fits on one line.
 func quote(s string) string { return strconv.Quote(shortened(s, 80)) }
 
 func quoted(s string) string { return `"` + s + `"` }
@@ -38,7 +38,7 @@ var imageReference = matching(`^[a-z0-9]+([.-][a-z0-9]+)*(:[0-9]{1,5})?(/[a-z0-9
 
 var packageName = matching(`^[a-z0-9][a-z0-9+.-]+$`, invalidName, "is not the name of a Debian package.", "Write it like \"docker.io\": lower-case letters, digits, '+', '-' and '.'.")
 
-// anyText is one line without invisible characters.
+// anyText accepts one line without invisible characters.
 func anyText(s string) *problem {
 	if i := strings.IndexFunc(s, unseen); i >= 0 {
 		return problemf(invalidText, "%s contains an invisible character (%U).", quote(s), []rune(s[i:])[0])
@@ -46,28 +46,28 @@ func anyText(s string) *problem {
 	return nil
 }
 
-// settingText also takes line ends and tabs.
+// settingText is like anyText, but also accepts newlines and tabs.
 func settingText(s string) *problem {
 	return anyText(strings.NewReplacer("\n", "", "\t", "").Replace(s))
 }
 
-// unseen says that a character has no place in a configuration: readers of YAML refuse
-// controls and noncharacters, or take separators for line ends (YAML 1.2, 5.1), and
-// directional marks make a line read otherwise than it is meant.
+// unseen reports whether a character is unsafe in a configuration file. YAML parsers reject control
+// characters and noncharacters, and may treat separators as line breaks (YAML 1.2, 5.1).
+// Bidirectional controls make a line look different from its meaning.
 func unseen(r rune) bool {
 	return unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Noncharacter_Code_Point, unicode.Zl, unicode.Zp) || r == '\ufeff'
 }
 
 var urlPathForm = regexp.MustCompile(`^(/[A-Za-z0-9._~-]+)*/?$`)
 
-// plainURL is scheme, host, port and a plain path: nothing in it needs quoting
-// anywhere, and there is no room for credentials.
+// plainURL accepts a scheme, host, port and simple path. Such a URL never needs quoting and can't
+// contain credentials.
 func plainURL(schemes ...string) grammar {
 	return func(s string) *problem {
 		u, err := url.Parse(s)
 		switch {
 		case err != nil:
-			return problemf(invalidText, "The value is not a URL.").secret() // url.Error repeats it, with a password perhaps
+			return problemf(invalidText, "The value is not a URL.").secret() // url.Error repeats the URL, which might hold a password
 		case u.User != nil:
 			return problemf(invalidText, "The URL contains a user name or password.").secret().
 				advise("Keep credentials out of the inventory, which is meant for version control.")

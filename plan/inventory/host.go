@@ -13,9 +13,8 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Roles a host may have. A host may have several; "worker" is the role of a
-// host that runs a kubelet without being a master, "container" that of one that
-// runs containers without Kubernetes: a runtime and the network, no kubelet.
+// The roles of hosts. A host may have several. A worker runs a kubelet but no control plane. A
+// "container" host runs a container runtime and the network, without Kubernetes.
 const (
 	RoleEtcd      = "etcd"
 	RoleMaster    = "master"
@@ -23,14 +22,14 @@ const (
 	RoleContainer = "container"
 )
 
-// The states of a host that is a node.
+// The scheduling states of a node.
 const (
-	StateActive   = "active"   // pods come and go
-	StateCordoned = "cordoned" // no new pods come
-	StateDrained  = "drained"  // and those that are there are evicted
+	StateActive   = "active"   // schedulable
+	StateCordoned = "cordoned" // unschedulable
+	StateDrained  = "drained"  // unschedulable, and its pods are evicted
 )
 
-// The architectures that there are programs for, in Go's words.
+// The supported CPU architectures, named as in GOARCH.
 const (
 	ArchitectureAMD64 = "amd64"
 	ArchitectureARM64 = "arm64"
@@ -39,38 +38,38 @@ const (
 // Host is one machine.
 type Host struct {
 	Name string // RFC 1123 subdomain, the node's name
-	// Hostname is what the machine calls itself where that is not Name; see MachineName.
+	// Hostname is the machine's hostname if it differs from Name; see MachineName.
 	Hostname string
 	Address  netip.Addr
 	Roles    []string // sorted
 	Labels   map[string]string
 	Taints   []Taint
-	// Architecture is that of its processor, "" for ArchitectureAMD64; see Arch.
+	// Architecture is the CPU architecture, or "" for ArchitectureAMD64; see Arch.
 	Architecture string
-	// State says what may run on the node: StateActive (default), StateCordoned or
-	// StateDrained; "" for a host that is no node.
+	// State is StateActive (default), StateCordoned or StateDrained. It is "" if the host is not a
+	// node.
 	State string
-	// PodSubnet fixes the host's part of the pod network; invalid (zero): allocated.
+	// PodSubnet pins the host's pod subnet. If it is zero, the plan allocates one.
 	PodSubnet netip.Prefix
-	// AddressV6 and PodSubnetV6 are the same in a dual-stack cluster; every host
-	// that runs containers has an AddressV6 there.
+	// AddressV6 and PodSubnetV6 are the IPv6 counterparts in a dual-stack cluster, where every host
+	// that runs containers has an AddressV6.
 	AddressV6   netip.Addr
 	PodSubnetV6 netip.Prefix
-	// TunnelAddress is where the tunnels of NetworkOpenVSwitch end, with the length of
-	// its network; invalid (zero): at Address.
+	// TunnelAddress is the tunnel endpoint for NetworkOpenVSwitch, with its prefix length. If it is
+	// zero, tunnels end at Address.
 	TunnelAddress netip.Prefix
-	// Kubelet and Runtime are the inventory's, with what the host's pool and its own
-	// block say over them; hosts for which nobody says anything share the
-	// inventory's own. What must be the same on all hosts is so here, too.
+	// Kubelet and Runtime are the top-level settings merged with those of the host's pool and its
+	// own block. Hosts without overrides point to the inventory's own structs. Cluster-wide
+	// attributes are equal on all hosts.
 	Kubelet *Kubelet
 	Runtime *Runtime
 	SSH     SSH
 }
 
-// MachineName is what the machine is to call itself.
+// MachineName returns the hostname that the machine must have.
 func (h Host) MachineName() string { return cmp.Or(h.Hostname, h.Name) }
 
-// Arch is the architecture of its processor: ArchitectureAMD64 or ArchitectureARM64.
+// Arch returns the CPU architecture: ArchitectureAMD64 or ArchitectureARM64.
 func (h Host) Arch() string { return cmp.Or(h.Architecture, ArchitectureAMD64) }
 
 // TunnelEnd is the address that other hosts send tunnelled packets to.
@@ -84,12 +83,11 @@ func (h Host) TunnelEnd() netip.Addr {
 // Has reports whether the host has the role.
 func (h Host) Has(role string) bool { return slices.Contains(h.Roles, role) }
 
-// IsNode reports whether the host runs a kubelet: masters and workers do, a
-// host that is only an etcd member or load balancer does not.
+// IsNode reports whether the host runs a kubelet, as control-plane nodes and workers do.
 func (h Host) IsNode() bool { return h.Has(RoleMaster) || h.Has(RoleWorker) }
 
-// RunsContainers reports whether the host has a container runtime and a part of
-// the pod network: nodes do, and hosts that run containers without Kubernetes.
+// RunsContainers reports whether the host has a container runtime and a pod subnet. That is true
+// for nodes and for hosts with the role "container".
 func (h Host) RunsContainers() bool { return h.IsNode() || h.Has(RoleContainer) }
 
 // matches reports whether a host has one of the roles, if there are any, and all labels.
@@ -105,17 +103,17 @@ func (h Host) matches(roles []string, labels map[string]string) bool {
 	return true
 }
 
-// hostDecl is a host as it is written, and what comes of it. Labels may be null in
-// what its block says, and of ssh that is only what differs.
+// hostDecl is a host block during decoding. Until defaults are filled in, SSH holds only the host's
+// overrides. A label in Own may be null.
 type hostDecl struct {
-	Host   // its labels, taints, kubelet and runtime are complete when all is
+	Host   // labels, taints, kubelet and runtime are filled in last
 	Own    nodeSettings
 	Pool   string
 	pool   *poolDecl // nil for none
 	header hcl.Range
 }
 
-// called names a host in a message, also when its name is wrong.
+// called names the host in a message, even if its name is invalid.
 func (h *hostDecl) called() string {
 	if h.Name == "" {
 		return fmt.Sprintf("the host at %s", place(h.header))
@@ -258,7 +256,7 @@ func (d *decoder) host(b *block, blk *hclsyntax.Block, m member) *hostDecl {
 	return h
 }
 
-// resolve completes the host that others see.
+// resolve fills in labels, taints and state, and returns the finished Host.
 func (h *hostDecl) resolve(d *decoder) Host {
 	h.Labels, h.Taints = h.labels(), h.taints(d)
 	if h.IsNode() && h.State == "" {
@@ -267,8 +265,8 @@ func (h *hostDecl) resolve(d *decoder) Host {
 	return h.Host
 }
 
-// declare is resolve's inverse, but for what differs of kubelet and runtime: what has to
-// be written to get this host, without a pool.
+// declare is the inverse of resolve. It returns the declaration that yields host without a pool,
+// except for kubelet and runtime overrides.
 func declare(host Host) *hostDecl {
 	h := &hostDecl{Host: host, Own: nodeSettings{Labels: make(map[string]*string), Taints: host.Taints}}
 	for key, value := range host.Labels {
@@ -330,10 +328,10 @@ func (r *rules) roles() {
 	}
 }
 
-// machineNameForm is what Linux and DNS take together: 64 bytes at most, any case.
+// machineNameForm matches names that both Linux and DNS accept: at most 64 bytes, in any case.
 var machineNameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
-// machineName is what a machine may call itself, as hostname(7) has it.
+// machineName accepts a hostname as defined in hostname(7).
 func machineName(s string) *problem {
 	if !machineNameForm.MatchString(s) || strings.Contains(s, "..") {
 		return problemf(invalidName, "%s is not a valid hostname: expected at most 64 letters, digits, '-', '_' and '.', beginning and ending with a letter or digit.", quote(s)).

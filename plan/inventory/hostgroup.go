@@ -9,16 +9,15 @@ import (
 
 // member is one element of a host group.
 type member struct {
-	suffix string // "" for a host that is no group
+	suffix string // "" for a single host
 	scope  scope
-	origin origin // what decides about the name
+	origin origin // the source of the host's name
 }
 
 // maxGroup bounds one host group.
 const maxGroup = 10000
 
-// members evaluates count or for_each; not ok means that it was reported why
-// they are not known.
+// members evaluates count or for_each. If ok is false, an error was reported.
 func (d *decoder) members(blk *hclsyntax.Block, sc scope) (members []member, ok bool) {
 	count, forEach := blk.Body.Attributes["count"], blk.Body.Attributes["for_each"]
 	single := []member{{scope: sc, origin: origin{rng: blk.LabelRanges[0]}}}

@@ -1,18 +1,14 @@
-// Package inventory turns an HCL file into an Inventory: decoded, defaulted
-// and validated. It knows nothing of hosts beyond what the user wrote; nothing
-// learnt from a machine ever flows back into it.
+// Package inventory decodes an HCL file into an Inventory, fills in defaults and validates it. An
+// Inventory contains only the user's input, never facts from hosts.
 //
-// Load reports every problem at once as hcl.Diagnostics, each with its source
-// range and a hint. An Inventory that Load returned without an error is
-// complete: every default is filled in, every reference resolves, every
-// value has passed its grammar, so that later stages need not check again.
-// It is immutable from then on.
+// Load reports all problems at once as hcl.Diagnostics, each with a source range and a hint. If
+// there is no error, the Inventory is complete: defaults are filled in, references resolve and all
+// values are valid, so later stages need not check again. Callers must not modify it.
 //
-// Each block of an inventory has a file: its struct, its schema, the defaults that are
-// computed, and its checks. Load (load.go) decodes by the schema (schema.go, decode.go),
-// then fills in defaults (complete) and checks (validate.go). What an attribute may hold is
-// its kind (kinds.go), judged by a grammar (grammar.go, names.go, paths.go); what may be
-// wrong stands in problems.go.
+// Each block has one file with its struct, schema, computed defaults and checks. Load (load.go)
+// decodes by the schema (schema.go, decode.go), fills in defaults (complete) and validates
+// (validate.go). An attribute's type is a kind (kinds.go), and a grammar validates a string
+// (grammar.go, names.go, paths.go). problems.go lists the classes of errors and warnings.
 package inventory
 
 import (
@@ -24,10 +20,10 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// Inventory is the whole of what the user asked for.
+// Inventory is the desired configuration of a cluster and its hosts.
 type Inventory struct {
-	// Path is the file it was read from; Dir is its directory, against which
-	// relative paths were resolved and beside which pki/ and the lock file lie.
+	// Path is the inventory file. Dir is its directory, which is the base of relative paths and
+	// holds pki/ and the lock file.
 	Path string
 	Dir  string
 
@@ -37,15 +33,15 @@ type Inventory struct {
 	Backup            Backup
 	Network           Network
 	Runtime           Runtime
-	LoadBalancer      *LoadBalancer // nil: the endpoint is provided from outside, or is a master
+	LoadBalancer      *LoadBalancer // nil: the endpoint is external or is a control-plane node
 	Artifacts         Artifacts
 	PKI               PKI
 	APIServer         Component
-	Authentication    *Authentication // nil: certificates and service accounts alone
-	Authorization     *Authorization  // nil: Node and RBAC alone
+	Authentication    *Authentication // nil: only certificates and service accounts
+	Authorization     *Authorization  // nil: only Node and RBAC
 	Audit             *Audit          // nil: the API servers write no audit log
 	Admission         Admission
-	AtRest            *AtRest // nil: what API servers store in etcd lies there in the clear
+	AtRest            *AtRest // nil: data in etcd is unencrypted
 	ControllerManager Component
 	Scheduler         Component
 	Kubelet           Kubelet
@@ -59,8 +55,8 @@ type Inventory struct {
 	// Hosts in the order of the file, groups expanded in place.
 	Hosts []Host
 
-	// Places are where blocks stand, as FILE:LINE, by name: "etcd", and HostBlock of
-	// each host. Blocks that don't stand in the file are not among them.
+	// Places maps a block's name ("etcd", or HostBlock for a host) to its position as FILE:LINE. It
+	// has only the blocks that the file contains.
 	Places map[string]string
 }
 
@@ -89,8 +85,7 @@ func (inv *Inventory) ContainerHosts() []*Host {
 	return inv.hostsWhere(func(h *Host) bool { return h.RunsContainers() })
 }
 
-// hostsWhere returns the hosts that fit. A Host is large: none is copied to be
-// looked at.
+// hostsWhere returns the matching hosts as pointers, because a Host is expensive to copy.
 func (inv *Inventory) hostsWhere(fit func(*Host) bool) []*Host {
 	var hosts []*Host
 	for i := range inv.Hosts {
@@ -101,11 +96,11 @@ func (inv *Inventory) hostsWhere(fit func(*Host) bool) []*Host {
 	return hosts
 }
 
-// DualStack reports whether pods, services and hosts have IPv6 beside IPv4.
+// DualStack reports whether pods, services and hosts have both IPv4 and IPv6.
 func (inv *Inventory) DualStack() bool { return inv.Cluster.PodCIDRv6.IsValid() }
 
-// Kubernetes reports whether there is a Kubernetes cluster: without masters
-// the hosts run containers and nothing else.
+// Kubernetes reports whether the inventory has a control plane. Without one, the hosts only run
+// containers.
 func (inv *Inventory) Kubernetes() bool {
 	for i := range inv.Hosts {
 		if inv.Hosts[i].Has(RoleMaster) {
@@ -115,9 +110,9 @@ func (inv *Inventory) Kubernetes() bool {
 	return false
 }
 
-// Without returns the inventory as it is when hosts have left it: as if their blocks
-// were removed, and their names from the load balancer's. It is an error if nobody is
-// left who does what only they did.
+// Without returns a copy of the inventory without the named hosts, which it also removes from the
+// load balancer. It fails if that would remove the last host, control-plane node, etcd member or
+// load balancer, or leave a VIP with one host.
 func (inv *Inventory) Without(names []string) (*Inventory, error) {
 	gone := func(h Host) bool { return slices.Contains(names, h.Name) }
 	rest := *inv
@@ -145,10 +140,10 @@ func (inv *Inventory) Without(names []string) (*Inventory, error) {
 	return &rest, nil
 }
 
-// HostBlock is what a host's block is called in Inventory.Places.
+// HostBlock returns a host's key in Inventory.Places.
 func HostBlock(name string) string { return fmt.Sprintf("host %q", name) }
 
-// places are those of all blocks of a file that stand once, and of hosts.
+// places returns the positions of hosts and of all blocks that can't be repeated.
 func places(root *block, body *hclsyntax.Body, hosts []*hostDecl) map[string]string {
 	all := map[string]string{}
 	for _, b := range body.Blocks {
@@ -165,6 +160,6 @@ func places(root *block, body *hclsyntax.Body, hosts []*hostDecl) map[string]str
 //go:embed starter.hcl
 var starter string
 
-// Starter returns a commented inventory for `kinstall init`. It validates as
-// it is; its addresses are to be replaced.
+// Starter returns a commented inventory for `kinstall init`. It is valid, but its addresses are
+// placeholders.
 func Starter() []byte { return []byte(starter) }

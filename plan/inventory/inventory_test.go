@@ -43,7 +43,7 @@ func loadText(text string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	return Load(testPath, opts)
 }
 
-// mustLoad wants an inventory without any complaint.
+// mustLoad fails the test on any error or warning.
 func mustLoad(t *testing.T, text string) *Inventory {
 	t.Helper()
 	inv, _, diags := loadText(text, Options{})
@@ -83,7 +83,7 @@ func golden(t *testing.T, path string, got []byte) {
 	}
 }
 
-// comparable values of the standard library that go-cmp must not look into.
+// comparers returns the options for comparing inventories and locks.
 func comparers() cmp.Options {
 	return cmp.Options{
 		cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
@@ -93,8 +93,8 @@ func comparers() cmp.Options {
 	}
 }
 
-// loadDisk loads a file of the tree as if it lay in /inventories, so that the
-// absolute paths in what comes out are the same on every machine.
+// loadDisk loads a file as if it were in /inventories, so that absolute paths in the result are the
+// same on every machine.
 func loadDisk(t *testing.T, file string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	t.Helper()
 	dir := filepath.Dir(file)
@@ -226,7 +226,8 @@ func caseOptions(t *testing.T, dir string, files map[string]*hcl.File) Options {
 	return opts
 }
 
-// TestInvalid: one folder for each class of problem, and what is printed.
+// TestInvalid compares the diagnostics for each folder with its golden file. Every problem class
+// needs a case.
 func TestInvalid(t *testing.T) {
 	cases, err := filepath.Glob("testdata/invalid/*/inventory.hcl")
 	if err != nil {
@@ -256,7 +257,7 @@ func TestInvalid(t *testing.T) {
 	if t.Failed() || *update {
 		return
 	}
-	// These need what a folder can't hold; tests of their own cover them.
+	// These classes need input that a folder can't hold. Other tests cover them.
 	elsewhere := map[*problemClass]bool{fileUnreadable: true, fileTooLarge: true, nestedTooDeep: true, tooMuch: true}
 	for _, e := range problemClasses {
 		if !seen[e.summary] && !elsewhere[e] {
@@ -325,7 +326,7 @@ func TestSchemaExamples(t *testing.T) {
 			mustLoad(t, base(b.example))
 			for _, a := range b.attrs {
 				if a.refusal != nil || a.name == "token_file" || a.name == "abac_policy_file" {
-					continue // these alone are refused
+					continue // these need their allow_ attribute
 				}
 				label := ""
 				if b.label != nil {
@@ -340,7 +341,7 @@ func TestSchemaExamples(t *testing.T) {
 	}
 }
 
-// What editors of other systems make of an inventory says the same.
+// UTF-16, byte-order marks and other line endings don't change an inventory's meaning.
 func TestEncodingsAndLineEndings(t *testing.T) {
 	starter := string(Starter())
 	little, big := []byte("\xff\xfe"), []byte("\xfe\xff")
@@ -419,7 +420,7 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// What is printed stays short, whatever was written.
+// The output stays short for any input.
 func TestDiagnosticsAreBounded(t *testing.T) {
 	wide := []byte("\xff\xfe")
 	for _, r := range string(Starter()) {
@@ -459,8 +460,8 @@ func TestDiagnosticsAreBounded(t *testing.T) {
 	}
 }
 
-// A variables file that is not there is the one thing to say: not that its
-// variables have no values, and not how to begin an inventory.
+// A missing variables file gives one error, without errors about unset variables and without the
+// hint about `kinstall init`.
 func TestMissingVariablesFile(t *testing.T) {
 	_, _, diags := loadText(string(Starter())+"\nvariable \"zone\" {}\nlocals {\n x = var.zone\n}\n", Options{VarFiles: []string{"/nobody.hclvars"}})
 	if got := render(t, nil, diags); len(diags) != 1 || !strings.Contains(got, "/nobody.hclvars does not exist") || strings.Contains(got, "init") {
@@ -579,7 +580,7 @@ func TestDataDirectory(t *testing.T) {
 	}
 }
 
-// What is not shown counts as well.
+// Count includes omitted diagnostics.
 func TestCount(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("cluster \"c\" {\n version = \"1.36.3\"\n}\n")
@@ -649,7 +650,7 @@ host "w" {
 	}
 }
 
-// A lock file is written as hclwrite would, and says what it was told.
+// FormatLock formats as hclwrite does, and preserves special characters.
 func TestFormatLockIsCanonical(t *testing.T) {
 	lock := Lock{
 		Subnets:   map[string]netip.Prefix{"a": netip.MustParsePrefix("10.0.0.0/24"), "longer.example.com": netip.MustParsePrefix("10.0.1.0/24")},

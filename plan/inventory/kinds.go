@@ -16,10 +16,10 @@ import (
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 )
 
-// kind is a type of attribute as its users see it: what to write, and how that
-// becomes a Go value. valueOf writes it back.
+// kind is the type of an attribute. It defines the HCL value and its conversion to a Go value.
+// valueOf converts back.
 type kind struct {
-	name string // "list of names", as the reference says it
+	name string // as shown in the reference: "list of names"
 	want cty.Type
 	// set stores a known, non-null value of type want.
 	set func(e env, v cty.Value, dst any) []*problem
@@ -32,7 +32,7 @@ func one(f *problem) []*problem {
 	return []*problem{f}
 }
 
-// valueOf is a field of the model as users write it; cty.NilVal means unset.
+// valueOf converts a field back to its HCL value. It returns cty.NilVal for an unset field.
 func valueOf(field any) cty.Value {
 	v := reflect.ValueOf(field).Elem()
 	switch {
@@ -70,7 +70,7 @@ func valueOf(field any) cty.Value {
 	return value.Value
 }
 
-// written is a value that users write as a string, and read takes from there.
+// written returns the kind of a value that is written as a string and parsed by read.
 func written[T any](name string, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,
@@ -156,7 +156,7 @@ func boolean() kind {
 
 const century = 100 * 366 * 24 * time.Hour
 
-// duration is at least lo, which is more than nothing.
+// duration accepts durations of at least lo, which must be positive.
 func duration(lo time.Duration) kind { return durationWithin(lo, century) }
 
 func durationWithin(lo, most time.Duration) kind {
@@ -195,7 +195,7 @@ func prefix() kind {
 	return written("network", func(_ env, s string) (netip.Prefix, *problem) { return network(s) })
 }
 
-// prefixV6 and addressV6 are those of the second family.
+// prefixV6 is the kind of the IPv6 networks of a dual-stack cluster.
 func prefixV6() kind {
 	return written("IPv6 network", func(_ env, s string) (netip.Prefix, *problem) {
 		p, f := network(s)
@@ -228,7 +228,7 @@ func addressV6() kind {
 	})
 }
 
-// single is one text that is stored as a list of one.
+// single is a string that is stored as a list with one element.
 func single(name string, read func(e env, s string) (string, *problem)) kind {
 	return written(name, func(e env, s string) ([]string, *problem) {
 		element, f := read(e, s)
@@ -256,7 +256,8 @@ func listOf(name string, sorted bool, read func(e env, s string) (string, *probl
 	}
 }
 
-// setList stores a list of what convert makes of each element and its index.
+// setList stores the elements of v as convert returns them. Duplicates are errors unless repeats is
+// true.
 func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (string, *problem)) []*problem {
 	var problems []*problem
 	var items []string
@@ -279,8 +280,8 @@ func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (stri
 	return problems
 }
 
-// mapOf is a map from names to what read makes of a text. Null means "not set", unless
-// nulls are kept: as a value that is zero.
+// mapOf is a map whose values read parses from strings. Null values are dropped, or stored as the
+// zero value if nulls is true.
 func mapOf[T any](name string, key grammar, nulls bool, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,

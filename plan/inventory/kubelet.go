@@ -6,17 +6,16 @@ import (
 	kubeletconfig "k8s.io/kubelet/config/v1beta1"
 )
 
-// How kubelets come by the certificates by which they are known to the API.
+// The ways in which kubelets get their certificates.
 const (
 	CertificatesPlanned = "planned" // kinstall issues and renews them
 	CertificatesRotated = "rotated" // kubelets renew them through the API
-	// CertificatesRequested: kubelets ask for them through the API, and kinstall
-	// approves of that.
+	// CertificatesRequested means that kubelets submit CSRs, which kinstall approves.
 	CertificatesRequested = "requested"
 )
 
-// Kubelet is the `kubelet` block: that of all hosts in an Inventory, that of one in
-// its Host.
+// Kubelet is the `kubelet` block. Inventory has the top-level settings, and Host the merged
+// settings of one host.
 type Kubelet struct {
 	// Certificates: CertificatesRotated (default, unless a signer has the key) | CertificatesPlanned.
 	Certificates string
@@ -53,8 +52,8 @@ func kubeletBlock() *block {
 	}
 }
 
-// completeKubelet has kubelets renew their certificates where the cluster has the key
-// to sign them with.
+// completeKubelet turns on certificate rotation by default, unless the cluster lacks the CA key to
+// sign with.
 func (d *decoder) completeKubelet(inv *Inventory) {
 	k := &inv.Kubelet
 	if d.isSet(&k.Certificates) {
@@ -66,8 +65,8 @@ func (d *decoder) completeKubelet(inv *Inventory) {
 	}
 }
 
-// checkKubelet judges kubelet settings against KubeletConfiguration
-// (kubelet.config.k8s.io/v1beta1) and against what kinstall sets itself.
+// checkKubelet validates settings against KubeletConfiguration (kubelet.config.k8s.io/v1beta1), and
+// rejects the fields that kinstall manages.
 func checkKubelet(m map[string]any) []*problem {
 	var problems []*problem
 	if driver, ok := m["cgroupDriver"].(string); ok {

@@ -31,7 +31,8 @@ func kubeProxyBlock() *block {
 	}
 }
 
-// checkKubeProxy does so against KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1).
+// checkKubeProxy validates settings against KubeProxyConfiguration
+// (kubeproxy.config.k8s.io/v1alpha1), and rejects the fields that kinstall manages.
 func checkKubeProxy(m map[string]any) []*problem {
 	return checkSettings(m, reflect.TypeFor[kubeproxyconfig.KubeProxyConfiguration](), ownedKubeProxySettings())
 }

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// The default label and taint of masters, as kubeadm has them.
+// controlPlane is the default label and taint of control-plane nodes, as in kubeadm.
 const controlPlane = "node-role.kubernetes.io/control-plane"
 
 // Taint is a node taint.
@@ -25,8 +25,8 @@ func (t Taint) String() string {
 	return t.Key + "=" + t.Value + ":" + t.Effect
 }
 
-// labels are all of the host's, those of its pool and those that it has by default
-// among them; nil for none.
+// labels merges the default label, the pool's labels and the host's own. It returns nil if there
+// are none.
 func (h *hostDecl) labels() map[string]string {
 	labels := make(map[string]string)
 	if h.Has(RoleMaster) {
@@ -51,8 +51,8 @@ func (h *hostDecl) labels() map[string]string {
 	return labels
 }
 
-// taints are those that the host's block lists, else its pool's, else those that it
-// has by default.
+// taints returns the host's own taints if they are set, otherwise the pool's, otherwise the
+// default.
 func (h *hostDecl) taints(d *decoder) []Taint {
 	switch {
 	case d.isSet(&h.Own.Taints):
@@ -65,13 +65,12 @@ func (h *hostDecl) taints(d *decoder) []Taint {
 	return nil
 }
 
-// labelMap is a map in which null has a meaning: without this label, though it is a
-// default.
+// labelMap keeps null values, because null removes an inherited label.
 func labelMap() kind {
 	return mapOf("map of labels", labelKey, true, func(_ env, s string) (*string, *problem) { return &s, labelValue(s) })
 }
 
-// anyLabelKey is that of a label that nodes may have, whoever sets it.
+// anyLabelKey accepts any valid label key, including those that the kubelet sets.
 func anyLabelKey(s string) *problem {
 	if problems := validation.IsQualifiedName(s); len(problems) > 0 {
 		return problemf(invalidLabel, "%s is not a label key: expected [PREFIX/]NAME.", quote(s))

@@ -4,15 +4,14 @@ import (
 	"slices"
 )
 
-// Listener is a `listen "NAME"` block: a TCP service of the user's that the load
-// balancer's hosts pass on.
+// Listener is a `listen "NAME"` block: a user's TCP service that the load balancer forwards.
 type Listener struct {
 	Name string // a DNS label
 	Port int    // where the load balancer listens
-	// TargetPort is where the targets do; default: Port.
+	// TargetPort is the port on the targets; default: Port.
 	TargetPort int
-	// Targets are the hosts with one of Roles (any, if there are none) and all of
-	// Labels; with neither, all nodes.
+	// The targets are the hosts that have one of Roles (any role, if it is empty) and all of
+	// Labels. If both are empty, all nodes are targets.
 	Roles  []string
 	Labels map[string]string
 }
@@ -80,11 +79,11 @@ func (r *rules) listeners() {
 	}
 }
 
-// debianSite is the port of the site that comes with Debian's package nginx
-// (/etc/nginx/sites-enabled/default), which stays as it is.
+// debianSite is the port of the default site in Debian's nginx package
+// (/etc/nginx/sites-enabled/default), which kinstall does not change.
 const debianSite = 80
 
-// listenerPort finds who else listens on a listener's port.
+// listenerPort reports a conflict on a listener's port.
 func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
 	lb, at := r.inv.LoadBalancer, r.subject(&l.Port, l)
 	if other := ports[l.Port]; other != nil {
@@ -113,7 +112,7 @@ func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
 	}
 }
 
-// listenerTargets looks for the hosts that a listener leads to.
+// listenerTargets checks that a listener has targets, and that it does not forward to itself.
 func (r *rules) listenerTargets(l *Listener) {
 	if !r.good(&l.Roles, &l.Labels, &l.Port, &l.TargetPort) || !r.rolesKnown() {
 		return

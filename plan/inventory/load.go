@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// Options are what Load takes beside the inventory's path.
+// Options are the optional inputs of Load.
 type Options struct {
 	// Vars are values from the command line (-var NAME=VALUE): text for
 	// variables of a primitive type, HCL expressions for others.
 	Vars map[string]string
-	// VarFiles are files of NAME = VALUE lines (or JSON, by their ending),
-	// later ones winning. Relative paths are relative to the working directory.
+	// VarFiles are files of NAME = VALUE lines, or JSON files if they end in .json. Later files
+	// take precedence. Relative paths start at the working directory.
 	VarFiles []string
 	// Env is the environment as KEY=VALUE; KINSTALL_VAR_NAME sets a variable.
 	Env []string
@@ -73,8 +73,8 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	return inv, lock, d.diags
 }
 
-// inventory decodes, completes and validates; its result counts only when no
-// error was reported.
+// inventory decodes, completes and validates the file. The result is usable only if no error was
+// reported.
 func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *Inventory {
 	inv := &Inventory{Path: path, Dir: d.env.dir}
 	root := schema()
@@ -96,10 +96,10 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 	return inv
 }
 
-// complete fills in every default but the endpoint's, which takes hosts that are without
-// problems (rules.endpoint).
+// complete fills in all defaults except the endpoint, which needs validated hosts (see
+// rules.endpoint).
 func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
-	// First the kinds: which other defaults there are depends on them.
+	// Set the kinds first, because other defaults depend on them.
 	if d.good(&inv.Runtime.Kind) {
 		inv.Runtime.Kind = cmp.Or(inv.Runtime.Kind, RuntimeContainerd)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// values that can only be a mistake are refused before they take all memory.
+// Oversized values are rejected before they exhaust memory.
 func TestOversizedValuesAreRejected(t *testing.T) {
 	doubling := func(first, form string) string {
 		text := "a0 = " + first + "\n"
@@ -45,7 +45,7 @@ func TestOversizedValuesAreRejected(t *testing.T) {
 	}
 }
 
-// What large inventories do stays possible.
+// The size limits allow the expressions of a large inventory.
 func TestLargeExpressionsAreAccepted(t *testing.T) {
 	mustLoad(t, `
 cluster "big" {
@@ -73,7 +73,7 @@ host "w" {
 `)
 }
 
-// A file may be a shell's <(command), and of a device no more is read than of a large file.
+// ReadFile supports pipes, as from the shell's <(command), and limits reads from devices.
 func TestReadFile(t *testing.T) {
 	if content, err := ReadFile("/dev/zero"); err != nil || len(content) != maxSource+1 {
 		t.Errorf("of a device %d bytes were read (%v)", len(content), err)

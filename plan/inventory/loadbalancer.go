@@ -13,7 +13,7 @@ import (
 const (
 	BalancerNginx    = "nginx"    // nginx with its stream module, on some hosts
 	BalancerHAProxy  = "haproxy"  // HAProxy in TCP mode, on some hosts
-	BalancerLocal    = "local"    // HAProxy on each node, for that node's own programs
+	BalancerLocal    = "local"    // HAProxy on each node, for that node's own components
 	BalancerExternal = "external" // the user's own: kinstall installs none
 )
 
@@ -23,8 +23,8 @@ func BalancerKinds() []string { return append(installedBalancers(), BalancerExte
 // installedBalancers are the kinds that kinstall installs.
 func installedBalancers() []string { return append(sharedBalancers(), BalancerLocal) }
 
-// sharedBalancers are the kinds that the hosts which the block names carry, for
-// all others.
+// sharedBalancers are the kinds that run on the hosts that the block lists and serve all other
+// hosts.
 func sharedBalancers() []string { return []string{BalancerNginx, BalancerHAProxy} }
 
 // LocalAddress is where each node's own balancer listens, with the kind local.
@@ -33,23 +33,22 @@ const LocalAddress = "127.0.0.1"
 // LoadBalancer is the `load_balancer "KIND"` block.
 type LoadBalancer struct {
 	Kind  string   // one of BalancerKinds
-	Hosts []string // names of hosts that carry it; none of the kinds local and external
-	Port  int      // where it listens; default 8443, of the kind local 7443; 0 of the external kind
-	// Weights of the API servers by their hosts' names, from 1 to 256; 1 for those
-	// that are not named.
+	Hosts []string // names of the hosts that run it; empty for the kinds local and external
+	Port  int      // default 8443; 7443 for the kind local; 0 for the kind external
+	// Weights maps the name of a control-plane node to its weight, from 1 to 256. The default is 1.
 	Weights map[string]int
-	Timeout time.Duration // after which a silent connection is closed; default 1h
-	// VirtualAddress moves to another of Hosts when the one that has it fails;
-	// invalid (zero) for none.
+	Timeout time.Duration // idle timeout of connections; default 1h
+	// VirtualAddress is the virtual IP (VIP), which fails over between Hosts. It is zero if there
+	// is none.
 	VirtualAddress netip.Addr
 	// Listeners are further services, in the order of the file.
 	Listeners []*Listener
-	// RouterID tells the hosts that share the virtual address from others on the
-	// link (VRRP's VRID, 1 to 255); default: the last byte of the address.
+	// RouterID is VRRP's virtual router ID (1 to 255), which must be unique on the link. The
+	// default is the last byte of the VIP.
 	RouterID int
 }
 
-// Balances reports whether the host carries a load balancer that others dial.
+// Balances reports whether the host runs a load balancer for other hosts.
 func (inv *Inventory) Balances(name string) bool {
 	return inv.LoadBalancer != nil && slices.Contains(inv.LoadBalancer.Hosts, name)
 }
@@ -59,8 +58,7 @@ func (inv *Inventory) BalancesLocally() bool {
 	return inv.LoadBalancer != nil && inv.LoadBalancer.Kind == BalancerLocal
 }
 
-// VirtualAddress is the address that the hosts of the load balancer share,
-// invalid (zero) for none.
+// VirtualAddress returns the load balancer's VIP, or the zero address.
 func (inv *Inventory) VirtualAddress() netip.Addr {
 	if inv.LoadBalancer == nil {
 		return netip.Addr{}
@@ -103,13 +101,11 @@ func loadBalancerBlock() *block {
 	}
 }
 
-// localFrom is how many masters a cluster has at least that gets a balancer on
-// each node unless it says otherwise.
+// localFrom is the number of control-plane nodes from which the kind local is the default.
 const localFrom = 3
 
-// completeBalancer gives each node a balancer of its own where there are several
-// API servers and nobody says what is between them and the nodes. An endpoint of
-// the user's own stays what people dial.
+// completeBalancer fills in the load balancer's defaults. Without a block, a cluster with localFrom
+// or more control-plane nodes gets the kind local. Users still connect to cluster.endpoint.
 func (d *decoder) completeBalancer(inv *Inventory, hosts []*hostDecl) {
 	lb := inv.LoadBalancer
 	if lb == nil {
@@ -152,7 +148,7 @@ func (r *rules) loadBalancer() {
 	if r.good(&lb.Kind) && lb.Kind == BalancerLocal {
 		for _, h := range r.hosts {
 			if r.good(&h.Roles) && h.IsNode() && !r.balancerPort(h) {
-				break // one line for all of them
+				break // one diagnostic is enough for all nodes
 			}
 		}
 	}
@@ -163,7 +159,7 @@ func (r *rules) loadBalancer() {
 	}
 }
 
-// lookUp finds the host that an element of an attribute names.
+// lookUp returns the host that an element of an attribute names, and reports an unknown name.
 func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 	h := r.named(name)
 	if h != nil || r.hostsUnknown || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Name) }) {
@@ -179,8 +175,8 @@ func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 	return nil
 }
 
-// balancerPort says whether the load balancer's port is free on a host, as far as
-// that is known.
+// balancerPort reports a conflict on the load balancer's port on h. It returns false if it found
+// one.
 func (r *rules) balancerPort(h *hostDecl) bool {
 	lb := r.inv.LoadBalancer
 	if !r.good(&lb.Port, &h.Roles, &h.SSH.Port) {
@@ -193,7 +189,7 @@ func (r *rules) balancerPort(h *hostDecl) bool {
 	return true
 }
 
-// balancers are the load balancer's hosts, ok when all are known.
+// balancers returns the load balancer's hosts. ok is false if an error left them unknown.
 func (r *rules) balancers() (hosts []*hostDecl, ok bool) {
 	lb := r.inv.LoadBalancer
 	if lb == nil || r.good(&lb.Kind) && (lb.Kind == BalancerLocal || lb.Kind == BalancerExternal) {
@@ -212,8 +208,7 @@ func (r *rules) balancers() (hosts []*hostDecl, ok bool) {
 	return hosts, true
 }
 
-// balancerAddress is the address by which clients reach the load balancer: the one that
-// its hosts share, or the first host's.
+// balancerAddress returns the VIP, or the first host's address if there is no VIP.
 func (r *rules) balancerAddress(balancers []*hostDecl) netip.Addr {
 	if vip := r.inv.VirtualAddress(); vip.IsValid() {
 		return vip
@@ -221,19 +216,20 @@ func (r *rules) balancerAddress(balancers []*hostDecl) netip.Addr {
 	return balancers[0].Address
 }
 
-// carriesBalancer also says yes when it can't be told.
+// carriesBalancer reports whether h runs the load balancer. It also returns true if an error left
+// that unknown.
 func (r *rules) carriesBalancer(h *hostDecl) bool {
 	lb := r.inv.LoadBalancer
 	return lb != nil && (!r.good(&lb.Kind, &lb.Hosts, &h.Name) || slices.Contains(lb.Hosts, h.Name))
 }
 
-// silence is how long a connection may be silent: HAProxy counts milliseconds in 31
-// bits.
+// silence is the kind of the idle timeout. HAProxy stores the milliseconds in 31 bits, which sets
+// the maximum.
 func silence() kind { return durationWithin(time.Minute, 24*24*time.Hour) }
 
-// weights is a map from the names of hosts to their shares.
+// weights is the kind of a map from host names to weights.
 func weights() kind {
-	const most = 256 // HAProxy's
+	const most = 256 // HAProxy's maximum
 	return mapOf("map of host names to numbers", hostName, false, func(_ env, s string) (int, *problem) {
 		v, err := cty.ParseNumberVal(s)
 		if err != nil {

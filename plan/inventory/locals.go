@@ -59,11 +59,10 @@ type localValues struct {
 	values  map[string]cty.Value
 }
 
-// maxLocalChain bounds how many locals may hang on each other, and with it the
-// depth of the recursion.
+// maxLocalChain limits the length of a dependency chain of locals, and thus the recursion depth.
 const maxLocalChain = 1000
 
-// value evaluates one local; trail holds those that wait for it.
+// value evaluates one local. trail holds the locals that are being evaluated and depend on it.
 func (l *localValues) value(name string, trail []string) {
 	if _, done := l.values[name]; done {
 		return
@@ -81,7 +80,7 @@ func (l *localValues) value(name string, trail []string) {
 		if t.RootName() != "local" {
 			continue
 		}
-		needed := l.scope.locals // local itself was named: all of them
+		needed := l.scope.locals // a bare `local` depends on all locals
 		if len(t) > 1 {
 			if step, ok := t[1].(hcl.TraverseAttr); ok {
 				needed = []string{step.Name}
@@ -95,7 +94,7 @@ func (l *localValues) value(name string, trail []string) {
 		}
 	}
 	if _, done := l.values[name]; done {
-		return // part of a circle that was reported
+		return // part of a cycle that was reported
 	}
 	inner := *l.scope
 	inner.ctx = l.scope.ctx.NewChild()

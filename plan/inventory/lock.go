@@ -18,12 +18,11 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Lock is inventory.lock.hcl beside the inventory: decisions a pure function
-// of the inventory can't keep stable when hosts come and go, pinned in the
-// open and fit for version control. The zero Lock is an absent file.
+// Lock is the lock file, NAME.lock.hcl, which belongs in version control. It records decisions that
+// must stay stable when hosts are added or removed, and that the inventory alone does not
+// determine. The zero Lock means that there is no file.
 type Lock struct {
-	// Subnets maps host name → its part of the pod network, SubnetsV6 that of
-	// the second family.
+	// Subnets and SubnetsV6 map a host name to its pod subnet.
 	Subnets   map[string]netip.Prefix
 	SubnetsV6 map[string]netip.Prefix
 	// Artifacts maps an artifact's location (host/path as in a mirror) →
@@ -45,7 +44,7 @@ func LockPath(inventoryPath string) string {
 	return strings.TrimSuffix(inventoryPath, ".hcl") + ".lock.hcl"
 }
 
-// lockContent is the lock file as texts, so that the kinds of the schema decode it.
+// lockContent holds the lock file as strings, so that the schema's kinds can decode it.
 type lockContent struct {
 	Subnets, SubnetsV6, Artifacts map[string]string
 	Steps                         map[string][]string
@@ -67,7 +66,7 @@ func lockBlock() *block {
 	}
 }
 
-// lock reads the lock file; one that does not exist is the zero Lock.
+// lock reads the lock file. A missing file gives the zero Lock.
 func (d *decoder) lock(path string) *Lock {
 	src, err := d.read(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +83,7 @@ func (d *decoder) lock(path string) *Lock {
 	if body := d.parseHCL(src, path); body != nil {
 		d.body(lockBlock(), body, startOf(path), content, scope{ctx: &hcl.EvalContext{}})
 	}
-	// Whatever is wrong here, the advice is the same: restore the file.
+	// Every error in a lock file gets the same hint: restore the file.
 	for _, diag := range d.diags[before:] {
 		diag.Summary, diag.Extra = invalidLock.summary, &Advice{Hint: invalidLock.hint}
 	}
@@ -96,18 +95,19 @@ func (d *decoder) lock(path string) *Lock {
 	}
 }
 
-// lockedSubnets are those of one family. They never overlap, unless a merge had both sides.
+// lockedSubnets parses the subnets of one address family. It reports overlaps, which a version
+// control merge can cause.
 func (d *decoder) lockedSubnets(content *map[string]string) map[string]netip.Prefix {
 	if len(*content) == 0 {
 		return nil
 	}
 	subnets := map[string]netip.Prefix{}
 	for name, text := range *content {
-		subnets[name], _ = network(text) // the schema has looked at it
+		subnets[name], _ = network(text) // validated during decoding
 	}
 	names := slices.SortedFunc(maps.Keys(subnets), func(a, b string) int { return subnets[a].Compare(subnets[b]) })
 	for i, name := range names {
-		// Of subnets in order, some overlap if and only if two neighbours do.
+		// Sorted subnets overlap if and only if two neighbours overlap.
 		if i > 0 && subnets[names[i-1]].Overlaps(subnets[name]) {
 			d.report(invalidLock.at(d.src[content].at(name), "The subnets of %q and %q overlap: %s and %s.", name, names[i-1], subnets[name], subnets[names[i-1]]))
 		}
@@ -156,8 +156,8 @@ func FormatLock(l Lock) []byte {
 	if len(l.SubnetsV6) > 0 {
 		entries("subnets_v6", texts(l.SubnetsV6))
 	}
-	// What lies on the operator's own disk is the operator's to change: its
-	// digest is read anew each time, and its path means nothing to others.
+	// Omit local files. The user may change them, so each run computes their digests, and their
+	// paths mean nothing on other machines.
 	shared := make(map[string]string, len(l.Artifacts))
 	for location, sum := range l.Artifacts {
 		if !filepath.IsAbs(location) {
@@ -175,8 +175,8 @@ func FormatLock(l Lock) []byte {
 	return b.Bytes()
 }
 
-// quotedText is a string as HCL has it. Most are plain and need no more than
-// quotes; package hclwrite takes kilobytes for each.
+// quotedText returns an HCL string literal. It avoids hclwrite for simple strings, because hclwrite
+// allocates kilobytes for each.
 func quotedText(s string) string {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' || c == '$' || c == '%' {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// settingOf is the name that ChangeRules has for an attribute or label. path holds the
-// names of the blocks around it.
+// settingOf returns the name of an attribute or label in ChangeRules. path holds the names of the
+// enclosing blocks.
 func settingOf(path []string, name string) string {
 	return strings.Replace(strings.Join(path, ".")+"."+strings.ToLower(name), "host.ssh.", "ssh.", 1)
 }

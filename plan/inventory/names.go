@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// dnsLabel is RFC 1123's label in lower case.
+// dnsLabel accepts a lower-case RFC 1123 label.
 func dnsLabel(s string) *problem {
 	if len(validation.IsDNS1123Label(s)) > 0 {
 		return nameProblem(s)
@@ -15,8 +15,8 @@ func dnsLabel(s string) *problem {
 	return nil
 }
 
-// hostName is a name for machine, node and etcd member alike: RFC 1123
-// subdomain, within the 63 bytes Linux leaves a host name.
+// hostName accepts a name that is valid for a machine, a node and an etcd member: an RFC 1123
+// subdomain of at most 63 bytes.
 func hostName(s string) *problem {
 	if len(s) > 63 || len(validation.IsDNS1123Subdomain(s)) > 0 {
 		return nameProblem(s)
@@ -60,8 +60,8 @@ func domainName(s string) *problem {
 	return nil
 }
 
-// isDNSName tells a DNS name from things that merely look like one: the last
-// label of a name is never all digits (it would be an address gone wrong).
+// isDNSName reports whether s is a DNS name. It rejects a last label of only digits, which
+// indicates a mistyped IP address.
 func isDNSName(s string) bool {
 	if len(validation.IsDNS1123Subdomain(s)) > 0 {
 		return false
@@ -70,13 +70,13 @@ func isDNSName(s string) bool {
 	return strings.Trim(last, "0123456789") != ""
 }
 
-// ownName says that a name means a machine itself: those of RFC 6761 and of the
-// /etc/hosts that distributions install.
+// ownName reports whether a name refers to the local machine, by RFC 6761 or by the default
+// /etc/hosts of distributions.
 func ownName(s string) bool {
 	return s == "localhost.localdomain" || s == "ip6-localhost" || s == "ip6-loopback" || s == "localhost" || strings.HasSuffix(s, ".localhost")
 }
 
-// certName is a name or address that may stand in a certificate.
+// certName accepts a DNS name or IP address for a certificate's SANs.
 func certName(s string) *problem {
 	if addr, err := netip.ParseAddr(s); err == nil && addr.Zone() == "" {
 		return nil
@@ -88,8 +88,8 @@ func certName(s string) *problem {
 		advise("Write names in lower case, without port and scheme.")
 }
 
-// addressOrName is what ssh can dial. A zone is refused: what stands behind the
-// percent sign is arbitrary text, whatever netip.ParseAddr says of the rest.
+// addressOrName accepts an IP address or DNS name to connect to. It rejects IPv6 zones, because
+// netip.ParseAddr allows arbitrary text after the percent sign.
 func addressOrName(s string) *problem {
 	if addr, err := netip.ParseAddr(s); err == nil {
 		if addr.Zone() != "" {

@@ -10,7 +10,7 @@ const (
 	NetworkFlannel     = "flannel"     // flannel between them
 	NetworkBird        = "bird"        // routes learnt by OSPF or BGP
 	NetworkOpenVSwitch = "openvswitch" // tunnels between Open vSwitch bridges
-	NetworkExternal    = "external"    // none of kinstall's
+	NetworkExternal    = "external"    // installed by the user
 )
 
 // NetworkKinds are all kinds of networks, in the order in which messages list them.
@@ -18,12 +18,12 @@ func NetworkKinds() []string {
 	return append(bridgedNetworks(), NetworkExternal)
 }
 
-// bridgedNetworks are kinstall's own, see Network.Bridged.
+// bridgedNetworks are the kinds that kinstall installs; see Network.Bridged.
 func bridgedNetworks() []string {
 	return []string{NetworkRoutes, NetworkFlannel, NetworkBird, NetworkOpenVSwitch}
 }
 
-// What the attributes of networks may say.
+// The values of network attributes.
 const (
 	FlannelVXLAN    = "vxlan"
 	FlannelHostGW   = "host-gw"
@@ -43,49 +43,47 @@ type Network struct {
 	Kind string
 	// MTU of the pod interfaces; 0: the kernel's default, 1500.
 	MTU int
-	// Backend (FlannelVXLAN | FlannelHostGW), Store (StoreKubernetes |
-	// StoreEtcd) and Version, without v, are flannel's.
+	// Backend (FlannelVXLAN | FlannelHostGW), Store (StoreKubernetes | StoreEtcd) and Version
+	// (without v) configure flannel.
 	Backend, Store, Version string
-	// Mode (BirdOSPF | BirdBGP) and ASN, of BirdBGP, are bird's.
+	// Mode (BirdOSPF | BirdBGP) and ASN (for BGP) configure BIRD.
 	Mode string
 	ASN  int
-	// Tunnel (TunnelVXLAN | TunnelGRE) and Datapath (DatapathKernel |
-	// DatapathUserspace) are Open vSwitch's. Interface is the hosts' that a
-	// userspace datapath sends tunnels through.
+	// Tunnel (TunnelVXLAN | TunnelGRE) and Datapath (DatapathKernel | DatapathUserspace) configure
+	// Open vSwitch. Interface is the host interface for the tunnels of the userspace datapath.
 	Tunnel, Datapath, Interface string
-	// Policies has NetworkPolicies enforced, by kube-router of PoliciesVersion, without v.
+	// Policies installs kube-router, at PoliciesVersion (without v), to enforce NetworkPolicies.
 	Policies        bool
 	PoliciesVersion string
 }
 
-// Bridged reports whether the network is kinstall's: a bridge on every node
-// that has the node's subnet, and something between the bridges.
+// Bridged reports whether kinstall installs the network. Each node then has a bridge for its pod
+// subnet.
 func (n Network) Bridged() bool { return n.Kind != NetworkExternal }
 
-// Direct reports whether nodes hand packets of pods to each other themselves,
-// so that no router may stand between them.
+// Direct reports whether nodes route pod traffic directly to each other, which requires that no
+// router is between them.
 func (n Network) Direct() bool {
 	return n.Kind == NetworkRoutes || n.Kind == NetworkFlannel && n.Backend == FlannelHostGW || n.Kind == NetworkBird && n.Mode == BirdBGP
 }
 
-// PodMTU is the MTU of the pods' interfaces, whether it was chosen or not.
+// PodMTU returns the MTU of pod interfaces, or the default if none is set.
 func (n Network) PodMTU() int { return cmp.Or(n.MTU, ethernetMTU) }
 
-// ethernetMTU is what interfaces have where nobody chose another.
+// ethernetMTU is the kernel's default MTU.
 const ethernetMTU = 1500
 
-// What a tunnel adds to a packet: the outer IPv4 or IPv6 header, the tunnel's own
-// (UDP and VXLAN, RFC 7348; GRE without a key, RFC 2784) and the inner Ethernet
-// header.
+// Encapsulation overhead in bytes: the outer IP header, the tunnel header (UDP and VXLAN, RFC 7348;
+// GRE without a key, RFC 2784) and the inner Ethernet header.
 const (
 	vxlanOverhead   = 50
 	vxlanOverheadV6 = 70
 	greOverhead     = 38
 )
 
-// Overhead is what the network adds to each packet between nodes, in bytes.
-// Where IPv6 travels in a VXLAN of its own, it is that one's, which is larger:
-// an interface of a pod has one MTU for both.
+// Overhead returns the bytes that the network adds to each packet between nodes. With dual-stack
+// VXLAN it returns the larger IPv6 overhead, because a pod's interface has one MTU for both
+// families.
 func (inv *Inventory) Overhead() int {
 	switch n := inv.Network; {
 	case n.Kind == NetworkOpenVSwitch && n.Tunnel == TunnelGRE:
@@ -154,7 +152,7 @@ func (d *decoder) completeNetwork(inv *Inventory) {
 	}
 }
 
-// network checks that the kind of network supports the addresses of pods.
+// network checks that the kind of network supports the pod network's address family and size.
 func (r *rules) network() {
 	n, c := &r.inv.Network, &r.inv.Cluster
 	if !r.good(&n.Kind) || !n.Bridged() {
@@ -170,7 +168,7 @@ func (r *rules) network() {
 			if !r.hasPods(s) || !r.good(s.size) {
 				continue
 			}
-			// flannel has this check of its own.
+			// flannel enforces the same limits.
 			if lo, hi := s.pods.Bits()+2, s.pods.Addr().BitLen()-2; *s.size < lo || *s.size > hi {
 				r.report(networkSize.at(r.eitherOf(s.size, s.pods), "With its data in etcd, flannel needs a prefix length of %d to %d for subnets of %s %s; %s is %d.", lo, hi, s.podCIDR, s.pods, s.podSubnetSize, *s.size).
 					advise("Choose another %s or a larger %s, or store = %q.", s.podSubnetSize, s.podCIDR, StoreKubernetes))
@@ -192,6 +190,6 @@ func (r *rules) policies() {
 	}
 }
 
-// interfaceName is at most 15 characters long (IFNAMSIZ), and of those the kernel allows
-// only what nobody has to quote. A colon and a blank mean something to ip(8).
+// interfaceName accepts at most 15 characters (IFNAMSIZ), and only characters that need no quoting.
+// Colons and spaces have a special meaning in ip(8).
 var interfaceName = matching(`^[A-Za-z0-9][A-Za-z0-9._-]{0,14}$`, invalidText, "is not the name of a network interface.", "Write it like \"eth1\"; `ip link` on the host lists them.")

@@ -5,10 +5,10 @@ import (
 	"reflect"
 )
 
-// A host's settings are those of all hosts, overridden by its pool's and then by its own.
-// They are merged here, once: nobody else knows that there are three places.
+// A host's settings come from the top-level blocks, then its pool, then its own block. This file
+// merges them, so other code sees only the result.
 
-// nodeSettings are what both a pool and a host can override.
+// nodeSettings are the settings that a pool or host can override.
 type nodeSettings struct {
 	Labels  map[string]*string
 	Taints  []Taint
@@ -16,8 +16,8 @@ type nodeSettings struct {
 	Runtime Runtime
 }
 
-// nodeBlocks are the blocks by which a pool or host overrides those of all hosts. field is
-// where its struct has them.
+// nodeBlocks returns the kubelet and runtime blocks of a pool or host. field is the prefix of their
+// path in its struct.
 func nodeBlocks(whose, field string) []*block {
 	return []*block{
 		overridable(kubeletBlock(), "Kubelet settings for "+whose+".", field+"Kubelet"),
@@ -25,8 +25,8 @@ func nodeBlocks(whose, field string) []*block {
 	}
 }
 
-// completeNodes merges the kubelet and runtime settings of each host, when those of all
-// hosts are complete.
+// completeNodes merges the kubelet and runtime settings of each host. The top-level blocks must be
+// complete.
 func (d *decoder) completeNodes(inv *Inventory, hosts []*hostDecl, pools []*poolDecl) {
 	for _, p := range pools {
 		p.kubelet, p.runtime = d.effective(&inv.Kubelet, &inv.Runtime, &p.nodeSettings)
@@ -40,8 +40,8 @@ func (d *decoder) completeNodes(inv *Inventory, hosts []*hostDecl, pools []*pool
 	}
 }
 
-// effective merges what a pool or host overrides into what holds without it. Where it
-// overrides nothing the result is the same, and shared.
+// effective applies the overrides of a pool or host to the inherited settings. Without overrides it
+// returns the same pointers.
 func (d *decoder) effective(kubelet *Kubelet, runtime *Runtime, said *nodeSettings) (*Kubelet, *Runtime) {
 	wide := runtime
 	kubelet = override(d, kubeletBlock(), kubelet, &said.Kubelet)
@@ -60,8 +60,8 @@ func (d *decoder) effective(kubelet *Kubelet, runtime *Runtime, said *nodeSettin
 	return kubelet, runtime
 }
 
-// override merges a block that may be left out into a wider one, attribute by attribute,
-// with the places where they were written.
+// override merges the optional block said into wide, attribute by attribute, and carries over the
+// source positions.
 func override[T any](d *decoder, b *block, wide, said *T) *T {
 	if _, written := d.headers[said]; !written {
 		return wide
@@ -90,7 +90,7 @@ func override[T any](d *decoder, b *block, wide, said *T) *T {
 	return &result
 }
 
-// Merged merges an object into a wider one, key by key, objects within them included.
+// Merged returns a deep merge of two maps. Values in narrow take precedence.
 func Merged[V any](wide, narrow map[string]V) map[string]V {
 	merged := maps.Clone(wide)
 	if merged == nil {
@@ -107,8 +107,8 @@ func Merged[V any](wide, narrow map[string]V) map[string]V {
 	return merged
 }
 
-// difference is Merged's inverse: what has to be merged into the wider object to have the
-// narrow one.
+// difference is the inverse of Merged. It returns the entries that must be merged into wide to get
+// narrow.
 func difference[V any](wide, narrow map[string]V) map[string]V {
 	rest := map[string]V{}
 	for key, value := range narrow {
@@ -126,7 +126,7 @@ func difference[V any](wide, narrow map[string]V) map[string]V {
 	return rest
 }
 
-// idleSettings finds settings of what a host does not run.
+// idleSettings reports kubelet or runtime settings for a host that does not run that component.
 func (r *rules) idleSettings() {
 	for _, h := range r.hosts {
 		if !r.good(&h.Roles) || h.IsNode() {

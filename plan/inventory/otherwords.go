@@ -7,11 +7,11 @@ import (
 	"sync"
 )
 
-// Who comes from another installer brings its words. The tables below say what
-// kinstall has for them; words that are merely misspelt are package spelling's.
+// The tables in this file map the terms of other installers to hints. Package spelling handles
+// typos.
 
-// otherValues are values of other tools. A row is for those places where the word
-// it means may stand.
+// otherValues are values from other tools. A row applies to attributes that accept the value in
+// means.
 var otherValues = []struct{ words, means, say string }{
 	{"controlplane controller kube-control-plane kube-master server", RoleMaster,
 		`Write "control-plane". Add the role "etcd" if the host is also an etcd member.`},
@@ -23,8 +23,8 @@ var otherValues = []struct{ words, means, say string }{
 	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip. keepalived moves the virtual IP between those hosts.`},
 }
 
-// otherNames are attributes and blocks of other tools, by the blocks in which people
-// write them; "top" is none.
+// otherNames are attributes and blocks from other tools. in lists the blocks where a row applies;
+// "top" is the top level of the file.
 var otherNames = []struct{ in, words, say string }{
 	{"host", "internal_address private_address private_ip internal_ip node_ip ip access_ip ansible_host ansible_ssh_host public_address public_ip external_ip ssh_address",
 		`Use address for the IP address that other hosts connect to. To use another address for SSH, add ssh { address = "…" } to the host block.`},
@@ -57,7 +57,7 @@ var otherNames = []struct{ in, words, say string }{
 	{"oidc", "client_secret", "Remove it. Only the client that logs in needs the secret."},
 }
 
-// otherFiles are what people have from other tools, by a line of it.
+// otherFiles recognizes the files of other tools by a typical line.
 var otherFiles = []struct {
 	line *regexp.Regexp
 	what string
@@ -71,7 +71,7 @@ var otherFiles = []struct {
 	{regexp.MustCompile(`(?m)^\[[A-Za-z0-9_.-]+(:(children|vars))?\]\s*$`), "an INI file, such as an Ansible inventory"},
 }
 
-// otherFile says whose file a source is that is not HCL; "" if that can't be told.
+// otherFile describes a source that belongs to another tool, or returns "".
 func otherFile(src []byte) string {
 	for _, f := range otherFiles {
 		if f.line.Match(src) {
@@ -81,8 +81,8 @@ func otherFile(src []byte) string {
 	return ""
 }
 
-// otherValue says what to write for a value of another tool, where allowed may
-// stand; "" if it is none.
+// otherValue returns the hint for another tool's value, or "". allowed are the attribute's valid
+// values.
 func otherValue(s string, allowed []string) string {
 	for _, row := range otherValues {
 		if slices.Contains(allowed, row.means) && isWord(s, row.words) {
@@ -92,7 +92,7 @@ func otherValue(s string, allowed []string) string {
 	return ""
 }
 
-// otherName says so for the name of an attribute or block that stands in b.
+// otherName returns the hint for another tool's attribute or block inside b, or "".
 func otherName(name string, b *block) string {
 	in := b.name
 	if in == "" {
@@ -106,10 +106,10 @@ func otherName(name string, b *block) string {
 	return ""
 }
 
-// secretName is that of an attribute whose line is not shown.
+// secretName matches attribute names whose source line is hidden in messages.
 var secretName = regexp.MustCompile(`(?i)pass|secret|token`)
 
-// isWord finds a word however it is written: privateAddress, private-address.
+// isWord reports whether s is in words. It ignores case, hyphens and underscores.
 func isWord(s, words string) bool {
 	s = plainWord(s)
 	return slices.ContainsFunc(strings.Fields(words), func(word string) bool { return strings.EqualFold(plainWord(word), s) })
@@ -117,10 +117,10 @@ func isWord(s, words string) bool {
 
 func plainWord(s string) string { return strings.ReplaceAll(strings.ReplaceAll(s, "-", ""), "_", "") }
 
-// wholeSchema is only read.
+// wholeSchema is shared. Callers must not modify it.
 var wholeSchema = sync.OnceValue(schema)
 
-// elsewhere says in which other block a name stands; "" if in none, or in several.
+// elsewhere returns a hint if the name belongs in exactly one other block, and otherwise "".
 func elsewhere(name string, b *block) string {
 	at := placeIn(b, name)
 	if at == "" {
@@ -132,12 +132,13 @@ func elsewhere(name string, b *block) string {
 	return "It belongs in another block: " + at + "."
 }
 
-// placeIn writes out where a name stands in the blocks nested in b.
+// placeIn returns the nesting of blocks below b in which the name is valid, as HCL. It returns ""
+// unless there is exactly one.
 func placeIn(b *block, name string) string {
 	found := ""
 	for _, n := range b.blocks {
 		at := ""
-		if n.name != "pool" && n.name != "host" { // their blocks say anew what others say
+		if n.name != "pool" && n.name != "host" { // their nested blocks only repeat top-level blocks
 			at = placeIn(n, name)
 		}
 		if _, ok := n.attr(name); ok {

@@ -5,18 +5,17 @@ import (
 	"strings"
 )
 
-// owned is something that stays kinstall's: what it would break, and where the
-// inventory says it instead. One row has both names of it, the flag's and the
-// setting's, so that what is refused under one can't be had under the other.
+// owned is a flag or setting that kinstall manages, with the reason and a hint. One row holds both
+// the flag and the equivalent setting, so that neither can bypass the check of the other.
 type owned struct {
-	flag    string   // without dashes; "" where there is none
-	setting []string // path of keys in the configuration file; nil where there is none
+	flag    string   // without dashes; "" if there is no flag
+	setting []string // path in the configuration file; nil if there is no setting
 	why     string
 	instead string
 }
 
-// ownedBy lists names that stay kinstall's for one reason: FLAG, FLAG=SETTING where a flag
-// is a setting, too, or =SETTING. The keys of a setting's path are joined by slashes.
+// ownedBy returns rows that share a reason. Each word of names is FLAG, FLAG=SETTING or =SETTING.
+// Slashes separate the keys of a setting's path.
 func ownedBy(why, instead, names string) []owned {
 	var rows []owned
 	for _, name := range strings.Fields(names) {
@@ -45,10 +44,10 @@ const (
 	useNothing      = "Remove it."
 )
 
-// The tables below list names, not families: a flag that is not listed is the
-// user's. They are functions because tables of slices can't be constants.
+// The tables list exact names, not prefixes: users can set any flag that is not listed. They are
+// functions because Go has no constant slices.
 
-// everyProgram is what no program may be started with.
+// everyProgram returns the flags that no component may get.
 func everyProgram() []owned {
 	return ownedBy("the component would print a message and exit", useNothing, "help version")
 }
@@ -81,7 +80,7 @@ func ownedAPIServerArgs() []owned {
 	)
 }
 
-// controllerArgs are those that controller managers and schedulers have in common.
+// controllerArgs returns the managed flags that the controller manager and the scheduler share.
 func controllerArgs() []owned {
 	return slices.Concat(everyProgram(),
 		ownedBy(whyCertificates, useNothing, "authentication-kubeconfig authorization-kubeconfig cert-dir client-ca-file kubeconfig requestheader-client-ca-file tls-cert-file tls-private-key-file"),
@@ -108,7 +107,7 @@ func ownedSchedulerArgs() []owned {
 	return append(controllerArgs(), ownedBy("the file would replace kinstall's flags, and it is not mounted into the pod", useNothing, "config")...)
 }
 
-// ownedKubelet is by the names of
+// ownedKubelet uses the names in
 // https://kubernetes.io/docs/reference/command-line-tools-reference/kubelet/ and
 // https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/.
 func ownedKubelet() []owned {

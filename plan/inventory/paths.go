@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// env is what operator-side paths are resolved against.
+// env holds the base directories of local paths.
 type env struct {
 	dir  string // of the inventory, absolute
 	home string // "" when unknown
 }
 
-// resolvePath makes an operator-side path absolute: "~" is the home
-// directory, everything else is relative to the inventory.
+// resolvePath makes a local path absolute. "~" is the home directory, and relative paths start at
+// the inventory's directory.
 func (e env) resolvePath(s string) (string, *problem) {
 	if f := localPath(s); f != nil {
 		return "", f
@@ -53,17 +53,16 @@ func singlePath() kind { return single("path", env.resolvePath) }
 
 func pathList() kind { return listOf("paths", false, env.resolvePath) }
 
-// pathMap is a map to files of the operator's machine.
+// pathMap is a map whose values are local paths.
 func pathMap(name string, key grammar) kind { return mapOf(name, key, false, env.resolvePath) }
 
 func imageMap() kind { return pathMap("map of images", imageReference) }
 
-// hostPathForm keeps paths on hosts to what needs no quoting in units,
-// manifests and scripts.
+// hostPathForm limits paths on hosts to characters that need no quoting in units, manifests and
+// scripts.
 var hostPathForm = regexp.MustCompile(`^(/[A-Za-z0-9._@+-]+)+$`)
 
-// hostPath is the path of a directory on the hosts, of characters that need no
-// quoting.
+// hostPath accepts a clean absolute path on the hosts that needs no quoting.
 func hostPath(s string) *problem {
 	switch {
 	case !strings.HasPrefix(s, "/"):
@@ -74,9 +73,8 @@ func hostPath(s string) *problem {
 	return nil
 }
 
-// dataDirectory is a directory on the hosts for the data of one program alone,
-// which becomes its own: owner and mode included. own is the program's usual
-// place in /var/lib.
+// dataDirectory accepts a directory that is dedicated to one service, because kinstall sets its
+// owner and mode. own is the service's default directory in /var/lib.
 func dataDirectory(own string) grammar {
 	return func(s string) *problem {
 		if f := hostPath(s); f != nil {
@@ -100,14 +98,14 @@ func dataDirectory(own string) grammar {
 	}
 }
 
-// inTree says that a clean path is that directory or lies below it.
+// inTree reports whether the clean path s is tree or is below it.
 func inTree(s, tree string) bool {
 	return s == tree || strings.HasPrefix(s, tree+"/")
 }
 
-// systemTrees are the directories of the Filesystem Hierarchy Standard that are
-// the distribution's with all that is in them, or don't outlive a reboot, and those of
-// programs that kinstall installs.
+// systemTrees lists the directories that can't hold a service's data. They belong to the
+// distribution (by the Filesystem Hierarchy Standard), are cleared on reboot, or belong to
+// components that kinstall installs.
 func systemTrees() []string {
 	return []string{
 		"/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/lost+found", "/proc", "/root", "/run", "/sbin", "/snap", "/sys", "/tmp", "/usr",

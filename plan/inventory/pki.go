@@ -11,22 +11,21 @@ import (
 // PKI is the `pki` block.
 type PKI struct {
 	Dir string // absolute; default "pki" beside the inventory
-	// KeyAlgorithm is what keys are made with, those of certificates and of
-	// authorities that kinstall creates: "ecdsa-p256" (default) | "ecdsa-p384" |
+	// KeyAlgorithm applies to certificates and to new CAs: "ecdsa-p256" (default) | "ecdsa-p384" |
 	// "rsa-2048" | "rsa-3072" | "rsa-4096".
 	KeyAlgorithm string
-	// What the names of authorities say that kinstall creates, "" for nothing.
+	// The subject fields of new CAs; "" omits a field.
 	Organization, OrganizationalUnit, Country, Province, Locality string
 	Signers                                                       []*Signer   // in the order of the file
-	Encryption                                                    *Encryption // nil: private keys lie in the clear
+	Encryption                                                    *Encryption // nil: private keys are unencrypted
 }
 
-// Encryption is the `encryption` block of the PKI: how private keys in Dir are
-// encrypted with age. Either Passphrase or the others are set.
+// Encryption is the `encryption` block of the PKI. It encrypts the private keys in Dir with age.
+// Either Passphrase is set, or Recipients and IdentityFile are.
 type Encryption struct {
 	Recipients   []string // age's public keys: "age1…"
-	IdentityFile string   // absolute: by which this machine reads the keys
-	Passphrase   bool     // asked for
+	IdentityFile string   // absolute path of the identity that decrypts the keys
+	Passphrase   bool     // prompt for a passphrase
 	Place        string   // of the block, as FILE:LINE
 }
 
@@ -94,7 +93,7 @@ func (d *decoder) completePKI(pki *PKI) {
 	}
 }
 
-// encryption is by a passphrase or for recipients, who can read it again.
+// encryption checks that the block sets either a passphrase, or recipients and an identity.
 func (r *rules) encryption() {
 	e := r.inv.PKI.Encryption
 	if e == nil || !r.good(&e.Passphrase, &e.Recipients, &e.IdentityFile) {
@@ -112,7 +111,7 @@ func (r *rules) encryption() {
 	}
 }
 
-// keyAlgorithms are the words for resource.KeyAlgorithms.
+// keyAlgorithms returns resource.KeyAlgorithms as strings.
 func keyAlgorithms() []string {
 	var words []string
 	for _, a := range resource.KeyAlgorithms() {
@@ -140,11 +139,11 @@ func subjectText(s string) *problem {
 
 var country = matching(`^[A-Z]{2}$`, invalidText, "is not a country: expected two capital letters (ISO 3166).", "Write it like \"CN\".")
 
-// recipientForm is Bech32 (BIP 173) under the prefixes of age's native recipients;
-// its checksum is looked at where keys are encrypted.
+// recipientForm matches Bech32 (BIP 173) with the prefixes of age's native recipients. The checksum
+// is verified later, when keys are encrypted.
 var recipientForm = regexp.MustCompile(`^age1(pq1)?[02-9ac-hj-np-z]{40,}$`)
 
-// maxRecipient bounds a recipient, in bytes: one with a post-quantum key has some 2000.
+// maxRecipient limits a recipient, in bytes. A post-quantum recipient has about 2000.
 const maxRecipient = 4000
 
 func ageRecipient(s string) *problem {

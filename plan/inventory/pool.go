@@ -8,17 +8,16 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// poolDecl is a pool as it is written, and what comes of it.
+// poolDecl is a pool block and its merged settings.
 type poolDecl struct {
 	nodeSettings
 	Name string
 
 	kubelet *Kubelet
 	runtime *Runtime
-	hosts   int // that are in it
+	hosts   int // number of hosts in the pool
 }
 
-// poolBlock holds what hosts have in common that do not stand in one block.
 func poolBlock() *block {
 	return &block{
 		name:   "pool",
@@ -115,7 +114,7 @@ func (r *rules) pools() {
 			continue
 		}
 		strays = true
-		if r.good(&h.Pool) && !misnamed { // else it may be meant to be in that one
+		if r.good(&h.Pool) && !misnamed { // otherwise the host may refer to the pool with the invalid name
 			r.unknownPool(h, names)
 		}
 	}

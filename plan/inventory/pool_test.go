@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// inPools is an inventory with a master, and a worker "b" in the pool "p".
+// inPools returns an inventory with a control-plane node, and a worker "b" in the pool "p".
 func inPools(top, pool, host string) string {
 	return fmt.Sprintf(`
 cluster "c" {
@@ -32,7 +32,7 @@ host "b" {
 `, top, pool, host)
 }
 
-// What is said for all hosts, for a pool and for a host, and what comes of it.
+// TestPools checks how top-level, pool and host settings are merged.
 func TestPools(t *testing.T) {
 	for _, tt := range []struct {
 		name, top, pool, host string
@@ -171,7 +171,7 @@ func TestPools(t *testing.T) {
 	}
 }
 
-// Hosts of one pool that say nothing themselves have one record of its settings.
+// Hosts without overrides share their pool's settings structs.
 func TestPoolsAreShared(t *testing.T) {
 	inv := mustLoad(t, inPools("", "kubelet {\n settings = { maxPods = 32 }\n}", `
 }
@@ -198,8 +198,7 @@ host "d" {
 	}
 }
 
-// Each attribute of pools, and of their blocks and those of hosts, can be said as its
-// example shows.
+// The example of each attribute is valid in pools and hosts.
 func TestSchemaExamplesOfPools(t *testing.T) {
 	mustLoad(t, strings.Replace(inPools("", "", ""), "pool \"p\" {", poolBlock().example+"\npool \"p\" {", 1))
 	b := poolBlock()
@@ -222,8 +221,7 @@ func TestSchemaExamplesOfPools(t *testing.T) {
 	}
 }
 
-// Attributes are offered to pools and hosts unless the schema says that they are the
-// same everywhere; those that are must say so.
+// Pools and hosts can override exactly the attributes that are not clusterWide.
 func TestClusterWideAttributesCannotBeOverridden(t *testing.T) {
 	for _, b := range []*block{kubeletBlock(), runtimeBlock()} {
 		n := poolBlock().nested(b.name)

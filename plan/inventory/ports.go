@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/net"
 )
 
-// servicePorts are those that the inventory's programs listen on, and which does.
+// servicePorts maps the ports that cluster components use on a host to a description.
 func servicePorts(h *hostDecl) map[int]string {
 	ports := map[int]string{}
 	if h.Has(RoleMaster) {
@@ -33,16 +33,16 @@ func servicePorts(h *hostDecl) map[int]string {
 	return ports
 }
 
-// takenPorts are these and sshd's.
+// takenPorts returns servicePorts plus the SSH port.
 func takenPorts(h *hostDecl) map[int]string {
 	ports := servicePorts(h)
 	ports[h.SSH.Port] = "sshd"
 	return ports
 }
 
-// sshPorts refuses an sshd where something else listens on the same host.
+// sshPorts reports an SSH port that a cluster component also uses.
 func (r *rules) sshPorts() {
-	reported := make(map[hcl.Range]bool) // one line for all hosts is one problem
+	reported := make(map[hcl.Range]bool) // report a shared setting once, not for each host
 	for _, h := range r.hosts {
 		if !r.good(&h.SSH.Port, &h.Roles) {
 			continue
@@ -56,16 +56,15 @@ func (r *rules) sshPorts() {
 	}
 }
 
-// nodePortFlag is the flag of API servers that says which ports services may get on
-// every node, and usualNodePorts what it is otherwise.
+// nodePortFlag is the API server flag for the NodePort range, and usualNodePorts is its default.
 const (
 	nodePortFlag   = "service-node-port-range"
 	usualNodePorts = "30000-32767"
 )
 
-// nodePorts finds ports that both hosts and services may have. On each node kube-proxy
-// leads a service's port to its pods, whoever listens there: a service that gets 6443
-// takes the API away.
+// nodePorts warns if the NodePort range contains ports that nodes use. kube-proxy redirects a
+// NodePort on every node even if a process listens there, so a Service that gets 6443 makes the API
+// unreachable.
 func (r *rules) nodePorts() {
 	server, lb := &r.inv.APIServer, r.inv.LoadBalancer
 	if !r.good(&r.inv.Cluster.Version) || r.inv.Cluster.Version == "" {

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// Preparation is the `preparation` block: what kinstall may change of the hosts themselves.
+// Preparation is the `preparation` block, which configures the hosts' operating system.
 type Preparation struct {
 	SetHostname  bool              // default false: a differing hostname is an error
 	Swap         string            // "off" (default: turned off and kept off) | "keep"
-	MaxClockSkew time.Duration     // default 2s... compared between hosts
+	MaxClockSkew time.Duration     // between any two hosts; default 2s
 	Sysctls      map[string]string // additions
 }
 
@@ -43,8 +43,7 @@ func preparationBlock() *block {
 // Sysctl is a kernel setting.
 type Sysctl struct{ Name, Value string }
 
-// ContainerSysctls are what hosts that run containers need of the kernel, as
-// Kubernetes asks of a node
+// ContainerSysctls returns the kernel settings that hosts with containers need
 // (https://kubernetes.io/docs/setup/production-environment/container-runtimes/).
 func (inv *Inventory) ContainerSysctls() []Sysctl {
 	needed := []Sysctl{
@@ -53,16 +52,16 @@ func (inv *Inventory) ContainerSysctls() []Sysctl {
 		{"net.ipv4.ip_forward", "1"},
 	}
 	if inv.Network.Kind == NetworkOpenVSwitch {
-		// Packets leave by the bridge they came from: no pod is to be told that
-		// there is a shorter way, which would lead past the firewall. The kernel
-		// does so unless both this and the bridge's own setting say no.
+		// Packets leave through the bridge on which they arrived, so the kernel would send ICMP
+		// redirects that let pods bypass the firewall. Redirects are off only if both this setting
+		// and the bridge's own are 0.
 		needed = append(needed, Sysctl{"net.ipv4.conf.all.send_redirects", "0"})
 	}
 	return needed
 }
 
-// KubeletSysctls are the kernel settings that a kubelet which protects them wants
-// to find, and would set itself otherwise; none where the user has it so.
+// KubeletSysctls returns the kernel settings that a kubelet with protectKernelDefaults requires. It
+// returns nil if that option is off, because the kubelet then sets them itself.
 func (inv *Inventory) KubeletSysctls(k *Kubelet) []Sysctl {
 	protects, err := strconv.ParseBool(k.Args["protect-kernel-defaults"])
 	if inv.Cluster.Hardening != HardeningCIS || k.Settings["protectKernelDefaults"] == false || err == nil && !protects {
@@ -78,7 +77,7 @@ func (inv *Inventory) KubeletSysctls(k *Kubelet) []Sysctl {
 	}
 }
 
-// sysctls refuses values that would stop pods' packets, or kubelets.
+// sysctls rejects values that would break pod networking or stop the kubelet.
 func (r *rules) sysctls() {
 	r.sysctlsOf(&r.inv.Preparation.Sysctls, &r.inv.Preparation)
 	for _, s := range r.inv.Steps {
@@ -111,8 +110,8 @@ func (r *rules) sysctlsOf(values *map[string]string, block any) {
 	}
 }
 
-// kubeletSysctls are those of the first node whose kubelet protects them: the
-// additions are for all hosts.
+// kubeletSysctls returns the KubeletSysctls of the first node that has any. One node is enough,
+// because preparation.sysctls applies to all hosts.
 func (r *rules) kubeletSysctls() []Sysctl {
 	if !r.good(&r.inv.Cluster.Hardening) || len(r.with(RoleMaster)) == 0 {
 		return nil
@@ -137,7 +136,7 @@ func sysctlName(s string) *problem {
 	return nil
 }
 
-// sysctlValueForm is what comes back from the kernel as it was written.
+// sysctlValueForm matches values that read back from the kernel unchanged.
 var sysctlValueForm = regexp.MustCompile(`^[!-~]([ -~\t]*[!-~])?$`)
 
 func sysctlValue(s string) *problem {

@@ -17,10 +17,9 @@ import (
 	"github.com/kinstall/kinstall/plan/clean"
 )
 
-// WriteDiagnostics writes diagnostics for people: what is wrong, where, the
-// source line underlined, what was expected, what to do. files are the
-// sources by name, as Options.Files gathers them; without one, only the
-// line's number is shown. Text is wrapped at width columns, 0 means never.
+// WriteDiagnostics prints each diagnostic with its position, underlined source line, detail and
+// hint. files are the sources from Options.Files. If a source is missing, only the position is
+// shown. Text is wrapped at width columns; 0 turns wrapping off.
 func WriteDiagnostics(w io.Writer, files map[string]*hcl.File, diags hcl.Diagnostics, width int, color bool) error {
 	var out bytes.Buffer
 	for _, diag := range diags {
@@ -33,10 +32,9 @@ func WriteDiagnostics(w io.Writer, files map[string]*hcl.File, diags hcl.Diagnos
 	return nil
 }
 
-// printer does what hcl.NewDiagnosticTextWriter can't: it sets the hint apart,
-// keeps sensitive source lines and values off the screen (the library shows the
-// value of every variable of an expression), escapes what could rewrite a
-// terminal, and cuts lines of any length to what is around the problem.
+// printer replaces hcl.NewDiagnosticTextWriter, which shows the value of every variable in an
+// expression. It prints the hint separately, hides sensitive source lines and values, escapes
+// terminal control sequences, and truncates long lines around the problem.
 type printer struct {
 	out   *bytes.Buffer
 	width int
@@ -80,7 +78,7 @@ func (p printer) diagnostic(files map[string]*hcl.File, diag *hcl.Diagnostic) {
 	p.out.WriteByte('\n')
 }
 
-// snippet shows the first line of the subject, with what is meant underlined.
+// snippet prints the first source line of the subject and underlines the subject.
 func (p printer) snippet(file *hcl.File, subject hcl.Range, code string) {
 	where := fmt.Sprintf("%s:%d,%d", subject.Filename, subject.Start.Line, subject.Start.Column)
 	if file != nil && file.Bytes != nil {
@@ -111,7 +109,7 @@ func (p printer) snippet(file *hcl.File, subject hcl.Range, code string) {
 // longestLine is how much of a source line is shown, in bytes.
 const longestLine = 200
 
-// window cuts a long line to what is around the subject.
+// window truncates a long line to the part around the subject.
 func window(line string, start, end int) (string, int, int) {
 	if len(line) <= longestLine {
 		return line, start, end
@@ -152,8 +150,8 @@ func lineOf(file *hcl.File, subject hcl.Range) (line string, start, end int, ok 
 	return line, start, end, true
 }
 
-// paragraph writes text, each of its lines wrapped. lead begins the first one;
-// taken is the width of what it holds beside the indentation.
+// paragraph wraps and writes text. lead is the prefix of the first line, and taken is the width of
+// lead without its indentation.
 func (p printer) paragraph(lead string, taken int, text string) {
 	if text == "" {
 		return
@@ -181,7 +179,7 @@ func wrap(line string, width, taken int) []string {
 	return strings.Split(wordwrap.WrapString(words, uint(width))[taken:], "\n")
 }
 
-// valuesIn shows what the expression refers to, as "count.index = 3".
+// valuesIn returns the values that the expression refers to, such as "count.index = 3".
 func valuesIn(diag *hcl.Diagnostic) []string {
 	if diag.Expression == nil || diag.EvalContext == nil {
 		return nil

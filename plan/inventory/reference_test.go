@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// referencePages are the pages of the reference below docs, with the blocks that each
-// describes. The last lists all blocks, under the anchors of their names.
+// referencePages lists the reference pages and the blocks that each describes. The last page also
+// has the index, with an anchor for each block.
 var referencePages = []struct {
 	file, title string
 	blocks      []string
@@ -28,8 +28,7 @@ const (
 	messagesPage = "inventory-messages.md"
 )
 
-// reference writes the pages about inventories below docs, by file, from the schema: every
-// block and attribute, the functions, the versions and every message.
+// reference generates the inventory reference from the schema, keyed by file name.
 func reference() map[string][]byte {
 	blocks := map[string]*block{}
 	for _, b := range schema().blocks {
@@ -48,7 +47,7 @@ func reference() map[string][]byte {
 			b := blocks[name]
 			anchor := fmt.Sprintf("<a id=%q></a>", name)
 			if page.file == mainPage {
-				anchor = "" // its heading is there
+				anchor = "" // the heading already has this anchor
 			}
 			fmt.Fprintf(&index, "- %s[`%s`](%s#%s): %s\n", anchor, b.form(), page.file, name, firstSentence(b.doc))
 			referBlock(&out, b, 2, "")
@@ -67,7 +66,7 @@ func reference() map[string][]byte {
 	return pages
 }
 
-// pageOf is where the reference describes a block.
+// pageOf returns the page that describes a block.
 func pageOf(name string) string {
 	for _, page := range referencePages {
 		if slices.Contains(page.blocks, name) {
@@ -137,7 +136,7 @@ func referBlock(out *bytes.Buffer, b *block, level int, outer string) {
 	}
 }
 
-// narrowedNames lists what a block of a pool or host takes of that of all hosts.
+// narrowedNames lists the attributes and blocks that a pool or host can override.
 func narrowedNames(b *block) string {
 	var attrs, blocks []string
 	for _, a := range b.attrs {
@@ -155,7 +154,7 @@ func narrowedNames(b *block) string {
 	return names
 }
 
-// onlyFor says for which labels of the block the attribute is.
+// onlyFor names the block labels that the attribute is limited to.
 func onlyFor(b *block, a attr) string {
 	var labels []string
 	for _, label := range a.labels {

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Proxy is the `proxy` block of the runtime: how it reaches registries.
+// Proxy is the `proxy` block of the runtime: the HTTP proxy for registries.
 type Proxy struct {
 	HTTP, HTTPS string // URLs, "" for none
-	// NoProxy are names, domains, addresses and networks that are dialled
-	// directly, beside those of the cluster itself.
+	// NoProxy lists names, domains, addresses and networks that bypass the proxy, in addition to
+	// the cluster's own.
 	NoProxy []string
 }
 
-// orNone is the proxy, nil if it is written as a block that names none.
+// orNone returns nil for a block without a proxy URL, and otherwise p.
 func (p *Proxy) orNone() *Proxy {
 	if p.HTTP == "" && p.HTTPS == "" {
 		return nil
@@ -22,21 +22,21 @@ func (p *Proxy) orNone() *Proxy {
 	return p
 }
 
-// DockerHub is the registry of images whose name says no other.
+// DockerHub is the registry of image references that name none.
 const DockerHub = "docker.io"
 
 // Registry is a `registry "HOST"` block of the runtime.
 type Registry struct {
 	Name    string   // as in image references: "registry.example.com:5000"
-	Mirrors []string // URLs, asked in this order before the registry itself
-	CAFile  string   // absolute path on this machine; "" means the hosts' own authorities
-	// Username and PasswordFile log in; both or none are set. The file lies on
-	// this machine; its content is no part of an Inventory.
+	Mirrors []string // URLs, used in this order before the registry itself
+	CAFile  string   // absolute local path; "" means the hosts' system CAs
+	// Username and PasswordFile are both set or both empty. The file is local, and an Inventory
+	// never holds its content.
 	Username     string
 	PasswordFile string
 }
 
-// Registry returns what the inventory says of a registry, nil if nothing.
+// Registry returns the named registry block, or nil.
 func (r Runtime) Registry(name string) *Registry {
 	for _, registry := range r.Registries {
 		if registry.Name == name {
@@ -46,8 +46,8 @@ func (r Runtime) Registry(name string) *Registry {
 	return nil
 }
 
-// registriesOver are the registries of a wider place, those that are described anew
-// in their old places, further ones after them.
+// registriesOver merges said into wide. A registry with the same name is replaced in place, and new
+// registries are appended.
 func registriesOver(wide, said []*Registry) []*Registry {
 	all := slices.Clone(wide)
 	for _, registry := range said {
@@ -105,8 +105,8 @@ func registryBlock() *block {
 	}
 }
 
-// proxy wants one to be named; but where it is to take away that of all hosts or of a
-// pool, an empty block does.
+// proxy requires a URL in a proxy block. The exception is an empty block in a pool or host, which
+// turns off the inherited proxy.
 func (r *rules) proxy(said *Runtime) {
 	p := said.Proxy
 	if p == nil || !r.good(&p.HTTP, &p.HTTPS) || p.orNone() != nil || said != &r.inv.Runtime && !r.isSet(&p.NoProxy) {
@@ -142,7 +142,7 @@ var registryUser = matching(`^[A-Za-z0-9$+_.@|-]{1,128}$`, invalidUser, "is not 
 
 var registryForm = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?$`)
 
-// registryName is a registry as an image reference begins.
+// registryName accepts the registry part of an image reference.
 func registryName(s string) *problem {
 	host, port, ported := strings.Cut(s, ":")
 	if registryForm.MatchString(s) && addressOrName(host) == nil && (!ported || isPort(port)) {

@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// Remote is a manifest or chart that is downloaded: "https://HOST/PATH@sha256:HEX", or
-// "oci://REGISTRY/REPOSITORY:TAG@sha256:HEX", whose tag is for people alone.
+// Remote is a manifest or chart to download: "https://HOST/PATH@sha256:HEX" or
+// "oci://REGISTRY/REPOSITORY:TAG@sha256:HEX". The tag is informational.
 type Remote struct {
 	OCI      bool
 	Location string // HOST/PATH, or REGISTRY/REPOSITORY
 	SHA256   string
 }
 
-// ParseRemote reads one of an add-on's Manifests, or its Chart; false for a path.
+// ParseRemote parses an add-on's manifest or chart source. It returns false for a local path.
 func ParseRemote(s string) (r Remote, is bool) {
 	scheme, rest, is := strings.Cut(s, "://")
 	r.Location, r.SHA256, _ = strings.Cut(rest, "@sha256:")

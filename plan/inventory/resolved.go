@@ -10,11 +10,10 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Resolved writes an inventory in canonical form: no variables, locals, groups or
-// pools, every default filled in, paths absolute. Of ssh, kubelet and runtime, a
-// host's block says what differs from those for all. Loaded from the same path
-// it gives an equal Inventory. It is stable and holds no secret, since an
-// Inventory has none.
+// Resolved returns an inventory in canonical form: without variables, locals, groups or pools, with
+// all defaults and absolute paths. A host's ssh, kubelet and runtime blocks contain only its
+// overrides. Loading the result from the same path gives an equal Inventory. The output is stable,
+// and like the Inventory it holds no secrets.
 func Resolved(inv *Inventory) []byte {
 	file := hclwrite.NewEmptyFile()
 	root := schema()
@@ -24,7 +23,7 @@ func Resolved(inv *Inventory) []byte {
 			continue
 		}
 		for _, target := range b.written(inv) {
-			// A block that would be empty says nothing, unless it has a label.
+			// Omit an empty block, unless it has a label.
 			scratch := writeBlock(hclwrite.NewEmptyFile().Body(), b, target)
 			if b.label == nil && len(scratch.Attributes())+len(scratch.Blocks()) == 0 {
 				continue
@@ -68,7 +67,7 @@ func writeBlock(outer *hclwrite.Body, b *block, target any) *hclwrite.Body {
 	}
 	for _, n := range b.blocks {
 		if n.name == "ssh" || n.overrides != nil {
-			continue // a host's: only what differs is written
+			continue // writeHost writes only the overrides
 		}
 		for _, inner := range n.written(target) {
 			if len(body.Attributes())+len(body.Blocks()) > 0 {
@@ -89,7 +88,7 @@ func writeHost(outer *hclwrite.Body, host Host, inv *Inventory) {
 	b := hostBlock()
 	body := writeBlock(outer, b, declare(host))
 	if host.Has(RoleMaster) && len(host.Taints) == 0 {
-		// Left out, the default taint would come back.
+		// Without the empty list, loading would restore the default taint.
 		body.SetAttributeRaw("taints", valueTokens(cty.ListValEmpty(cty.String)))
 	}
 	kubelet, runtime, ssh := writeOverrides(b.nested("kubelet"), host.Kubelet, &inv.Kubelet), writeOverrides(b.nested("runtime"), host.Runtime, &inv.Runtime), writeOverrides(b.nested("ssh"), &host.SSH, &inv.SSH)
@@ -105,7 +104,7 @@ func writeHost(outer *hclwrite.Body, host Host, inv *Inventory) {
 	}
 }
 
-// writeBastion writes a host's own jump host, or that it has none.
+// writeBastion writes a host's own bastion, or an empty address if it has none.
 func writeBastion(body *hclwrite.Body, ssh SSH) {
 	if len(body.Attributes()) > 0 {
 		body.AppendNewline()
@@ -120,7 +119,7 @@ func writeBastion(body *hclwrite.Body, ssh SSH) {
 	}
 }
 
-// sameBastion compares what is written.
+// sameBastion compares two bastions, ignoring Defaulted.
 func sameBastion(a, b *Bastion) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -130,8 +129,7 @@ func sameBastion(a, b *Bastion) bool {
 	return reflect.DeepEqual(mine, theirs)
 }
 
-// writeOverrides writes the attributes in which a host's block differs from that of
-// all hosts.
+// writeOverrides writes the attributes in which a host's block differs from the top-level block.
 func writeOverrides(b *block, mine, common any) *hclwrite.Block {
 	written := hclwrite.NewBlock(b.name, nil)
 	for _, a := range b.attrs {
@@ -154,8 +152,8 @@ func writeOverrides(b *block, mine, common any) *hclwrite.Block {
 	return written
 }
 
-// writeSources writes the proxy and the registries in which a host's runtime differs
-// from that of all hosts.
+// writeSources writes the proxy and registries in which a host's runtime differs from the top-level
+// block.
 func writeSources(body *hclwrite.Body, mine, common *Runtime) {
 	first := len(body.Attributes()) == 0
 	if !reflect.DeepEqual(mine.Proxy, common.Proxy) {

@@ -6,27 +6,24 @@ import (
 	"time"
 )
 
-// Rollout is the `rollout` block: how changes of a living cluster go from host
-// to host.
+// Rollout is the `rollout` block, which configures rolling updates.
 type Rollout struct {
-	// Workers is how many workers are changed at a time once the first has been
-	// seen to work. Default: 10%.
+	// Workers is the number of workers that are updated at a time, after the first one has passed
+	// its health check. Default: 10%.
 	Workers Batch
-	// Drain is whether nodes are drained before their kubelet gets another minor
-	// version. Default: true.
+	// Drain is whether a node is drained before a minor upgrade of its kubelet. Default: true.
 	Drain bool
-	// DrainTimeout is how long is waited for the pods of a node to end that is
-	// drained. Default: 5 m.
+	// DrainTimeout limits the wait for a drained node's pods to terminate. Default: 5m.
 	DrainTimeout time.Duration
 }
 
-// Batch is a number of hosts, or a share of them.
+// Batch is a number or a percentage of hosts.
 type Batch struct {
-	Hosts   int // 0: Percent counts
+	Hosts   int // if 0, Percent applies
 	Percent int // 1 to 100
 }
 
-// Of is the number of hosts out of n: at least one.
+// Of returns the batch size for n hosts. It is at least 1.
 func (b Batch) Of(n int) int {
 	if b.Hosts > 0 {
 		return b.Hosts
@@ -63,7 +60,7 @@ func rolloutBlock() *block {
 	}
 }
 
-// batch is a number of hosts, or a share of them in percent.
+// batch is the kind of a Batch.
 func batch() kind {
 	return written("batch", func(_ env, s string) (Batch, *problem) {
 		digits, percent := strings.CutSuffix(s, "%")

@@ -16,14 +16,14 @@ const (
 // RuntimeKinds are all kinds of runtimes, in the order in which messages list them.
 func RuntimeKinds() []string { return []string{RuntimeContainerd, RuntimeDocker} }
 
-// Who makes the control groups of containers.
+// The cgroup drivers.
 const (
 	CgroupSystemd = "systemd"
 	CgroupFS      = "cgroupfs"
 )
 
-// Runtime is the `runtime "KIND"` block: that of all hosts in an Inventory, that of
-// one in its Host.
+// Runtime is the `runtime "KIND"` block. Inventory has the top-level settings, and Host the merged
+// settings of one host.
 type Runtime struct {
 	Kind         string // RuntimeContainerd | RuntimeDocker
 	Version      string // containerd's or Docker's, without v; "": Docker's Package
@@ -34,12 +34,12 @@ type Runtime struct {
 	CgroupDriver string
 	// Settings are merged over the generated config.toml or daemon.json.
 	Settings   map[string]any
-	Proxy      *Proxy      // nil: registries are asked directly
+	Proxy      *Proxy      // nil: no proxy
 	Registries []*Registry // in the order of the file
 
-	// The rest is RuntimeDocker's.
+	// The remaining fields apply only to RuntimeDocker.
 
-	Package           string // of the distribution: default docker.io; "": Version
+	Package           string // distribution package, default docker.io; "" if Version is set
 	CRIDockerdVersion string // without v
 	// LogMaxSize and LogMaxFile bound the logs of one container: the size of a
 	// file with its unit ("10m") and the number of files.
@@ -118,8 +118,8 @@ func (d *decoder) completeRuntime(inv *Inventory) {
 	}
 }
 
-// cgroupDriver takes the driver from where it was said: the kubelet has a setting of
-// its own for it.
+// cgroupDriver returns runtime.cgroup_driver if it is set, otherwise the kubelet's cgroupDriver
+// setting, otherwise systemd.
 func (d *decoder) cgroupDriver(k *Kubelet, rt *Runtime) string {
 	if driver := &rt.CgroupDriver; d.isSet(driver) || !d.good(driver, &k.Settings) {
 		return *driver
@@ -157,8 +157,8 @@ func (r *rules) runtime() {
 	}
 }
 
-// runtimesSaid are the runtime blocks as they were written: that of all hosts, those
-// of pools, those of hosts.
+// runtimesSaid returns the unmerged runtime blocks: the top-level block, then those of pools and
+// hosts.
 func (r *rules) runtimesSaid() []*Runtime {
 	all := []*Runtime{&r.inv.Runtime}
 	said := func(rt *Runtime) {
@@ -175,7 +175,7 @@ func (r *rules) runtimesSaid() []*Runtime {
 	return all
 }
 
-// runtimeSettings checks the settings of all hosts, of a pool or of a host.
+// runtimeSettings checks the settings of one runtime block.
 func (r *rules) runtimeSettings(rt *Runtime) {
 	if !r.good(&rt.Settings) {
 		return
@@ -186,7 +186,8 @@ func (r *rules) runtimeSettings(rt *Runtime) {
 	r.separateDirectories(rt)
 }
 
-// checkRuntime has no types to ask; only what kinstall sets itself is refused.
+// checkRuntime rejects the settings that kinstall manages and an invalid data directory. Other
+// fields are not checked, because no Go types are available for them.
 func checkRuntime(kind string, m map[string]any) []*problem {
 	table, directory := ownedContainerdSettings(), "root"
 	if kind == RuntimeDocker {
@@ -206,8 +207,7 @@ func checkRuntime(kind string, m map[string]any) []*problem {
 	return problems
 }
 
-// separateDirectories keeps etcd's data and the runtime's apart: each program
-// takes its directory for its own.
+// separateDirectories checks that the data directories of etcd and the runtime don't overlap.
 func (r *rules) separateDirectories(rt *Runtime) {
 	etcd := &r.inv.Etcd
 	if !r.good(&etcd.DataDir) {
@@ -222,8 +222,7 @@ func (r *rules) separateDirectories(rt *Runtime) {
 	}
 }
 
-// foreignToRuntime finds attributes of pools and hosts that the cluster's kind of
-// runtime does not have.
+// foreignToRuntime reports attributes in pools and hosts that belong to another kind of runtime.
 func (r *rules) foreignToRuntime(said *Runtime) {
 	b, kind := runtimeBlock(), r.inv.Runtime.Kind
 	for _, a := range b.attrs {
@@ -234,8 +233,8 @@ func (r *rules) foreignToRuntime(said *Runtime) {
 	}
 }
 
-// oneCgroupDriver checks that kubelet and runtime of each host have the same, wherever it
-// was set.
+// oneCgroupDriver checks that each host's kubelet and runtime use the same cgroup driver after
+// merging.
 func (r *rules) oneCgroupDriver() {
 	type places struct{ kubelet, runtime hcl.Range }
 	reported := map[places]bool{}
@@ -264,8 +263,7 @@ func (r *rules) oneCgroupDriver() {
 	}
 }
 
-// dockerVersion takes Docker Engine's versions since the first that knows
-// cgroups v2.
+// dockerVersion accepts Docker Engine 20.10, the first version with cgroups v2, and newer.
 func dockerVersion(s string) *problem {
 	if f := versionText(s); f != nil {
 		return f
@@ -276,9 +274,8 @@ func dockerVersion(s string) *problem {
 	return nil
 }
 
-// lastForDocker20 is the last cri-dockerd that does with Docker's API 1.41, of
-// Docker Engine 20.10; later ones need 1.42
-// (https://github.com/Mirantis/cri-dockerd/pull/346).
+// lastForDocker20 is the last cri-dockerd that works with Docker Engine 20.10 (API 1.41). Later
+// versions need API 1.42 (https://github.com/Mirantis/cri-dockerd/pull/346).
 const lastForDocker20 = "0.3.11"
 
 // DockerNeeded is the oldest Docker Engine that the runtime's cri-dockerd can

@@ -9,15 +9,14 @@ import (
 // APIPort is where every API server listens.
 const APIPort = 6443
 
-// APIServerSANs returns what the certificate of the API server on h is valid
-// for: h's own name and address, those of the load balancer's hosts, the address
-// that they share, the endpoint's name where kinstall makes it resolve, the names by which pods
-// know the API, the service network's first address and cert_sans; with
-// dual-stack h's IPv6 address and that network's first one, too; and where each
-// node has a balancer of its own, the address that it has there. Both slices
-// are sorted and without repetitions.
+// APIServerSANs returns the SANs of the API server certificate on h, sorted and without duplicates:
+//   - h's name and addresses;
+//   - the in-cluster names of the API, and the first address of each service network;
+//   - the load balancer's hosts and VIP, or LocalAddress for the kind local;
+//   - the endpoint's name, if kinstall adds it to /etc/hosts;
+//   - cluster.cert_sans.
 //
-// Validation judges the endpoint by this very list.
+// Validation checks the endpoint against the same list.
 func (inv *Inventory) APIServerSANs(h Host) (names []string, addresses []netip.Addr) {
 	add := func(san string) {
 		if addr, err := netip.ParseAddr(san); err == nil {
@@ -60,8 +59,8 @@ func (inv *Inventory) APIServerSANs(h Host) (names []string, addresses []netip.A
 	return slices.Compact(names), slices.Compact(addresses)
 }
 
-// covers reports whether a certificate with these SANs is valid for host, as
-// crypto/x509 judges it: a wildcard stands for exactly one label.
+// covers reports whether a certificate with these SANs is valid for host. As in crypto/x509, a
+// wildcard matches exactly one label.
 func covers(names []string, addresses []netip.Addr, host string) bool {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return slices.Contains(addresses, addr)

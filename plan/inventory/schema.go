@@ -13,11 +13,9 @@ import (
 // canonical form (resolved.go) and the reference (reference_test.go), so that the
 // three can't disagree.
 
-// schema is the root of the tree: the blocks of an inventory, in the order in
-// which the canonical form and the reference list them. Its target is
-// *Inventory, but for host, whose target is *hostDecl. variable and locals
-// are decoded before everything else (variables.go); they stand here for the
-// reference.
+// schema returns the root of the tree, with the blocks in the order of the canonical form. Blocks
+// decode into *Inventory, except host, which decodes into *hostDecl. variable and locals are
+// decoded first (variables.go, locals.go).
 func schema() *block {
 	return &block{
 		place: "at the top of an inventory",
@@ -56,27 +54,25 @@ func schema() *block {
 
 type block struct {
 	name string
-	// place replaces the name in messages, for what is no block.
+	// place replaces the name in messages, for the top level of a file.
 	place string
 	label *label // nil: the block has no label
 	doc   string
 	// example is a whole block, as the reference shows it.
 	example  string
 	required bool
-	// many blocks of this type may stand side by side; if unique, each with another label.
+	// many allows several blocks of this type. unique requires their labels to differ.
 	many, unique bool
-	// apart is for blocks that are decoded by themselves, after all others.
+	// apart marks blocks that have their own decoder, so nestedBlocks skips their bodies.
 	apart bool
-	// overrides is the block of all hosts whose attributes this one, of a pool or a host,
-	// overrides.
+	// overrides is the top-level block that this block of a pool or host overrides.
 	overrides *block
 	// attrs in the order in which people write them.
 	attrs []attr
 	// blocks nested in this one.
 	blocks []*block
-	// field of the outer block's struct that this block fills, if that has another name;
-	// see fieldOf. It is a struct, a pointer to one that may be left out, or a list of
-	// pointers.
+	// field names the field of the outer struct that this block fills, if the names differ; see
+	// fieldOf. The field is a struct, a pointer for an optional block, or a slice of pointers.
 	field string
 }
 
@@ -91,40 +87,40 @@ type label struct {
 type attr struct {
 	name string
 	kind kind
-	// field of the block's struct, if that has another name; see fieldOf.
+	// field names the struct field, if it differs from name; see fieldOf.
 	field string
-	// fallback is the default as HCL; "" means that there is none, or that it
-	// is computed, as said in computed.
+	// fallback is the default as HCL. It is "" if there is no fixed default; computed then
+	// describes a computed one.
 	fallback string
 	computed string
 	required bool
-	// kubernetes says that a required attribute is so only where there is Kubernetes.
+	// kubernetes limits required to inventories with Kubernetes.
 	kubernetes bool
 	// alias marks a second spelling of a field, which the canonical form does not use.
 	alias bool
-	// meta marks what is used up in expanding host groups.
+	// meta marks attributes that the expansion of host groups consumes.
 	meta bool
-	// labels, when set, are the labels of the block that the attribute is for.
+	// labels, if set, limits the attribute to blocks with one of these labels.
 	labels []string
-	// refusal, when set, is what to say when the attribute is used here.
+	// refusal, if set, is the error for using the attribute in this block.
 	refusal *problem
 	// clusterWide settings are the same on all hosts: pools and hosts can't override them.
 	clusterWide bool
 	doc         string
-	example     string // "": the fallback is one; see shown
+	example     string // if "", the fallback is the example; see shown
 }
 
-// shown is a value as the reference and messages show it.
+// shown returns the example value for the reference and for messages.
 func (a attr) shown() string { return cmp.Or(a.example, a.fallback) }
 
-// at points to the attribute's field in the struct of its block. The pointer identifies the attribute's place in
-// everything that is later said about its source.
+// at returns a pointer to the attribute's field in target. The pointer is also the attribute's key
+// in decoder.src and decoder.bad.
 func (a attr) at(target any) any {
 	return fieldOf(target, a.name, a.field).Addr().Interface()
 }
 
-// fieldOf is the field of a struct that a name of the schema is for: KeyFiles for
-// key_files, unless path says which ("Own.Labels").
+// fieldOf returns the struct field for a schema name, such as KeyFiles for key_files. A non-empty
+// path, such as "Own.Labels", selects the field instead.
 func fieldOf(target any, name, path string) reflect.Value {
 	v := reflect.ValueOf(target).Elem()
 	if path != "" {
@@ -137,7 +133,7 @@ func fieldOf(target any, name, path string) reflect.Value {
 	return v.FieldByNameFunc(func(field string) bool { return token.IsExported(field) && strings.EqualFold(field, name) })
 }
 
-// written are the structs of this type's blocks, given that of the block around them.
+// written returns the structs of all blocks of this type inside outer.
 func (b *block) written(outer any) []any {
 	field := fieldOf(outer, b.name, b.field)
 	switch field.Kind() {
@@ -156,7 +152,7 @@ func (b *block) written(outer any) []any {
 	return all
 }
 
-// add returns the struct that one more block of this type fills.
+// add returns the struct for a new block of this type inside outer.
 func (b *block) add(outer any) any {
 	field := fieldOf(outer, b.name, b.field)
 	switch field.Kind() {
@@ -176,17 +172,16 @@ func (b *block) labelOf(target any) *string {
 	return fieldOf(target, b.label.name, b.label.field).Addr().Interface().(*string)
 }
 
-// has reports whether a block with this target has the attribute: some are for
-// blocks with certain labels only.
+// has reports whether the attribute is valid for the label of target's block.
 func (b *block) has(a attr, target any) bool {
 	if len(a.labels) == 0 || b.label == nil {
-		return true // what stands in pools and hosts is held to the label later
+		return true // foreignToRuntime checks the blocks of pools and hosts, which have no label
 	}
 	return slices.Contains(a.labels, *b.labelOf(target))
 }
 
-// overridable is a block of all hosts as it stands in pools and hosts: without its
-// label and without defaults.
+// overridable derives the form of a top-level block inside a pool or host, which has no label and
+// no defaults.
 func overridable(b *block, doc, field string) *block {
 	n := &block{name: b.name, overrides: b, doc: doc, field: field, blocks: b.blocks}
 	for _, a := range b.attrs {
@@ -208,8 +203,8 @@ func (b *block) attr(name string) (attr, bool) {
 	return attr{}, false
 }
 
-// attrOf is the attribute of that name that a block with this target has: two
-// may share a name where they are for blocks with different labels.
+// attrOf returns the named attribute for target's label. Attributes for different labels can share
+// a name.
 func (b *block) attrOf(name string, target any) (attr, bool) {
 	for _, a := range b.attrs {
 		if a.name == name && b.has(a, target) {
@@ -246,7 +241,7 @@ func (b *block) blockNames() []string {
 	return names
 }
 
-// where says in a message in what something stands.
+// where names the block in a message: "in the block etcd".
 func (b *block) where() string {
 	if b.place != "" {
 		return b.place

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
-// scope is what expressions may refer to at one place.
+// scope holds the names that an expression can refer to.
 type scope struct {
 	ctx    *hcl.EvalContext
 	vars   []string // declared variables, sorted
@@ -28,8 +28,8 @@ func (sc scope) instance(group string, value cty.Value) scope {
 	return inner
 }
 
-// eval evaluates an expression. Names are checked first, so that every wrong
-// one is reported with a suggestion. When ok is false the reason is reported.
+// eval evaluates an expression. It checks references first, so that each unknown name gets a
+// suggestion. If ok is false, an error was reported.
 func (d *decoder) eval(expr hclsyntax.Expression, sc scope) (v cty.Value, ok bool) {
 	if !d.references(expr, sc) {
 		return cty.DynamicVal, false
@@ -47,15 +47,15 @@ func (d *decoder) eval(expr hclsyntax.Expression, sc scope) (v cty.Value, ok boo
 	return v, true
 }
 
-// Bounds on a value. Its size is the bytes of its texts and 64 for each element.
+// Limits on a value. Its size is the bytes of its strings plus 64 per element.
 const (
 	maxValue    = 16 << 20
-	maxElements = 16384 // what converts a list compares the types of all its elements
+	maxElements = 16384 // converting a list compares the types of all its elements
 	maxNesting  = 200
 )
 
-// tooLarge reports a value that can only be a problem, before more is made of it:
-// a few locals that double each other would take all memory.
+// tooLarge reports an oversized value before other expressions use it. Otherwise a few locals that
+// each double the previous one would exhaust memory.
 func tooLarge(v cty.Value, at hcl.Range) *problem {
 	if left := maxValue; fits(v, &left, 0) {
 		return nil
@@ -63,8 +63,8 @@ func tooLarge(v cty.Value, at hcl.Range) *problem {
 	return tooMuch.at(&at, "The result has more than %d MiB, more than %d elements in a list, or more than %d levels of nesting.", maxValue>>20, maxElements, maxNesting)
 }
 
-// fits takes a value's size from what is left. It looks at no more than that: values
-// that share their parts can be far larger than the memory they take.
+// fits subtracts a value's size from *left, and stops as soon as that is negative. Values that
+// share elements can be much larger than the memory they use, so a full walk could take too long.
 func fits(v cty.Value, left *int, depth int) bool {
 	*left -= 64
 	if *left < 0 || depth > maxNesting {

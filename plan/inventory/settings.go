@@ -13,8 +13,8 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// settings is a component's own configuration, as JSON-like values. check
-// judges it; it gets maps, slices, strings, bools, int64 and float64.
+// settings is the kind of a component's configuration, as JSON-like values. check validates it, and
+// gets maps, slices, strings, bools, int64 and float64.
 func settings(name string, check func(map[string]any) []*problem) kind {
 	return kind{
 		name: name,
@@ -96,16 +96,17 @@ func plainValue(v cty.Value) (any, *problem) {
 	return nil, problemf(wrongType, "A value of type %s can't be written into a configuration file.", typeName(t))
 }
 
-// anySettings is for settings that are judged when it is known whose they are.
+// anySettings accepts everything. Runtime settings are checked later, when the runtime's kind is
+// known.
 func anySettings(map[string]any) []*problem { return nil }
 
 func checkSettings(m map[string]any, t reflect.Type, owned []owned) []*problem {
-	problems := slices.DeleteFunc(ownedProblems(m, owned), func(f *problem) bool { return f.Summary == invalidSetting.summary }) // which the type says, too
+	problems := slices.DeleteFunc(ownedProblems(m, owned), func(f *problem) bool { return f.Summary == invalidSetting.summary }) // checkType reports these too
 	return append(problems, checkType(m, t, nil)...)
 }
 
-// ownedProblems finds the settings of the table in m. On the way to one of them
-// only objects may stand: anything else would take it away with all the rest.
+// ownedProblems reports the settings in m that kinstall manages. It also reports a parent of such a
+// setting that is not an object, because that value would replace the whole subtree.
 func ownedProblems(m map[string]any, table []owned) []*problem {
 	var problems []*problem
 	replaced := make(map[string]bool)
@@ -155,9 +156,8 @@ func settingName(path []string) string {
 	return strings.Join(words, ".")
 }
 
-// checkType walks value and Go type side by side: fields by their JSON names,
-// leaves by trying to decode them, so that types with a decoder of their own
-// (durations, quantities) are judged by it.
+// checkType validates a value against a Go type. It matches fields by JSON name. It decodes leaves
+// as JSON, so that types such as durations and quantities validate themselves.
 func checkType(value any, t reflect.Type, path []any) []*problem {
 	if t.Kind() == reflect.Pointer {
 		return checkType(value, t.Elem(), path)

@@ -14,30 +14,27 @@ const (
 	SignerCommand = "command" // a program
 )
 
-// signedAuthorities are those that a signer may sign for: the pair that signs
-// service accounts' tokens is no certificate authority.
+// signedAuthorities returns the CAs that can have an external signer. The service account signing
+// key is not a CA.
 func signedAuthorities() []string { return []string{"kubernetes", "etcd", "front-proxy"} }
 
 // Signer is a `signer "KIND"` block of the PKI.
 type Signer struct {
 	Kind        string        // SignerCFSSL | SignerCommand
-	Authorities []string      // which it signs for; default: all
-	Timeout     time.Duration // of one certificate; default 30s
+	Authorities []string      // the CAs that it signs for; default: all
+	Timeout     time.Duration // per certificate; default 30s
 
-	// URL, Profile, AuthKeyFile and CAFile are SignerCFSSL's: where the server
-	// is, by which of its profiles it signs ("": its default), the key that
-	// requests are authenticated with, and who vouches for an https URL ("": the
-	// system's authorities). The files lie on this machine; their content is no
-	// part of an Inventory.
+	// These fields configure SignerCFSSL: the server, its signing profile ("" for the default), the
+	// key that authenticates requests, and the CA of an https URL ("" for the system's CAs). The
+	// files are local, and an Inventory never holds their content.
 	URL, Profile, AuthKeyFile, CAFile string
-	Command                           []string // SignerCommand's: program and arguments
+	Command                           []string // for SignerCommand: the program and its arguments
 
-	Dir   string // of the inventory, absolute: where a command runs
+	Dir   string // the inventory's absolute directory, in which Command runs
 	Place string // of the block, as FILE:LINE
 }
 
-// SignerOf returns who signs for an authority whose key is not kept in Dir,
-// nil for one whose key is.
+// SignerOf returns the external signer of a CA, or nil if the CA's key is in Dir.
 func (p PKI) SignerOf(authority string) *Signer {
 	for _, s := range p.Signers {
 		if slices.Contains(s.Authorities, authority) {
@@ -87,7 +84,7 @@ func signerBlock() *block {
 	}
 }
 
-// signers checks that each signer can be reached and that each authority has one at most.
+// signers checks that each signer is complete, and that each CA has at most one.
 func (r *rules) signers() {
 	taken := map[string]*Signer{}
 	for _, s := range r.inv.PKI.Signers {
@@ -127,8 +124,7 @@ func (r *rules) signer(s *Signer) {
 	}
 }
 
-// signsInCluster checks that kubelets don't ask the cluster for certificates if the key to
-// sign them with is elsewhere.
+// signsInCluster rejects kubelet CSRs if an external signer holds the cluster CA's key.
 func (r *rules) signsInCluster(s *Signer) {
 	k := &r.inv.Kubelet
 	for field, asks := range map[*string]bool{&k.Certificates: k.Certificates == CertificatesRotated, &k.ServingCertificates: k.ServingCertificates == CertificatesRequested} {
@@ -141,8 +137,8 @@ func (r *rules) signsInCluster(s *Signer) {
 
 var profileName = matching(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`, invalidText, "is not the name of a profile: letters, digits, '-', '_' and '.'.", "")
 
-// arguments is a command line: an argument may stand in it twice, and be empty,
-// but for the first.
+// arguments is the kind of a command line. Arguments may repeat, and all but the first may be
+// empty.
 func arguments() kind {
 	return kind{
 		name: "list of arguments",

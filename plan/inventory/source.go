@@ -20,8 +20,7 @@ import (
 // maxSource bounds every file that is read, in bytes.
 const maxSource = 16 << 20
 
-// ReadFile reads a file that the operator names, no more of it than one byte beyond
-// maxSource: a device gives without end.
+// ReadFile reads at most maxSource+1 bytes of a local file, because a device could be endless.
 func ReadFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -48,8 +47,7 @@ func (d *decoder) parse(path string) *hclsyntax.Body {
 	return d.parseHCL(src, path)
 }
 
-// parseHCL parses a source that was read; nil when it has errors, which are
-// reported.
+// parseHCL parses a source. If there are errors, it reports them and returns nil.
 func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 	src = plainText(src)
 	diag := notText(src, path)
@@ -82,7 +80,7 @@ func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 
 var heredocWithBlanks = regexp.MustCompile(`^<<-?\w+[ \t]`)
 
-// unreadable says what is wrong with a file that was read, nil if nothing.
+// unreadable returns the problem with the result of reading a file, or nil.
 func unreadable(path string, src []byte, err error) *problem {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -104,9 +102,7 @@ func readFailure(name string, err error) string {
 	return fmt.Sprintf("%s: %s", name, cause)
 }
 
-// plainText undoes what editors of other systems do to a text, as far as it says so
-// itself: UTF-16 behind a byte-order mark, and lines that end with a carriage return
-// alone.
+// plainText converts UTF-16 with a byte-order mark to UTF-8, and CR-only line endings to LF.
 func plainText(src []byte) []byte {
 	var order binary.ByteOrder
 	switch {
@@ -128,7 +124,7 @@ func plainText(src []byte) []byte {
 	return src
 }
 
-// notText finds a byte that is no text: the parser would complain of each.
+// notText reports the first NUL or invalid UTF-8 byte. The HCL parser would report each one.
 func notText(src []byte, path string) *problem {
 	if utf8.Valid(src) && !bytes.Contains(src, []byte{0}) {
 		return nil
@@ -139,8 +135,8 @@ func notText(src []byte, path string) *problem {
 	return invalidFormat.at(&hcl.Range{Filename: path, Start: at, End: at}, "Line %d has a byte that is not UTF-8 text.", at.Line).advise("Save it as UTF-8.")
 }
 
-// looksLike guesses the format of a source that is not HCL by its first line that
-// says something; "" for HCL gone wrong.
+// looksLike guesses the format of a source from its first line that is not blank or a comment. It
+// returns "JSON", "YAML", or "" for invalid HCL.
 func looksLike(src []byte) string {
 	for line := range bytes.Lines(src) {
 		line = bytes.TrimSpace(line)
@@ -167,15 +163,14 @@ func bodyOf(file *hcl.File) *hclsyntax.Body {
 	return body
 }
 
-// Bounds on what one expression may hold; the parser and evaluator recurse.
+// Limits on one expression, because the parser and evaluator are recursive.
 const (
 	maxDepth     = 100
 	maxOperators = 2000
 )
 
-// tooDeep finds sources that nest so deep that parsing or evaluating them
-// could exhaust the stack: by brackets and templates, or by a long chain of
-// operators without a comma or line end.
+// tooDeep reports a source that could exhaust the stack of the parser or evaluator. The cause is
+// deep nesting of brackets and templates, or a long chain of operators.
 func tooDeep(src []byte, filename string) *problem {
 	tokens, _ := hclsyntax.LexConfig(src, filename, hcl.InitialPos)
 	depth, operators := 0, 0
@@ -193,7 +188,7 @@ func tooDeep(src []byte, filename string) *problem {
 		case hclsyntax.TokenComma:
 			operators = 0
 		case hclsyntax.TokenNewline:
-			if depth <= 2 { // the end of an attribute, but for nested blocks
+			if depth <= 2 { // the end of an attribute, unless it is in a nested block
 				operators = 0
 			}
 		case hclsyntax.TokenBang, hclsyntax.TokenMinus, hclsyntax.TokenPlus, hclsyntax.TokenStar,

@@ -10,7 +10,7 @@ import (
 
 // SSH says how to reach a host. In Host.SSH every field is resolved.
 type SSH struct {
-	Address     string        // IP address or name to log in by, per host; "": Host.Address
+	Address     string        // IP address or name for SSH, per host; "": Host.Address
 	User        string        // default "root"
 	Port        int           // default 22
 	KeyFiles    []string      // "~" expanded, absolute
@@ -23,11 +23,11 @@ type SSH struct {
 	Defaulted   Defaulted
 }
 
-// Defaulted marks what the inventory leaves to its defaults: there the operator's own SSH
-// configuration counts, which only those who connect look at.
+// Defaulted marks the settings that the inventory does not set. For those, the user's SSH
+// configuration applies when kinstall connects.
 type Defaulted struct{ User, Port, KeyFiles, KnownHosts, Become, Bastion bool }
 
-// Bastion is the `bastion` block inside `ssh`: a jump host, verified like any other.
+// Bastion is the `bastion` block inside `ssh`: a jump host. Its host key is verified too.
 type Bastion struct {
 	Address     string // IP address or DNS name
 	Port        int
@@ -38,9 +38,8 @@ type Bastion struct {
 	Defaulted   Defaulted
 }
 
-// sshBlock is the same for all hosts and within one, but for the fingerprint,
-// which belongs to one key, and for defaults, which within a host are what the
-// ssh block for all says.
+// sshBlock returns the top-level ssh block, or a host's. Only a host's block accepts address and
+// fingerprint, and its defaults come from the top-level block.
 func sshBlock(inHost bool) *block {
 	b := &block{
 		name: "ssh",
@@ -143,9 +142,9 @@ func bastionBlock() *block {
 	}
 }
 
-// completeSSH fills the common ssh block and then each host's, from what the
-// host says, what the common block says and the defaults, in this order. What
-// depends on other fields (agent, become, the bastion) is decided last.
+// completeSSH fills in the top-level ssh block and each host's. A host's own values take precedence
+// over the top-level block, and that over the defaults. Values that depend on other fields (agent,
+// become, bastion) are set last.
 func (d *decoder) completeSSH(common *SSH, hosts []*hostDecl) {
 	b := sshBlock(false)
 	for _, h := range hosts {
@@ -201,11 +200,10 @@ func (d *decoder) finishSSH(b *block, ssh *SSH) {
 
 var login = matching(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`, invalidUser, "is not a login name.", "")
 
-// loginNameForm is that of names in DNS and of those that people give hosts in their own
-// SSH configuration.
+// loginNameForm matches DNS names and Host aliases from an SSH configuration.
 var loginNameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$`)
 
-// loginAddress is where a host is logged in to: what ssh takes, but for options.
+// loginAddress accepts an SSH destination that can't be mistaken for an option.
 func loginAddress(s string) *problem {
 	if _, err := netip.ParseAddr(s); err != nil && loginNameForm.MatchString(s) && strings.Trim(s[strings.LastIndexByte(s, '.')+1:], "0123456789") != "" {
 		return nil

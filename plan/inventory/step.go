@@ -7,47 +7,47 @@ import (
 	"strings"
 )
 
-// UserStep is a `step "NAME"` block: something of the user's own on hosts.
+// UserStep is a `step "NAME"` block: the user's own packages, files, service or script on hosts.
 type UserStep struct {
 	Name   string
-	Hosts  []string // by name; with none of these three, all hosts
+	Hosts  []string // by name; if Hosts, Roles and Labels are empty, the step is for all hosts
 	Roles  []string
 	Labels map[string]string
-	// Count is how many of these hosts get it, 0 for all; Spread is a label over whose values
-	// they are spread, "" for none.
+	// Count limits the step to that many of the selected hosts; 0 means all. Spread is a label
+	// across whose values those hosts are chosen, or "".
 	Count  int
 	Spread string
 	// Before or After is one of Phases, or both are "".
 	Before, After string
-	// Packages have Debian's names; Files are paths on the hosts and, absolute, on the
-	// operator's machine; Mode is theirs. Unit is of systemd, "" for none.
+	// Packages have Debian's names. Files maps a path on the hosts to an absolute local path, and
+	// Mode applies to all of them.
 	Packages []string
 	Files    map[string]string
 	Mode     uint32
-	// Secret is a path on the hosts: a random value that they share, "" for none.
+	// Secret is the path on the hosts of a random value that they share, or "".
 	Secret string
-	// Certificate is a path on the hosts: what a server of their own shows, "" for none. It
-	// is valid for the host and CertSANs.
+	// Certificate is the path on the hosts of a server certificate, or "". It is valid for the host
+	// and CertSANs.
 	Certificate string
 	CertSANs    []string
-	// Directory is for the unit's data, "" for none. It, the secret and the certificate's key
-	// belong to User; the files are root's, since units may be among them.
+	// Directory holds the unit's data, or is "". User owns the directory, the secret and the
+	// certificate's key. root owns Files, because they may include systemd units.
 	Directory, User string
 	Unit            string
 	Sysctls         map[string]string
-	// Run is a shell script, "" for none. It is not run where the script Unless succeeds, or
-	// the path Creates exists.
+	// Run is a shell script, or "". It is skipped if the script Unless succeeds or the path Creates
+	// exists.
 	Run, Unless, Creates string
 
 	Place string // of the block, as FILE:LINE
 }
 
-// Phases are what a step may go before or after, in their order.
+// Phases returns the valid values of a step's before and after, in order.
 func Phases() []string {
 	return []string{"preparation", "etcd", "runtimes", "network", "masters", "workers", "dns", "addons"}
 }
 
-// On reports whether a step is for a host or, if it has a count, may be.
+// On reports whether the step selects the host. With a Count, the host is only a candidate.
 func (s *UserStep) On(h Host) bool {
 	return (len(s.Hosts) == 0 || slices.Contains(s.Hosts, h.Name)) && h.matches(s.Roles, s.Labels)
 }
@@ -132,7 +132,7 @@ func stepBlock() *block {
 	}
 }
 
-// steps finds those of which nothing would come, and attributes that don't go together.
+// steps reports empty steps, conflicting attributes and unknown hosts.
 func (r *rules) steps() {
 	for _, s := range r.inv.Steps {
 		if r.good(&s.Packages, &s.Files, &s.Sysctls, &s.Secret, &s.Certificate, &s.Directory, &s.Unit, &s.Run) && len(s.Packages)+len(s.Files)+len(s.Sysctls) == 0 && s.Secret+s.Certificate+s.Directory+s.Unit+s.Run == "" {
@@ -163,10 +163,11 @@ func (r *rules) steps() {
 	}
 }
 
-// maxScript bounds a script in bytes: it is one argument of sh, of which Linux takes 128 KiB.
+// maxScript limits a script, in bytes. The script is one argument of sh, and Linux limits an
+// argument to 128 KiB.
 const maxScript = 16 << 10
 
-// script is text for sh, with the line ends of Unix whatever the inventory has.
+// script is the kind of a shell script. It converts CRLF to LF.
 func script() kind {
 	return written("shell script", func(_ env, s string) (string, *problem) {
 		switch s = strings.TrimSpace(strings.ReplaceAll(s, "\r\n", "\n")); {
@@ -179,7 +180,7 @@ func script() kind {
 	})
 }
 
-// fileMode is the permissions of a file that its owner may read.
+// fileMode is the kind of an octal file mode that lets the owner read.
 func fileMode() kind {
 	return written("permissions", func(_ env, s string) (uint32, *problem) {
 		mode, err := strconv.ParseUint(s, 8, 32)

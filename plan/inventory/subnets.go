@@ -5,7 +5,7 @@ import (
 	"net/netip"
 )
 
-// stack is what the inventory says of one address family, and what it calls it.
+// stack holds the attribute names and fields of one address family.
 type stack struct {
 	podCIDR, podSubnetSize, serviceCIDR, podSubnet string
 	pods, services                                 *netip.Prefix
@@ -14,7 +14,7 @@ type stack struct {
 	subnet                                         func(*hostDecl) *netip.Prefix
 }
 
-// stacks are the families of this inventory: one, or with dual-stack two.
+// stacks returns one stack, or two for a dual-stack cluster.
 func (r *rules) stacks() []stack {
 	c := &r.inv.Cluster
 	stacks := []stack{{
@@ -32,7 +32,7 @@ func (r *rules) stacks() []stack {
 	})
 }
 
-// hasPods and hasServices say that the network is known.
+// hasPods and hasServices report whether the network is set and valid.
 func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.good(s.pods) }
 
 func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.good(s.services) }
@@ -58,10 +58,9 @@ func (r *rules) families() {
 	}
 }
 
-// networkSizes checks that Kubernetes can handle the networks: service networks
-// have 4 to 20 bits for addresses (the name service takes the tenth address;
-// kube-apiserver refuses larger ones), and node subnets have at most 16 bits
-// more than the pod network (kube-controller-manager's limit).
+// networkSizes checks the limits of Kubernetes. A service network needs 4 to 20 host bits: cluster
+// DNS uses the tenth address, and kube-apiserver rejects larger networks. kube-controller-manager
+// allows node subnets with a prefix at most 16 bits longer than the pod network's.
 func (r *rules) networkSizes() {
 	c := &r.inv.Cluster
 	for _, s := range r.stacks() {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// tunnels checks that tunnels end at addresses of their own. With a datapath in userspace
-// kinstall sets them: every host needs one, all in one network that leads nowhere else.
+// tunnels checks that tunnel addresses are unique IPv4 addresses outside the pod and service
+// networks.
 func (r *rules) tunnels() {
 	c, n := &r.inv.Cluster, &r.inv.Network
 	ends := map[netip.Addr]*hostDecl{}
@@ -43,7 +43,8 @@ func (r *rules) tunnels() {
 	}
 }
 
-// tunnelNetwork is the one that all ends of a userspace datapath are in.
+// tunnelNetwork checks the requirements of the userspace datapath. Every host that runs containers
+// needs a tunnel address, all in one network that contains no host's address.
 func (r *rules) tunnelNetwork() {
 	var first *hostDecl
 	for _, h := range r.hosts {
@@ -79,7 +80,7 @@ func interfaceAddress() kind {
 	return written("IP address with prefix length", func(_ env, s string) (netip.Prefix, *problem) { return addressInNetwork(s) })
 }
 
-// addressInNetwork is a machine's address with the length of its network.
+// addressInNetwork parses a host address with a prefix length.
 func addressInNetwork(s string) (netip.Prefix, *problem) {
 	bare, _, _ := strings.Cut(s, "/")
 	addr, f := machineAddress(bare)

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// rules are those over more than one field. Each looks only at fields that
-// are good, so that one problem is reported once.
+// rules holds the checks that involve several fields. Each check skips fields that already have an
+// error, so that a problem is reported once.
 type rules struct {
 	*decoder
 	inv      *Inventory
@@ -60,8 +60,8 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.steps()
 }
 
-// subject points at a field's value, or an element of it; when the field was
-// not written, at the header of the block it would stand in.
+// subject returns the range of a field's value, or of the element at path. For an unset field it
+// returns the header of target's block.
 func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
 	if o, ok := r.src[ptr]; ok {
 		return o.at(path...)
@@ -72,7 +72,7 @@ func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
 	return nil
 }
 
-// of points at a host's field, at its block when the field was not written.
+// of returns the range of a host's field, or the host block's header if the field is unset.
 func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 	if o, ok := r.src[ptr]; ok {
 		return o.at(path...)
@@ -80,7 +80,7 @@ func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 	return h.header.Ptr()
 }
 
-// eitherOf points at the first of two cluster attributes that was written.
+// eitherOf returns the range of the first of two cluster attributes that is set.
 func (r *rules) eitherOf(first, second any) *hcl.Range {
 	if r.isSet(first) {
 		return r.subject(first, &r.inv.Cluster)
@@ -88,7 +88,7 @@ func (r *rules) eitherOf(first, second any) *hcl.Range {
 	return r.subject(second, &r.inv.Cluster)
 }
 
-// elsewhere names the place of the other party, or says that it is a default.
+// elsewhere returns " (FILE:LINE)" for a field, or " (the default)" if it is unset.
 func (r *rules) elsewhere(ptr any) string {
 	if at := r.place(ptr); at != "" {
 		return fmt.Sprintf(" (%s)", at)
@@ -114,14 +114,13 @@ func (r *rules) with(role string) []*hostDecl {
 	return hosts
 }
 
-// rolesKnown says that hosts and their roles may be counted.
+// rolesKnown reports whether all hosts and their roles were decoded without errors.
 func (r *rules) rolesKnown() bool {
 	return !r.hostsUnknown && !slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Roles) })
 }
 
-// standalone says that hosts run containers and nothing else: there is no
-// Kubernetes, and nobody asked for it. Beside them there is etcd at most, for
-// the network.
+// standalone reports whether the inventory has only container hosts and no Kubernetes. It may also
+// have etcd members for flannel.
 func (r *rules) standalone() bool {
 	return r.rolesKnown() && r.inv.LoadBalancer == nil && len(r.with(RoleContainer)) > 0 &&
 		!slices.ContainsFunc(r.hosts, func(h *hostDecl) bool {
@@ -131,8 +130,8 @@ func (r *rules) standalone() bool {
 		})
 }
 
-// kubernetes reports what is missing for it; and hosts without it must have a
-// network that does without it: flannel, if it keeps its subnets elsewhere.
+// kubernetes reports missing attributes that Kubernetes requires. It also rejects container hosts
+// if flannel stores its subnets in the Kubernetes API.
 func (r *rules) kubernetes() {
 	if !r.standalone() {
 		r.report(r.forKubernetes...)

@@ -16,11 +16,11 @@ import (
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
-// EnvironmentPrefix begins the names of environment variables that set variables of
-// an inventory.
+// EnvironmentPrefix is the prefix of environment variables that set inventory variables.
 const EnvironmentPrefix = "KINSTALL_VAR_"
 
-// variableBlock and localsBlock describe what variables.go decodes.
+// variableBlock describes the block for the reference and for messages. decoder.variables decodes
+// it.
 func variableBlock() *block {
 	return &block{
 		name:  "variable",
@@ -67,20 +67,19 @@ type variable struct {
 	defaults    *typeexpr.Defaults
 	fallback    *cty.Value
 	validations []*hclsyntax.Block
-	broken      bool // its declaration is reported
-	misspelt    bool // an attribute that is reported may have been its default
+	broken      bool // its declaration has a reported error
+	misspelt    bool // an unknown attribute may be a misspelling of default
 }
 
-// given is a value from outside: text from the command line or environment,
-// or an attribute of a variables file.
+// given is a variable's input: text from the command line or the environment, or a value from a
+// variables file.
 type given struct {
 	text  string
 	value *cty.Value
 	rng   hcl.Range
 }
 
-// scopeOf evaluates variables and locals and returns what the rest of the
-// inventory may refer to.
+// scopeOf evaluates variables and locals, and returns the scope for the rest of the inventory.
 func (d *decoder) scopeOf(body *hclsyntax.Body, opts Options) scope {
 	sc := scope{ctx: &hcl.EvalContext{Functions: d.functions()}}
 	variables := d.variables(body, sc)
@@ -170,7 +169,7 @@ func (v *variable) convert(value cty.Value) (cty.Value, error) {
 	return convert.Convert(value, v.typ)
 }
 
-// wantsText says that text from outside is taken literally.
+// wantsText reports whether input text is used literally instead of being parsed as HCL.
 func (v *variable) wantsText() bool {
 	if v.typ == cty.DynamicPseudoType {
 		return v.fallback == nil || v.fallback.IsNull() || v.fallback.Type() == cty.String
@@ -178,8 +177,8 @@ func (v *variable) wantsText() bool {
 	return v.typ.IsPrimitiveType() // numbers and bools convert
 }
 
-// givenValues gathers values from outside, later ones winning: environment,
-// variables files in their order, command line.
+// givenValues collects the inputs of variables. The command line overrides variables files, later
+// files override earlier ones, and files override the environment.
 func (d *decoder) givenValues(variables []*variable, opts Options) map[string]given {
 	values := make(map[string]given)
 	names := make([]string, 0, len(variables))
@@ -188,7 +187,7 @@ func (d *decoder) givenValues(variables []*variable, opts Options) map[string]gi
 	}
 	for _, entry := range opts.Env {
 		key, text, _ := strings.Cut(entry, "=")
-		// Others than the declared may belong to other inventories.
+		// Ignore undeclared names, which may belong to other inventories.
 		if name, ok := strings.CutPrefix(key, EnvironmentPrefix); ok && slices.Contains(names, name) {
 			values[name] = d.givenText(key, text)
 		}
@@ -275,8 +274,8 @@ func (d *decoder) parseVariables(file string) *hcl.File {
 	return parsed
 }
 
-// variableValues decides each variable's value. One that is wrong becomes
-// unknown, which silences everything that depends on it.
+// variableValues returns each variable's value. An invalid value becomes unknown, which suppresses
+// errors in expressions that depend on it.
 func (d *decoder) variableValues(variables []*variable, values map[string]given) map[string]cty.Value {
 	result := make(map[string]cty.Value, len(variables))
 	for _, v := range variables {
@@ -293,8 +292,7 @@ func (d *decoder) variableValues(variables []*variable, values map[string]given)
 		case v.fallback != nil:
 			result[v.name] = *v.fallback
 		case v.misspelt || d.givenUnknown:
-			// Its default, or the file with its value, could not be read, which is
-			// reported.
+			// The error in its default or in the variables file is already reported.
 		default:
 			d.report(missingVariable.at(&v.rng, "The variable %q has no default and was given no value.", v.name).
 				advise("Set it with -var %s=…, with -var-file, or with the environment variable %s%s.", v.name, EnvironmentPrefix, v.name))

@@ -20,7 +20,7 @@ func versionText(s string) *problem {
 	return f
 }
 
-// Versions of what comes with every Kubernetes minor.
+// Default versions, which are the same for all Kubernetes minor versions.
 const (
 	defaultContainerd = "2.4.2"
 	defaultRunc       = "1.3.6" // older ones can hang in short probes
@@ -30,18 +30,18 @@ const (
 	defaultCoreDNS    = "1.14.7"
 	defaultFlannel    = "0.28.4"
 	defaultKubeRouter = "2.11.1"
-	// defaultEtcd goes with all minors but those whose clients are older.
+	// defaultEtcd is the default unless a Kubernetes version has an older etcd client.
 	defaultEtcd = "3.6.16"
 )
 
-// release is what differs between the supported Kubernetes minors.
+// release holds the data of one supported Kubernetes minor version.
 type release struct {
 	minor string
-	// patch is a release of the minor that is known to exist: what is advised to
-	// whoever has to pass through it.
+	// patch is a release that is known to exist. Hints suggest it for an upgrade through this minor
+	// version.
 	patch string
-	// etcd is the default version; etcdMin and etcdMax bound what works: from
-	// this version on, up to any patch of that minor.
+	// etcd is the default version. The supported range is from etcdMin to any patch of the minor
+	// version etcdMax.
 	etcd, etcdMin, etcdMax string
 }
 
@@ -57,10 +57,9 @@ func releases() []release {
 	}
 }
 
-// EtcdKeepsRoles reports whether a version of etcd holds clients to their roles.
-// Before 3.6.14 there are ways around them: transactions within transactions
-// (GHSA-rfx7-8w68-q57q), previous values (GHSA-x35m-3gp4-4fh5), watches
-// (GHSA-xg4h-6gfc-h4m8). In 3.5 a client that fills the database is held to none.
+// EtcdKeepsRoles reports whether a version of etcd fully enforces roles. Before 3.6.14, clients can
+// bypass them with nested transactions (GHSA-rfx7-8w68-q57q), previous values (GHSA-x35m-3gp4-4fh5)
+// and watches (GHSA-xg4h-6gfc-h4m8). In 3.5, a client that fills the database bypasses all roles.
 func EtcdKeepsRoles(version string) bool { return CompareVersions(version, "3.6.14") >= 0 }
 
 // SupportedMinors are the Kubernetes minors an inventory may name, newest first.
@@ -81,8 +80,8 @@ func releaseOf(version string) (release, bool) {
 	return release{}, false
 }
 
-// PatchOf is a release of a supported minor ("1.35") that is known to exist; ""
-// of one that is not supported.
+// PatchOf returns a known release of a minor version such as "1.35", or "" if that version is
+// unsupported.
 func PatchOf(minor string) string {
 	r, _ := releaseOf(minor + ".0")
 	return r.patch
@@ -93,8 +92,8 @@ func MinorOf(version string) string {
 	return version[:max(0, strings.LastIndexByte(version, '.'))]
 }
 
-// MinorsBetween is how many minors lie from one version to another of the same
-// major, 1 from 1.35.4 to 1.36.0; negative the other way.
+// MinorsBetween returns the difference between the minor numbers of two versions: 1 from 1.35.4 to
+// 1.36.0, and -1 in reverse.
 func MinorsBetween(from, to string) int { return versionNumbers(to)[1] - versionNumbers(from)[1] }
 
 // CompareVersions orders two versions, as cmp.Compare does.
@@ -103,7 +102,7 @@ func CompareVersions(a, b string) int {
 	return slices.Compare(first[:], second[:])
 }
 
-// versionNumbers are major, minor and patch; what is missing or no number is zero.
+// versionNumbers returns major, minor and patch. A missing or invalid part is zero.
 func versionNumbers(version string) (numbers [3]int) {
 	for i, part := range strings.SplitN(version, ".", len(numbers)) {
 		numbers[i], _ = strconv.Atoi(part)
@@ -111,9 +110,9 @@ func versionNumbers(version string) (numbers [3]int) {
 	return numbers
 }
 
-// EtcdBefore is the first patch of the minor before from which etcd may go to a
-// minor; "" if any will do. From older ones to 3.6, members that were removed long ago
-// come back (https://etcd.io/blog/2025/zombie_members_upgrade/).
+// EtcdBefore returns the oldest version from which etcd can be upgraded to minor, or "" if any
+// patch works. An upgrade to 3.6 from an older patch can bring back removed members
+// (https://etcd.io/blog/2025/zombie_members_upgrade/).
 func EtcdBefore(minor string) string {
 	if minor == "3.6" {
 		return "3.5.26"
@@ -139,7 +138,7 @@ func kubernetesVersion(s string) *problem {
 	return nil
 }
 
-// etcdFits judges etcd against Kubernetes; both are well-formed.
+// etcdFits checks that two well-formed versions of etcd and Kubernetes are compatible.
 func etcdFits(etcd, kubernetes string) *problem {
 	r, ok := releaseOf(kubernetes)
 	if !ok {
@@ -152,7 +151,7 @@ func etcdFits(etcd, kubernetes string) *problem {
 	return nil
 }
 
-// atLeast accepts versions of one major from a first one on.
+// atLeast accepts first and newer versions with the same major number.
 func atLeast(what, first, why string) grammar {
 	return func(s string) *problem {
 		if f := versionText(s); f != nil {

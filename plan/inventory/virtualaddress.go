@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// maxBalancers is how many hosts may share an address: each has a priority of its
-// own, far enough from the next one's.
+// maxBalancers limits the hosts that share a VIP, because their VRRP priorities must be far enough
+// apart.
 const maxBalancers = 16
 
-// virtualAddress checks the address that the load balancer's hosts share, as far as the
-// inventory tells. Which network the hosts are on is asked of them before anything changes.
+// virtualAddress validates the VIP against the inventory. A preflight check later verifies that it
+// is in the hosts' network.
 func (r *rules) virtualAddress() {
 	lb := r.inv.LoadBalancer
 	if lb == nil || !r.good(&lb.VirtualAddress, &lb.Hosts, &lb.RouterID) {
@@ -62,7 +62,7 @@ func (r *rules) virtualAddress() {
 	}
 }
 
-// holding is the field of a host that has an address.
+// holding returns the field of h that holds address.
 func holding(h *hostDecl, address netip.Addr) *netip.Addr {
 	if h.Address == address {
 		return &h.Address
