@@ -1,7 +1,7 @@
-# Three masters behind HAProxy on machines of its own. It asks each API server once
-# a second whether it is ready, and sends clients to those that are. Workers and
-# people dial the first of the machines (the endpoint's name leads there); with the
-# other one, moving the name is all it takes when the first is lost.
+# Three control-plane nodes behind HAProxy on dedicated hosts. HAProxy checks each
+# API server's readiness once a second. The endpoint's name points to the first
+# load balancer. If that host fails, point the name to the second one. For automatic
+# failover, see virtual-address.hcl.
 
 cluster "production" {
   version  = "1.36.3"
@@ -17,7 +17,7 @@ ssh {
 load_balancer "haproxy" {
   hosts = ["balancer-1", "balancer-2"]
 
-  # master-1 is twice the machine that the others are.
+  # master-1 gets twice as many connections as each of the others.
   weights = { master-1 = 2 }
 }
 

@@ -1,6 +1,6 @@
-# The four machines that `make lab` boots: three masters, one of them with the
-# load balancer, and a worker. What is set beyond that is what machines in a
-# sandbox need; a cluster of your own starts better from three-masters.hcl.
+# The four machines that `make lab` boots: three control-plane nodes, one of them
+# with the load balancer, and a worker. The other settings are needed only in the
+# lab. For your own cluster, start from three-masters.hcl.
 
 variable "lab" {
   type        = string
@@ -36,7 +36,7 @@ network "routes" {}
 runtime "containerd" {
   runc_version = "1.1.5" # Debian's
 
-  # Nothing in a sandbox may lower oom_score_adj.
+  # Lab machines are not allowed to lower oom_score_adj.
   settings = {
     plugins = {
       "io.containerd.cri.v1.runtime" = { restrict_oom_score_adj = true }
@@ -53,7 +53,7 @@ artifacts {
   source = var.mirror
 }
 
-# The sandbox's kernel has the first version of cgroups.
+# The lab's kernel may use cgroup v1.
 kubelet {
   settings = {
     failCgroupV1 = false
@@ -62,7 +62,7 @@ kubelet {
   }
 }
 
-# Nor may it change the limits of connection tracking.
+# Lab machines can't change the conntrack limits.
 kube_proxy {
   settings = {
     conntrack = {
@@ -74,7 +74,7 @@ kube_proxy {
   }
 }
 
-# The lab's network has no name server to ask.
+# The lab's network has no DNS server.
 dns {
   upstreams = ["none"]
 }

@@ -1,5 +1,5 @@
-# A large cluster behind a jump host: groups of hosts instead of a block each,
-# numbers in variables, addresses by calculation.
+# A large cluster behind a bastion. It uses groups of hosts, variables and
+# computed addresses.
 #
 #   kinstall plan -var workers=40 inventories/large.hcl
 
@@ -35,17 +35,17 @@ cluster "large" {
   version  = "1.36.3"
   endpoint = "${local.api}:6443"
 
-  # A load balancer of our own stands before the masters, for people; its name
-  # resolves. Each machine has a small one of its own: nothing else is said here.
+  # Users connect through an existing load balancer, whose name is in DNS.
+  # Nodes use the default local load balancer.
   cert_sans = [local.api]
 
-  # 4,096 machines with 62 pods each.
+  # 4,096 nodes with 62 pods each.
   pod_cidr        = "10.128.0.0/14"
   pod_subnet_size = 26
   service_cidr    = "10.96.0.0/16"
 }
 
-# Machines are reached through the gate only, as a user with sudo.
+# kinstall connects through the bastion, as a user with sudo.
 ssh {
   user     = "debian"
   key_file = "~/.ssh/fleet_ed25519"
@@ -56,10 +56,10 @@ ssh {
   }
 }
 
-# This network routes between zones itself.
+# A separately installed CNI plugin routes between the zones.
 network "external" {}
 
-# With nftables, many services cost no more than few.
+# nftables scales to many Services.
 kube_proxy {
   mode = "nftables"
 }
@@ -75,7 +75,7 @@ api_server {
   }
 }
 
-# One master in each zone: master-a, master-b, master-c.
+# One control-plane node in each zone: master-a, master-b, master-c.
 host "master" {
   for_each = var.zones
   address  = cidrhost(each.value, 10)
@@ -83,7 +83,7 @@ host "master" {
   labels   = { "topology.kubernetes.io/zone" = each.key }
 }
 
-# worker000, worker001 … dealt out to the zones in turn.
+# worker000, worker001 … assigned to the zones round-robin.
 host "worker" {
   count   = var.workers
   name    = format("worker%03d", count.index)
@@ -92,7 +92,7 @@ host "worker" {
   labels  = { "topology.kubernetes.io/zone" = element(keys(var.zones), count.index) }
 }
 
-# Machines with much memory, kept for databases.
+# High-memory machines, reserved for databases.
 host "db" {
   for_each = { for i, zone in keys(var.zones) : zone => cidrhost(var.zones[zone], 100 + i) }
   address  = each.value

@@ -1,15 +1,15 @@
-# Three masters and no load balancer's host: each machine has a small balancer of
-# its own on loopback, over all API servers. Any machine may be lost, and no other
-# notices. This is the default with three masters and more; the block says only
-# what differs from it.
+# Three control-plane nodes without a load balancer host. Each node runs its own
+# HAProxy on 127.0.0.1, so no node depends on another one's load balancer. This is
+# the default with three or more control-plane nodes, so the load_balancer block
+# below is optional.
 
 cluster "production" {
   version  = "1.36.3"
   pod_cidr = "10.244.0.0/16"
 
-  # Where people find the API; machines don't dial it. A master will do until
-  # there is a name with several addresses, or a load balancer of your own (then
-  # put it into cert_sans).
+  # The endpoint for users; nodes don't use it. For failover, use a DNS name with
+  # several addresses or your own load balancer, and add that name to
+  # cert_sans.
   endpoint = "master-1:6443"
 }
 

@@ -1,6 +1,6 @@
-# Machines of several kinds in one cluster. What those of a kind have in common
-# stands in a pool; what one of them has alone, in its own block. `kinstall validate
-# -resolved` shows what comes of it for each machine.
+# Node pools. A pool holds the settings that several hosts share, and a host's
+# own block overrides them. `kinstall validate -resolved` shows the result for
+# each host.
 
 cluster "production" {
   version  = "1.36.3"
@@ -12,7 +12,7 @@ ssh {
   key_file = "~/.ssh/id_ed25519"
 }
 
-# For all machines, unless their pool or their own block says otherwise.
+# Defaults for all hosts. Pools and host blocks override them.
 kubelet {
   settings = {
     maxPods      = 110
@@ -20,7 +20,7 @@ kubelet {
   }
 }
 
-# Few, large pods, and none that do not ask for it. Images come from a mirror in
+# A few large pods, which must tolerate the taint. Images come from a mirror in
 # the same rack.
 pool "gpu" {
   labels = { accelerator = "gpu", disk = "ssd" }
@@ -29,7 +29,7 @@ pool "gpu" {
   kubelet {
     settings = {
       maxPods        = 32
-      evictionHard   = { "memory.available" = "2Gi" } # and nodefs.available as above
+      evictionHard   = { "memory.available" = "2Gi" } # nodefs.available is inherited
       systemReserved = { cpu = "1", memory = "4Gi" }
     }
   }
@@ -41,7 +41,7 @@ pool "gpu" {
   }
 }
 
-# Many small pods; their kubelets say more of what they do.
+# Many small pods; the kubelets log more verbosely.
 pool "small" {
   labels = { disk = "hdd" }
 
@@ -63,7 +63,7 @@ host "gpu" {
   pool    = "gpu"
 }
 
-# An older machine of the same kind: less memory to reserve, and no SSD.
+# An older machine in the same pool, with less reserved memory and no SSD.
 host "gpu-old" {
   address = "192.168.10.29"
   roles   = ["worker"]
@@ -71,7 +71,7 @@ host "gpu-old" {
   labels  = { disk = null }
 
   kubelet {
-    settings = { systemReserved = { memory = "1Gi" } } # and one CPU, as the pool says
+    settings = { systemReserved = { memory = "1Gi" } } # cpu is inherited from the pool
   }
 }
 
@@ -79,5 +79,5 @@ host "worker" {
   count   = 3
   address = cidrhost("192.168.10.0/24", 31 + count.index)
   roles   = ["worker"]
-  pool    = count.index > 0 ? "small" : null # the first one is a worker like any other
+  pool    = count.index > 0 ? "small" : null # the first worker has no pool
 }

@@ -1,5 +1,5 @@
-# One machine that is everything: for trying out, or a small service at the
-# edge. Without a load balancer, clients dial the master itself.
+# A single-node cluster, for experiments or a small edge service. Without a
+# load balancer, clients connect to the API server directly.
 
 cluster "solo" {
   version = "1.36.3"
@@ -12,5 +12,5 @@ ssh {
 host "solo" {
   address = "192.168.10.5"
   roles   = ["etcd", "master"]
-  taints  = [] # let pods run on the master
+  taints  = [] # allow pods on the control-plane node
 }

@@ -1,17 +1,17 @@
-# Three masters and two workers: the smallest cluster that survives the loss
-# of any one machine. Everything not said here has a default, which
-# `kinstall validate -resolved` shows.
+# Three control-plane nodes and two workers. etcd and the control plane survive
+# the loss of one machine. `kinstall validate -resolved` shows the defaults of
+# all omitted attributes.
 
 cluster "production" {
   version = "1.36.3"
 
-  # What every client dials. The name leads to the load balancer below: all
-  # machines get a line for it in /etc/hosts, and it stands in every API
-  # server's certificate. For your own laptop, add it to your DNS.
+  # The API endpoint. kinstall points this name to the load balancer in each
+  # host's /etc/hosts, and adds it to the API server certificates. For your
+  # workstation, add the name to your DNS.
   endpoint = "api.k8s.example.com:8443"
 
-  # Each machine gets a /24 of the pods' network. Neither may overlap with the
-  # network of the machines.
+  # Each node gets a /24 of the pod network. Neither network may overlap with
+  # the hosts' network.
   pod_cidr     = "10.244.0.0/16"
   service_cidr = "10.96.0.0/12"
 }
@@ -22,8 +22,8 @@ ssh {
   known_hosts = "~/.ssh/known_hosts"
 }
 
-# A route on each machine for the pods of every other one. The machines need
-# to be on one network segment.
+# Static routes between the pod subnets. All hosts must be on one layer 2
+# network.
 network "routes" {}
 
 load_balancer "nginx" {
@@ -31,7 +31,7 @@ load_balancer "nginx" {
   port  = 8443
 }
 
-# Machines of two months' uptime have gathered more watches than the default.
+# Long-running nodes need more inotify watches than the kernel's default.
 preparation {
   sysctls = { "fs.inotify.max_user_watches" = 1048576 }
 }
@@ -42,7 +42,7 @@ kubelet {
   }
 }
 
-# Three etcd members agree as long as two of them are up.
+# Three etcd members have a quorum as long as two of them are up.
 host "master-1" {
   address = "192.168.10.11"
   roles   = ["etcd", "master"]
@@ -64,7 +64,7 @@ host "worker-1" {
   labels  = { "topology.kubernetes.io/zone" = "a" }
 }
 
-# Only pods that tolerate the taint land here.
+# Only pods that tolerate the taint run here.
 host "worker-2" {
   address = "192.168.10.22"
   roles   = ["worker"]

@@ -1,12 +1,12 @@
-# Two machines of their own share an address that everybody dials. When the one
-# that has it loses its power, the other has it within three seconds; when it
-# returns, the address stays where it is.
+# Two load balancer hosts share a virtual IP. If its holder fails, the other host
+# takes over within three seconds. The address does not move back when the first
+# host returns.
 
 cluster "production" {
   version = "1.36.3"
 
-  # The name leads to the virtual address below: all machines get a line for it
-  # in /etc/hosts, and both stand in every API server's certificate.
+  # kinstall points this name to the virtual IP in each host's /etc/hosts, and
+  # adds both to the API server certificates.
   endpoint = "api.k8s.example.com:8443"
 }
 
@@ -19,11 +19,11 @@ ssh {
 network "routes" {}
 
 load_balancer "nginx" {
-  hosts = ["balancer-1", "balancer-2"] # the first one has the address at first
+  hosts = ["balancer-1", "balancer-2"] # in order of priority
   port  = 8443
-  vip   = "192.168.10.40" # of the machines' network, and no machine's own
+  vip   = "192.168.10.40" # an unused address in the hosts' network
 
-  # An ingress controller's NodePort, on the nodes that have it.
+  # Forwards to an ingress controller's NodePort on the labeled nodes.
   listen "https" {
     port        = 443
     target_port = 30443

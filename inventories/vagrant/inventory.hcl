@@ -34,12 +34,12 @@ load_balancer "nginx" {
   port  = 8443
 }
 
-# Vagrant names the machines as below; boxes come with swap or without.
+# Set each machine's hostname to the name of its host block.
 preparation {
   set_hostname = true
 }
 
-# Vagrant makes a key for each machine.
+# Vagrant generates an SSH key for each machine.
 host "master" {
   for_each = { for i, name in local.masters : name => cidrhost(local.network, 11 + i) }
   name     = each.key
