@@ -1,4 +1,4 @@
-// Package docs has the tests of the pages beside it.
+// Package docs tests the documentation.
 package docs
 
 import (
@@ -7,20 +7,21 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
 var (
 	linked  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	named   = regexp.MustCompile(`[^\w/](docs/[\w/-]+\.md(?:#[\w-]+)?)`) // in messages and comments of the source
+	named   = regexp.MustCompile(`[^\w/](docs/[\w/-]+\.md(?:#[\w-]+)?)`) // in messages and comments
 	heading = regexp.MustCompile(`(?m)^#+ (.+)$|<a id="([^"]+)">`)
 	fenced  = regexp.MustCompile("(?ms)^```.*?^```$")
-	dropped = regexp.MustCompile(`[^\pL\pN _-]`) // of a heading, for its anchor on GitHub
+	dropped = regexp.MustCompile(`[^\pL\pN _-]`) // characters that GitHub drops from an anchor
 )
 
-// TestLinks follows the links of all pages, and the pages that the source names, to the
-// file and the heading.
+// TestLinks checks that every link in a page, and every page named in the source, leads to
+// an existing file and heading.
 func TestLinks(t *testing.T) {
 	root, err := filepath.Abs("..")
 	if err != nil {
@@ -32,7 +33,7 @@ func TestLinks(t *testing.T) {
 		if anchors[page] == nil {
 			text, err := os.ReadFile(page)
 			if _, there := os.Stat(page); there != nil {
-				t.Errorf("%s: %s is not there", from, link)
+				t.Errorf("%s: %s does not exist", from, link)
 			}
 			anchors[page] = map[string]bool{"": true}
 			if err == nil && filepath.Ext(page) == ".md" {
@@ -81,7 +82,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// anchorsOf adds the anchors that GitHub gives a page's headings, and those that it sets.
+// anchorsOf adds a page's explicit anchors, and those that GitHub derives from its headings.
 func anchorsOf(page string, anchors map[string]bool) {
 	for _, found := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(page, ""), -1) {
 		name := found[2]
@@ -97,15 +98,64 @@ func anchorsOf(page string, anchors map[string]bool) {
 	}
 }
 
-// The files and folders that architecture.md sends its reader to are there.
-func TestArchitectureNamesWhatIsThere(t *testing.T) {
-	page, err := os.ReadFile("architecture.md")
+func read(t *testing.T, path string) string {
+	t.Helper()
+	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, match := range regexp.MustCompile("`((?:cmd|plan|provision|e2e)/[a-z0-9_/*.]+)`").FindAllStringSubmatch(string(page), -1) {
-		if found, _ := filepath.Glob("../" + match[1]); len(found) == 0 {
-			t.Errorf("%s is not there", match[1])
+	return string(content)
+}
+
+func TestContributorPagesNameExistingFiles(t *testing.T) {
+	sourcePath := regexp.MustCompile("`((?:cmd|internal|plan|provision|e2e)/[a-z0-9_/*.]+)`")
+	for _, page := range []string{"architecture.md", "contributing/extending.md"} {
+		for _, match := range sourcePath.FindAllStringSubmatch(read(t, page), -1) {
+			if found, _ := filepath.Glob("../" + match[1]); len(found) == 0 {
+				t.Errorf("%s: %s does not exist", page, match[1])
+			}
+		}
+	}
+}
+
+// TestIndexListsEveryPage skips the pages of inventory blocks, which reference/inventory.md lists.
+func TestIndexListsEveryPage(t *testing.T) {
+	pages, err := filepath.Glob("*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	index := read(t, "README.md")
+	for _, page := range pages {
+		if !strings.HasPrefix(page, "reference/inventory-") && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("docs/README.md does not link to %s", page)
+		}
+	}
+}
+
+// TestSearchTerms checks that the README's table leads from common search terms to the right page.
+func TestSearchTerms(t *testing.T) {
+	rows := regexp.MustCompile(`(?m)^\|.*$`).FindAllString(strings.ToLower(read(t, "../README.md")), -1)
+	for term, page := range map[string]string{
+		"air-gapped":         "guides/air-gapped.md",
+		"backup":             "guides/backups.md",
+		"bastion":            "guides/ssh.md",
+		"ca rotation":        "guides/certificates.md",
+		"certificate expiry": "guides/certificates.md",
+		"crd":                "guides/addons.md",
+		"disaster recovery":  "guides/disaster-recovery.md",
+		"node pool":          "guides/hosts.md",
+		"preflight":          "reference/preflight.md",
+		"private registry":   "guides/runtimes.md",
+		"rollback":           "guides/changing.md",
+		"scale":              "guides/hosts.md",
+		"uninstall":          "guides/uninstall.md",
+		"upgrade":            "guides/upgrading.md",
+	} {
+		if !slices.ContainsFunc(rows, func(row string) bool {
+			topic, links, _ := strings.Cut(row, " | ")
+			return strings.Contains(topic, term) && strings.Contains(links, page)
+		}) {
+			t.Errorf("the README's table has no row that leads from %q to %s", term, page)
 		}
 	}
 }

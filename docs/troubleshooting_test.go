@@ -15,10 +15,9 @@ import (
 	"testing"
 )
 
-// TestTroubleshootingIsComplete: what plan and apply may print as a problem has a line in
-// troubleshooting.md, with the same words; values may be others there, or "…". Looked for
-// in the source are the Problems of package plan, and the errors of package provision
-// that have a type of their own or bring a hint.
+// TestTroubleshootingIsComplete checks that troubleshooting.md quotes every message that plan
+// and apply can report: the Problems of package plan, and the errors of package provision
+// that have their own type or a hint. The page may replace values with examples or "…".
 func TestTroubleshootingIsComplete(t *testing.T) {
 	page, err := os.ReadFile("guides/troubleshooting.md")
 	if err != nil {
@@ -32,7 +31,7 @@ func TestTroubleshootingIsComplete(t *testing.T) {
 	}
 }
 
-// message is a text of the source, with "…" for each value in it.
+// message is a string in the source, with "…" in place of each value.
 type message struct {
 	place token.Position
 	text  string
@@ -40,7 +39,7 @@ type message struct {
 
 var word = regexp.MustCompile(`\pL\S*`)
 
-// says reports whether the text is more than what holds other texts together.
+// says reports whether the text has enough words to be a message, and not just a format.
 func (m message) says() bool { return len(word.FindAllString(m.text, -1)) > 3 }
 
 func (m message) pattern() *regexp.Regexp {
@@ -58,7 +57,7 @@ func messages(t *testing.T, roots ...string) []message {
 			switch {
 			case err != nil:
 				return err
-			case entry.IsDir() && slices.Contains([]string{"inventory", "render", "sshtest"}, entry.Name()): // the first has its own table
+			case entry.IsDir() && slices.Contains([]string{"inventory", "render", "sshtest"}, entry.Name()): // inventory messages have their own page
 				return filepath.SkipDir
 			case filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
 				return nil
@@ -69,7 +68,7 @@ func messages(t *testing.T, roots ...string) []message {
 			}
 			for _, declared := range s.file.Decls {
 				var ok bool
-				if s.function, ok = declared.(*ast.FuncDecl); !ok { // a table
+				if s.function, ok = declared.(*ast.FuncDecl); !ok { // a package-level variable
 					s.function = &ast.FuncDecl{Name: ast.NewIdent("_"), Type: &ast.FuncType{Params: &ast.FieldList{}}}
 				}
 				ast.Inspect(declared, s.look)
@@ -87,7 +86,7 @@ func messages(t *testing.T, roots ...string) []message {
 	return all
 }
 
-// source is a file that is looked through, function by function.
+// source is a file that is searched for messages, one function at a time.
 type source struct {
 	files    *token.FileSet
 	file     *ast.File
@@ -102,7 +101,7 @@ func (s *source) look(node ast.Node) bool {
 		if list, ok := n.Type.(*ast.ArrayType); ok {
 			for _, e := range n.Elts {
 				if element, ok := e.(*ast.CompositeLit); ok {
-					element.Type = list.Elt // []Problem{{…}} leaves it out
+					element.Type = list.Elt // elements of []Problem{{…}} omit their type
 				}
 			}
 		}
@@ -129,14 +128,14 @@ func (s *source) look(node ast.Node) bool {
 			s.add(n.Results[0])
 		} else if len(n.Results) == 2 {
 			if change, ok := n.Results[0].(*ast.CompositeLit); ok && fmt.Sprint(change.Type) == "Change" {
-				s.add(n.Results[1]) // of a resource that can't be compared
+				s.add(n.Results[1]) // the error of a resource's Diff
 			}
 		}
 	}
 	return true
 }
 
-// add notes what an expression says; where that is in variables, what these are set to.
+// add records the text of an expression, or else the values of its variables.
 func (s *source) add(e ast.Expr) {
 	if s.note(e) {
 		return
@@ -157,10 +156,10 @@ func (s *source) note(e ast.Expr) bool {
 	return m.says()
 }
 
-// follow notes what a variable of the function is set to, and, where it is a parameter,
-// what callers in the file give.
+// follow records the values assigned to a variable. For a parameter, it also records the
+// arguments of the callers in the same file.
 func (s *source) follow(variable string) {
-	takers := map[string]int{} // functions with that parameter, and which one it is
+	takers := map[string]int{} // the parameter's position, by function name
 	takes := func(name string, f *ast.FuncType) {
 		at := 0
 		for _, field := range f.Params.List {
@@ -201,7 +200,7 @@ func (s *source) follow(variable string) {
 
 var values = regexp.MustCompile(`%(\[\d+\])?[-+#]*[\d.]*[a-zA-Z]|\$\d`)
 
-// wording is the text that an expression makes.
+// wording returns the text that an expression produces.
 func wording(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.BasicLit:

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestDocsShowTrueOutput: what pages show of plans is part of a golden file.
+// TestDocsShowTrueOutput checks that each sample plan in the docs is an excerpt of a golden file.
 func TestDocsShowTrueOutput(t *testing.T) {
 	for _, page := range []string{"concepts/reading-a-plan.md", "guides/upgrading.md"} {
 		t.Run(page, func(t *testing.T) { showsTrueOutput(t, page) })
@@ -31,7 +31,7 @@ func showsTrueOutput(t *testing.T, name string) {
 			t.Fatal(err)
 		}
 		if !strings.Contains(string(golden), block[2]) {
-			t.Errorf("%s does not hold what the page shows of it:\n%s", block[1], block[2])
+			t.Errorf("%s does not contain this excerpt:\n%s", block[1], block[2])
 		}
 	}
 }
