@@ -226,6 +226,7 @@ func (c *compiler) dns() {
 		case "Deployment":
 			o.set(cmp.Or(inv.DNS.Replicas, min(2, len(inv.Nodes()))), "spec", "replicas")
 			spread(o, inv.DNS.Spread)
+			tolerateUninitializedNodes(inv, o)
 			o.set(c.reference(releaseCoreDNS), "spec", "template", "spec", "containers", 0, "image")
 			// The last: its pods need all the others, and their image where they land.
 			after = append(before, ready...)
