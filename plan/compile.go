@@ -312,6 +312,8 @@ func (c *compiler) release(h inventory.Host, name string) Release {
 func (c *compiler) artifact(h inventory.Host, name string, after ...[]StepID) resource.Artifact {
 	host, r := h.Name, c.release(h, name)
 	a := resource.Artifact{Name: r.Name, Version: r.Version, Location: r.Location, SHA256: c.digest(r), Members: r.Members}
+	// An external network may install its own build of the CNI plugins, as Calico does.
+	a.Replaceable = r.Name == releaseCNI && c.inventory.Network.Kind == inventory.NetworkExternal
 	for _, m := range r.Members {
 		after = append(after, c.parents(host, m.To))
 	}

@@ -21,6 +21,8 @@ type Artifact struct {
 	Location string // HOST/PATH of the official download; a mirror uses the same path
 	SHA256   string // digest of the download, in lower-case hex
 	Members  []Member
+	// Replaceable lets other software overwrite the members. Only a missing member is drift.
+	Replaceable bool `json:",omitempty"`
 }
 
 func (a Artifact) ID() ID { return NewID(KindArtifact, a.Name) }
@@ -57,6 +59,7 @@ func (a Artifact) Diff(facts fact.Set) (Change, error) {
 			if known {
 				change.because(Drift, m.To+" deleted on the host")
 			}
+		case a.Replaceable:
 		case known && record.Digest == a.SHA256 && found.SHA256 != record.Files[m.To]:
 			drifted++
 			change.because(Drift, m.To+" changed on the host")

@@ -1,0 +1,47 @@
+package plan
+
+import (
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Calico overwrites some of the CNI plugins whenever its pod starts on a node.
+func TestExternalNetworkMayReplaceCNIPlugins(t *testing.T) {
+	replaced := fact.File{Exists: true, Type: "file", SHA256: "another build", Mode: 0o755}
+	for _, tt := range []struct {
+		name, network, artifact string
+		found                   fact.File
+		want                    resource.Action
+	}{
+		{"replaced by an external network", inventory.NetworkExternal, releaseCNI, replaced, resource.NoOp},
+		{"deleted", inventory.NetworkExternal, releaseCNI, fact.File{}, resource.Update},
+		{"replaced under kinstall's network", inventory.NetworkRoutes, releaseCNI, replaced, resource.Update},
+		{"another artifact", inventory.NetworkExternal, releaseKubelet, replaced, resource.Update},
+	} {
+		inv := load(t, "single")
+		inv.Network = inventory.Network{Kind: tt.network}
+		var got resource.Change
+		for _, s := range compile(t, inv).Steps {
+			a, ok := s.Resource.(resource.Artifact)
+			if !ok || a.Name != tt.artifact {
+				continue
+			}
+			var host fact.Host
+			host.State.Resources = map[string]*fact.Record{string(a.ID()): {Digest: a.SHA256}}
+			facts := fact.NewSet(host)
+			for _, m := range a.Members {
+				facts.Put(fact.Key{Kind: fact.KindFile, Name: m.To}, tt.found)
+			}
+			var err error
+			if got, err = a.Diff(facts); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got.Action != tt.want {
+			t.Errorf("%s: action is %v, want %v", tt.name, got.Action, tt.want)
+		}
+	}
+}
