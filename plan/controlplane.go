@@ -283,7 +283,7 @@ func (c *compiler) controllerManagerArgs(h inventory.Host) map[string]string {
 		"allocate-node-cidrs":              "false", // the plan does
 		"authentication-kubeconfig":        controllerConfig,
 		"authorization-kubeconfig":         controllerConfig,
-		"bind-address":                     loopback(h),
+		"bind-address":                     controllerBindAddress(c.inventory, h),
 		"client-ca-file":                   c.clientCA(),
 		"cluster-name":                     c.inventory.Cluster.Name,
 		"kubeconfig":                       controllerConfig,
@@ -308,7 +308,7 @@ func (c *compiler) schedulerArgs(h inventory.Host) map[string]string {
 	return map[string]string{
 		"authentication-kubeconfig": schedulerConfig,
 		"authorization-kubeconfig":  schedulerConfig,
-		"bind-address":              loopback(h),
+		"bind-address":              controllerBindAddress(c.inventory, h),
 		"kubeconfig":                schedulerConfig,
 		"leader-elect":              "true",
 	}

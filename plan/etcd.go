@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// etcdMetricsPort serves metrics and health, on the host itself only.
+// etcdMetricsPort serves metrics and health checks; see etcdMetricsURLs.
 const etcdMetricsPort = 2381
 
 // EtcdUnit is what the states of etcd's members call their unit.
@@ -38,7 +38,7 @@ func (c *compiler) etcd(h inventory.Host) {
 		"advertise-client-urls":       "https://" + hostPort(h.Address, EtcdClientPort),
 		"listen-peer-urls":            "https://" + hostPort(h.Address, EtcdPeerPort),
 		"initial-advertise-peer-urls": "https://" + hostPort(h.Address, EtcdPeerPort),
-		"listen-metrics-urls":         fmt.Sprintf("http://127.0.0.1:%d", etcdMetricsPort),
+		"listen-metrics-urls":         etcdMetricsURLs(inv, h),
 		"client-cert-auth":            "true",
 		"trusted-ca-file":             etcdCAFile,
 		"cert-file":                   etcdCredential(etcdServerCert),

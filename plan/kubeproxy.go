@@ -52,6 +52,7 @@ func (c *compiler) kubeProxy(h inventory.Host) {
 	const kubeconfig = "/var/lib/kube-proxy/kubeconfig.conf"
 	config := c.templates.Render(kubeProxyConfig[1:], map[string]any{
 		"Kubeconfig": kubeconfig,
+		"Metrics":    kubeProxyMetricsAddress(inv, h),
 		"Mode":       inv.KubeProxy.Mode,
 		"Node":       h.Name,
 		"PodCIDR":    strings.Join(c.podNetworks(), ","),

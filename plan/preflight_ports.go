@@ -20,6 +20,7 @@ func checkPorts(inv *inventory.Inventory, host inventory.Host, o Observation) []
 	if first {
 		componentPorts(need, inv, host)
 	}
+	addMetricsPorts(need, inv, host, o.Facts.Host.Listening, !first)
 	var problems []Problem
 	for _, port := range slices.Sorted(maps.Keys(need)) {
 		process, taken := o.Facts.Host.Listening[port]

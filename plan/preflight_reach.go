@@ -23,13 +23,13 @@ func always(port int) func(*inventory.Inventory) int {
 }
 
 // portNeeds lists the ports that cluster components connect to on other hosts.
-var portNeeds = []portNeed{
+var portNeeds = append([]portNeed{
 	{"etcd", always(EtcdPeerPort), onEtcd, onEtcd},
 	{"etcd", always(EtcdClientPort), onEtcd, anyOf(onMasters, onFlannelEtcd)},
 	{"the API server", always(APIServerPort), onMasters, dialsAPIServers},
 	{"the load balancer", func(inv *inventory.Inventory) int { return inv.LoadBalancer.Port }, onSharedBalancer, onNodes},
 	{"the kubelet", always(kubeletPort), onNodes, onMasters},
-}
+}, metricsPortNeeds()...)
 
 // dialsAPIServers matches hosts that connect directly to API servers: the load balancers or,
 // without one, all nodes.

@@ -46,6 +46,7 @@ type Inventory struct {
 	Scheduler         Component
 	Kubelet           Kubelet
 	KubeProxy         KubeProxy
+	Metrics           Metrics
 	DNS               DNS
 	Preparation       Preparation
 	Rollout           Rollout

@@ -200,6 +200,7 @@ func mutableSettings() []ChangeRule {
 		rules("scheduler", "args"),
 		rules("kubelet", "certificates serving_certificates args settings"),
 		rules("kube_proxy", "settings"),
+		noted("metrics", "expose", "etcd, the controller managers, the schedulers and kube-proxy restart in a rolling update"),
 		rules("dns", "version upstreams nodes replicas spread"),
 		rules("dns.stub", "domain servers"),
 		rules("preparation", "set_hostname swap max_clock_skew sysctls"),

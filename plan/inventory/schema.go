@@ -39,6 +39,7 @@ func schema() *block {
 			componentBlock("scheduler", "kube-scheduler", "v", "2", ownedSchedulerArgs),
 			kubeletBlock(),
 			kubeProxyBlock(),
+			metricsBlock(),
 			dnsBlock(),
 			preparationBlock(),
 			rolloutBlock(),

@@ -4,4 +4,7 @@ clientConnection:
   kubeconfig: {{quote .Kubeconfig}}
 clusterCIDR: {{quote .PodCIDR}}
 hostnameOverride: {{quote .Node}}
+{{- if .Metrics}}
+metricsBindAddress: {{quote .Metrics}}
+{{- end}}
 mode: {{.Mode}}

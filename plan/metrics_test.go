@@ -1,0 +1,160 @@
+package plan
+
+import (
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+func withExposedMetrics(t *testing.T, name string) *inventory.Inventory {
+	t.Helper()
+	inv := load(t, name)
+	inv.Metrics.Expose = true
+	return inv
+}
+
+// renderedLines returns the lines of a host's files and static pods, each prefixed with its path.
+func renderedLines(p *Plan, host string) []string {
+	var lines []string
+	add := func(path, content string) {
+		for line := range strings.Lines(content) {
+			lines = append(lines, path+": "+strings.TrimSpace(line))
+		}
+	}
+	for _, s := range p.Steps {
+		if s.Host != host {
+			continue
+		}
+		switch r := s.Resource.(type) {
+		case resource.File:
+			add(r.Path, r.Content)
+		case resource.StaticPod:
+			add(r.Path, r.Manifest)
+		}
+	}
+	return lines
+}
+
+// Only the four listen addresses change. In particular, etcd's client port keeps TLS, and
+// the probes stay on loopback.
+func TestExposedMetricsChangeOnlyListenAddresses(t *testing.T) {
+	before := renderedLines(compile(t, load(t, "single")), "solo")
+	after := renderedLines(compile(t, withExposedMetrics(t, "single")), "solo")
+	got := slices.DeleteFunc(after, func(line string) bool { return slices.Contains(before, line) })
+	slices.Sort(got)
+	want := []string{
+		etcdConfig + `: ETCD_LISTEN_METRICS_URLS="http://127.0.0.1:2381,http://192.168.10.5:2381"`,
+		manifestPath(controllerPod) + `: - "--bind-address=0.0.0.0"`,
+		manifestPath(schedulerPod) + `: - "--bind-address=0.0.0.0"`,
+		kubeProxyConfig + `: metricsBindAddress: 192.168.10.5:10249`,
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("changed lines (-want +got):\n%s", diff)
+	}
+}
+
+// A rolling update checks the nodes that still have the old setting with the new plan's checks.
+func TestExposedMetricsKeepHealthChecks(t *testing.T) {
+	rollouts := func(p *Plan) map[StepID]Rollout {
+		all := map[StepID]Rollout{}
+		for _, s := range p.Steps {
+			if s.Rollout != nil {
+				all[s.ID()] = *s.Rollout
+			}
+		}
+		return all
+	}
+	after := rollouts(compile(t, withExposedMetrics(t, "lab")))
+	for id, want := range rollouts(compile(t, load(t, "lab"))) {
+		if got := after[id]; !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: rollout is %+v, want %+v", id, got, want)
+		}
+	}
+}
+
+func TestExposedMetricsYieldToExplicitSettings(t *testing.T) {
+	inv := withExposedMetrics(t, "single")
+	inv.Scheduler.Args = map[string]string{"bind-address": "127.0.0.1"}
+	inv.KubeProxy.Settings = map[string]any{"metricsBindAddress": "127.0.0.1:10249"}
+	lines := renderedLines(compile(t, inv), "solo")
+	for _, want := range []string{
+		manifestPath(schedulerPod) + `: - "--bind-address=127.0.0.1"`,
+		kubeProxyConfig + `: metricsBindAddress: 127.0.0.1:10249`,
+	} {
+		if !slices.Contains(lines, want) {
+			t.Errorf("missing line %s", want)
+		}
+	}
+}
+
+func TestExposedMetricsOnIPv6(t *testing.T) {
+	inv, h := withExposedMetrics(t, "single"), inventory.Host{Address: netip.MustParseAddr("fd00::5")}
+	got := []string{etcdMetricsURLs(inv, h), controllerBindAddress(inv, h), kubeProxyMetricsAddress(inv, h)}
+	want := []string{"http://127.0.0.1:2381,http://[fd00::5]:2381", "::", "[fd00::5]:10249"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestExposedMetricsPortsMustBeFree(t *testing.T) {
+	components := map[int]string{2381: "etcd", 10249: "kube-proxy", 10257: "kube-controller", 10259: "kube-scheduler"}
+	others := map[int]string{2381: "socat", 10249: "socat"}
+	const (
+		etcdTaken  = "port 2381, which etcd's metrics endpoint needs, is taken by socat"
+		proxyTaken = "port 10249, which kube-proxy's metrics endpoint needs, is taken by socat"
+	)
+	for _, tt := range []struct {
+		name              string
+		expose, installed bool
+		proxyMode         string
+		listening         map[int]string
+		want              []string
+	}{
+		{"not exposed", false, false, "iptables", others, nil},
+		{"new host", true, false, "iptables", others, []string{etcdTaken, proxyTaken}},
+		{"without kube-proxy", true, false, proxyNone, others, []string{etcdTaken}},
+		{"installed host", true, true, "iptables", others, []string{etcdTaken, proxyTaken}},
+		{"held by the components", true, true, "iptables", components, nil},
+	} {
+		inv := load(t, "single")
+		inv.Metrics.Expose, inv.KubeProxy.Mode = tt.expose, tt.proxyMode
+		found := fact.Host{Listening: tt.listening}
+		if tt.installed {
+			found.State.Resources = map[string]*fact.Record{EtcdUnit: {}}
+		}
+		var got []string
+		for _, p := range checkPorts(inv, inv.Hosts[0], Observation{Facts: fact.NewSet(found)}) {
+			got = append(got, p.Summary)
+		}
+		if diff := cmp.Diff(tt.want, got); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", tt.name, diff)
+		}
+	}
+}
+
+// Workers must reach the metrics ports, but firewalld must not open them to everyone.
+func TestExposedMetricsAndFirewalls(t *testing.T) {
+	for _, expose := range []bool{false, true} {
+		inv := load(t, "lab")
+		inv.Metrics.Expose = expose
+		worker, _ := inv.Host("huashan")
+		master, _ := inv.Host("shaolin")
+		probed := compile(t, inv).remotePorts(worker)
+		for _, e := range metricsEndpoints {
+			if got := slices.ContainsFunc(probed, func(r remotePort) bool { return r.host.Name == master.Name && r.port == e.port }); got != expose {
+				t.Errorf("expose = %t: port %d is probed: %t", expose, e.port, got)
+			}
+			if slices.Contains(publicPorts(inv, master), e.port) {
+				t.Errorf("expose = %t: port %d is open to everyone", expose, e.port)
+			}
+		}
+	}
+}
