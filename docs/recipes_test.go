@@ -1,0 +1,44 @@
+package docs
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// TestRecipes checks that each recipe is valid when it is added to an inventory, and that
+// it states how far it was tested.
+func TestRecipes(t *testing.T) {
+	page, err := os.ReadFile("guides/addon-recipes.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	base, err := os.ReadFile("../inventories/single.hcl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	hclBlock := regexp.MustCompile("(?s)```hcl\n(.*?)```")
+	for _, recipe := range strings.Split(string(page), "\n## ")[1:] {
+		title, _, _ := strings.Cut(recipe, "\n")
+		t.Run(title, func(t *testing.T) {
+			if !strings.Contains(recipe, "\nTested: ") {
+				t.Error(`the recipe has no line "Tested: …"`)
+			}
+			blocks := hclBlock.FindAllStringSubmatch(recipe, -1)
+			if len(blocks) != 1 {
+				t.Fatalf("the recipe has %d HCL blocks, want 1", len(blocks))
+			}
+			path := filepath.Join(t.TempDir(), "inventory.hcl")
+			if err := os.WriteFile(path, []byte(string(base)+blocks[0][1]), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if _, _, diags := inventory.Load(path, inventory.Options{HomeDir: t.TempDir()}); diags.HasErrors() {
+				t.Error(diags)
+			}
+		})
+	}
+}
