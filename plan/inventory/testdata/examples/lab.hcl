@@ -97,6 +97,10 @@ kube_proxy {
   }
 }
 
+metrics {
+  expose = false
+}
+
 dns {
   kind      = "coredns"
   version   = "1.14.7"

@@ -67,6 +67,10 @@ kube_proxy {
   mode = "iptables"
 }
 
+metrics {
+  expose = false
+}
+
 dns {
   kind    = "coredns"
   version = "1.14.7"

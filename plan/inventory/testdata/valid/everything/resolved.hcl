@@ -229,6 +229,10 @@ kube_proxy {
   }
 }
 
+metrics {
+  expose = false
+}
+
 dns {
   kind      = "coredns"
   version   = "1.12.0"

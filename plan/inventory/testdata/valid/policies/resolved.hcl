@@ -71,6 +71,10 @@ kube_proxy {
   mode = "iptables"
 }
 
+metrics {
+  expose = false
+}
+
 dns {
   kind    = "coredns"
   version = "1.14.7"

@@ -70,6 +70,10 @@ kube_proxy {
   mode = "nftables"
 }
 
+metrics {
+  expose = false
+}
+
 dns {
   kind    = "coredns"
   version = "1.14.7"
