@@ -56,7 +56,6 @@ func Text(w io.Writer, doc Document, o Options) error {
 		t.risks()
 	}
 	t.health()
-	t.health()
 	t.rollouts()
 	t.overview(sections)
 	for _, s := range sections {

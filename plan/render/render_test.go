@@ -496,6 +496,14 @@ func hostile(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
+func TestHealthIsPrintedOnce(t *testing.T) {
+	var b strings.Builder
+	doc := render.Document{Health: []plan.HealthFinding{{Host: plan.Cluster, Summary: "a webhook is down"}}}
+	if err := render.Text(&b, doc, render.Options{Width: 80}); err != nil || strings.Count(b.String(), "a webhook is down") != 1 {
+		t.Errorf("%v\n%s", err, &b)
+	}
+}
+
 // health has services whose files are up to date but that are failing.
 func health(*testing.T) *plan.Delta {
 	s := newScene()
