@@ -49,9 +49,36 @@ func (e *UnusableError) Hint() string {
 	return ""
 }
 
+// awaitAPIEndpoints waits until the Service "kubernetes" has dropped the API server addresses
+// of a restored snapshot. Until their leases expire, only some connections from pods fail, so
+// one successful probe proves nothing. An address may also be the user's own advertise-address;
+// the wait therefore ends without an error.
+func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string)) {
+	var addresses []string
+	for _, h := range e.Fleet.Inventory.With(inventory.RoleMaster) {
+		addresses = append(addresses, h.Address.String())
+	}
+	ctx, cancel := context.WithTimeout(ctx, unusableTimeout)
+	defer cancel()
+	_ = e.until(ctx, report, func(ctx context.Context) error {
+		client, err := e.kubernetes(ctx)
+		if err != nil {
+			return err
+		}
+		old, err := client.OtherAPIEndpoints(ctx, addresses)
+		if len(old) > 0 {
+			return fmt.Errorf("the Service kubernetes still leads to %s", strings.Join(old, ", "))
+		}
+		return err
+	})
+}
+
 // waitUsable waits until pods are usable on all nodes. It fails early if the same known cause
 // persists for unusableTimeout.
 func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) error {
+	if e.Snapshots != nil {
+		e.awaitAPIEndpoints(ctx, report)
+	}
 	views := map[string]plan.Observation{} // hosts whose pod connectivity has passed
 	var last error
 	hint, since := "", time.Now()
