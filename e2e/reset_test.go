@@ -11,7 +11,7 @@ import (
 )
 
 // machineScript prints the state that a reset must restore, one item per line. It omits the
-// exceptions listed in docs/guides/operations.md, and state that changes by itself.
+// exceptions listed in docs/guides/uninstall.md, and state that changes by itself.
 const machineScript = `export LC_ALL=C
 find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /tmp -o -path /var/tmp -o -path /var/log/journal -o -path /var/log/apt -o -path /var/lib/apt -o -path /var/cache -o -path /var/lib/systemd -o -path /var/www \) -prune -o \
 	! -name '*.log' ! -name 'utmp' ! -name 'wtmp' ! -name 'btmp' ! -name 'lastlog' ! -path '/var/lib/dpkg/*' ! -path '/root/.ssh/*' ! -name 'ld.so.cache' -printf 'file %y %04m %u:%g %p %l\n'

@@ -14,13 +14,12 @@ import (
 func (a *app) approveCommand() *cli.Command {
 	return &cli.Command{
 		Name: "approve", ArgsUsage: "FILE",
-		Usage: "decide on kubelets' requests for certificates to serve with",
+		Usage: "approve or deny kubelet serving CSRs",
 		Description: `
-Approve of the requests of kubelets for certificates to serve with, as apply
-does: of those whose user, groups, names and addresses fit the inventory. Others
-of its nodes are refused, and named; what else asks is left alone. Nothing else
-is changed, so that a timer can run it (docs/concepts/node-certificates.md). The cluster is reached
-through the masters.`,
+Approve the kubelet serving CSRs whose user, groups, names and addresses match
+the inventory, as apply does. Other CSRs of its nodes are denied and listed, and
+CSRs of other clients are ignored. Nothing else is changed, so a timer can run
+this command. See docs/concepts/node-certificates.md.`,
 		UsageText: `
   kinstall approve lab.hcl`,
 		Flags: joined([]cli.Flag{

@@ -35,7 +35,7 @@ func hostFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` only these hosts"},
 		&cli.StringSliceFlag{Name: "forget", Usage: "`HOST,…` these hosts, which left the inventory, are gone for good: do not ask them (docs/guides/hosts.md)"},
-		&cli.BoolFlag{Name: "reset", Usage: "give hosts that left the inventory back as they were, without their data (docs/guides/operations.md)"},
+		&cli.BoolFlag{Name: "reset", Usage: "give hosts that left the inventory back as they were, without their data (docs/guides/uninstall.md)"},
 	}, connectionFlags()...)
 }
 

@@ -24,9 +24,9 @@ and key in it: keep it to yourself. It points to the cluster's endpoint and is
 signed by the CA in pki/. kinstall first checks over SSH that pki/ is current.
 If no control-plane node answers, it warns and continues.
 
-With -user it is for somebody who may do what roles allow this user and the
-groups, and nothing without any (docs/concepts/security.md). It can't be revoked: it
-ends after -valid.`,
+With -user, the kubeconfig has only the permissions that RBAC grants to this
+user and its groups (docs/guides/authentication.md). It can't be revoked, and
+expires after -valid.`,
 		UsageText: `
   kinstall kubeconfig lab.hcl -out kubeconfig
   kubectl --kubeconfig kubeconfig get nodes

@@ -31,8 +31,8 @@ Only missing and outdated files are written. Replaced keys move to a
 subdirectory of pki/, and no host is changed.
 
 It is safe to run at any time, also before the first apply: CI jobs run it
-before each plan and apply. See docs/guides/teams.md. To restore the cluster's data,
-use 'kinstall restore'.`,
+before each plan and apply. See docs/guides/teams.md. To restore the cluster's
+data, use 'kinstall restore'.`,
 		UsageText: `
   kinstall recover lab.hcl`,
 		Flags: joined([]cli.Flag{

@@ -21,7 +21,7 @@ Take hosts out of the cluster, or the whole cluster away, and leave the machines
 as they were before kinstall: programs, containers, images, data, network, users
 and kernel parameters. Files that kinstall replaced are put back. The plan names
 what goes, and nothing is done before you say yes; for a whole cluster, you type
-its name. What stays all the same is listed in docs/guides/operations.md.
+its name. What stays all the same is listed in docs/guides/uninstall.md.
 
 With -host, the others learn of it, pods are drained, and what would cost the
 quorum of etcd or the last master is refused. A whole cluster needs no API that

@@ -21,7 +21,8 @@ func (a *app) statusCommand() *cli.Command {
 		Description: `
 Show the health of the cluster. The first line says "healthy" if a new pod would
 start, and shows the worst finding otherwise. A check that could not run is
-"unknown". Nothing is changed or locked. docs/guides/status.md explains each finding.
+"unknown". Nothing is changed or locked. docs/guides/status.md explains each
+finding.
 
 The exit code is 0 if the cluster is healthy, 1 if it is not or a check could
 not run, and 4 if a host can't be reached.`,

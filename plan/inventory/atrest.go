@@ -42,7 +42,7 @@ const KMSDirectory = "/var/run/kmsplugin"
 func atRestBlock() *block {
 	return &block{
 		name:  "encryption",
-		doc:   "Encryption at rest for data in etcd. Without this block, the data is stored unencrypted. When you add the block, change the key or remove the block, apply rewrites the stored objects. See [Security](../concepts/security.md).",
+		doc:   "Encryption at rest for data in etcd. Without this block, the data is stored unencrypted. When you add the block, change the key or remove the block, apply rewrites the stored objects. See [Encryption at rest](../guides/encryption.md).",
 		field: "AtRest",
 		example: `encryption {
   provider = "secretbox"

@@ -34,7 +34,7 @@ type OIDC struct {
 func authenticationBlock() *block {
 	return &block{
 		name: "authentication",
-		doc:  "Authentication methods in addition to client certificates and service accounts. See [Security](../concepts/security.md) for examples.",
+		doc:  "Authentication methods in addition to client certificates and service accounts. See [Authentication and authorization](../guides/authentication.md) for examples.",
 		example: `authentication {
   oidc "corp" {
     issuer_url     = "https://id.example.com"

@@ -37,7 +37,7 @@ func pkiBlock() *block {
 	}
 	return &block{
 		name: "pki",
-		doc:  "Certificate authorities (CAs) and keys on your workstation. To use your own CA, see [Security](../concepts/security.md).",
+		doc:  "Certificate authorities (CAs) and keys on your workstation. To use your own CA, see [Custom CAs](../guides/custom-ca.md).",
 		example: `pki {
   dir           = "secrets/pki"
   key_algorithm = "rsa-4096"
