@@ -1,21 +1,34 @@
 package plan
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
-
-	"github.com/google/go-containerregistry/pkg/name"
-	"sigs.k8s.io/yaml"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// addonFiles are the manifests of all add-ons.
+// Rendered is the name of an add-on's chart among OperatorFiles. It is not a path, because two
+// add-ons may have the same chart. Compile uses only the first line of its content, to record
+// in the history whether the chart has changed.
+func Rendered(a *inventory.Addon) string { return a.Chart + " of " + a.Name }
+
+// ManifestsOf returns an add-on's manifests, and Rendered if it has a chart.
+func ManifestsOf(a *inventory.Addon) []string {
+	if a.Chart == "" {
+		return a.Manifests
+	}
+	return append(slices.Clone(a.Manifests), Rendered(a))
+}
+
+// ReleaseOf returns the Helm release of an add-on that has a chart.
+func ReleaseOf(a *inventory.Addon) resource.Release {
+	return resource.Release{Namespace: cmp.Or(a.Namespace, "default"), Name: a.Name, Place: fmt.Sprintf("%s:%d", a.Block.Filename, a.Block.Start.Line)}
+}
+
+// addonFiles returns the manifests and charts of all add-ons.
 func addonFiles(inv *inventory.Inventory) []policyFile {
 	var files []policyFile
 	for _, a := range inv.Addons {
@@ -23,8 +36,10 @@ func addonFiles(inv *inventory.Inventory) []policyFile {
 			files = append(files, policyFile{
 				path: path, role: fmt.Sprintf("a manifest of the add-on %q", a.Name), summary: "Manifest not usable",
 				secret: true, // some hold Secrets
-				problems: func(content []byte) []fileProblem {
-					_, problems := manifestObjects(content)
+				problems: func(content []byte) (problems []fileProblem) {
+					if path != Rendered(a) {
+						_, problems = manifestObjects(content)
+					}
 					return problems
 				},
 			})
@@ -33,99 +48,29 @@ func addonFiles(inv *inventory.Inventory) []policyFile {
 	return files
 }
 
-// manifestObject is an object of a file, and the line at which its document begins.
-type manifestObject struct {
-	object
-	line int
+// objectIdentity is an object as the API server resolves it: the API version does not matter, and
+// an empty namespace is "default".
+type objectIdentity struct{ group, kind, namespace, name string }
+
+func identify(o resource.Object, clusterScoped bool) objectIdentity {
+	id := objectIdentity{o.Group(), o.Kind, cmp.Or(o.Namespace, "default"), o.Name}
+	if clusterScoped || resource.ClusterScoped(id.group, id.kind) {
+		id.namespace = ""
+	}
+	return id
 }
 
-// manifestObjects reads a file of YAML or JSON documents.
-func manifestObjects(content []byte) (objects []manifestObject, problems []fileProblem) {
-	var document []byte
-	begin, number := 0, 0 // the line at which the document says something, and the last one
-	end := func() {
-		found, wrong := objectsOf(document)
-		for _, o := range found {
-			objects = append(objects, manifestObject{o, begin})
-		}
-		for _, p := range wrong {
-			if p.line == 0 {
-				p.line = begin
-			}
-			problems = append(problems, p)
-		}
-	}
-	for line := range bytes.Lines(content) {
-		if bytes.HasPrefix(line, []byte("---")) {
-			end()
-			document, begin = bytes.Repeat([]byte("\n"), number), 0 // so that problems have the file's lines
-		}
-		number++
-		if text := bytes.TrimSpace(line); begin == 0 && len(text) > 0 && text[0] != '#' && !bytes.HasPrefix(line, []byte("---")) {
-			begin = number
-		}
-		document = append(document, line...)
-	}
-	end()
-	if len(objects) == 0 && len(problems) == 0 {
-		problems = []fileProblem{{text: "there is no object in it"}}
-	}
-	return objects, problems
-}
+// builtinNamespaces come with Kubernetes.
+var builtinNamespaces = []string{"default", "kube-system", "kube-public", "kube-node-lease"}
 
-// objectsOf are those of a document: one, those of a list, or none.
-func objectsOf(document []byte) ([]object, []fileProblem) {
-	var o object
-	text, err := yaml.YAMLToJSONStrict(document)
-	switch {
-	case err != nil:
-		return nil, yamlProblems(err)
-	case json.Unmarshal(text, &o) != nil:
-		return nil, []fileProblem{{text: "it is no object"}}
-	case len(o) == 0: // nothing but comments
-		return nil, nil
-	}
-	items, list := o["items"].([]any)
-	if !list || o.kind() != "List" {
-		if problem := o.unusable(); problem != "" {
-			return nil, []fileProblem{{text: problem}}
-		}
-		return []object{o}, o.mistyped(document, "")
-	}
-	var objects []object
-	var problems []fileProblem
-	for i, item := range items {
-		element, _ := item.(map[string]any)
-		if problem := object(element).unusable(); problem != "" {
-			return nil, []fileProblem{{text: fmt.Sprintf("items[%d]: %s", i, problem)}}
-		}
-		objects = append(objects, element)
-		problems = append(problems, object(element).mistyped(document, fmt.Sprintf("items[%d].", i))...)
-	}
-	return objects, problems
-}
-
-// unusable says what an object lacks to be applied again and again.
-func (o object) unusable() string {
-	switch {
-	case o.text("apiVersion") == "":
-		return "it has no apiVersion"
-	case o.kind() == "":
-		return "it has no kind"
-	case o.text("metadata", "generateName") != "":
-		return "metadata.generateName would make another object each time: give it a name"
-	case o.text("metadata", "name") == "":
-		return "it has no metadata.name"
-	}
-	return ""
-}
-
-// Kinds of objects that others need to be there.
-var foundations = []string{"Namespace", "CustomResourceDefinition"}
-
-// addons adds the objects of the user's own.
+// addons adds the steps of the addon blocks.
 func (c *compiler) addons() {
-	scoped := slices.Clone(clusterScoped)
+	owned := map[objectIdentity]resource.Object{}
+	for _, s := range c.steps {
+		if o, ok := s.Resource.(resource.Object); ok {
+			owned[identify(o, false)] = o
+		}
+	}
 	for _, a := range c.inventory.Addons {
 		before := c.served()
 		for _, name := range a.After {
@@ -136,152 +81,110 @@ func (c *compiler) addons() {
 				before = append(before, step(h.Name, resource.Image{Reference: reference})...)
 			}
 		}
-		var all []resource.Object
-		existing := func(r resource.Object) resource.Resource {
-			if i := slices.IndexFunc(all, func(o resource.Object) bool { return o.ID() == r.ID() }); i >= 0 {
-				return all[i]
-			}
-			return c.resource(Cluster, r.ID())
+		objects := c.manifestObjectsOf(a, owned)
+		var release []resource.Resource
+		if a.Chart != "" {
+			release = append(release, ReleaseOf(a))
 		}
-		for _, path := range ManifestsOf(a) {
-			found, _ := manifestObjects(c.operatorFile(path)) // checked
-			for _, o := range found {
-				scoped = append(scoped, o.definesClusterScoped()...)
-				if path == Rendered(a) {
-					o.putInto(a.Namespace, scoped)
-				}
-				r := o.resource()
-				r.Addon, r.Place = true, fmt.Sprintf("%s:%d", path, o.line)
-				if path == Rendered(a) {
-					r.Place = fmt.Sprintf("%s:%d", a.Block.Filename, a.Block.Start.Line)
-				}
-				other := existing(r)
-				if same, ok := other.(resource.Object); ok && same.Addon && same.Digest() == r.Digest() {
-					continue // a namespace that several need
-				}
-				if other != nil {
-					c.fail("Object applied twice", "%s:%d, a manifest of the add-on %q, has %s %s, which another manifest or kinstall itself has otherwise.", path, o.line, a.Name, r.Kind, r.Name)
-					continue
-				}
-				all = append(all, r)
+		if a.Chart != "" && !slices.Contains(builtinNamespaces, ReleaseOf(a).Namespace) {
+			namespace := object{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": a.Namespace}}.resource()
+			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // the chart may have it, too
+			if other, ok := owned[identify(namespace, false)]; !ok {
+				owned[identify(namespace, false)], objects = namespace, append(objects, namespace)
+			} else if other.Owner != a.Name {
+				before = append(before, step(Cluster, other)...)
 			}
 		}
-		if n := releaseNamespace(a); n != nil && existing(*n) == nil {
-			all = append(all, *n)
-		}
-		slices.SortStableFunc(all, func(a, b resource.Object) int { return foundation(a) - foundation(b) })
-		c.addon(a.Name, all, before)
+		slices.SortStableFunc(objects, func(a, b resource.Object) int { return kindPriority(a) - kindPriority(b) })
+		c.addon(a.Name, objects, before, release...)
 	}
 }
 
-// addon adds the objects of an add-on after other steps, and a gate that waits for its pods.
-func (c *compiler) addon(name string, objects []resource.Object, before []StepID) {
+// manifestObjectsOf returns the objects of an add-on's manifests, and adds them to owned.
+func (c *compiler) manifestObjectsOf(a *inventory.Addon, owned map[objectIdentity]resource.Object) []resource.Object {
+	var objects []resource.Object
+	for _, path := range a.Manifests {
+		found, _ := manifestObjects(c.operatorFile(path)) // checked
+		for _, o := range found {
+			r := o.resource()
+			r.Addon, r.Owner, r.Place = true, a.Name, fmt.Sprintf("%s:%d", path, o.line)
+			r.SelfDeleting = r.Kind == "Job" && o.at("spec", "ttlSecondsAfterFinished") != nil
+			switch other, twice := owned[identify(r, false)]; {
+			case !twice:
+				owned[identify(r, false)], objects = r, append(objects, r)
+			case !other.Addon || other.Digest() != r.Digest(): // several add-ons may need the same namespace
+				c.fail("Object applied twice", "%s:%d, a manifest of the add-on %q, has %s %s, which another manifest or kinstall itself defines differently.", path, o.line, a.Name, r.Kind, r.Name)
+			}
+		}
+	}
+	return objects
+}
+
+// kindPriority puts the kinds first that other objects need.
+func kindPriority(o resource.Object) int {
+	switch o.Kind {
+	case "Namespace":
+		return 0
+	case "CustomResourceDefinition":
+		return 1
+	}
+	return 2
+}
+
+// addon adds the objects of an add-on one after the other, then its release if it has one, and
+// a gate that waits for its pods whenever one of these changes.
+func (c *compiler) addon(name string, objects []resource.Object, before []StepID, release ...resource.Resource) {
 	var workloads []fact.Query
 	var steps []StepID
 	for _, r := range objects {
-		before = []StepID{c.add(Cluster, r, before)} // one after the other, as a person would
+		before = []StepID{c.add(Cluster, r, before)}
 		steps = append(steps, before...)
 		if r.Workload() {
 			workloads = append(workloads, fact.Query{Kind: fact.KindWorkload, Name: r.ID().Name()})
 		}
 	}
-	c.add(Cluster, addonGate(name, workloads), before, steps) // it is waited for when any of them changes
-}
-
-// PulledImages are those that pods of add-ons are made of and nodes have to pull, as
-// manifests name them. contents holds the manifests, by their names in OperatorFiles.
-func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string {
-	there := map[string]bool{}
-	for _, r := range Releases(inv) {
-		there[fullName(r.Image)] = true
+	for _, r := range release {
+		before = []StepID{c.add(Cluster, r, before)}
 	}
-	var missing []string
-	for _, a := range inv.Addons {
-		for _, path := range ManifestsOf(a) {
-			objects, _ := manifestObjects(contents[path]) // a plan says what is wrong with them
-			for _, o := range objects {
-				for _, image := range imagesIn(map[string]any(o.object)) {
-					if !there[fullName(image)] {
-						missing = append(missing, image)
-					}
-				}
-			}
-		}
-	}
-	slices.Sort(missing)
-	return slices.Compact(missing)
-}
-
-// imagesIn are those of all containers below a value.
-func imagesIn(value any) (images []string) {
-	switch value := value.(type) {
-	case map[string]any:
-		for key, below := range value {
-			if containers, ok := below.([]any); ok && (key == "containers" || key == "initContainers") {
-				for i := range containers {
-					if image := object(value).text(key, i, "image"); image != "" {
-						images = append(images, image)
-					}
-				}
-			}
-			images = append(images, imagesIn(below)...)
-		}
-	case []any:
-		for _, below := range value {
-			images = append(images, imagesIn(below)...)
-		}
-	}
-	return images
-}
-
-// fullName has what may be left out of an image's name.
-func fullName(image string) string {
-	reference, err := name.ParseReference(image)
-	if err != nil {
-		return image
-	}
-	return reference.Name()
-}
-
-// foundation is the place of an object's kind among those that come first.
-func foundation(o resource.Object) int {
-	if i := slices.Index(foundations, o.Kind); i >= 0 {
-		return i
-	}
-	return len(foundations)
+	c.add(Cluster, addonGate(name, workloads), before, steps)
 }
 
 func addonGate(name string, workloads []fact.Query) resource.Gate {
 	return resource.Gate{Check: resource.Check{Kind: resource.CheckAddon, Addon: name, Text: "the pods of " + name + " are ready"}, Asks: workloads}
 }
 
-// verifyAddons has workloads looked at again whose pods are not ready.
-func (d *Delta) verifyAddons() {
-	for _, item := range d.Items {
-		o, ok := item.Step.Resource.(resource.Object)
-		if !ok || !o.Addon || item.Change.Action != resource.NoOp {
-			continue
-		}
-		if found, err := d.Observed.Cluster.Workload(o.ID().Name()); err == nil && found.Trouble != "" {
-			item.Change.Action, item.Change.Hint = resource.Verify, fact.Hint(found.Trouble)
-			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Drift, Text: found.Trouble})
-		}
+// AddonOf returns the add-on that a step's resource belongs to, or "".
+func AddonOf(r resource.Resource) string {
+	switch r := r.(type) {
+	case resource.Object:
+		return r.Owner
+	case resource.Release:
+		return r.Name
+	case resource.Gate:
+		return r.Addon
 	}
+	return ""
 }
 
-// staying names what add-ons leave on the cluster when they leave the inventory.
-func staying(orphans []Item) []Problem {
-	var risks []Problem
-	for _, item := range orphans {
-		if o, ok := item.Step.Resource.(resource.Orphan); ok && o.Stays() {
-			words := strings.Split(o.Was.Name(), "/")
-			kind, namespace, name := words[len(words)-3], words[len(words)-2], words[len(words)-1]
-			command := "kubectl delete " + strings.ToLower(kind) + " " + name
-			if namespace != "" {
-				command += " -n " + namespace
-			}
-			risks = append(risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s of an add-on stays on the cluster. Deleting it loses all objects and data in it, so back them up first. When nobody needs it: %s", kind, name, command)})
+// AddonQueries returns the questions for the API that depend on the hosts' records: one for each
+// release, wanted or not, and one for each object that has left the inventory.
+func (p *Plan) AddonQueries(observed Observed) []fact.Query {
+	var queries []fact.Query
+	shared, wanted := p.shared(observed), map[resource.ID]bool{}
+	for _, s := range p.look().steps[Cluster] {
+		id := s.Resource.ID()
+		if wanted[id] = true; id.Kind() == resource.KindRelease {
+			record, _ := shared.Record(string(id))
+			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name(), WantSHA256: record.Content})
 		}
 	}
-	return risks
+	for _, item := range orphans(Cluster, shared, func(id resource.ID) bool { return !p.limited && !wanted[id] }) {
+		switch id := item.Step.Resource.ID(); id.Kind() {
+		case resource.KindRelease:
+			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name()})
+		case resource.KindObject:
+			queries = append(queries, fact.Query{Kind: fact.KindLiveObject, Name: id.Name()})
+		}
+	}
+	return queries
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// All that is wrong with a manifest is told at once, each with its line.
+// All problems of a manifest are reported at once, each with its line.
 func TestManifestProblems(t *testing.T) {
 	for _, tt := range []struct {
 		name, manifest string
@@ -71,8 +71,7 @@ func withAddons(t *testing.T, later string) (*Plan, string) {
 
 const laterManifest = "apiVersion: example.com/v1\nkind: Cart\nmetadata: {name: one}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n"
 
-// Objects come one after the other, what others need first; the pods of an add-on are
-// waited for, and by those that come after it.
+// Objects are applied in order, Namespaces and CRDs first. A gate waits for each add-on's pods.
 func TestAddons(t *testing.T) {
 	p, problems := withAddons(t, laterManifest)
 	if p == nil {
@@ -105,7 +104,7 @@ func TestAddons(t *testing.T) {
 	}
 }
 
-// What an add-on's pods are made of is on every node before they are made.
+// An add-on's images are on every node before its objects are applied.
 func TestAddonImages(t *testing.T) {
 	inv := load(t, "three-masters")
 	const brought, own = "registry.example.com/web:1", "registry.example.com/own:1"
@@ -138,23 +137,70 @@ func TestAddonObjectTwice(t *testing.T) {
 	}
 }
 
-// What an add-on leaves behind is named, with the command that removes it.
-func TestAddonLeaves(t *testing.T) {
-	var orphans []Item
-	for _, id := range []string{"object:v1/Namespace//shop", "object:apps/v1/Deployment/shop/web", "object:v1/PersistentVolumeClaim/shop/data"} {
-		orphan := resource.Orphan{Was: resource.ID(id), Record: resource.Object{Addon: true}.Remembered()}
-		change, err := orphan.Diff(fact.Set{})
-		if err != nil || change.Changes() != strings.Contains(id, "Deployment") {
-			t.Errorf("%s: %v, %v", id, change.Action, err)
+// addonDelta compares add-ons with an API that gives some answers, and hosts that recorded some IDs.
+func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]any, recorded ...string) (*Delta, map[string]resource.Action) {
+	t.Helper()
+	inv := load(t, "single")
+	inv.Addons = addons
+	files := map[string][]byte{"/shop.yaml": []byte(shopManifest)}
+	for _, a := range addons {
+		files[Rendered(a)] = nil
+	}
+	p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, noAuthorities{}, files)
+	if p == nil {
+		t.Fatal(diags)
+	}
+	state := fact.State{Resources: map[string]*fact.Record{}}
+	for _, id := range recorded {
+		state.Resources[id] = new(resource.Object{Addon: true}.Remembered())
+	}
+	observed := Observed{Cluster: fact.NewSet(fact.Host{}), Hosts: map[string]Observation{inv.Hosts[0].Name: {Facts: fact.NewSet(fact.Host{State: state})}}}
+	for key, answer := range answers {
+		observed.Cluster.Put(key, answer)
+	}
+	d, actions := p.Diff(observed), map[string]resource.Action{}
+	for _, item := range d.Items {
+		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() || item.Step.Block == blockAddon {
+			actions[string(item.Step.Resource.ID())] = item.Change.Action
 		}
-		orphans = append(orphans, Item{&Step{Host: Cluster, Resource: orphan}, &change})
+	}
+	return d, actions
+}
+
+// Without answers of the API, the identity of an object follows from its ID.
+func TestAddonOrphans(t *testing.T) {
+	d, actions := addonDelta(t, []*inventory.Addon{{Name: "shop", Manifests: []string{"/shop.yaml"}}}, nil,
+		"object:apps/v1beta2/Deployment/shop/web", "object:v1/Namespace/shop/shop", "object:apps/v1/Deployment/other/web", "object:v1/PersistentVolumeClaim/shop/data")
+	for id, want := range map[string]resource.Action{
+		"object:apps/v1beta2/Deployment/shop/web": resource.NoOp, "object:v1/Namespace/shop/shop": resource.NoOp,
+		"object:apps/v1/Deployment/other/web": resource.Delete, "object:v1/PersistentVolumeClaim/shop/data": resource.NoOp,
+	} {
+		if actions[id] != want {
+			t.Errorf("%s: %q, want %s", id, actions[id], want)
+		}
 	}
 	var commands []string
-	for _, p := range staying(orphans) {
-		_, command, _ := strings.Cut(p.Summary, "needs it: ")
-		commands = append(commands, command)
+	for _, p := range d.Risks {
+		if _, command, stays := strings.Cut(p.Summary, "needs it: "); stays {
+			commands = append(commands, command)
+		}
 	}
-	if want := []string{"kubectl delete namespace shop", "kubectl delete persistentvolumeclaim data -n shop"}; !slices.Equal(commands, want) {
-		t.Errorf("%q", commands)
+	if want := []string{"kubectl delete persistentvolumeclaim data -n shop"}; !slices.Equal(commands, want) {
+		t.Errorf("commands %q", commands)
+	}
+}
+
+// A chart that could not be rendered may have any object, so nothing is deleted.
+func TestUnrenderedChartPostponesDeletions(t *testing.T) {
+	chart, orphan := []*inventory.Addon{{Name: "shop", Chart: "/shop.tgz", Namespace: "kube-shop"}}, "object:v1/ConfigMap/kube-shop/old"
+	_, actions := addonDelta(t, chart, nil, orphan, "release:default/gone")
+	want := map[string]resource.Action{"object:v1/Namespace//kube-shop": resource.Deferred, "release:kube-shop/shop": resource.Deferred, "gate:addon/shop": resource.Wait}
+	if diff := cmp.Diff(want, actions); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+	preview := fact.Release{Objects: []fact.ReleaseObject{{APIVersion: "v1", Kind: "ConfigMap", Namespace: "kube-shop", Name: "new"}}}
+	preview.Preview = true
+	if _, actions = addonDelta(t, chart, map[fact.Key]any{{Kind: fact.KindRelease, Name: "kube-shop/shop"}: preview}, orphan); actions[orphan] != resource.Delete {
+		t.Errorf("with a preview: %v", actions)
 	}
 }

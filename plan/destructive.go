@@ -134,24 +134,28 @@ func (d *Delta) replacedEtcdData() []DestructiveChange {
 }
 
 func (d *Delta) deletedObjects() []DestructiveChange {
-	var data, accounts []string
-	for _, orphan := range changesOfType[resource.Orphan](d) {
-		words := strings.Split(orphan.Was.Name(), "/") // [GROUP/]VERSION/KIND/NAMESPACE/NAME
-		if orphan.Was.Kind() != resource.KindObject || len(words) < 4 {
-			continue
+	var data, accounts, hooks, secrets []string
+	for item, orphan := range changesOfType[resource.Orphan](d) {
+		switch o, isObject := resource.ParseObjectID(orphan.Was); {
+		case orphan.Was.Kind() == resource.KindRelease && len(item.Change.Fields) > 0:
+			hooks = append(hooks, orphan.Was.Name())
+		case !isObject:
+		case holdsData(o.Group(), o.Kind, o.Name):
+			data = append(data, o.Title())
+		case o.Kind == "ServiceAccount" && orphan.OfAddon():
+			accounts = append(accounts, o.Title())
 		}
-		group, kind, namespace, name := strings.Join(words[:len(words)-4], "/"), words[len(words)-3], words[len(words)-2], words[len(words)-1]
-		title := kind + " " + strings.TrimPrefix(namespace+"/"+name, "/")
-		switch {
-		case holdsData(group, kind, name):
-			data = append(data, title)
-		case kind == "ServiceAccount" && orphan.Record.Equal(resource.Object{Addon: true}.Remembered()):
-			accounts = append(accounts, title)
+	}
+	for item, o := range changesOfType[resource.Object](d) {
+		if slices.Contains(d.regenerated, item.Step.ID()) {
+			secrets = append(secrets, o.Title())
 		}
 	}
 	return slices.Concat(
 		destructiveFor(data, ImpactDataLoss, "objects that may hold data are deleted: %s", "to keep them, put their manifests back into the add-on"),
-		destructiveFor(accounts, ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""))
+		destructiveFor(hooks, ImpactDataLoss, "the delete hooks of these releases run, and may delete data: %s", "`helm get hooks NAME -n NAMESPACE` shows what they do"),
+		destructiveFor(accounts, ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""),
+		destructiveFor(secrets, ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
 }
 
 // holdsData reports whether deleting an object can lose something that its manifest does not

@@ -73,6 +73,8 @@ type Delta struct {
 	Disruptions []Disruption
 	// Health lists defects of the running cluster, and checks that could not run.
 	Health []HealthFinding
+	// BlockedAddons are left out of Items, because they would fail. Health has the reasons.
+	BlockedAddons []string
 	// Upgrade is the change of versions; nil where they stay.
 	Upgrade *Upgrade
 	// Leaving are the hosts that leave the inventory.
@@ -83,6 +85,8 @@ type Delta struct {
 	restoration []resource.EtcdRestore // of etcd's members; nil where they go on with what they have
 	members     []membership.Change    // of etcd's list
 	keys        []keyring.Change       // of what API servers encrypt with
+	objects     map[StepID]fact.Object // see ObservedObject
+	regenerated []StepID               // Secrets whose generated values an upgrade replaces
 	keyRecord   keyset.Record          // the control-plane nodes' current record of the cluster's keys
 }
 
@@ -130,7 +134,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		delta.verifyControllers()
 	}
 	delta.verifyUnusable()
-	delta.verifyAddons()
+	addons := delta.judgeAddons(shared)
 	delta.awaitChanges()
 	var early, late []Item           // what carries pods, and the rest
 	wanted := map[resource.ID]bool{} // of one host after the other
@@ -166,12 +170,16 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	}
 	if !p.limited { // else other hosts may live by what is shared
 		// A node goes with its host, and not before: see Delta.depart.
-		collect(Cluster, shared, func(id resource.ID) bool { return ofCluster(id) && id.Kind() != resource.KindNode })
+		collect(Cluster, shared, func(id resource.ID) bool {
+			return ofCluster(id) && id.Kind() != resource.KindNode && !addons.expanded[id]
+		})
 	}
-	delta.Risks = append(delta.Risks, staying(late)...)
+	late = addons.prune(late)
+	addons.findBroken()
 	delta.reloadBalancers()
 	delta.replaceBalancers(late)
 	delta.arrange(early, late)
+	addons.dropBlocked()
 	delta.kubelets()
 	delta.replaceAPIServersWithKubelets()
 	delta.Turns = delta.turns()
@@ -222,8 +230,8 @@ func (d *Delta) judge() {
 
 func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
 	step, facts := d.asFound(planned, found)
-	if o, ok := step.Resource.(resource.Object); ok && o.Addon && d.Upgrade != nil {
-		o.Conditional = true // it is applied to API servers of the next version
+	if o, ok := step.Resource.(resource.Object); ok && o.Addon {
+		o.Conditional = true // a refusal blocks only its add-on; see addonJudge.checkRefusal
 		step.Resource = o
 	}
 	if c, ok := step.Resource.(resource.PKICopy); ok {

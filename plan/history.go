@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -34,7 +35,7 @@ func (c *compiler) fingerprints() map[string]string {
 	}
 	all := inventory.Fingerprints(c.inventory, public)
 	for _, a := range c.inventory.Addons {
-		var digests []byte
+		digests, _, _ := bytes.Cut(bytes.Clone(c.files[Rendered(a)]), []byte("\n"))
 		for _, id := range c.steps[c.places[NewStepID(Cluster, addonGate(a.Name, nil).ID())]].After {
 			if o, ok := c.steps[c.places[id]].Resource.(resource.Object); ok && o.Addon && o.Kind != "Secret" {
 				digests = append(digests, o.Digest()...)

@@ -7,6 +7,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+// policyAddon is not a valid name for an addon block, so it can't collide with one.
+const policyAddon = "kube-system/kube-router"
+
 // mostNamespaces is how many namespaces with unenforced policies a message lists.
 const mostNamespaces = 3
 
@@ -30,10 +33,10 @@ func (c *compiler) policyObjects() {
 			c.onHosts(o, releaseKubeRouter)
 		}
 		r := o.resource()
-		r.Addon = true
+		r.Addon, r.Owner = true, policyAddon
 		objects = append(objects, r)
 	}
-	c.addon("kube-system/kube-router", objects, append(images, c.served()...))
+	c.addon(policyAddon, objects, append(images, c.served()...))
 }
 
 // networkPolicyQueries queries the NetworkPolicies if kinstall's network would not enforce them.

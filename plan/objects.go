@@ -5,12 +5,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -110,26 +110,8 @@ func (o object) resource() resource.Object {
 	return resource.Object{
 		APIVersion: o.text("apiVersion"), Kind: o.kind(),
 		Namespace: o.text("metadata", "namespace"), Name: o.text("metadata", "name"),
-		Manifest: must(json.Marshal(o)), YAML: string(must(yaml.Marshal(o.shown()))),
+		Manifest: must(json.Marshal(o)), YAML: string(must(yaml.Marshal(redact.Secret(o)))),
 	}
-}
-
-// shown is the object without what a Secret holds.
-func (o object) shown() object {
-	if o.kind() != "Secret" {
-		return o
-	}
-	shown := maps.Clone(o)
-	for _, field := range []string{"data", "stringData"} {
-		if values, ok := o[field].(map[string]any); ok {
-			hidden := map[string]any{}
-			for key := range values {
-				hidden[key] = "(sensitive)"
-			}
-			shown[field] = hidden
-		}
-	}
-	return shown
 }
 
 // rbac adds access rules that Kubernetes does not come with.

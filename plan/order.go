@@ -110,7 +110,8 @@ func (d *Delta) goneLast(o order, gone []Item) {
 	if len(gone) == 0 {
 		return
 	}
-	gates := stepsOf(d.Items, func(item Item) bool { _, is := item.Step.Resource.(resource.Gate); return is })
+	gates := stepsOf(d.Items, func(item Item) bool { gate, is := item.Step.Resource.(resource.Gate); return is && gate.Addon == "" })
+	addonGates := stepsOf(d.Items, func(item Item) bool { gate, is := item.Step.Resource.(resource.Gate); return is && gate.Addon != "" })
 	changes, programs := map[string][]StepID{}, map[string][]StepID{}
 	for _, item := range d.Items {
 		if item.Change.Changes() {
@@ -130,6 +131,9 @@ func (d *Delta) goneLast(o order, gone []Item) {
 		}
 		o.wait(id, changes[host]...)
 		o.wait(id, gates...)
+		if id.Kind() == resource.KindObject { // an add-on may replace it, for example CoreDNS
+			o.wait(id, addonGates...)
+		}
 		if !isProgram(item) {
 			o.wait(id, programs[host]...)
 		}

@@ -82,7 +82,7 @@ func (d *Delta) stepsBeforePhases() {
 		for _, item := range d.Items {
 			switch id := item.Step.ID(); {
 			case needed[id] || item.Step.User != nil || !item.Change.Changes() || d.position(item.Step) < first:
-			case id.Kind() == resource.KindObject:
+			case id.Kind() == resource.KindObject, id.Kind() == resource.KindRelease:
 				o.wait(id, all...)
 			default:
 				o.wait(id, own[item.Step.Host]...)

@@ -116,6 +116,7 @@ var (
 	phaseAddons = &phase{
 		title: "add-ons", name: "addons", what: "what enforces network policies, and objects of the blocks `addon`", seen: "their pods are ready",
 		gates: []resource.CheckKind{resource.CheckAddon},
+		kinds: []resource.Kind{resource.KindRelease},
 	}
 	phaseSteps = &phase{
 		title: "steps", what: "packages, files, units and commands of the blocks `step`, but for those with `before`, which belong to the preparation", seen: "each unit runs, before that of the next host is touched",

@@ -59,6 +59,7 @@ var appliers = byKind(
 	// on the cluster's API and its etcd
 	apply(applyNode),
 	apply(applyObject),
+	apply(applyRelease),
 	apply(applyEtcdKeys),
 	apply(applyEtcdAccess),
 	apply(applyEtcdLearner),
@@ -97,6 +98,7 @@ var removers = map[resource.Kind]applier{
 	// on the cluster's API and its etcd
 	resource.KindNode:     remove(removeNode),
 	resource.KindObject:   remove(removeObject),
+	resource.KindRelease:  remove(removeRelease),
 	resource.KindEtcdKeys: remove(removeEtcdKeys),
 	// of what is only remembered
 	resource.KindHost: remove(removeHost),

@@ -21,7 +21,7 @@ const (
 )
 
 func applyGate(ctx context.Context, t *task, g resource.Gate) (fact.Record, error) {
-	return fact.Record{}, t.executor.checks.gate(ctx, g, t.report)
+	return fact.Record{}, t.executor.untilStopped(ctx, func(ctx context.Context) error { return t.executor.checks.gate(ctx, g, t.report) })
 }
 
 // gate implements checker.
@@ -30,11 +30,16 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	if g.Kind == resource.CheckEndpoint && external(e.Fleet.Inventory) {
 		limit, e.reached = externalTimeout, &UnreachedError{}
 	}
+	if g.Kind == resource.CheckAddon {
+		limit = e.addonTimeout(g.Addon)
+	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	switch g.Kind {
 	case resource.CheckReachable, resource.CheckStillReachable:
 		return e.waitReachable(ctx, g, report)
+	case resource.CheckAddon:
+		return e.waitAddon(ctx, g, report)
 	case resource.CheckLearnt:
 		return e.waitLearnt(ctx, report)
 	case resource.CheckUsable:
@@ -49,10 +54,7 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 
 // tryGate looks once whether a gate's condition holds.
 func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
-	switch {
-	case g.Kind == resource.CheckAddon:
-		return e.tryAddon(ctx, g)
-	case len(g.Without) == 0:
+	if len(g.Without) == 0 {
 		return e.try(ctx, g.Check, anyProcesses, nil)
 	}
 	health, err := e.etcdHealth(ctx)
@@ -60,24 +62,6 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 		err = etcdUnwell(health)
 	}
 	return err
-}
-
-// tryAddon looks once whether the pods of an add-on are ready.
-func (e clusterChecks) tryAddon(ctx context.Context, g resource.Gate) error {
-	client, err := e.kubernetes(ctx)
-	if err != nil {
-		return err
-	}
-	found, err := client.Observe(ctx, g.Asks)
-	if err != nil {
-		return err
-	}
-	for _, q := range g.Asks {
-		if w, _ := found.Workload(q.Name); w.Trouble != "" {
-			return fmt.Errorf("%s: %s", q.Name, w.Trouble)
-		}
-	}
-	return nil
 }
 
 // until tries again and again until an attempt succeeds, it fails for good, or

@@ -12,13 +12,19 @@ import (
 )
 
 func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, error) {
+	if o.ByHelm {
+		return fact.Record{}, nil
+	}
 	client, err := t.executor.kubernetes(ctx)
 	if err != nil {
 		return fact.Record{}, err
 	}
+	if o.Addon {
+		return t.item.Change.Record, t.changeAddon(ctx, func(ctx context.Context) error { return client.ApplyObject(ctx, o, t.seen()) })
+	}
 	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
 	defer cancel()
-	if t.item.Change.Action == resource.Verify { // the name service: a gate sees to it
+	if t.item.Change.Action == resource.Verify { // only CoreDNS; a gate checks the result
 		return t.item.Change.Record, client.ReplaceCrashed(ctx, plan.DNSPods)
 	}
 	switch t.item.Change.Action {
@@ -31,19 +37,19 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 		}
 		return t.item.Change.Record, stale(err)
 	}
-	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen(o)))
+	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen()))
 }
 
-// seen is what the plan saw of an object; nil if it is judged only now.
-func (t *task) seen(o resource.Object) *fact.Object {
-	found, err := t.executor.delta.Observed.Cluster.Object(o.ID().Name())
-	if err != nil || t.item.Change.Action == resource.Deferred {
+// seen returns what the plan observed of an object, or nil if the change was deferred.
+func (t *task) seen() *fact.Object {
+	found, ok := t.executor.delta.ObservedObject(t.item.Step.ID())
+	if !ok || t.item.Change.Action == resource.Deferred {
 		return nil
 	}
 	return &found
 }
 
-// stale has what moved in the cluster count as ErrStale.
+// stale makes cluster.ErrMoved match fleet.ErrStale.
 func stale(err error) error {
 	if errors.Is(err, cluster.ErrMoved) {
 		return staleError{err}
@@ -51,7 +57,7 @@ func stale(err error) error {
 	return err
 }
 
-// staleError is ErrStale in the words of its cause.
+// staleError matches fleet.ErrStale, and keeps the message of its cause.
 type staleError struct{ error }
 
 func (e staleError) Is(target error) bool { return target == fleet.ErrStale }
@@ -64,5 +70,24 @@ func removeObject(ctx context.Context, t *task, o resource.Orphan) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
 	defer cancel()
-	return client.DeleteObject(ctx, o.Was)
+	live, _ := t.facts().LiveObject(o.Was.Name())
+	return t.executor.untilStopped(ctx, func(ctx context.Context) error {
+		return stale(client.DeleteUnwanted(ctx, o.Was, live.UID, t.executor.wantedObjects()))
+	})
+}
+
+// wantedObjects returns the objects of the plan, and those that releases have applied.
+func (e *Executor) wantedObjects() []resource.ID {
+	var ids []resource.ID
+	for _, item := range e.delta.Items {
+		if o, ok := item.Step.Resource.(resource.Object); ok {
+			ids = append(ids, o.ID())
+		}
+	}
+	for _, a := range e.Fleet.Inventory.Addons {
+		for _, o := range e.releaseObjects(a.Name) {
+			ids = append(ids, o.ID())
+		}
+	}
+	return ids
 }

@@ -28,8 +28,8 @@ func TestSeenObject(t *testing.T) {
 		"known after apply": {observed, resource.Deferred, false},
 		"not observed":      {&Executor{delta: &plan.Delta{}}, resource.Deferred, false},
 	} {
-		task := &task{executor: tt.executor, item: plan.Item{Change: &resource.Change{Action: tt.action}}}
-		if seen := task.seen(o); (seen != nil) != tt.want || seen != nil && seen.Live != "a" {
+		task := &task{executor: tt.executor, item: plan.Item{Step: &plan.Step{Host: plan.Cluster, Resource: o}, Change: &resource.Change{Action: tt.action}}}
+		if seen := task.seen(); (seen != nil) != tt.want || seen != nil && seen.Live != "a" {
 			t.Errorf("%s: %+v", name, seen)
 		}
 	}

@@ -51,6 +51,10 @@ type Executor struct {
 	joining *joining
 	hosts   sync.Map // *hostWork by name
 
+	releases      sync.Map // the *cluster.Release that was applied, by add-on
+	claimsMu      sync.Mutex
+	claimsWritten bool // see claimAddons
+
 	pendingMu sync.Mutex
 	pending   map[plan.StepID]fact.Record // of turns under way
 }
@@ -98,6 +102,8 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	e.delta, e.client, e.pending, e.paths = delta, nil, map[plan.StepID]fact.Record{}, podPaths{}
 	e.progress, e.originals = nil, delta.Originals()
 	e.hosts.Clear()
+	e.releases.Clear()
+	e.claimsWritten = false
 	if err := e.checkLocal(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}

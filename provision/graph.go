@@ -45,11 +45,15 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// needs reports whether n must be skipped if before fails. A Kubernetes object waits for images
-// only so that its pods find them. An image that fails on one host must not block the object on all
-// others.
+// needs reports whether a step is skipped when another that it waits for fails. Objects and
+// releases wait for images only so that pods find them: one host's failure must not block them.
 func (n *graphNode) needs(before *graphNode) bool {
-	return n.item().Step.Resource.ID().Kind() != resource.KindObject || before.item().Step.Resource.ID().Kind() != resource.KindImage
+	own, other := n.item().Step.Resource, before.item().Step.Resource
+	if release, ok := own.(resource.Release); ok && release.Prefers(other) {
+		return false
+	}
+	kind := own.ID().Kind()
+	return kind != resource.KindObject && kind != resource.KindRelease || other.ID().Kind() != resource.KindImage
 }
 
 // measure computes the height of a node and of its dependents. It stops at a cycle, whose nodes

@@ -17,6 +17,9 @@ func (e *Executor) adopt(item plan.Item) {
 	id := item.Step.Resource.ID()
 	_, orphan := item.Step.Resource.(resource.Orphan)
 	record := item.Change.Record
+	if o, ok := item.Step.Resource.(resource.Object); ok && o.Release != "" && item.Change.Action != resource.Deferred {
+		orphan = true // the release has it now, so any record of its own is dropped
+	}
 	if !orphan && record.Empty() {
 		return
 	}
@@ -48,6 +51,7 @@ func (e *Executor) rememberHosts(ctx context.Context) {
 			e.adopt(item)
 		}
 	}
+	e.claimAddons()
 	var lived []string
 	for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
 		if len(e.facts(host.Name).Host.State.Resources) > 0 {

@@ -215,7 +215,9 @@ func (r *run) start(n *graphNode, work func(*graphNode) error) {
 		begin := time.Now()
 		o := outcome{node: n, kind: Finished, err: panics.Recover(func() error { return work(n) })}
 		o.elapsed = time.Since(begin)
-		if o.err != nil {
+		if errors.Is(o.err, ErrInterrupted) && !n.staging { // see untilStopped
+			o.kind, o.err = Skipped, nil
+		} else if o.err != nil {
 			o.kind = Failed
 		}
 		r.done <- o

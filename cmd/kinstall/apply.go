@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -104,7 +105,7 @@ func (a *app) apply(c *cli.Context) error {
 		} else if err == nil {
 			err = a.print(leftForLater(s.delta))
 		}
-		return err
+		return cmp.Or(err, blockedAddons(s.delta))
 	}
 	if !c.Bool("yes") && approved == nil {
 		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
@@ -112,7 +113,7 @@ func (a *app) apply(c *cli.Context) error {
 		}
 	}
 	report, err := a.carryOut(c, s)
-	return a.conclude(c, file, approved, s.delta, report, err)
+	return cmp.Or(a.conclude(c, file, approved, s.delta, report, err), blockedAddons(s.delta))
 }
 
 // showBeforeApply prints what will be changed, and holds it against the plan that

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
 
 	"github.com/kinstall/kinstall/plan"
@@ -128,7 +130,10 @@ func (a *app) fill(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *
 	manifests := map[string][]byte{}
 	for _, each := range inv.Addons {
 		for _, path := range plan.ManifestsOf(each) {
-			if manifests[path], err = addon.Read(c.Context, each, path, inv.Cluster.Version, fetch); err != nil {
+			manifests[path], err = addon.Read(c.Context, each, path, inv.Cluster.Version, fetch)
+			if d, ok := errors.AsType[*hcl.Diagnostic](err); ok && d.Severity == hcl.DiagWarning {
+				a.say("Warning: the images of add-on " + each.Name + " are not known: " + d.Detail)
+			} else if err != nil {
 				return "", err
 			}
 		}

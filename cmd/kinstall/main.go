@@ -32,6 +32,7 @@ func main() {
 		debug.SetGCPercent(plan.GCPercent)
 	}
 	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // client-go logs the errors that it returns
+	slog.SetDefault(slog.New(slog.DiscardHandler))    // Helm's warnings quote chart values
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	terminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

@@ -69,6 +69,8 @@ func (a *app) plan(c *cli.Context) error {
 		return silently(problemCode(s.delta))
 	case s.delta.Blocked():
 		return silently(exitUnreachable)
+	case len(s.delta.BlockedAddons) > 0:
+		return blockedAddons(s.delta)
 	case s.delta.HealthUnknown() && s.delta.Summary().Changes()+len(s.delta.Later) == 0:
 		return silently(exitFailure)
 	case c.Bool("detailed-exitcode") && s.delta.Summary().Changes()+len(s.delta.Later)+len(s.delta.Health) > 0:

@@ -274,8 +274,30 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err := panicIn(observed); err != nil {
 		return fail(err)
 	}
+	if hasInvalidChart(inv, observed) {
+		done()
+		if err := a.diagnoseFor(c, l.files, renderCharts(ctx, inv)); err != nil {
+			return fail(err)
+		}
+	}
 	s.delta = p.Diff(observed)
 	return s, nil
+}
+
+func hasInvalidChart(inv *inventory.Inventory, observed plan.Observed) bool {
+	return slices.ContainsFunc(inv.Addons, func(a *inventory.Addon) bool {
+		found, _ := observed.Cluster.Release(plan.ReleaseOf(a).ID().Name())
+		return found.Invalid != ""
+	})
+}
+
+// blockedAddons is the error of a plan or an apply that left out add-ons, or nil.
+func blockedAddons(d *plan.Delta) error {
+	if len(d.BlockedAddons) == 0 {
+		return nil
+	}
+	return &exitError{code: exitFailure, err: fmt.Errorf("%s not applied: %s", isOrAre(len(d.BlockedAddons), "add-on"), strings.Join(d.BlockedAddons, ", ")),
+		hint: "the plan's health section has the reasons"}
 }
 
 // connect makes the fleet, as the command's flags say. It is closed by the function returned.
@@ -283,7 +305,7 @@ func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshot
 	leave := a.enter(remote)
 	f := p.connect(fleet.Options{
 		Parallelism: c.Int("parallelism"), ConfirmTimeout: c.Duration("confirm-timeout"), TrustOnFirstUse: c.Bool("trust-on-first-use"),
-		BecomePassword: become, LockTimeout: c.Duration("lock-timeout"),
+		Charts: p.charts, BecomePassword: become, LockTimeout: c.Duration("lock-timeout"),
 		Deadlines: fleet.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.say,
 	}, snapshots)
 	return f, func() { _ = f.Close(); leave() }

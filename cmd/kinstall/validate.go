@@ -13,10 +13,9 @@ func (a *app) validateCommand() *cli.Command {
 		Name: "validate", ArgsUsage: "FILE",
 		Usage: "find an inventory's problems, without any connection",
 		Description: `
-Find all problems of an inventory at once, each with its place and a hint; also
-those in files that API servers would be started with (policies, kubeconfigs of
-webhooks). No host is connected to. docs/reference/inventory.md describes every block and
-attribute.`,
+Report all problems of an inventory at once, each with its line and a hint. It
+also checks manifests, charts and the API server's policy files, and connects to
+no host. docs/reference/inventory.md describes every block and attribute.`,
 		UsageText: `
   kinstall validate lab.hcl
   kinstall validate lab.hcl -resolved       with everything filled in
@@ -43,6 +42,9 @@ func (a *app) validate(c *cli.Context) error {
 	inv, diags := l.inv, l.diags
 	if inv != nil {
 		diags = append(diags, a.backend.check(c.Context, inv, l.files)...)
+		if !diags.HasErrors() {
+			diags = append(diags, renderCharts(c.Context, inv)...)
+		}
 	}
 	if c.Bool("json") {
 		if err := inventory.WriteDiagnosticsJSON(a.out, diags); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -43,7 +44,8 @@ type backend struct {
 // prepared is a compiled inventory and the way to its hosts.
 type prepared struct {
 	plan    *plan.Plan
-	sources []saved.Source // what it was compiled from besides the files of the inventory
+	sources []saved.Source         // what it was compiled from besides the files of the inventory
+	charts  map[string]*helm.Chart // by add-on
 	connect connector
 	keys    archive.Keys // the pki directory, against which a backup is checked
 }
@@ -84,7 +86,7 @@ func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.
 	contents := map[string][]byte{}
 	secrets := plan.PolicyFiles(inv)
 	for _, path := range slices.Sorted(slices.Values(plan.OperatorFiles(inv))) {
-		content, err := readOperatorFile(ctx, inv, path)
+		content, err := readOperatorFile(ctx, inv, path, map[string]*helm.Chart{})
 		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok {
 			diags = append(diags, refused)
 			continue
@@ -102,18 +104,36 @@ func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.
 	return append(diags, plan.CheckPolicies(inv, contents)...)
 }
 
-// readOperatorFile returns the content of one of plan.OperatorFiles.
-func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string) ([]byte, error) {
-	fetch := func(ctx context.Context, location, sha256 string) (string, error) {
-		store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile})
-		if err != nil {
-			return "", err
-		}
-		return store.Fetch(ctx, location, sha256, nil)
-	}
+// renderCharts reports the charts that can't be rendered without the cluster. It is slow, so
+// plan and apply leave it out until a release is known to be invalid.
+func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics {
+	var diags hcl.Diagnostics
 	for _, a := range inv.Addons {
-		if slices.Contains(plan.ManifestsOf(a), path) {
-			return addon.Read(ctx, a, path, inv.Cluster.Version, fetch)
+		if a.Chart == "" {
+			continue
+		}
+		_, err := addon.Read(ctx, a, plan.Rendered(a), inv.Cluster.Version, addon.FetchFrom(inv))
+		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok { // check reports the other errors
+			diags = append(diags, refused)
+		}
+	}
+	return diags
+}
+
+// readOperatorFile returns the content of one of plan.OperatorFiles. For a chart, it adds the
+// chart to charts, and returns its digest and that of its values.
+func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string, charts map[string]*helm.Chart) ([]byte, error) {
+	for _, a := range inv.Addons {
+		if slices.Contains(a.Manifests, path) {
+			return addon.Read(ctx, a, path, inv.Cluster.Version, addon.FetchFrom(inv))
+		}
+		if path == plan.Rendered(a) {
+			chart, err := addon.LoadChart(ctx, a, inv.Cluster.Version, addon.FetchFrom(inv))
+			if err != nil {
+				return nil, err
+			}
+			charts[a.Name] = chart
+			return []byte(chart.Digest + "\n" + chart.ValuesDigest), nil
 		}
 	}
 	return inventory.ReadFile(path)
@@ -138,9 +158,9 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	if err != nil {
 		return nil, nil, err
 	}
-	files := map[string][]byte{}
+	files, charts := map[string][]byte{}, map[string]*helm.Chart{}
 	for _, path := range plan.OperatorFiles(inv) {
-		if files[path], err = readOperatorFile(ctx, inv, path); err != nil {
+		if files[path], err = readOperatorFile(ctx, inv, path, charts); err != nil {
 			return nil, nil, fmt.Errorf("a file that the inventory names: %w", err)
 		}
 	}
@@ -148,7 +168,7 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	if diags.HasErrors() {
 		return nil, diags, nil
 	}
-	return &prepared{plan: p, sources: sourcesOf(inv, authorities, files), connect: connectTo(inv, authorities, releases, false), keys: authorities}, diags, nil
+	return &prepared{plan: p, sources: sourcesOf(inv, authorities, files), charts: charts, connect: connectTo(inv, authorities, releases, false), keys: authorities}, diags, nil
 }
 
 // dismantle prepares the end of a whole cluster, for which nothing is compiled or fetched.

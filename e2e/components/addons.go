@@ -29,10 +29,14 @@ func addonPieces() []piece {
 			img.layer = append(img.layer, entry{name: "lib64/", mode: 0o755}, entry{name: loader[1:], mode: 0o755, from: loader})
 			return img.write(to)
 		}),
-		condaPiece("kubernetes-helm", helmVersion, File{Path: Helm, Checksum: Helm + ".sha256", bare: true}, func(bin, to string) error {
-			return os.Rename(filepath.Join(bin, "helm"), to)
-		}),
+		helmPiece(),
 	}
+}
+
+func helmPiece() piece {
+	return condaPiece("kubernetes-helm", helmVersion, File{Path: Helm, Checksum: Helm + ".sha256", bare: true}, func(bin, to string) error {
+		return os.Rename(filepath.Join(bin, "helm"), to)
+	})
 }
 
 // addonPiece makes an image of one program, which lies in a module of the image's version.

@@ -109,6 +109,11 @@ func (b *Builder) BuildAddons(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, addonPieces())
 }
 
+// BuildHelm adds only the helm command to the mirror.
+func (b *Builder) BuildHelm(ctx context.Context) (Mirror, error) {
+	return b.fill(ctx, []piece{helmPiece()})
+}
+
 // BuildConformance adds the Kubernetes e2e test binary and its pod image to the mirror. The
 // returned Mirror lists only these files.
 func (b *Builder) BuildConformance(ctx context.Context) (Mirror, error) {

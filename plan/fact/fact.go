@@ -91,7 +91,8 @@ type Query struct {
 	// addresses. (firewall) The words of the rule, after -C CHAIN; (switch) the path
 	// of the file with the wanted flows, if they are to be compared; (static pod)
 	// the pod's namespace and the node's name, which its own ends with; (routes)
-	// lines that count as found; (condition) the script's arguments.
+	// lines that count as found; (condition) the script's arguments; (object) the field
+	// manager whose fields the apply takes over.
 	Args []string
 	// Script (condition) is run by the host's sh, only reads, and answers with what it
 	// prints: nothing where all is well.
@@ -300,11 +301,25 @@ type Object struct {
 	// Differences are what an apply would change: by path ("spec.ports.0.port"),
 	// a digest of the value before and after.
 	Differences map[string]string
+
+	UID           string
+	ClusterScoped bool
+	// Failed is why the object could not be checked, for example a webhook that is down.
+	// Unlike Refused, it may pass without a change of the manifest.
+	Failed string
+	// Immutable is true if Refused is about a field that can't be changed.
+	Immutable bool
+	// Release is the Helm release that owns the live object, as NAMESPACE/NAME.
+	Release string
+	// TakenFrom is the field manager whose fields an apply takes over, if any.
+	TakenFrom string
 }
 
 // Workload tells how far the pods of an object are.
 type Workload struct {
 	Trouble string // "" when all that are wanted are ready
+	// Hopeless is true if waiting won't help: a Job has failed, or a pod can never start.
+	Hopeless bool
 }
 
 // NetworkPolicies are those of the whole cluster.

@@ -64,6 +64,8 @@ type Record struct {
 	// Host (hosts) holds the connection settings, for use after the host is removed from the
 	// inventory.
 	Host *HostRecord `json:"host,omitempty"`
+	// Addon (objects, releases) is the add-on that it belongs to. Earlier versions did not record it.
+	Addon string `json:"addon,omitempty"`
 }
 
 // HostRecord holds the settings that are needed to connect to a host again, except credentials.
@@ -94,7 +96,7 @@ func (r Record) Empty() bool {
 
 // Equal compares records as they are serialized, so nil and empty collections are equal.
 func (r Record) Equal(other Record) bool {
-	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven &&
+	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven && r.Addon == other.Addon &&
 		slices.Equal(r.Ranges, other.Ranges) && r.Host.equal(other.Host) &&
 		maps.Equal(r.Files, other.Files) && maps.Equal(r.Inputs, other.Inputs)
 }

@@ -3,32 +3,34 @@ package inventory
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 )
 
-// Addon is an `addon "NAME"` block: objects of the user's own on the cluster.
+// Addon is an `addon "NAME"` block: manifests, a Helm release, or both.
 type Addon struct {
 	Name      string
-	Manifests []string // absolute paths of the operator's machine, and URLs: see ParseRemote
+	Manifests []string // absolute local paths, and URLs: see ParseRemote
 	Chart     string   // a Helm chart, likewise; "" for none
-	Namespace string   // of what the chart leaves without one; "" is default
+	Namespace string   // of the release; "" is default
 	Values    map[string]any
 	// ValuesFiles are like a chart's values.yaml; later ones win, and Values over all.
 	ValuesFiles []string
-	Images      []string // that kinstall brings to nodes
-	After       []string // add-ons whose pods must be ready before
+	Images      []string      // that kinstall imports on the nodes
+	After       []string      // add-ons whose pods must be ready before
+	Timeout     time.Duration // for each of its steps and waits
 
-	Block hcl.Range // where it stands
+	Block hcl.Range // for messages
 }
 
 func addonBlock() *block {
 	return &block{
 		name:   "addon",
-		doc:    "What you want on the cluster beside Kubernetes itself: objects from your own manifests or a Helm chart, with the same diff as all else. See [Add-ons](../guides/addons.md).",
+		doc:    "Objects from your own manifests, a Helm release, or both. Plans show their changes as a diff. See [Add-ons](../guides/addons.md).",
 		many:   true,
 		unique: true,
-		label: &label{name: "NAME", doc: "What plans call it.",
+		label: &label{name: "NAME", doc: "The add-on's name in plans, and the name of its Helm release.",
 			kind: text("name", dnsLabel)},
 		field: "Addons",
 		example: `addon "metrics" {
@@ -36,37 +38,39 @@ func addonBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "manifests", kind: listOf("paths and URLs", false, env.manifestSource),
-				doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. They are applied in this order; namespaces and definitions of kinds come first.",
+				doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. They are applied in this order; Namespaces and CRDs come first.",
 				example: `["addons/metrics-server.yaml"]`},
 			{name: "chart", kind: written("path or URL", env.chartSource),
-				doc:     "A Helm chart: the `.tgz` that `helm pull` downloads, a folder, `https://HOST/PATH@sha256:HEX` or `oci://REGISTRY/CHART:VERSION@sha256:HEX`. The release is called as the add-on.",
+				doc:     "A Helm chart: the `.tgz` that `helm pull` downloads, a folder, `https://HOST/PATH@sha256:HEX` or `oci://REGISTRY/CHART:VERSION@sha256:HEX`.",
 				example: `"addons/ingress-nginx-4.13.0.tgz"`},
 			{name: "namespace", kind: text("name", dnsLabel), computed: "`default`",
-				doc:     "The chart's namespace, which comes with it.",
+				doc:     "The release's namespace. It is created if it does not exist.",
 				example: `"ingress"`},
 			{name: "values", kind: settings("values", anySettings),
-				doc:     "Values for the chart, as in a `values.yaml`. They win over those of `values_files`.",
+				doc:     "Values for the chart, as in a `values.yaml`. They override those of `values_files`.",
 				example: `{ controller = { kind = "DaemonSet" } }`},
 			{name: "values_files", kind: pathList(),
-				doc:     "Files of values for the chart, as `helm install -f` takes them; later ones win.",
+				doc:     "Files of values for the chart, as `helm install -f` takes them; later files override earlier ones.",
 				example: `["addons/ingress-values.yaml"]`},
 			{name: "images", kind: list("images", taggedImage, false),
-				doc:     "Images of its pods that kinstall brings to all nodes, so that these need no registry. `kinstall bundle` has them, too.",
+				doc:     "Images that kinstall imports on all nodes, so that the nodes need no registry. `kinstall bundle` includes them.",
 				example: `["registry.k8s.io/metrics-server/metrics-server:v0.8.0"]`},
 			{name: "after", kind: list("names of add-ons", dnsLabel, false),
-				doc:     "Add-ons above this one whose pods must be ready before it is applied: one that defines its kinds, or checks its objects.",
+				doc:     "Add-ons above this one whose pods must be ready before it is applied, for example those with the CRDs or webhooks that it needs.",
 				example: `["cert-manager"]`},
+			{name: "timeout", kind: duration(time.Second), fallback: `"5m"`,
+				doc:     "How long apply waits for the chart's hooks, and then for the add-on's pods. `-step-timeout` shortens it.",
+				example: `"15m"`},
 		},
 	}
 }
 
-// addons finds those that wait for one which does not come before them, so that none waits
-// for itself.
+// addons checks the addon blocks. `after` may name only earlier blocks, which rules out cycles.
 func (r *rules) addons() {
 	var above []string
 	for _, a := range r.inv.Addons {
 		if !r.good(&a.Name) {
-			return // it may be meant
+			return // `after` may refer to this block
 		}
 		if r.rolesKnown() && r.standalone() {
 			r.report(addonWithoutCluster.at(r.subject(&a.Name, a), "No host is a node of Kubernetes, and %q is an add-on.", a.Name))
@@ -93,8 +97,8 @@ func (r *rules) addons() {
 	}
 }
 
-// taggedImage is one that pods can find by its name when it was imported: an archive does
-// not keep the digest that it has in its registry.
+// taggedImage requires a tag. An imported archive does not keep the image's registry digest, so
+// pods could not find it by digest.
 func taggedImage(s string) *problem {
 	if problem := imageReference(s); problem != nil {
 		return problem

@@ -55,9 +55,10 @@ const (
 	// KindEncryptionKey is that of EncryptionKey.
 	KindEncryptionKey Kind = "encryption-key"
 	// On the cluster's API, and in its etcd.
-	KindNode     Kind = "node"   // Node
-	KindObject   Kind = "object" // Object
-	KindEtcdKeys Kind = "etcd"   // EtcdKeys
+	KindNode     Kind = "node"    // Node
+	KindObject   Kind = "object"  // Object
+	KindRelease  Kind = "release" // Release
+	KindEtcdKeys Kind = "etcd"    // EtcdKeys
 	// KindEtcdAccess is that of EtcdAccess.
 	KindEtcdAccess Kind = "etcd-access"
 	KindGate       Kind = "gate" // Gate
@@ -171,6 +172,7 @@ var descriptors = map[Kind]Descriptor{
 
 	KindNode:     {Scope: ScopeCluster, Removable: true},
 	KindObject:   {Scope: ScopeCluster, Removable: true, StartedBy: Update},
+	KindRelease:  {Scope: ScopeCluster, Removable: true},
 	KindEtcdKeys: {Scope: ScopeCluster, Removable: true, CarriesPods: true, Remade: true, Outlasts: true},
 	// Forgotten when it leaves, not undone: certificates that were handed out for
 	// less than everything would be good for everything again.

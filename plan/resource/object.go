@@ -9,23 +9,33 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Object is an object of the Kubernetes API, applied by the server
-// (server-side apply, field manager "kinstall").
+// Object is an object of the Kubernetes API. It is applied on the server, with the field
+// manager "kinstall", or "helm" if it belongs to a release.
 type Object struct {
 	APIVersion string
 	Kind       string
 	Namespace  string
 	Name       string
 	Manifest   []byte // JSON
-	YAML       string // the same for people
-	// Conditional says that steps before it change what the server takes: that it
-	// refuses the object now is no verdict.
+	YAML       string // without secrets, for plans
+	// Conditional is true if earlier steps change what the server accepts, so that a refusal
+	// at plan time is not final.
 	Conditional bool
-	Addon       bool   // an object of an add-on, whose pods are waited for
+	Addon       bool   // it belongs to an add-on
+	Owner       string // the name of that add-on
 	Place       string // where the user wrote it, as FILE:LINE; "" for kinstall's own
+
+	// Release is the Helm release that has the object, as NAMESPACE/NAME. If ByHelm is true,
+	// the release's step applies the object, and the object's step only shows the change.
+	Release string
+	ByHelm  bool
+	// IfOwned objects are created if they are missing, and updated only if kinstall applied them.
+	IfOwned bool
+	// SelfDeleting is true of a Job with ttlSecondsAfterFinished.
+	SelfDeleting bool
 }
 
-// Workload reports whether it has pods that can be waited for.
+// Workload reports whether the object has pods that apply waits for.
 func (o Object) Workload() bool {
 	return slices.Contains([]string{"apps/v1/Deployment", "apps/v1/DaemonSet", "apps/v1/StatefulSet", "batch/v1/Job"}, o.APIVersion+"/"+o.Kind)
 }
@@ -52,60 +62,109 @@ func (o Object) Queries() []fact.Query {
 func (o Object) Diff(facts fact.Set) (Change, error) {
 	found, err := facts.Object(o.key())
 	if errors.Is(err, fact.ErrNotObserved) {
-		change := Change{Action: Deferred, Text: &Text{Name: "object", After: o.YAML}, Record: o.Remembered()}
-		change.because(Unknown, "the API server does not answer yet")
-		return change, nil
+		return o.Compare(nil)
 	}
 	if err != nil {
 		return Change{}, err
 	}
-	switch {
-	case found.Refused != "" && (found.Exists || o.Addon): // kinstall's own new ones fit the API servers that come before them
-		if o.Place != "" {
-			found.Refused += " (" + o.Place + ")"
-		}
-		if !o.Conditional {
-			return Change{}, fmt.Errorf("the API server refuses it: %s", found.Refused)
-		}
-		change := Change{Action: Deferred, Text: &Text{Name: "object", Before: found.Live, After: o.YAML}, Record: o.Remembered()}
-		change.because(Unknown, "the API server would refuse it now: "+found.Refused)
-		return change, nil
-	case !found.Exists:
-		return Change{Action: Create, Text: &Text{Name: "object", After: o.YAML}, Record: o.Remembered()}, nil
-	case found.Live != found.Planned:
-		change := Change{Action: Update, Text: &Text{Name: "object", Before: found.Live, After: found.Planned}, Record: o.Remembered()}
-		switch {
-		case found.Applied == o.Digest():
-			change.because(Drift, "changed on the cluster")
-		case found.Applied != "":
-			change.because(Intent, "changed in the inventory")
-		case found.Managed:
-			change.because(Unknown, "differs; what kinstall applied before is not recorded")
-		default:
-			change.because(Missing, "exists, but was not applied by kinstall")
-		}
-		return change, nil
-	}
-	return Change{Action: NoOp, Record: o.Remembered()}, nil
+	return o.Compare(&found)
 }
 
-// Remembered is what the state says of an object: that kinstall brought it, and for whom.
+// Compare is Diff for an answer that is not in a set. Nil means that the API does not answer.
+func (o Object) Compare(found *fact.Object) (Change, error) {
+	change := Change{Action: Deferred, Text: &Text{Name: "object", After: o.YAML}, Record: o.Remembered()}
+	switch {
+	case found == nil:
+		change.because(Unknown, "the API server does not answer yet")
+	case o.IfOwned && found.Exists && !found.Managed:
+		return Change{Action: NoOp}, nil
+	case found.Failed != "":
+		change.Text.Before = found.Live
+		change.because(Unknown, "could not be checked: "+found.Failed)
+	case found.Refused != "" && (found.Exists || o.Addon): // kinstall's own new objects fit the API servers that precede them
+		refusal := found.Refused
+		if o.Place != "" {
+			refusal += " (" + o.Place + ")"
+		}
+		if !o.Conditional {
+			return Change{}, fmt.Errorf("the API server refuses it: %s", refusal)
+		}
+		change.Text.Before = found.Live
+		change.because(Unknown, "the API server would refuse it now: "+refusal)
+	case !found.Exists:
+		if change.Action = Create; o.Release != "" && !o.ByHelm {
+			change.because(Drift, "deleted on the cluster")
+		}
+	case found.Live != found.Planned || len(found.Differences) > 0:
+		change.Action, change.Text = Update, &Text{Name: "object", Before: found.Live, After: found.Planned}
+		change.Reasons = []Reason{o.whyDifferent(*found)}
+	default:
+		change.Action, change.Text = NoOp, nil
+	}
+	return change, nil
+}
+
+func (o Object) whyDifferent(found fact.Object) Reason {
+	switch {
+	case o.ByHelm && (found.Release != "" || found.Managed):
+		return Reason{Intent, "changed by release " + o.Release}
+	case o.Release != "" && !o.ByHelm, found.Applied == o.Digest():
+		return Reason{Drift, "changed on the cluster"}
+	case found.Applied != "", found.TakenFrom != "":
+		return Reason{Intent, "changed in the inventory"}
+	case found.Managed:
+		return Reason{Unknown, "differs; what kinstall applied before is not recorded"}
+	}
+	return Reason{Missing, "exists, but was not applied by kinstall"}
+}
+
+// Remembered is the record by which the hosts know that kinstall owns the object. The objects
+// of a release have none, because Helm stores their manifests.
 func (o Object) Remembered() fact.Record {
-	if o.Addon {
-		return fact.Record{Digest: addonRecord}
+	switch {
+	case o.Release != "":
+		return fact.Record{}
+	case o.SelfDeleting: // the digest tells whether this Job has run
+		return fact.Record{Digest: addonRecord, Addon: o.Owner, Content: o.Digest()}
+	case o.Addon:
+		return fact.Record{Digest: addonRecord, Addon: o.Owner}
 	}
 	return fact.Record{Digest: "applied"}
 }
 
 const addonRecord = "addon"
 
-// holding are the kinds of objects with which others would go, or data: what is in a
-// namespace, all objects of a kind, what a volume holds.
+// ParseObjectID returns the object that an ID names, without a manifest.
+func ParseObjectID(id ID) (Object, bool) {
+	words := strings.Split(id.Name(), "/") // [GROUP/]VERSION/KIND/NAMESPACE/NAME
+	n := len(words)
+	if id.Kind() != KindObject || n < 4 {
+		return Object{}, false
+	}
+	return Object{APIVersion: strings.Join(words[:n-3], "/"), Kind: words[n-3], Namespace: words[n-2], Name: words[n-1]}, true
+}
+
+// Group is the API group; "" for the core group.
+func (o Object) Group() string {
+	group, _, named := strings.Cut(o.APIVersion, "/")
+	if !named {
+		return ""
+	}
+	return group
+}
+
+// Title is the object's name in messages: "Deployment shop/web".
+func (o Object) Title() string { return o.Kind + " " + strings.TrimPrefix(o.Namespace+"/"+o.Name, "/") }
+
+// OfAddon reports whether the orphan was an object or the release of an add-on.
+func (o Orphan) OfAddon() bool { return o.Record.Digest == addonRecord }
+
+// holding are the kinds whose deletion also deletes other objects or data.
 var holding = []string{"Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"}
 
-// Stays reports whether an object of an add-on stays on the cluster when it leaves the
-// inventory: others may have put something into it.
+// Stays reports whether an object stays on the cluster when it leaves its add-on, because
+// others may have put something into it.
 func (o Orphan) Stays() bool {
-	words := strings.Split(o.Was.Name(), "/")
-	return o.Was.Kind() == KindObject && o.Record.Digest == addonRecord && len(words) > 2 && slices.Contains(holding, words[len(words)-3])
+	object, ok := ParseObjectID(o.Was)
+	return ok && o.OfAddon() && slices.Contains(holding, object.Kind)
 }

@@ -136,7 +136,6 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		j.api()
 		j.health()
 		j.nodes()
-		j.addons()
 		j.otherPrograms()
 		j.ends()
 		for _, p := range j.IdlePolicies() {

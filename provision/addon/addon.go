@@ -1,5 +1,5 @@
-// Package addon reads what add-ons are made of, on the operator's machine: files, folders,
-// kustomizations, URLs, and charts, which package chart renders.
+// Package addon reads the sources of add-ons on the local machine: files, folders,
+// kustomizations, URLs and charts.
 package addon
 
 import (
@@ -19,6 +19,7 @@ import (
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 
+	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/chart"
@@ -48,23 +49,51 @@ func ExpandFolders(a *inventory.Addon) {
 	a.Manifests = all
 }
 
-// Read returns one of an add-on's plan.ManifestsOf. What the user has to correct is an
-// *hcl.Diagnostic; any other error says that a file can't be had now.
-func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, fetch Fetch) ([]byte, error) {
-	refuse := func(source, hint string, cause error) error {
-		return &hcl.Diagnostic{
-			Severity: hcl.DiagError, Summary: "Manifest not usable", Subject: &a.Block, Extra: &inventory.Advice{Hint: hint},
-			Detail: fmt.Sprintf("%s, of the add-on %q: %s.", source, a.Name, strings.TrimRight(cause.Error(), ".\n")),
+// FetchFrom returns the Fetch of an inventory's source of artifacts.
+func FetchFrom(inv *inventory.Inventory) Fetch {
+	return func(ctx context.Context, location, sha256 string) (string, error) {
+		store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile})
+		if err != nil {
+			return "", err
 		}
+		return store.Fetch(ctx, location, sha256, nil)
 	}
+}
+
+func refuse(a *inventory.Addon, source, hint string, cause error) error {
+	return &hcl.Diagnostic{
+		Severity: hcl.DiagError, Summary: "Manifest not usable", Subject: &a.Block, Extra: &inventory.Advice{Hint: hint},
+		Detail: fmt.Sprintf("%s, of the add-on %q: %s.", source, a.Name, strings.TrimRight(cause.Error(), ".\n")),
+	}
+}
+
+// verified is local, with a diagnostic for a download that is not what the inventory names.
+func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetch) (string, error) {
+	path, err := local(ctx, source, fetch)
+	if errors.As(err, new(*release.MismatchError)) || errors.Is(err, errNoChart) {
+		return "", refuse(a, source, "Find out why it is not what you expect before you change the digest.", err)
+	}
+	return path, err
+}
+
+// LoadChart reads an add-on's chart and values. Its errors are like those of Read.
+func LoadChart(ctx context.Context, a *inventory.Addon, kubernetes string, fetch Fetch) (*helm.Chart, error) {
+	path, err := verified(ctx, a, a.Chart, fetch)
+	if err != nil {
+		return nil, err
+	}
+	return chart.Load(a, path, kubernetes)
+}
+
+// Read returns one of an add-on's plan.ManifestsOf; a chart is rendered without the cluster. A
+// mistake of the user's is an *hcl.Diagnostic. Any other error means that a file is unavailable.
+func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, fetch Fetch) ([]byte, error) {
 	source := manifest
 	if manifest == plan.Rendered(a) {
 		source = a.Chart
 	}
-	path, err := local(ctx, source, fetch)
+	path, err := verified(ctx, a, source, fetch)
 	switch {
-	case errors.As(err, new(*release.MismatchError)), errors.Is(err, errNoChart):
-		return nil, refuse(source, "Find out why it is not what you expect before you change the digest.", err)
 	case err != nil:
 		return nil, err
 	case source != manifest:
@@ -72,12 +101,12 @@ func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, 
 	case isKustomization(path):
 		content, _, err := kustomize(path)
 		if err != nil {
-			return nil, refuse(source, "`kubectl kustomize DIR` must work without flags.", err)
+			return nil, refuse(a, source, "`kubectl kustomize DIR` must work without flags.", err)
 		}
 		return content, nil
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return nil, refuse(source, "Name the folders below it one by one.", errors.New("the folder has no .yaml, .yml or .json file"))
+		return nil, refuse(a, source, "Name the folders below it one by one.", errors.New("the folder has no .yaml, .yml or .json file"))
 	}
 	return inventory.ReadFile(path)
 }

@@ -3,6 +3,8 @@ package chart
 import (
 	"encoding/json"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,23 +46,14 @@ func rendered(t *testing.T, a *inventory.Addon) (names []string, objects map[str
 	return names, objects
 }
 
-// Objects come in Helm's order, with hooks of an installation and definitions of kinds, and
-// without notes, tests and what would clean up.
+// The manifest has the CRDs, the hooks and the objects in Helm's order, and no notes or tests.
 func TestRender(t *testing.T) {
 	a := &inventory.Addon{Name: "north", Chart: "testdata/shop", Namespace: "shops"}
 	names, objects := rendered(t, a)
-	for i, name := range names {
-		if strings.Contains(objects[name], "ttlSecondsAfterFinished") {
-			t.Errorf("%s would run again with each apply", name)
-		}
-		if kind, job, _ := strings.Cut(name, " "); kind == "Job" {
-			names[i] = kind + " " + job[:len(job)-8] // and a digest
-		}
-	}
 	want := []string{
-		"ServiceAccount before-them", "Job pre-install-pre-upgrade-",
-		"ConfigMap north", "CustomResourceDefinition carts.example.com", "Role reader", "Role writer", "Service db", "Deployment north-web",
-		"Job post-install-", "Secret sh.helm.release.v1.north.v1",
+		"CustomResourceDefinition carts.example.com",
+		"ServiceAccount before-them", "Job post-install", "Job post-rollback", "Job pre-delete", "Job pre-install-pre-upgrade",
+		"ServiceAccount before-them", "ConfigMap north", "Role reader", "Role writer", "Service db", "Deployment north-web",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -104,17 +97,17 @@ func TestUnusable(t *testing.T) {
 		{"a dependency", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ndependencies: [{name: cache, version: 1.x}]\n", nil, "needs the chart cache", "helm dependency build"},
 		{"another Kubernetes", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\nkubeVersion: <1.30\n", nil, "it is for Kubernetes <1.30, and the cluster has 1.36.3", "another version"},
 		{"a value", "", "", map[string]any{"replicas": "many"}, "got string, want integer", "helm show values"},
+		{"a library", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ntype: library\n", nil, "library chart", "Name a chart"},
 		{"a template", "templates/a.yaml", "a: b\nc: {{ required \"say who\" .Values.who }}", nil, "shop/templates/a.yaml:2", "helm show values"},
 		{"no YAML", "templates/a.yaml", "a: b: c", nil, "shop/templates/a.yaml", ""},
 		{"no object", "templates/a.yaml", "a: b", nil, "shop/templates/a.yaml", ""},
-		{"a random value", "templates/a.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: key}\nstringData: {key: {{ randAlphaNum 20 }}}", nil, "Secret key has other content each time", "helm template north"},
-		{"the time", "templates/a.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: key}\nstringData: {at: {{ now | date \"2006\" | quote }}}", nil, "Secret key has other content each time", "helm template north"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "shop")
 			if err := os.CopyFS(dir, os.DirFS("testdata/shop")); err != nil {
 				t.Fatal(err)
 			}
+			write(t, filepath.Join(dir, "templates/web.yaml"), "") // which calls lookup
 			if tt.file != "" {
 				write(t, filepath.Join(dir, tt.file), tt.content)
 			}
@@ -143,5 +136,36 @@ func write(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A chart is rendered without any connection, even if it asks for one.
+func TestRenderIsOffline(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("request for %s", r.URL) }))
+	defer server.Close()
+	a := &inventory.Addon{Name: "north", Chart: t.TempDir()}
+	if err := os.Mkdir(filepath.Join(a.Chart, "templates"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	template := func(text string) {
+		write(t, filepath.Join(a.Chart, "templates/a.yaml"), "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: "+text)
+	}
+	write(t, filepath.Join(a.Chart, "Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+	write(t, filepath.Join(a.Chart, "values.schema.json"), `{"properties": {"global": {"$ref": "`+server.URL+`/schema.json"}}}`)
+	for text, want := range map[string]string{
+		`"{{ getHostByName "localhost" }}"`: `"x":""`,
+		`"{{ .Capabilities.APIVersions.Has "policy/v1/PodDisruptionBudget" }} {{ .Capabilities.APIVersions.Has "policy/v1beta1" }}"`: `"x":"true false"`,
+		`{{ if .Capabilities.APIVersions.Has "monitor.example/v1" }}found{{ else }}{{ fail "install it first" }}{{ end }}`:           `"x":"found"`,
+		`{{ randAlpha 3 | len }}-letters`: `"x":"3-letters"`,
+	} {
+		template(text)
+		if _, objects := rendered(t, a); !strings.Contains(objects["ConfigMap a"], want) {
+			t.Errorf("%s: %s", text, objects["ConfigMap a"])
+		}
+	}
+	template(`{{ (lookup "v1" "Namespace" "" "default").metadata.uid }}`)
+	_, err := Render(a, a.Chart, kubernetes)
+	if diag, ok := errors.AsType[*hcl.Diagnostic](err); !ok || diag.Severity != hcl.DiagWarning {
+		t.Errorf("a chart that needs the cluster: %v", err)
 	}
 }

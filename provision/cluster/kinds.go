@@ -77,3 +77,22 @@ func (k *kinds) read(ctx context.Context, group schema.GroupVersion) ([]metav1.A
 	}
 	return list.APIResources, nil
 }
+
+// served returns a kind in any version that the API server serves.
+func (k *kinds) served(ctx context.Context, kind schema.GroupVersionKind) (schema.GroupVersionKind, error) {
+	var group metav1.APIGroup
+	data, err := k.client.Get().AbsPath("/apis", kind.Group).SetHeader("Accept", "application/json").DoRaw(ctx)
+	if err == nil {
+		err = json.Unmarshal(data, &group)
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return kind, fmt.Errorf("versions of %s: %w", kind.Group, err)
+	}
+	for _, version := range group.Versions {
+		kind.Version = version.Version
+		if _, _, err := k.find(ctx, kind); !errors.Is(err, errNoKind) {
+			return kind, err
+		}
+	}
+	return kind, errNoKind
+}

@@ -20,6 +20,8 @@ import (
 	corev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
+
+	"github.com/kinstall/kinstall/internal/helm"
 )
 
 // FieldManager is the name under which kinstall owns fields of objects.
@@ -57,6 +59,7 @@ type Client struct {
 	dynamic   dynamic.Interface
 	metadata  metadata.Interface
 	kinds     *kinds
+	helm      *helm.Client
 	transport *http.Transport
 }
 
@@ -104,7 +107,12 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("kubernetes: %w", err)
 	}
+	releases, err := helm.NewClient(restConfig)
+	if err != nil {
+		return nil, fmt.Errorf("kubernetes: %w", err)
+	}
 	return &Client{
+		helm:      releases,
 		nodes:     core.Nodes(),
 		pods:      core,
 		events:    core,

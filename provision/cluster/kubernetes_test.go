@@ -518,21 +518,6 @@ func TestParseObjectID(t *testing.T) {
 	}
 }
 
-func TestHideSecret(t *testing.T) {
-	secret := func(data map[string]any) *unstructured.Unstructured {
-		return &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Secret", "data": data}}
-	}
-	live, planned := secret(map[string]any{"same": "c2FtZQ==", "other": "b2xk", "gone": "eA=="}), secret(map[string]any{"same": "c2FtZQ==", "other": "bmV3"})
-	hideSecret(live, planned)
-	want := []map[string]any{
-		{"same": "(sensitive)", "other": "(sensitive, before)", "gone": "(sensitive)"},
-		{"same": "(sensitive)", "other": "(sensitive, after)"},
-	}
-	if diff := cmp.Diff(want, []map[string]any{live.Object["data"].(map[string]any), planned.Object["data"].(map[string]any)}); diff != "" {
-		t.Errorf("data (-want +got):\n%s", diff)
-	}
-}
-
 func TestInstanceReady(t *testing.T) {
 	ca := newAuthority(t)
 	var mu sync.Mutex

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"sort"
 	"strings"
 
@@ -13,10 +12,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
-	"k8s.io/client-go/kubernetes/scheme"
-	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/internal/helm"
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -48,247 +48,99 @@ func decodeManifest(manifest []byte) (*unstructured.Unstructured, error) {
 	return object, nil
 }
 
-// comparison is an object as it is and as an apply would make it.
-type comparison struct {
-	live, planned *unstructured.Unstructured // nil where it is not there
-	refused       string                     // why the server would not take it; planned is then nil
-}
-
-// compareObject asks for an object, and what the server would make of the
-// manifest. What is not there has neither.
-func compareObject(ctx context.Context, endpoint dynamic.ResourceInterface, want *unstructured.Unstructured) (comparison, error) {
-	live, err := endpoint.Get(ctx, want.GetName(), metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return comparison{}, nil
-	}
-	if err != nil {
-		return comparison{}, err
-	}
-	planned, err := endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{
-		FieldManager: FieldManager, Force: true, DryRun: []string{metav1.DryRunAll},
-	})
-	switch {
-	case apierrors.IsInvalid(err):
-		return comparison{live: live, refused: err.Error()}, nil
-	case err != nil:
-		return comparison{}, fmt.Errorf("dry run: %w", err)
-	}
-	return comparison{live: live, planned: planned}, nil
-}
-
-// observeObject compares an object as it is with what the server would make of
-// the manifest.
-func (c *Client) observeObject(ctx context.Context, manifest []byte) (fact.Object, error) {
-	want, err := decodeManifest(manifest)
-	if err != nil {
-		return fact.Object{}, err
-	}
-	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
-	if errors.Is(err, errNoKind) { // the kind itself is still to be defined
-		return fact.Object{}, nil
-	}
-	if err != nil {
-		return fact.Object{}, err
-	}
-	compared, err := compareObject(ctx, endpoint, want)
-	if err != nil {
-		return fact.Object{}, err
-	}
-	if compared.live == nil {
-		return fact.Object{Refused: c.refusesNew(ctx, want)}, nil
-	}
-	live, planned := compared.live, compared.planned
-	found := fact.Object{Exists: true, Refused: compared.refused, Applied: live.GetAnnotations()[resource.AppliedAnnotation]}
-	for _, owner := range live.GetManagedFields() {
-		found.Managed = found.Managed || owner.Manager == FieldManager
-	}
-	if planned != nil {
-		found.Differences = differences(live, planned)
-	} else {
-		planned = live.DeepCopy()
-	}
-	reduce(live)
-	reduce(planned)
-	hideSecret(live, planned)
-	text, err := yaml.Marshal(live.Object)
-	if err != nil {
-		return fact.Object{}, err
-	}
-	found.Live = string(text)
-	if found.Refused != "" {
-		return found, nil
-	}
-	if text, err = yaml.Marshal(planned.Object); err != nil {
-		return fact.Object{}, err
-	}
-	found.Planned = string(text)
-	return found, nil
-}
-
-// refusesNew says why the server would not create an object, "" if it would or if earlier
-// steps of the apply may change that: they may bring a kind's new definition, a policy or a
-// webhook, or free a port. The default namespace stands in for one that is still to come.
-func (c *Client) refusesNew(ctx context.Context, want *unstructured.Unstructured) string {
-	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
-	if err != nil || !scheme.Scheme.Recognizes(want.GroupVersionKind()) {
-		return ""
-	}
-	_, err = endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{FieldManager: FieldManager, Force: true, DryRun: []string{metav1.DryRunAll}})
-	if apierrors.IsNotFound(err) && want.GetNamespace() != "" {
-		want.SetNamespace("")
-		return c.refusesNew(ctx, want)
-	}
-	if !apierrors.IsInvalid(err) || strings.Contains(err.Error(), "already allocated") || strings.Contains(err.Error(), " denied ") {
-		return ""
-	}
-	return err.Error()
-}
-
-// differences are the paths at which two versions of an object differ, each
-// with a digest of the values: a Secret's are never kept.
-func differences(live, planned *unstructured.Unstructured) map[string]string {
-	live, planned = live.DeepCopy(), planned.DeepCopy()
-	reduce(live)
-	reduce(planned)
-	found := map[string]string{}
-	compareValues("", live.Object, planned.Object, found)
-	return found
-}
-
-// compareValues adds the differences of two values at a path.
-func compareValues(path string, before, after any, found map[string]string) {
-	switch b := before.(type) {
-	case map[string]any:
-		if a, ok := after.(map[string]any); ok {
-			for key := range b {
-				compareValues(path+"."+key, b[key], a[key], found)
-			}
-			for key := range a {
-				if _, both := b[key]; !both {
-					compareValues(path+"."+key, nil, a[key], found)
-				}
-			}
-			return
-		}
-	case []any:
-		if a, ok := after.([]any); ok && len(a) == len(b) {
-			for i := range b {
-				compareValues(fmt.Sprintf("%s.%d", path, i), b[i], a[i], found)
-			}
-			return
-		}
-	}
-	if !reflect.DeepEqual(before, after) {
-		text, err := json.Marshal([]any{before, after})
-		if err != nil {
-			panic(err) // it came as JSON
-		}
-		found[strings.TrimPrefix(path, ".")] = resource.SHA256(text)
-	}
-}
-
-// serverFields are what the server keeps for itself, and changes at any write.
-var serverFields = [][]string{
-	{"metadata", "managedFields"},
-	{"metadata", "resourceVersion"},
-	{"metadata", "uid"},
-	{"metadata", "creationTimestamp"},
-	{"metadata", "generation"},
-	{"metadata", "selfLink"},
-	{"metadata", "annotations", "deployment.kubernetes.io/revision"},
-	{"metadata", "annotations", "deprecated.daemonset.template.generation"},
-	{"metadata", "annotations", resource.AppliedAnnotation}, // kinstall's own mark
-	{"status"},
-}
-
-func reduce(object *unstructured.Unstructured) {
-	for _, path := range serverFields {
-		unstructured.RemoveNestedField(object.Object, path...)
-	}
-	if len(object.GetAnnotations()) == 0 {
-		unstructured.RemoveNestedField(object.Object, "metadata", "annotations")
-	}
-}
-
-// hideSecret replaces what a Secret holds by whether it is the same.
-func hideSecret(live, planned *unstructured.Unstructured) {
-	if planned.GetKind() != "Secret" || planned.GetAPIVersion() != "v1" {
-		return
-	}
-	before, _, _ := unstructured.NestedMap(live.Object, "data")
-	after, _, _ := unstructured.NestedMap(planned.Object, "data")
-	hide := func(object *unstructured.Unstructured, data, other map[string]any, word string) {
-		if data == nil {
-			return
-		}
-		hidden := map[string]any{}
-		for key, value := range data {
-			hidden[key] = "(sensitive)"
-			if there, ok := other[key]; ok && there != value {
-				hidden[key] = "(sensitive, " + word + ")"
-			}
-		}
-		object.Object["data"] = hidden
-	}
-	hide(live, before, after, "before")
-	hide(planned, after, before, "after")
-}
-
 // ErrMoved says that an object, or etcd's list of members, is not what the plan
 // was made of.
 var ErrMoved = errors.New("changed on the cluster since it was planned; plan again")
 
-// ApplyObject applies an object on the server (server-side apply, forced). An
-// API server that has just started may lack the namespace, the kind or the
-// permission for a moment: then it is tried again.
+// ApplyObject applies an object on the server, and takes over conflicting fields. It retries
+// while an API server that has just started lacks the namespace, the kind or the permission.
 //
-// With what a plan saw of it, nothing is changed that the plan did not show:
-// the error matches ErrMoved and names the object and the fields. What others
-// changed meanwhile and an apply would leave alone does not matter, nor does
-// an object that has become what is wanted. Where nothing was seen (nil), it is
-// applied as it is.
+// seen is what the plan observed, or nil. If the apply would now change a field that the plan
+// did not show, nothing is changed, and the error matches ErrMoved and names the fields.
 func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *fact.Object) error {
 	want, err := decodeManifest(object.Manifest)
 	if err != nil {
 		return fmt.Errorf("apply %s: %w", object.ID(), err)
 	}
-	annotations := want.GetAnnotations()
-	if annotations == nil {
-		annotations = map[string]string{}
+	secrets := redact.Set{}
+	secrets.AddSecret(want.Object)
+	manager := helm.FieldManager
+	if object.Release == "" {
+		manager = FieldManager
+		annotations := want.GetAnnotations()
+		if annotations == nil {
+			annotations = map[string]string{}
+		}
+		annotations[resource.AppliedAnnotation] = object.Digest()
+		want.SetAnnotations(annotations)
 	}
-	annotations[resource.AppliedAnnotation] = object.Digest()
-	want.SetAnnotations(annotations)
-	return retry(ctx, "apply "+string(object.ID()), settlingObject, func(ctx context.Context) error {
+	return secrets.Error(retry(ctx, "apply "+string(object.ID()), settlingObject, func(ctx context.Context) error {
 		endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
 		if err != nil {
 			return err
 		}
 		want.SetResourceVersion("")
-		if seen != nil {
-			compared, err := compareObject(ctx, endpoint, want)
-			if err != nil {
+		if seen != nil || object.IfOwned {
+			live, err := get(ctx, endpoint, want.GetName())
+			if err != nil || object.IfOwned && live != nil && !appliedBy(live, manager) {
 				return err
 			}
-			if moved := moved(*seen, compared); moved != "" {
-				return fmt.Errorf("%s: %w", moved, ErrMoved)
+			if seen != nil {
+				if live, err = checkUnmoved(ctx, endpoint, live, want, *seen, manager); err != nil {
+					return err
+				}
 			}
-			if compared.live != nil {
-				// Refused as a conflict if it changes once more; then all this is
-				// done again.
-				want.SetResourceVersion(compared.live.GetResourceVersion())
+			if live != nil {
+				want.SetResourceVersion(live.GetResourceVersion()) // another change is a conflict, which is retried
 			}
 		}
-		_, err = endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{FieldManager: FieldManager, Force: true})
+		_, err = endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{FieldManager: manager, Force: true})
 		return err
-	})
+	}))
+}
+
+// checkUnmoved compares an object with what the plan saw, and then takes over the fields that
+// the plan said it would. It returns the live object, nil if there is none.
+func checkUnmoved(ctx context.Context, endpoint dynamic.ResourceInterface, live, want *unstructured.Unstructured, seen fact.Object, manager string) (*unstructured.Unstructured, error) {
+	now := comparison{live: live}
+	if live != nil {
+		var err error
+		if now.planned, err = dryRun(ctx, endpoint, want, currentManager(live, manager, seen.TakenFrom)); err != nil {
+			return nil, err
+		}
+	}
+	if moved := moved(seen, now); moved != "" {
+		return nil, fmt.Errorf("%s: %w", moved, ErrMoved)
+	}
+	if live == nil {
+		return nil, nil
+	}
+	return renameManager(ctx, endpoint, live, seen.TakenFrom, manager)
+}
+
+// renameManager gives the fields of one manager to another that has none yet. The new
+// manager's next apply then removes the fields that it does not set.
+func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live *unstructured.Unstructured, from, to string) (*unstructured.Unstructured, error) {
+	if currentManager(live, to, from) == to {
+		return live, nil
+	}
+	owners := live.GetManagedFields()
+	for i, owner := range owners {
+		if owner.Manager == from && owner.Operation == metav1.ManagedFieldsOperationApply {
+			owners[i].Manager = to
+		}
+	}
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"managedFields": owners, "resourceVersion": live.GetResourceVersion()}})
+	if err != nil {
+		return nil, err
+	}
+	return endpoint.Patch(ctx, live.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: to})
 }
 
 // moved names what an apply would change now and the plan did not show, "" if
 // there is nothing.
 func moved(seen fact.Object, now comparison) string {
 	switch {
-	case now.refused != "": // the apply will say so
-		return ""
 	case now.live == nil && seen.Exists:
 		return "it is not there any more"
 	case now.live == nil:
@@ -313,30 +165,6 @@ func settlingObject(err error) bool {
 		return strings.Contains(err.Error(), "the provided network does not match the current range")
 	}
 	return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) || errors.Is(err, errNoKind)
-}
-
-// DeleteObject deletes the object of an ID ("object:apps/v1/Deployment/kube-system/coredns")
-// and, in the background, what it owns. One that is not there is as it should be.
-func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
-	kind, namespace, name, err := parseObjectID(id)
-	if err != nil {
-		return err
-	}
-	return retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
-		endpoint, err := c.resourceFor(ctx, kind, namespace)
-		if errors.Is(err, errNoKind) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		background := metav1.DeletePropagationBackground
-		err = endpoint.Delete(ctx, name, metav1.DeleteOptions{PropagationPolicy: &background})
-		if apierrors.IsNotFound(err) {
-			return nil
-		}
-		return err
-	})
 }
 
 // parseObjectID reads [GROUP/]VERSION/KIND/NAMESPACE/NAME; the namespace of a

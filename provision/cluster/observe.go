@@ -3,11 +3,13 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // parallelObjects bounds how many objects are asked about at a time.
@@ -27,6 +29,11 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 			nodes = append(nodes, q)
 		case fact.KindObject:
 			objects = append(objects, q)
+		case fact.KindLiveObject:
+			// Without an answer, apply checks the object's identity before it deletes it.
+			if _, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, q.Name)); err == nil {
+				set.Put(q.Key(), identityOf(live))
+			}
 		case fact.KindPods:
 			pods, err := c.Pods(ctx, q.Name)
 			if err != nil {
@@ -83,7 +90,7 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 	group.SetLimit(parallelObjects)
 	for i, q := range objects {
 		group.Go(func() (err error) {
-			if answers[i], err = c.observeObject(groupCtx, q.Manifest); err != nil {
+			if answers[i], err = c.observeObject(groupCtx, q.Manifest, strings.Join(q.Args, "")); err != nil {
 				return fmt.Errorf("observe object %s: %w", q.Name, err)
 			}
 			return nil

@@ -2,54 +2,96 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Workload tells how far the pods of an object are, by its name as fact.KindObject has
-// it: "apps/v1/Deployment/shop/web". A Job has them when it has begun, and has not failed.
+// Workload tells whether the pods of an object, named like "apps/v1/Deployment/shop/web", are
+// ready. A Job is ready if it has started and not failed, or has removed itself.
 func (c *Client) Workload(ctx context.Context, object string) (fact.Workload, error) {
-	kind, namespace, name, err := parseObjectID(resource.NewID(resource.KindObject, object))
-	if err != nil {
-		return fact.Workload{}, err
+	_, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, object))
+	switch {
+	case err != nil:
+		return fact.Workload{}, fmt.Errorf("%s: %w", object, err)
+	case live == nil && strings.HasPrefix(object, "batch/v1/Job/"):
+		return fact.Workload{}, nil
+	case live == nil:
+		return fact.Workload{Trouble: "it does not exist"}, nil
 	}
-	endpoint, err := c.resourceFor(ctx, kind, namespace)
-	if err != nil && !errors.Is(err, errNoKind) {
-		return fact.Workload{}, err
-	}
-	var live *unstructured.Unstructured
-	if err == nil {
-		live, err = endpoint.Get(ctx, name, metav1.GetOptions{})
-	}
-	if errors.Is(err, errNoKind) || apierrors.IsNotFound(err) {
-		return fact.Workload{Trouble: "it is not there"}, nil
-	}
-	if err != nil {
-		return fact.Workload{}, fmt.Errorf("%s %s: %w", kind.Kind, name, err)
-	}
+	return c.readiness(ctx, live)
+}
+
+func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured) (fact.Workload, error) {
 	found, err := status.Compute(live)
-	if err != nil || found.Status == status.CurrentStatus {
+	job := live.GetKind() == "Job"
+	if err != nil || found.Status == status.CurrentStatus && !job {
 		return fact.Workload{}, err
 	}
-	trouble := "its pods are not ready: " + found.Message
-	selector, _, _ := unstructured.NestedStringMap(live.Object, "spec", "selector", "matchLabels")
-	if len(selector) == 0 {
-		return fact.Workload{Trouble: trouble}, nil
+	matching, _, _ := unstructured.NestedStringMap(live.Object, "spec", "selector", "matchLabels")
+	result := fact.Workload{Hopeless: job && found.Status == status.FailedStatus}
+	if found.Status != status.CurrentStatus {
+		result.Trouble = "its pods are not ready: " + found.Message
 	}
-	pods, err := c.podsWith(ctx, live.GetNamespace(), labels.Set(selector))
-	for _, pod := range pods {
-		if !pod.Ready && pod.Trouble != "" {
-			return fact.Workload{Trouble: trouble + "; " + pod.Name + " " + pod.Trouble}, nil
+	if len(matching) == 0 {
+		return result, nil
+	}
+	list, err := c.pods.Pods(live.GetNamespace()).List(ctx, metav1.ListOptions{LabelSelector: labels.Set(matching).String()})
+	if err != nil {
+		return result, err
+	}
+	var template corev1.PodSpec
+	spec, _, _ := unstructured.NestedMap(live.Object, "spec", "template", "spec")
+	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(spec, &template) // the server has validated it
+	for i := range list.Items {
+		pod := &list.Items[i]
+		if why := neverStarts(pod, template); why != "" {
+			return fact.Workload{Trouble: "its pods are not ready: " + pod.Name + " can't start: " + why, Hopeless: true}, nil
+		}
+		if result.Hopeless && pod.Status.Phase == corev1.PodFailed {
+			result.Trouble = strings.TrimSpace(fmt.Sprintf("it failed: %s %s", pod.Name, c.lastWords(ctx, pod)))
+			return result, nil
 		}
 	}
-	return fact.Workload{Trouble: trouble}, err
+	if result.Trouble == "" {
+		return result, nil
+	}
+	pods, err := c.podsWith(ctx, live.GetNamespace(), matching)
+	if i := slices.IndexFunc(pods, func(pod fact.ClusterPod) bool { return !pod.Ready && pod.Trouble != "" }); i >= 0 {
+		result.Trouble += "; " + pods[i].Name + " " + pods[i].Trouble
+	}
+	return result, err
+}
+
+// neverStarts returns why a pod can't start without a change of its template, or "". It ignores
+// the pods of an earlier template, which a rollout is about to replace.
+func neverStarts(pod *corev1.Pod, template corev1.PodSpec) string {
+	same := func(a, b corev1.Container) bool {
+		return a.Image == b.Image && a.ImagePullPolicy == b.ImagePullPolicy && slices.Equal(a.Command, b.Command)
+	}
+	if pod.DeletionTimestamp != nil || !slices.EqualFunc(pod.Spec.Containers, template.Containers, same) || !slices.EqualFunc(pod.Spec.InitContainers, template.InitContainers, same) {
+		return ""
+	}
+	for _, s := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		if w := s.State.Waiting; w != nil {
+			missing := (w.Reason == "ErrImagePull" || w.Reason == "ImagePullBackOff") && strings.Contains(w.Message, ": not found")
+			if missing || w.Reason == "ErrImageNeverPull" || w.Reason == "InvalidImageName" {
+				return w.Reason + ": " + w.Message
+			}
+		}
+		if t := s.LastTerminationState.Terminated; t != nil && s.State.Running == nil && t.Reason == "StartError" && strings.Contains(t.Message, `exec: "`) {
+			return t.Message[strings.Index(t.Message, `exec: "`):]
+		}
+	}
+	return ""
 }

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/ssh"
@@ -48,6 +49,8 @@ type Options struct {
 	RetakeTimeout time.Duration
 	// KeepAlive is the interval between SSH keepalives. See ssh.Options.
 	KeepAlive time.Duration
+	// Charts are the add-ons' charts, by add-on. Observe loads those that are missing.
+	Charts map[string]*helm.Chart
 	// Deadlines limits the operations on a host.
 	Deadlines Deadlines
 	// OnPanic receives panics that can't be returned as errors.

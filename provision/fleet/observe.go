@@ -39,6 +39,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		return observed, err
 	}
 	observed.Cluster, observed.ClusterErr = f.observeCluster(ctx, p, observed, p.DepartureQueries(leaving))
+	observed.ClusterErr = errors.Join(observed.ClusterErr, f.observeAddons(ctx, p, observed))
 	f.observeHistory(ctx, observed.Cluster, observed)
 	f.observeLater(ctx, observed.Cluster, p.LaterQueries(observed))
 	if err := f.observeEtcd(ctx, observed.Cluster, p.StoredQueries(observed), f.installed(inventory.RoleEtcd, observed)); err != nil {

@@ -101,11 +101,13 @@ rollout {
 
 addon "kinds" {
   manifests = ["/inventories/kinds.yaml"]
+  timeout   = "5m"
 }
 
 addon "objects" {
   manifests = ["/inventories/objects.yaml"]
   after     = ["kinds"]
+  timeout   = "5m"
 }
 
 addon "ingress" {
@@ -118,6 +120,7 @@ addon "ingress" {
     }
   }
   values_files = ["/inventories/ingress.yaml"]
+  timeout      = "5m"
 }
 
 step "exporter" {

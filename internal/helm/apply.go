@@ -1,0 +1,176 @@
+package helm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"helm.sh/helm/v4/pkg/action"
+	"helm.sh/helm/v4/pkg/kube"
+	anyrelease "helm.sh/helm/v4/pkg/release"
+	status "helm.sh/helm/v4/pkg/release/common"
+	release "helm.sh/helm/v4/pkg/release/v1"
+	"helm.sh/helm/v4/pkg/storage/driver"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// ErrStale says that a release, or the output of its chart, is not what the plan showed.
+var ErrStale = errors.New("changed since the plan was made")
+
+// maxHistory is how many revisions are kept, as with the helm command.
+const maxHistory = 10
+
+// Controls are the caller's part in an operation.
+type Controls struct {
+	// MayDelete reports whether Helm may delete a live object that has left the release.
+	MayDelete func(live *unstructured.Unstructured) bool
+	// CheckHook is called repeatedly while a hook runs. An error ends the wait.
+	CheckHook func(ctx context.Context, hook *unstructured.Unstructured) error
+}
+
+// options select what run does.
+type options struct {
+	upgrade   bool
+	dryRun    action.DryRunStrategy
+	skipHooks bool
+}
+
+// longerThanAnyWait is Helm's timeout. The caller's context ends each wait before that.
+const longerThanAnyWait = 1000 * time.Hour
+
+// run is `helm install` or `helm upgrade` without --wait. Like kinstall's own objects, the
+// chart wins over changes that were made by hand; the plan has shown them.
+func (c *Chart) run(config *action.Configuration, o options) (*release.Release, error) {
+	loaded, err := c.newChart()
+	if err != nil {
+		return nil, err
+	}
+	var result anyrelease.Releaser
+	if o.upgrade {
+		a := action.NewUpgrade(config)
+		a.Namespace, a.DryRunStrategy, a.WaitStrategy, a.Timeout = c.Namespace, o.dryRun, kube.HookOnlyStrategy, longerThanAnyWait
+		a.ServerSideApply, a.ForceConflicts, a.TakeOwnership = "true", true, true
+		a.ResetValues, a.MaxHistory = true, maxHistory
+		result, err = a.Run(c.Name, loaded, c.newValues())
+	} else {
+		a := action.NewInstall(config)
+		a.Namespace, a.DryRunStrategy, a.WaitStrategy, a.Timeout = c.Namespace, o.dryRun, kube.HookOnlyStrategy, longerThanAnyWait
+		a.ServerSideApply, a.ForceConflicts, a.TakeOwnership = true, true, true
+		a.ReleaseName, a.Replace, a.SkipCRDs, a.DisableHooks = c.Name, true, true, o.skipHooks
+		result, err = a.Run(loaded, c.newValues())
+	}
+	revision, _ := result.(*release.Release)
+	return revision, err
+}
+
+// connect completes a configuration. Release records are written even after ctx has ended,
+// so that an interrupted operation is recorded as failed.
+func (c *Client) connect(ctx context.Context, config *action.Configuration, namespace string, controls Controls) error {
+	cluster, err := c.getter(ctx)
+	if err != nil {
+		return err
+	}
+	client := kube.New(cluster)
+	client.Namespace, client.WaitContext = namespace, ctx
+	client.SetLogger(slog.DiscardHandler)
+	config.RESTClientGetter, config.Releases = cluster, c.storage(namespace)
+	config.KubeClient = &guardedClient{Interface: client, ctx: ctx, helm: client, Controls: controls}
+	return nil
+}
+
+// latest returns the latest revision, or nil. It fails if that is not the one that the plan saw.
+func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*release.Release, error) {
+	history, err := c.history(ctx, namespace, name)
+	switch {
+	case err != nil, len(history) == 0 && p.Revision == 0:
+		return nil, err
+	case len(history) == 0 || history[0].Version != p.Revision || history[0].Info.Status.String() != p.Status:
+		return nil, fmt.Errorf("the release %w", ErrStale)
+	}
+	return history[0], nil
+}
+
+// Apply carries out a planned installation or upgrade, and returns the new fingerprint and
+// objects. It fails with ErrStale, before any change, if Helm renders other objects than planned.
+func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerprint string, objects []Object, err error) {
+	chart, secrets := p.chart, p.secrets()
+	defer func() { err = secrets.Error(err) }()
+	config, err := chart.configuration(p.apiVersions)
+	if err != nil {
+		return "", nil, err
+	}
+	if err := c.connect(ctx, config, chart.Namespace, controls); err != nil {
+		return "", nil, err
+	}
+	last, err := c.latest(ctx, p, chart.Namespace, chart.Name)
+	switch {
+	case last == nil:
+	case p.placeholder && p.Action == fact.Install:
+		_, err = config.Releases.Delete(last.Name, last.Version)
+	case last.Info.Status.IsPending() || last.Info.Status == status.StatusUninstalling:
+		// The process was killed. Helm refuses to continue from this status.
+		last.SetStatus(status.StatusFailed, "Interrupted")
+		err = config.Releases.Update(last)
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	config.Releases.Driver = checkedDriver{config.Releases.Driver, func(r *release.Release) (err error) {
+		if objects, err = objectsOf(r); err != nil {
+			return err
+		}
+		for _, o := range objects {
+			secrets.AddSecret(o.Object)
+		}
+		if name := firstDifference(p.Objects, objects); name != "" {
+			return fmt.Errorf("the chart's %s %w", name, ErrStale)
+		}
+		return nil
+	}}
+	revision, err := chart.run(config, options{upgrade: p.Action == fact.Upgrade, dryRun: action.DryRunNone, skipHooks: p.skipHooks})
+	if err != nil {
+		return "", nil, err
+	}
+	if first, err := config.Releases.Get(chart.Name, 1); err == nil {
+		// A rollback to the placeholder would delete every object.
+		if first, ok := first.(*release.Release); ok && first.Manifest == "" && first.Info.Status == status.StatusSuperseded && isPlaceholder(first) {
+			_, _ = config.Releases.Delete(chart.Name, 1) // the next upgrade tries again
+		}
+	}
+	return p.fingerprint(revision, objects).String(), objects, nil
+}
+
+// checkedDriver inspects a new revision. Helm stores it before it changes anything else.
+type checkedDriver struct {
+	driver.Driver
+	check func(*release.Release) error
+}
+
+// Create implements driver.Driver.
+func (d checkedDriver) Create(key string, r anyrelease.Releaser) error {
+	if r, ok := r.(*release.Release); ok {
+		if err := d.check(r); err != nil {
+			return err
+		}
+	}
+	return d.Driver.Create(key, r)
+}
+
+// Uninstall carries out a plan of PlanUninstall.
+func (c *Client) Uninstall(ctx context.Context, p *Plan, namespace, name string, runHooks bool, controls Controls) error {
+	if _, err := c.latest(ctx, p, namespace, name); err != nil {
+		return err
+	}
+	config := action.NewConfiguration(action.ConfigurationSetLogger(slog.DiscardHandler))
+	if err := c.connect(ctx, config, namespace, controls); err != nil {
+		return err
+	}
+	a := action.NewUninstall(config)
+	a.DisableHooks, a.WaitStrategy, a.Timeout, a.DeletionPropagation = !runHooks, kube.HookOnlyStrategy, longerThanAnyWait, "background"
+	_, err := a.Run(name)
+	return p.secrets().Error(err)
+}

@@ -1,0 +1,248 @@
+// Package helm installs, upgrades and uninstalls Helm releases with Helm's own pkg/action,
+// and tells beforehand what that would do.
+package helm
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"helm.sh/helm/v4/pkg/chart/loader/archive"
+	chart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
+	"sigs.k8s.io/yaml"
+
+	"github.com/kinstall/kinstall/internal/redact"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// Chart is the chart of an add-on, with the add-on's values. It is immutable, so apply
+// installs the bytes that the plan was made from.
+type Chart struct {
+	Name, Namespace string // of the release
+	Title           string // "NAME-VERSION", as `helm list` shows it
+	Digest          string // of the chart's files
+	ValuesDigest    string
+
+	kubernetes  string
+	groups      []string // that a template may test for or look up
+	apiVersions []string // of those groups, as GROUP/VERSION and GROUP/VERSION/KIND
+	files       []*archive.BufferedFile
+	crdFiles    []chart.CRD
+	values      []byte // JSON
+}
+
+// InputError is a mistake in a chart or in its values.
+type InputError struct {
+	Err    error
+	Remedy string
+}
+
+// Error implements error.
+func (e *InputError) Error() string { return e.Err.Error() }
+
+const valuesRemedy = "Correct values or values_files; `helm show values CHART` lists the chart's values."
+
+// Load reads an add-on's chart from a local path, for a version of Kubernetes. Its errors
+// are *InputError.
+func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
+	loaded, err := loadPath(path)
+	if err != nil {
+		return nil, &InputError{err, "Name the .tgz that `helm pull` downloads, or a chart's folder. It may have 100 MiB unpacked, and 5 MiB a file."}
+	}
+	for _, d := range loaded.Metadata.Dependencies {
+		if !slices.ContainsFunc(loaded.Dependencies(), func(c *chart.Chart) bool { return c.Name() == d.Name }) {
+			return nil, &InputError{fmt.Errorf("it needs the chart %s, which is not in its folder charts", d.Name), "Run `helm dependency build` in the chart's folder."}
+		}
+	}
+	if loaded.Metadata.Type == "library" {
+		return nil, &InputError{errors.New("it is a library chart, which can't be installed"), "Name a chart that uses it."}
+	}
+	if wanted := loaded.Metadata.KubeVersion; wanted != "" && !chartutil.IsCompatibleRange(wanted, "v"+kubernetes) {
+		return nil, &InputError{fmt.Errorf("it is for Kubernetes %s, and the cluster has %s", wanted, kubernetes), "Use another version of the chart."}
+	}
+	if err := chartutil.ValidateReleaseName(a.Name); err != nil {
+		return nil, &InputError{err, "Give the add-on a shorter name."}
+	}
+	c := &Chart{Name: a.Name, Namespace: cmp.Or(a.Namespace, "default"), Title: title(loaded), kubernetes: kubernetes}
+	if c.values, err = valuesOf(a); err != nil {
+		return nil, &InputError{err, valuesRemedy}
+	}
+	digests := make([]string, len(loaded.Raw))
+	for i, f := range loaded.Raw {
+		c.files = append(c.files, &archive.BufferedFile{Name: f.Name, ModTime: f.ModTime, Data: f.Data})
+		digests[i] = digest([]byte(f.Name), f.Data)
+	}
+	slices.Sort(digests)
+	c.Digest, c.ValuesDigest = digest([]byte(strings.Join(digests, ""))), digest(c.values)
+	if err := chartutil.ProcessDependencies(loaded, c.newValues()); err != nil { // drops disabled subcharts
+		return nil, &InputError{c.credentials().Error(err), valuesRemedy}
+	}
+	c.crdFiles = loaded.CRDObjects()
+	c.findAPIVersions(loaded)
+	return c, nil
+}
+
+func loadPath(path string) (*chart.Chart, error) {
+	info, err := os.Stat(path)
+	if cause, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, cause.Err // the caller prints the path
+	}
+	if info.IsDir() {
+		if _, err := chartutil.IsChartDir(path); err != nil { // the loader would first read every file
+			return nil, err
+		}
+	}
+	return loader.Load(path)
+}
+
+func title(c *chart.Chart) string {
+	if c == nil || c.Metadata == nil {
+		return ""
+	}
+	return c.Metadata.Name + "-" + c.Metadata.Version
+}
+
+func digest(parts ...[]byte) string {
+	sum := sha256.New()
+	for _, part := range parts {
+		fmt.Fprintf(sum, "%d:", len(part))
+		sum.Write(part)
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+}
+
+// valuesOf merges an add-on's values as `helm install -f` does. The inventory's own come last.
+func valuesOf(a *inventory.Addon) ([]byte, error) {
+	own, err := yaml.Marshal(a.Values)
+	if err != nil {
+		return nil, err
+	}
+	values := map[string]any{}
+	add := func(text []byte) error {
+		more, err := loader.LoadValues(bytes.NewReader(text))
+		values = loader.MergeMaps(values, more)
+		return err
+	}
+	for _, file := range a.ValuesFiles {
+		text, err := inventory.ReadFile(file)
+		if err == nil {
+			err = add(text)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	if err := add(own); err != nil {
+		return nil, err
+	}
+	return json.Marshal(values)
+}
+
+// newValues returns a copy, because Helm modifies the values that it is given.
+func (c *Chart) newValues() map[string]any {
+	var values map[string]any
+	if err := json.Unmarshal(c.values, &values); err != nil {
+		panic(err) // Load encoded them
+	}
+	return values
+}
+
+func (c *Chart) credentials() redact.Set {
+	set := redact.Set{}
+	set.AddCredentials(c.newValues())
+	return set
+}
+
+// newChart returns a copy, because Helm modifies the chart that it is given.
+func (c *Chart) newChart() (*chart.Chart, error) {
+	loaded, err := loader.LoadFiles(c.files)
+	if err != nil {
+		return nil, err
+	}
+	eachChart(loaded, func(c *chart.Chart) {
+		if remoteSchema.Match(c.Schema) {
+			c.Schema = nil
+		}
+	})
+	return loaded, nil
+}
+
+// remoteSchema matches a values.schema.json that Helm would complete by a download. Such a
+// schema is not checked, so that no chart makes kinstall connect to another server.
+var remoteSchema = regexp.MustCompile(`"\$(ref|dynamicRef|recursiveRef)"\s*:\s*"[^#]|"\$schema"\s*:\s*"https?:[\\/]+([^\\/j]|j[^s])`)
+
+func eachChart(c *chart.Chart, visit func(*chart.Chart)) {
+	visit(c)
+	for _, d := range c.Dependencies() {
+		eachChart(d, visit)
+	}
+}
+
+// findAPIVersions collects the text that looks like an API version, except for the apiVersion of
+// objects. Helm does not report which capabilities a template reads, but a template can only
+// test for one that the chart or the values name.
+func (c *Chart) findAPIVersions(loaded *chart.Chart) {
+	versions, groups := map[string]bool{}, map[string]bool{}
+	separates := func(r rune) bool {
+		return r != '/' && r != '.' && r != '-' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
+	}
+	scan := func(text []byte) {
+		for line := range bytes.Lines(text) {
+			plain := bytes.HasPrefix(bytes.TrimLeft(line, " -"), []byte("apiVersion:")) && !bytes.Contains(line, []byte("{{"))
+			if plain || !bytes.Contains(line, []byte("/v")) {
+				continue
+			}
+			for word := range bytes.FieldsFuncSeq(line, separates) {
+				group, rest, _ := bytes.Cut(word, []byte("/v"))
+				if len(group) > 0 && len(rest) > 0 && unicode.IsDigit(rune(rest[0])) && !bytes.ContainsRune(group, '/') {
+					versions[string(word)], groups[string(group)] = true, true
+				}
+			}
+		}
+	}
+	scan(c.values)
+	eachChart(loaded, func(c *chart.Chart) {
+		for _, f := range c.Templates {
+			scan(f.Data)
+		}
+		defaults, _ := json.Marshal(c.Values) // parsed from YAML
+		scan(defaults)
+	})
+	c.apiVersions, c.groups = slices.Sorted(maps.Keys(versions)), slices.Sorted(maps.Keys(groups))
+}
+
+// Groups returns the API groups that a chart may test for, and those of some of its objects.
+func (c *Chart) Groups(objects ...Object) []string {
+	groups := slices.Clone(c.groups)
+	for _, o := range objects {
+		groups = append(groups, o.GroupVersionKind().Group)
+	}
+	slices.Sort(groups)
+	return slices.DeleteFunc(slices.Compact(groups), func(group string) bool { return group == "" })
+}
+
+// CRDs returns the objects in the crds folders of the chart and its enabled subcharts.
+func (c *Chart) CRDs() ([]Object, error) {
+	var all []Object
+	for _, file := range c.crdFiles {
+		objects, err := parse(string(file.File.Data))
+		if err != nil {
+			return nil, &InputError{fmt.Errorf("%s: %w", file.Filename, err), "Correct the file."}
+		}
+		all = append(all, objects...)
+	}
+	return all, nil
+}

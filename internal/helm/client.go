@@ -1,0 +1,151 @@
+package helm
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+
+	"helm.sh/helm/v4/pkg/action"
+	"helm.sh/helm/v4/pkg/kube"
+	status "helm.sh/helm/v4/pkg/release/common"
+	release "helm.sh/helm/v4/pkg/release/v1"
+	"helm.sh/helm/v4/pkg/storage"
+	"helm.sh/helm/v4/pkg/storage/driver"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/discovery"
+	"k8s.io/client-go/discovery/cached/memory"
+	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/restmapper"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+)
+
+// FieldManager is the helm command's field manager. With the same name, `helm upgrade` and
+// `helm rollback` have no conflicts with kinstall.
+const FieldManager = "helm"
+
+// Helm has only a global variable for this; its default is the name of the executable.
+var setFieldManager = sync.OnceFunc(func() { kube.ManagedFieldsManager = FieldManager })
+
+// Client manages the releases of one cluster.
+type Client struct {
+	config   *rest.Config
+	secrets  coreclient.SecretsGetter
+	metadata metadata.Interface
+}
+
+// NewClient makes no connection. It reads no kubeconfig file and no environment variable.
+func NewClient(config *rest.Config) (*Client, error) {
+	setFieldManager()
+	secrets, err := coreclient.NewForConfig(config)
+	if err != nil {
+		return nil, err
+	}
+	objects, err := metadata.NewForConfig(config)
+	return &Client{config, secrets, objects}, err
+}
+
+// APIVersions returns what templates see as .Capabilities.APIVersions, sorted.
+func (c *Client) APIVersions(ctx context.Context) ([]string, error) {
+	g, err := c.getter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	versions, err := action.GetVersionSet(g.discovery)
+	slices.Sort(versions)
+	return versions, err
+}
+
+func (c *Client) storage(namespace string) *storage.Storage {
+	secrets := driver.NewSecrets(c.secrets.Secrets(namespace))
+	secrets.SetLogger(slog.DiscardHandler)
+	store := storage.Init(secrets)
+	store.SetLogger(slog.DiscardHandler)
+	return store
+}
+
+// history returns the revisions whose objects may be on the cluster, the latest first: the
+// deployed one, and the failed ones after it. It does not download the older ones.
+func (c *Client) history(ctx context.Context, namespace, name string) ([]*release.Release, error) {
+	list, err := c.metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace(namespace).
+		List(ctx, metav1.ListOptions{LabelSelector: labels.Set{"owner": "helm", "name": name}.String()})
+	if err != nil {
+		return nil, err
+	}
+	var numbers []int
+	for _, record := range list.Items {
+		if number, err := strconv.Atoi(record.Labels["version"]); err == nil {
+			numbers = append(numbers, number)
+		}
+	}
+	slices.Sort(numbers)
+	var revisions []*release.Release
+	for _, number := range slices.Backward(numbers) {
+		found, err := c.storage(namespace).Get(name, number)
+		if err != nil {
+			return nil, fmt.Errorf("revision %d: %w", number, err)
+		}
+		r, ok := found.(*release.Release)
+		if !ok || r.Info == nil {
+			return nil, fmt.Errorf("revision %d has an unknown format", number)
+		}
+		revisions = append(revisions, r)
+		if r.Info.Status == status.StatusDeployed || r.Info.Status == status.StatusUninstalled {
+			break
+		}
+	}
+	return revisions, nil
+}
+
+// getter gives Helm its connections.
+type getter struct {
+	config    *rest.Config
+	discovery discovery.CachedDiscoveryInterface
+	mapper    meta.RESTMapper
+}
+
+// getter returns connections that fail once ctx has ended. Helm passes no context to its requests.
+func (c *Client) getter(ctx context.Context) (*getter, error) {
+	config := rest.CopyConfig(c.config)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return cancelable{ctx, next} })
+	client, err := discovery.NewDiscoveryClientForConfig(config)
+	if err != nil {
+		return nil, err
+	}
+	cached := memory.NewMemCacheClient(client)
+	return &getter{config, cached, restmapper.NewDeferredDiscoveryRESTMapper(cached)}, nil
+}
+
+func (g *getter) ToRESTConfig() (*rest.Config, error)    { return rest.CopyConfig(g.config), nil }
+func (g *getter) ToRESTMapper() (meta.RESTMapper, error) { return g.mapper, nil }
+
+func (g *getter) ToDiscoveryClient() (discovery.CachedDiscoveryInterface, error) {
+	return g.discovery, nil
+}
+
+func (g *getter) ToRawKubeConfigLoader() clientcmd.ClientConfig {
+	return clientcmd.NewDefaultClientConfig(clientcmdapi.Config{}, nil)
+}
+
+type cancelable struct {
+	ctx  context.Context
+	next http.RoundTripper
+}
+
+// RoundTrip implements http.RoundTripper. The request's context outlives the call, because
+// the caller reads the body later.
+func (c cancelable) RoundTrip(request *http.Request) (*http.Response, error) {
+	ctx, cancel := context.WithCancel(request.Context())
+	stop := context.AfterFunc(c.ctx, cancel)
+	context.AfterFunc(ctx, func() { stop() })
+	return c.next.RoundTrip(request.WithContext(ctx))
+}

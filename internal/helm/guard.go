@@ -1,0 +1,129 @@
+package helm
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"helm.sh/helm/v4/pkg/kube"
+	release "helm.sh/helm/v4/pkg/release/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	utilerrors "k8s.io/apimachinery/pkg/util/errors"
+	"k8s.io/cli-runtime/pkg/resource"
+
+	"github.com/kinstall/kinstall/plan/panics"
+)
+
+// guardedClient is Helm's Kubernetes client, except that it deletes only what the plan
+// showed, and stops waiting for a hook that can't finish.
+type guardedClient struct {
+	kube.Interface
+	Controls
+	ctx  context.Context
+	helm *kube.Client
+}
+
+// Build leaves validation to the API server. Helm passes validate=false for stored
+// manifests; there, an API version that the cluster no longer serves must not block the release.
+func (g *guardedClient) Build(manifest io.Reader, validate bool) (kube.ResourceList, error) {
+	list, err := g.Interface.Build(manifest, false)
+	if !validate {
+		err = utilerrors.FilterOut(err, meta.IsNoMatchError)
+	}
+	return list, err
+}
+
+// Update implements kube.Interface. Helm deletes the originals that are not targets.
+func (g *guardedClient) Update(originals, targets kube.ResourceList, options ...kube.ClientUpdateOption) (*kube.Result, error) {
+	originals = originals.Filter(func(info *resource.Info) bool { return targets.Contains(info) || g.mayDelete(info) })
+	return g.Interface.Update(originals, targets, options...)
+}
+
+// Delete implements kube.Interface.
+func (g *guardedClient) Delete(list kube.ResourceList, policy metav1.DeletionPropagation) (*kube.Result, []error) {
+	list = list.Filter(func(info *resource.Info) bool { return isHook(info) || g.mayDelete(info) })
+	if len(list) == 0 {
+		return &kube.Result{}, nil
+	}
+	return g.Interface.Delete(list, policy)
+}
+
+func (g *guardedClient) mayDelete(info *resource.Info) bool {
+	found, err := resource.NewHelper(info.Client, info.Mapping).Get(info.Namespace, info.Name)
+	live, ok := found.(*unstructured.Unstructured)
+	return err == nil && ok && g.MayDelete(live)
+}
+
+func isHook(info *resource.Info) bool {
+	object, ok := info.Object.(*unstructured.Unstructured)
+	return ok && object.GetAnnotations()[release.HookAnnotation] != ""
+}
+
+// GetWaiter implements kube.Interface.
+func (g *guardedClient) GetWaiter(kube.WaitStrategy) (kube.Waiter, error) { return hookWaiter{g}, nil }
+
+// hookWaiter waits only for hooks, like Helm without --wait.
+type hookWaiter struct{ *guardedClient }
+
+func (hookWaiter) Wait(kube.ResourceList, time.Duration) error         { return nil }
+func (hookWaiter) WaitWithJobs(kube.ResourceList, time.Duration) error { return nil }
+
+// WaitForDelete waits for a hook's previous object, which must be gone before the new one is created.
+func (w hookWaiter) WaitForDelete(list kube.ResourceList, timeout time.Duration) error {
+	if list = list.Filter(isHook); len(list) == 0 {
+		return nil
+	}
+	waiter, err := w.helm.GetWaiter(kube.StatusWatcherStrategy)
+	if err != nil {
+		return err
+	}
+	return waiter.WaitForDelete(list, timeout)
+}
+
+// checkInterval is the pause between two calls of Controls.CheckHook.
+const checkInterval = time.Second
+
+// WatchUntilReady implements kube.Waiter.
+func (w hookWaiter) WatchUntilReady(list kube.ResourceList, timeout time.Duration) error {
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	waiter, err := w.helm.GetWaiterWithOptions(kube.HookOnlyStrategy, kube.WithWaitContext(ctx))
+	if err != nil {
+		return err
+	}
+	var checks panics.Group
+	checks.Go(func() error {
+		defer cancel()
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-time.After(checkInterval):
+			}
+			if err := w.check(ctx, list); err != nil && ctx.Err() == nil {
+				return err
+			}
+		}
+	})
+	err = waiter.WatchUntilReady(list, timeout)
+	cancel()
+	if cause := checks.Wait(); err == nil || cause != nil {
+		return cause
+	}
+	if w.ctx.Err() != nil {
+		return err
+	}
+	return errors.Join(err, w.check(w.ctx, list)) // for the log of a hook that failed
+}
+
+func (w hookWaiter) check(ctx context.Context, list kube.ResourceList) error {
+	return list.Visit(func(info *resource.Info, _ error) error {
+		if hook, ok := info.Object.(*unstructured.Unstructured); ok {
+			return w.CheckHook(ctx, hook)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,220 @@
+package helm
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	status "helm.sh/helm/v4/pkg/release/common"
+	release "helm.sh/helm/v4/pkg/release/v1"
+
+	"github.com/kinstall/kinstall/internal/redact"
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// Plan is what Helm would do to a release.
+type Plan struct {
+	fact.ReleaseOperation
+	CRDs []Object // of the crds folders. The caller applies them before Apply.
+	// Objects are those of the new revision, or of the stored one if there is no operation.
+	Objects []Object
+	// HookObjects are the objects of all hooks, whether or not they run now.
+	HookObjects []Object
+	// Stored are the objects of the revisions that an operation replaces, the latest first.
+	Stored []Object
+	// ClientSide is true if the latest revision was not applied on the server, as in Helm 3.
+	ClientSide bool
+	// Credentials are the passwords and tokens in the values and Secrets, old and new.
+	Credentials redact.Set
+
+	chart       *Chart
+	apiVersions []string
+	placeholder bool // the stored revision is a placeholder
+	skipHooks   bool
+}
+
+// isPlaceholder recognizes the record that earlier versions of kinstall wrote for a chart
+// whose objects they applied themselves. It has no manifest.
+func isPlaceholder(r *release.Release) bool {
+	return r.Manifest == "" && strings.HasPrefix(r.Info.Description, "Applied by kinstall")
+}
+
+// RenderError says that a chart could not be rendered for the cluster as it is now.
+type RenderError struct{ error }
+
+// Plan compares a chart and its values with the stored release. It changes nothing.
+//
+// verified is the Fingerprint of an earlier plan or Apply. If it still matches, the chart is
+// not rendered. With a RenderError, the plan is returned too, without objects.
+func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, verified string) (*Plan, error) {
+	history, err := c.history(ctx, chart.Namespace, chart.Name)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{chart: chart, Credentials: redact.Set{}}
+	if p.CRDs, err = chart.CRDs(); err != nil {
+		return nil, err
+	}
+	p.apiVersions = slices.Concat(apiVersions, DefinedVersions(p.CRDs))
+	if err := p.read(history); err != nil {
+		return nil, err
+	}
+	cluster, err := c.getter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := renderer{Chart: chart, apiVersions: p.apiVersions, cluster: cluster, revision: 1}
+	var sameInputs, deployed bool
+	if len(history) > 0 {
+		stored, _ := json.Marshal(history[0].Config) // it was read from JSON
+		p.ValuesChange = !bytes.Equal(stored, chart.values) && (len(history[0].Config) > 0 || len(chart.newValues()) > 0)
+		sameInputs = !p.ValuesChange && p.Installed == chart.Title
+		deployed = history[len(history)-1].Info.Status == status.StatusDeployed
+	}
+	switch {
+	case p.placeholder && sameInputs:
+		// Rendered as an installation, like the objects that exist. Its hooks have run.
+		p.skipHooks, p.Reason = true, "the objects become a Helm release; none is recreated"
+	case sameInputs && history[0].Info.Status == status.StatusDeployed:
+		if current, err := p.keepIfCurrent(history[0], r, verified); current || err != nil {
+			return p, err
+		}
+		fallthrough
+	case deployed:
+		r.revision = p.Revision + 1
+	}
+	found, err := r.twice()
+	if err != nil {
+		return p, RenderError{p.secrets().Error(err)}
+	}
+	p.propose(found, r.revision > 1)
+	return p, nil
+}
+
+// read takes what the stored revisions say.
+func (p *Plan) read(history []*release.Release) error {
+	for i, r := range history {
+		if i == 0 {
+			p.Revision, p.Status, p.Installed = r.Version, r.Info.Status.String(), title(r.Chart)
+			p.placeholder, p.ClientSide = isPlaceholder(r), r.ApplyMethod != string(release.ApplyMethodServerSideApply)
+		}
+		if r.Info.Status == status.StatusUninstalled {
+			continue
+		}
+		objects, err := objectsOf(r)
+		if err != nil {
+			return fmt.Errorf("revision %d: %w", r.Version, err)
+		}
+		p.Stored = append(p.Stored, objects...)
+		p.Credentials.AddCredentials(r.Config)
+		p.addCredentials(objects)
+	}
+	return nil
+}
+
+func (p *Plan) addCredentials(objects []Object) {
+	for _, o := range objects {
+		p.Credentials.AddSecretCredentials(o.Object)
+	}
+}
+
+// secrets returns everything that an error message must not quote.
+func (p *Plan) secrets() redact.Set {
+	all := redact.Set{}
+	if p.chart != nil {
+		all = p.chart.credentials()
+	}
+	for secret := range p.Credentials {
+		all[secret] = true
+	}
+	for _, o := range slices.Concat(p.Objects, p.HookObjects, p.Stored) {
+		all.AddSecret(o.Object)
+	}
+	return all
+}
+
+// keepIfCurrent completes a plan without an operation, unless the chart's files have changed, or
+// other APIs make the chart render something else than the deployed revision.
+func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified string) (bool, error) {
+	hooks, err := hooksOf(deployed)
+	if err != nil {
+		return false, err
+	}
+	now := p.fingerprint(deployed, p.Stored)
+	switch was := strings.Split(verified, "."); {
+	case now.String() == verified:
+	case len(was) == 3 && was[0] == now.manifest && was[1] != now.chart:
+		p.Reason = "the chart's files have changed"
+		return false, nil
+	default: // the APIs have changed, or somebody else has deployed this revision
+		r.revision = deployed.Version // some templates contain the revision
+		name, err := r.differsFrom(slices.Concat(p.Stored, hookObjects(hooks)))
+		if err != nil {
+			return false, RenderError{p.secrets().Error(err)}
+		}
+		if name != "" {
+			p.Reason = "the chart, or an API that it uses, has changed " + name
+			return false, nil
+		}
+	}
+	p.Fingerprint, p.Objects, p.HookObjects, p.Stored = now.String(), p.Stored, hookObjects(hooks), nil
+	return true, nil
+}
+
+// fingerprint records that a manifest was rendered from a chart's files, with some APIs.
+type fingerprint struct{ manifest, chart, apis string }
+
+func (f fingerprint) String() string { return f.manifest + "." + f.chart + "." + f.apis }
+
+// fingerprint counts only the APIs that the chart may test for. The release's own CRDs don't count:
+// they are missing when it is installed, and present ever after.
+func (p *Plan) fingerprint(r *release.Release, objects []Object) fingerprint {
+	groupOf := func(version string) string {
+		group, _, _ := strings.Cut(version, "/")
+		return group
+	}
+	own := map[string]bool{}
+	for _, version := range DefinedVersions(slices.Concat(p.CRDs, objects)) {
+		own[groupOf(version)] = true
+	}
+	used := []string{p.chart.kubernetes}
+	for _, version := range p.apiVersions {
+		if group := groupOf(version); !own[group] && slices.Contains(p.chart.groups, group) {
+			used = append(used, version)
+		}
+	}
+	const digits = 32
+	return fingerprint{digest([]byte(r.Manifest))[:digits], p.chart.Digest[:digits], digest([]byte(strings.Join(used, " ")))[:digits]}
+}
+
+// propose completes a plan with an installation or an upgrade.
+func (p *Plan) propose(found *rendering, upgrade bool) {
+	p.Action, p.Objects, p.HookObjects = fact.Install, found.objects, hookObjects(found.hooks)
+	p.Hooks = hooksFor(found.hooks, release.HookPreInstall, release.HookPostInstall)
+	if upgrade {
+		p.Action, p.Hooks = fact.Upgrade, hooksFor(found.hooks, release.HookPreUpgrade, release.HookPostUpgrade)
+	}
+	if p.skipHooks {
+		p.Hooks = nil
+	}
+	p.Credentials.AddCredentials(p.chart.newValues())
+	p.addCredentials(p.Objects)
+}
+
+// PlanUninstall tells what uninstalling a release would do. It changes nothing.
+func (c *Client) PlanUninstall(ctx context.Context, namespace, name string) (*Plan, error) {
+	history, err := c.history(ctx, namespace, name)
+	p := &Plan{Credentials: redact.Set{}}
+	if err != nil || len(history) == 0 {
+		return p, err
+	}
+	if err := p.read(history); err != nil {
+		return nil, err
+	}
+	hooks, err := hooksOf(history[0])
+	p.Action, p.Hooks = fact.Uninstall, hooksFor(hooks, release.HookPreDelete, release.HookPostDelete)
+	return p, err
+}

@@ -1,0 +1,201 @@
+package helm
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"text/template"
+	"time"
+
+	"helm.sh/helm/v4/pkg/action"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/kube/fake"
+	status "helm.sh/helm/v4/pkg/release/common"
+	release "helm.sh/helm/v4/pkg/release/v1"
+	"helm.sh/helm/v4/pkg/storage"
+	"helm.sh/helm/v4/pkg/storage/driver"
+	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/kinstall/kinstall/internal/redact"
+)
+
+// rendering is the result of a dry run.
+type rendering struct {
+	revision *release.Release
+	objects  []Object
+	hooks    []hook
+}
+
+// renderer renders a chart with Helm's dry run, which changes nothing.
+type renderer struct {
+	*Chart
+	apiVersions []string
+	revision    int                     // 1 renders an installation, any other an upgrade
+	cluster     action.RESTClientGetter // for lookup; nil if there is no cluster
+	functions   template.FuncMap
+}
+
+func (c *Chart) configuration(apiVersions []string) (*action.Configuration, error) {
+	version, err := common.ParseKubeVersion("v" + c.kubernetes)
+	if err != nil {
+		return nil, err
+	}
+	config := action.NewConfiguration(action.ConfigurationSetLogger(slog.DiscardHandler))
+	config.Capabilities = common.DefaultCapabilities.Copy()
+	config.Capabilities.KubeVersion, config.Capabilities.APIVersions = *version, apiVersions
+	return config, nil
+}
+
+func (r renderer) once() (*rendering, error) {
+	config, err := r.configuration(r.apiVersions)
+	if err != nil {
+		return nil, err
+	}
+	// Helm's own client would refuse custom resources whose CRDs are not installed yet.
+	config.KubeClient = &fake.PrintingKubeClient{Out: io.Discard}
+	config.RESTClientGetter, config.CustomTemplateFuncs = r.cluster, r.functions
+	memory := driver.NewMemory()
+	memory.SetNamespace(r.Namespace)
+	config.Releases = storage.Init(memory)
+	if r.revision > 1 {
+		previous := &release.Release{Name: r.Name, Namespace: r.Namespace, Version: r.revision - 1, Info: &release.Info{Status: status.StatusDeployed}}
+		if err := config.Releases.Create(previous); err != nil {
+			return nil, err
+		}
+	}
+	result := &rendering{}
+	if result.revision, err = r.run(config, options{upgrade: r.revision > 1, dryRun: action.DryRunServer}); err != nil {
+		return nil, err
+	}
+	if result.objects, err = objectsOf(result.revision); err != nil {
+		return nil, err
+	}
+	result.hooks, err = hooksOf(result.revision)
+	return result, err
+}
+
+// twice finds the generated values, such as passwords, certificates and timestamps, by
+// comparing two renderings.
+func (r renderer) twice() (*rendering, error) {
+	first, err := r.once()
+	if err != nil {
+		return nil, err
+	}
+	second, err := r.later().once()
+	if err != nil {
+		return nil, err
+	}
+	if len(first.objects) != len(second.objects) || len(first.hooks) != len(second.hooks) {
+		return nil, errors.New("it renders a different number of objects each time")
+	}
+	pair := func(a *Object, b Object) {
+		if !reflect.DeepEqual(a.Object, b.Object) {
+			a.Second = b.Unstructured
+		}
+	}
+	for i := range first.objects {
+		pair(&first.objects[i], second.objects[i])
+	}
+	for i := range first.hooks {
+		pair(&first.hooks[i].Object, second.hooks[i].Object)
+	}
+	return first, nil
+}
+
+// later returns a renderer whose clock differs in every field of a date.
+func (r renderer) later() renderer {
+	functions := template.FuncMap{"now": func() time.Time { return time.Now().AddDate(1, 1, 1).Add(time.Hour + time.Minute + 30*time.Second) }}
+	maps.Copy(functions, r.functions)
+	r.functions = functions
+	return r
+}
+
+// differsFrom names an object or hook that the chart renders differently from a stored revision,
+// or returns "". It ignores generated values, and everything that depends on lookup: a chart that
+// looks up its own Secret renders one checksum at installation, and another ever after.
+func (r renderer) differsFrom(stored []Object) (string, error) {
+	online, err := r.once()
+	if err != nil {
+		return "", err
+	}
+	expected := slices.Concat(online.objects, hookObjects(online.hooks))
+	if firstDifference(expected, stored) == "" {
+		return "", nil
+	}
+	without := r.later()
+	without.cluster = nil
+	offline, err := without.once()
+	if err != nil { // some charts refuse an upgrade without their Secret
+		if offline, err = r.later().once(); err != nil {
+			return "", err
+		}
+	}
+	others := slices.Concat(offline.objects, hookObjects(offline.hooks))
+	var both []Object
+	for _, o := range expected {
+		i := slices.IndexFunc(others, o.sameName)
+		if i < 0 { // its name is generated, or its existence depends on lookup
+			others = append(others, o)
+			continue
+		}
+		both, others = append(both, Object{o.Unstructured, others[i].Unstructured}), slices.Delete(others, i, i+1)
+	}
+	return firstDifference(both, slices.DeleteFunc(slices.Clone(stored), func(s Object) bool {
+		return !slices.ContainsFunc(both, s.sameName) && slices.ContainsFunc(others, func(o Object) bool { return o.GetKind() == s.GetKind() })
+	})), nil
+}
+
+// ErrNeedsCluster matches the error of a chart that failed to render without a cluster, after
+// it had called lookup. The chart may work on the cluster.
+var ErrNeedsCluster = errors.New("it reads objects from the cluster")
+
+// Preview renders a chart without a cluster and without any connection. It assumes the
+// built-in APIs and the chart's own CRDs. If the chart refuses that, it assumes every API
+// that the chart mentions, because another add-on may install it.
+//
+// The error is an *InputError, or it matches ErrNeedsCluster.
+func (c *Chart) Preview() (*Plan, error) {
+	crds, err := c.CRDs()
+	if err != nil {
+		return nil, err
+	}
+	lookedUp := false
+	r := renderer{Chart: c, revision: 1, apiVersions: slices.Concat(builtinVersions(), DefinedVersions(crds)), functions: template.FuncMap{
+		"lookup": func(_, _, _, _ string) map[string]any {
+			lookedUp = true
+			return map[string]any{}
+		},
+	}}
+	found, err := r.twice()
+	if err != nil {
+		r.apiVersions = append(r.apiVersions, c.apiVersions...)
+		found, err = r.twice()
+	}
+	switch err := c.credentials().Error(err); {
+	case err != nil && lookedUp && strings.Contains(err.Error(), "execut"): // not a syntax error
+		return nil, fmt.Errorf("%w, and fails without them: %w", ErrNeedsCluster, err)
+	case err != nil:
+		return nil, &InputError{err, valuesRemedy}
+	}
+	p := &Plan{chart: c, CRDs: crds, Credentials: redact.Set{}}
+	p.Preview = true
+	p.propose(found, false)
+	return p, nil
+}
+
+// builtinVersions returns the stable APIs of Kubernetes, as GROUP/VERSION and GROUP/VERSION/KIND.
+func builtinVersions() []string {
+	versions := []string{"apiregistration.k8s.io/v1", "apiregistration.k8s.io/v1/APIService"}
+	for kind := range scheme.Scheme.AllKnownTypes() { // Helm adds apiextensions.k8s.io
+		if strings.Trim(kind.Version, "0123456789") == "v" {
+			versions = append(versions, kind.GroupVersion().String(), kind.GroupVersion().String()+"/"+kind.Kind)
+		}
+	}
+	slices.Sort(versions)
+	return slices.Compact(versions)
+}

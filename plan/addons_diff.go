@@ -1,0 +1,231 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// addonJudge holds what the parts of an add-on's diff share.
+type addonJudge struct {
+	*Delta
+	blocked  map[string]HealthFinding
+	changed  map[string]bool      // add-ons that have a change
+	expanded map[resource.ID]bool // the objects of releases
+	// removed are the objects that an upgrade takes out of its release.
+	removed []Item
+	// unrendered is an add-on whose objects are not known, if there is one.
+	unrendered string
+}
+
+// judgeAddons adds the objects of releases to the delta, and finds the add-ons that can't be applied.
+func (d *Delta) judgeAddons(recorded fact.State) *addonJudge {
+	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}}
+	d.objects = map[StepID]fact.Object{}
+	owners := map[objectIdentity]string{}
+	for _, item := range d.Items {
+		if o, ok := item.Step.Resource.(resource.Object); ok {
+			found, err := d.Observed.Cluster.Object(o.ID().Name())
+			if owners[identify(o, found.ClusterScoped)] = o.Owner; o.IfOwned {
+				delete(owners, identify(o, found.ClusterScoped))
+			}
+			if err != nil {
+				continue
+			}
+			j.objects[item.Step.ID()] = found
+			if record, _ := recorded.Record(string(o.ID())); o.SelfDeleting && !found.Exists && record.Content == o.Digest() {
+				*item.Change = resource.Change{Action: resource.NoOp, Record: record} // it has run
+				delete(j.objects, item.Step.ID())
+			}
+		}
+	}
+	for i := 0; i < len(d.Items); i++ {
+		item := d.Items[i]
+		if _, ok := item.Step.Resource.(resource.Release); ok {
+			before, after := j.expand(item, d.Items[:i], owners)
+			d.Items = slices.Insert(slices.Insert(d.Items, i+1, after...), i, before...)
+			j.noteChanges(slices.Concat(before, after)...)
+			i += len(before) + len(after)
+		}
+		j.noteChanges(item)
+	}
+	return j
+}
+
+// ObservedObject returns what the change of an object was computed from.
+func (d *Delta) ObservedObject(id StepID) (fact.Object, bool) {
+	if found, ok := d.objects[id]; ok {
+		return found, true
+	}
+	found, err := d.Observed.Cluster.Object(resource.ID(strings.TrimPrefix(string(id), Cluster+"/")).Name())
+	return found, err == nil
+}
+
+func (j *addonJudge) noteChanges(items ...Item) {
+	for _, item := range items {
+		if name := AddonOf(item.Step.Resource); name != "" && item.Change.Changes() {
+			j.changed[name] = true
+		}
+	}
+}
+
+// block notes the first reason why an add-on can't be applied.
+func (j *addonJudge) block(addon, cause, hint string) {
+	if _, known := j.blocked[addon]; !known {
+		j.blocked[addon] = HealthFinding{Host: Cluster, Summary: fmt.Sprintf("add-on %s is not applied: %s", addon, cause), Hint: hint}
+	}
+}
+
+func crdGroup(o resource.Object) string {
+	if _, group, _ := strings.Cut(o.Name, "."); o.Kind == "CustomResourceDefinition" {
+		return group
+	}
+	return ""
+}
+
+// expand returns the steps of a release's objects: those of the crds folders, which kinstall
+// applies before the release, and the others. earlier are the items before the release.
+func (j *addonJudge) expand(item Item, earlier []Item, owners map[objectIdentity]string) (crds, objects []Item) {
+	release, _ := item.Step.Resource.(resource.Release)
+	found, err := j.Observed.Cluster.Release(release.ID().Name())
+	if (err != nil || found.Preview || found.Failed != "") && len(found.Objects) == 0 {
+		j.unrendered = release.Name
+	}
+	deferred := j.deferRelease(item, found, earlier)
+	if found.Failed != "" && !deferred {
+		j.block(release.Name, fmt.Sprintf("its chart can't be rendered for this cluster: %s (%s)", found.Failed, release.Place),
+			"correct the values, or name the add-on that the chart needs in `after`")
+	}
+	add := func(o fact.ReleaseObject, r resource.Object, after []StepID) Item {
+		r.APIVersion, r.Kind, r.Namespace, r.Name, r.Manifest, r.YAML = o.APIVersion, o.Kind, o.Namespace, o.Name, o.Manifest, o.YAML
+		r.Addon, r.Owner, r.Place, r.Conditional = true, release.Name, release.Place, true
+		change, _ := r.Compare(o.Found) // Conditional objects don't fail
+		added := Item{&Step{Host: Cluster, Resource: r, After: after, Block: blockAddon}, &change}
+		if o.Found != nil {
+			j.objects[added.Step.ID()] = *o.Found
+		} else if !found.Preview {
+			change.Reasons = []resource.Reason{{Cause: resource.Unknown, Text: "a preview; the chart is rendered during apply"}}
+		}
+		return added
+	}
+	claim := func(o fact.ReleaseObject) (owner string, taken bool) {
+		id := identify(resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, o.Found != nil && o.Found.ClusterScoped)
+		if owner, taken = owners[id]; !taken {
+			owners[id] = release.Name
+		}
+		return owner, taken
+	}
+	for _, o := range found.CRDs {
+		if _, taken := claim(o); !taken { // as in Helm, the first one wins
+			crds = append(crds, add(o, resource.Object{IfOwned: true}, item.Step.After))
+		}
+	}
+	item.Step.After = sortedIDs(slices.Concat(item.Step.After, stepsOf(crds, anyItem)))
+	byHelm := item.Change.Changes()
+	for _, o := range found.Objects {
+		added := add(o, resource.Object{Release: release.ID().Name(), ByHelm: byHelm}, []StepID{item.Step.ID()})
+		title := added.Step.Resource.(resource.Object).Title()
+		if other := j.objects[added.Step.ID()].Release; other != "" && other != release.ID().Name() && byHelm && !j.ManagesRelease(other) {
+			j.block(release.Name, fmt.Sprintf("%s belongs to the Helm release %s", title, other), "give the add-on the name and the namespace of that release to adopt it, or uninstall that release")
+		}
+		switch owner, taken := claim(o); {
+		case taken && owner != release.Name && o.Kind != "Namespace" && o.Kind != "CustomResourceDefinition" && byHelm:
+			j.block(release.Name, fmt.Sprintf("its chart has %s, which %s also defines", title, ownerName(owner)), "remove the object from one of them")
+		case taken, slices.ContainsFunc(earlier, func(e Item) bool { return o.Kind == "Namespace" && e.Step.ID() == added.Step.ID() }):
+		case deferred && found.Action == "" && !found.Preview && o.Found != nil:
+			*added.Change = resource.Change{Action: resource.NoOp} // the next plan shows any drift that is left
+			fallthrough
+		default:
+			objects = append(objects, added)
+		}
+		if o.Regenerated {
+			j.regenerated = append(j.regenerated, added.Step.ID())
+		}
+	}
+	for _, name := range found.Removed {
+		j.removed = append(j.removed, removedFrom(item, name))
+	}
+	for _, added := range slices.Concat(crds, objects) {
+		j.expanded[added.Step.Resource.ID()] = true
+	}
+	j.extendGate(release.Name, slices.Concat(crds, objects))
+	return crds, objects
+}
+
+func anyItem(Item) bool { return true }
+
+func ownerName(addon string) string {
+	if addon == "" {
+		return "kinstall"
+	}
+	return "add-on " + addon
+}
+
+// ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory, or was until now.
+func (d *Delta) ManagesRelease(name string) bool {
+	id := resource.NewID(resource.KindRelease, name)
+	_, recorded := d.Plan.shared(d.Observed).Record(string(id))
+	return recorded || d.Plan.has(Cluster, id)
+}
+
+// deferRelease has a chart rendered during the apply if earlier steps may change its output,
+// and reports whether that is so.
+func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item) bool {
+	release, _ := item.Step.Resource.(resource.Release)
+	var cause string
+	for _, e := range earlier {
+		o, ok := e.Step.Resource.(resource.Object)
+		if ok && (e.Change.Action == resource.Create || e.Change.Action == resource.Deferred) && slices.Contains(found.Groups, crdGroup(o)) {
+			item.Step.After = sortedIDs(append(slices.Clone(item.Step.After), e.Step.ID()))
+			cause = fmt.Sprintf("the chart is rendered when the CRDs of add-on %s exist", o.Owner)
+		}
+	}
+	if found.Action == fact.Install && found.Revision == 0 || found.Failed != "" {
+		for _, name := range j.afterOf(release.Name) {
+			if j.changed[name] {
+				cause = "the chart is rendered when add-on " + name + " is ready"
+			}
+		}
+	}
+	manifestChanges := slices.ContainsFunc(earlier, func(e Item) bool {
+		o, ok := e.Step.Resource.(resource.Object)
+		return ok && o.Owner == release.Name && !o.IfOwned && e.Change.Changes()
+	})
+	if cause == "" && found.Failed != "" && (j.Upgrade != nil || manifestChanges) {
+		cause = "the chart can't be rendered yet: " + found.Failed
+	}
+	if cause != "" && !found.Preview {
+		item.Change.Action, item.Change.Reasons = resource.Deferred, []resource.Reason{{Cause: resource.Unknown, Text: cause}}
+	}
+	return cause != ""
+}
+
+// afterOf returns the add-ons that an add-on comes after, directly or not.
+func (j *addonJudge) afterOf(addon string) []string {
+	names := []string{addon}
+	for _, a := range slices.Backward(j.Plan.Inventory.Addons) { // `after` names only earlier ones
+		if slices.Contains(names, a.Name) {
+			names = append(names, a.After...)
+		}
+	}
+	return names[1:]
+}
+
+// extendGate has an add-on's gate wait for the objects of its release, and check their pods.
+func (j *addonJudge) extendGate(addon string, items []Item) {
+	id := addonGate(addon, nil).ID()
+	at := slices.IndexFunc(j.Items, func(item Item) bool { return item.Step.Host == Cluster && item.Step.Resource.ID() == id })
+	step := j.Items[at].Step
+	gate, _ := step.Resource.(resource.Gate)
+	gate.Asks = slices.Clone(gate.Asks)
+	for _, item := range items {
+		// The release's step reports the workloads that Helm applies: a preview may have others.
+		if o, _ := item.Step.Resource.(resource.Object); o.Workload() && !o.ByHelm {
+			gate.Asks = append(gate.Asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
+		}
+	}
+	step.Resource, step.After = gate, sortedIDs(slices.Concat(step.After, stepsOf(items, anyItem)))
+}

@@ -1,0 +1,162 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// findBroken reports the add-ons whose pods are not ready, and blocks those that would fail.
+// It must run after the gates' actions are known.
+func (j *addonJudge) findBroken() {
+	unready := map[string]bool{}
+	for _, item := range j.Items {
+		o, ok := item.Step.Resource.(resource.Object)
+		if !ok || !o.Addon {
+			continue
+		}
+		if found, err := j.Observed.Cluster.Workload(o.ID().Name()); err == nil && found.Trouble != "" && !item.Change.Changes() {
+			unready[o.Owner] = true
+			j.Health = append(j.Health, HealthFinding{Host: Cluster, Summary: o.Title() + ": " + found.Trouble,
+				Hint: cmp.Or(fact.Hint(found.Trouble), "`"+kubectl("describe", o)+"` shows its events")})
+		}
+		if item.Change.Action == resource.Deferred {
+			j.checkRefusal(item, o, j.objects[item.Step.ID()])
+		}
+	}
+	for _, a := range j.Plan.Inventory.Addons {
+		for _, name := range j.afterOf(a.Name) {
+			if !j.changed[a.Name] || !unready[name] || j.changed[name] {
+				continue
+			}
+			if j.Summary().HostsChanged == 0 {
+				j.block(a.Name, fmt.Sprintf("it comes after add-on %s, whose pods are not ready", name), "apply again when they are")
+			} else if gate := j.byStep()[NewStepID(Cluster, addonGate(name, nil).ID())]; gate != nil {
+				gate.Change.Action = resource.Wait // the changes on the hosts may fix it
+			}
+		}
+	}
+}
+
+// kubectl returns a command for one object.
+func kubectl(verb string, o resource.Object) string {
+	command := "kubectl " + verb + " " + strings.ToLower(o.Kind) + " " + o.Name
+	if o.Namespace != "" {
+		command += " -n " + o.Namespace
+	}
+	return command
+}
+
+// checkRefusal blocks an object's add-on if the API server did not accept the dry run, unless
+// another change of this apply may remove the cause.
+func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Object) {
+	anyChange := func(is func(Item) bool) bool {
+		return slices.ContainsFunc(j.Items, func(other Item) bool {
+			return other.Step.Host == Cluster && other.Change.Changes() && j.objects[other.Step.ID()].Failed == "" && is(other)
+		})
+	}
+	switch {
+	case found.Failed != "" && !anyChange(func(other Item) bool { return other.Step.Resource.ID().Kind() == resource.KindObject }):
+		j.block(o.Owner, fmt.Sprintf("%s can't be changed now: %s (%s)", o.Title(), found.Failed, o.Place), "fix the webhook or policy that the message names, and apply again")
+	case found.Failed != "":
+		// It is retried until the timeout. The steps that may fix it must not wait for it.
+		for _, other := range j.Items {
+			_, isGate := other.Step.Resource.(resource.Gate)
+			if i := slices.Index(other.Step.After, item.Step.ID()); i >= 0 && !isGate {
+				other.Step.After = sortedIDs(slices.Concat(other.Step.After[:i], other.Step.After[i+1:], item.Step.After))
+			} else if i >= 0 {
+				j.releaseDeletions(other.Step.ID())
+			}
+		}
+	case found.Refused == "", j.Upgrade != nil: // it will be applied to API servers of the next version
+	case anyChange(func(other Item) bool { return mayChangeRefusal(other, o) }):
+	case found.Immutable:
+		j.block(o.Owner, fmt.Sprintf("%s: %s (%s)", o.Title(), found.Refused, o.Place),
+			fmt.Sprintf("undo the change, or replace the object, which stops its pods and loses any data in it: run `%s`, then apply again", kubectl("delete", o)))
+	default:
+		j.block(o.Owner, fmt.Sprintf("%s: the API server refuses it: %s (%s)", o.Title(), found.Refused, o.Place), "correct the manifest or the values")
+	}
+}
+
+// mayChangeRefusal is true of a change to an object's CRD, and of an upgrade whose hooks may
+// delete the object first.
+func mayChangeRefusal(change Item, o resource.Object) bool {
+	switch r := change.Step.Resource.(type) {
+	case resource.Object:
+		return crdGroup(r) != "" && crdGroup(r) == o.Group()
+	case resource.Release:
+		return r.ID().Name() == o.Release && slices.ContainsFunc(change.Change.Fields, func(f resource.Field) bool { return f.Name == "pre-upgrade hook" })
+	}
+	return false
+}
+
+// releaseDeletions lets deletions run without a gate: the deleted object may be the webhook
+// that keeps the add-on from getting there.
+func (j *addonJudge) releaseDeletions(gate StepID) {
+	for _, item := range j.Items {
+		if _, orphan := item.Step.Resource.(resource.Orphan); orphan {
+			item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return id == gate })
+		}
+	}
+}
+
+// dropBlocked takes the blocked add-ons out of the delta, together with the add-ons, deletions
+// and steps of the user's that need them. It must run after all edges are there.
+func (j *addonJudge) dropBlocked() {
+	if len(j.blocked) == 0 {
+		return
+	}
+	items, dropped := j.byStep(), map[StepID]string{} // by the add-on that is to blame
+	for more := true; more; {
+		more = false
+		for _, item := range j.Items {
+			id, addon := item.Step.ID(), AddonOf(item.Step.Resource)
+			_, orphan := item.Step.Resource.(resource.Orphan)
+			if dropped[id] != "" || addon == "" && !orphan && item.Step.User == nil {
+				continue
+			}
+			cause := addon
+			if _, blocked := j.blocked[addon]; !blocked {
+				cause = neededCause(item, items, dropped)
+			}
+			if cause == "" {
+				continue
+			}
+			if dropped[id], more = cause, true; addon != "" && j.changed[addon] {
+				j.block(addon, "it comes after add-on "+cause, "")
+			}
+		}
+	}
+	j.Items = slices.DeleteFunc(j.Items, func(item Item) bool { return dropped[item.Step.ID()] != "" })
+	for _, item := range j.Items {
+		if isDropped := func(id StepID) bool { return dropped[id] != "" }; slices.ContainsFunc(item.Step.After, isDropped) {
+			item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), isDropped)
+		}
+	}
+	j.regenerated = slices.DeleteFunc(j.regenerated, func(id StepID) bool { return dropped[id] != "" })
+	for _, name := range slices.Sorted(maps.Keys(j.blocked)) {
+		j.BlockedAddons, j.Health = append(j.BlockedAddons, name), append(j.Health, j.blocked[name])
+	}
+}
+
+// neededCause returns the add-on that is to blame if an item needs a step that was dropped.
+func neededCause(item Item, items map[StepID]*Item, dropped map[StepID]string) string {
+	release, isRelease := item.Step.Resource.(resource.Release)
+	for _, id := range item.Step.After {
+		if dropped[id] == "" {
+			continue
+		}
+		before := items[id]
+		o, isObject := before.Step.Resource.(resource.Object)
+		existingNamespace := isObject && o.Kind == "Namespace" && before.Change.Action != resource.Create && o.Owner != AddonOf(item.Step.Resource)
+		if _, orphan := item.Step.Resource.(resource.Orphan); orphan || !existingNamespace && (!isRelease || !release.Prefers(before.Step.Resource)) {
+			return dropped[id]
+		}
+	}
+	return ""
+}

@@ -1,0 +1,170 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// removedFrom returns the deletion of an object that a release's step takes out of the release.
+// Helm deletes it, between its hooks; this step shows that, and deletes it if Helm did not.
+func removedFrom(release Item, name string) Item {
+	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true}.Remembered()}
+	change, _ := orphan.Diff(fact.Set{}) // never fails
+	return Item{&Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, &change}
+}
+
+// wantedObjects finds the step that wants an object, by the object's UID or identity.
+type wantedObjects struct {
+	byUID map[string]StepID
+	// byName has two entries for each object: with and without its namespace. The scope of a
+	// kind is known only when an object of it is looked up.
+	byName map[objectIdentity]StepID
+}
+
+func (j *addonJudge) wantedObjects() wantedObjects {
+	w := wantedObjects{map[string]StepID{}, map[objectIdentity]StepID{}}
+	add := func(o resource.Object, step StepID) {
+		w.byName[identify(o, false)], w.byName[identify(o, true)] = step, step
+	}
+	for _, item := range j.Items {
+		switch r := item.Step.Resource.(type) {
+		case resource.Object:
+			add(r, item.Step.ID())
+			w.byUID[j.objects[item.Step.ID()].UID] = item.Step.ID()
+		case resource.Release:
+			// Earlier versions applied hooks and the release's record as ordinary objects.
+			add(resource.Object{APIVersion: "v1", Kind: "Secret", Namespace: r.Namespace, Name: "sh.helm.release.v1." + r.Name + ".v1"}, item.Step.ID())
+			found, _ := j.Observed.Cluster.Release(r.ID().Name())
+			for _, name := range found.HookObjects {
+				o, _ := resource.ParseObjectID(resource.NewID(resource.KindObject, name))
+				add(o, item.Step.ID())
+			}
+		}
+	}
+	delete(w.byUID, "")
+	return w
+}
+
+func (j *addonJudge) wantedBy(w wantedObjects, id resource.ID) StepID {
+	o, _ := resource.ParseObjectID(id)
+	live, _ := j.Observed.Cluster.LiveObject(id.Name())
+	if step, ok := w.byUID[live.UID]; ok {
+		return step
+	}
+	return w.byName[identify(o, live.ClusterScoped)]
+}
+
+// prune decides on the objects and releases that have left the inventory. It adds those of
+// add-ons to the delta, and returns the other orphans.
+//
+// An object that the inventory still wants under another ID is only forgotten, after the step
+// that wants it has recorded it.
+func (j *addonJudge) prune(orphans []Item) (others []Item) {
+	wanted, seen := j.wantedObjects(), map[StepID]bool{}
+	for _, item := range j.Items {
+		if item.Step.Host == Cluster {
+			seen[item.Step.ID()] = true
+		}
+	}
+	var objects, pruned []Item
+	for _, item := range orphans {
+		switch item.Step.ID().Kind() {
+		case resource.KindObject:
+			objects = append(objects, item)
+		case resource.KindRelease:
+			if j.uninstall(item, wanted) {
+				pruned = append(pruned, item)
+			}
+		default:
+			others = append(others, item)
+		}
+	}
+	for _, item := range slices.Concat(j.removed, objects) {
+		orphan, _ := item.Step.Resource.(resource.Orphan)
+		live, err := j.Observed.Cluster.LiveObject(orphan.Was.Name())
+		step := j.wantedBy(wanted, orphan.Was)
+		if seen[item.Step.ID()] {
+			continue
+		}
+		seen[item.Step.ID()] = true
+		switch {
+		case step != "":
+			item.Step.After = sortedIDs(append(item.Step.After, step))
+			fallthrough
+		case err == nil && live.UID == "":
+			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
+		case !orphan.OfAddon():
+			others = append(others, item)
+			continue
+		case j.unrendered != "":
+			j.postponeDeletion(orphan.Was, "the chart of add-on "+j.unrendered+" is not rendered yet, and may have it")
+			continue
+		case live.Keep || orphan.Stays():
+			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
+			j.Risks = append(j.Risks, retainedObjectWarning(orphan.Was))
+		default:
+			item.Change.Evidence = live.UID
+		}
+		pruned = append(pruned, item)
+	}
+	// Deletions wait for the add-on's own replacements, and for no other add-on.
+	servers := j.apiServerGates()
+	for _, item := range pruned {
+		orphan, _ := item.Step.Resource.(resource.Orphan)
+		after := slices.Concat(item.Step.After, servers)
+		if gate := NewStepID(Cluster, addonGate(orphan.Record.Addon, nil).ID()); seen[gate] {
+			after = append(after, gate)
+		}
+		item.Step.After = sortedIDs(after)
+	}
+	j.Items = append(j.Items, pruned...)
+	return others
+}
+
+func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
+	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s has left the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
+}
+
+// uninstall completes the deletion of a release, and reports whether it belongs in the delta.
+func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
+	id := item.Step.Resource.ID()
+	found, err := j.Observed.Cluster.Release(id.Name())
+	switch {
+	case err != nil:
+		j.postponeDeletion(id, "the API server does not answer")
+	case found.Failed != "":
+		j.postponeDeletion(id, found.Failed)
+	case j.unrendered != "":
+		j.postponeDeletion(id, "the chart of add-on "+j.unrendered+" is not rendered yet, and may have its objects")
+	case found.Action == "": // somebody has uninstalled it
+		*item.Change = resource.Change{Action: resource.NoOp}
+		return true
+	default:
+		item.Change.Fields, item.Change.Evidence = resource.HookFields(found.Hooks), fmt.Sprintf("revision %d", found.Revision)
+		moved := false
+		for _, name := range found.Removed {
+			removal := removedFrom(item, name)
+			o, _ := resource.ParseObjectID(removal.Step.Resource.ID())
+			j.removed = append(j.removed, removal)
+			if step := j.wantedBy(wanted, o.ID()); step != "" && o.Kind != "Namespace" {
+				// If that add-on fails, this release stays.
+				item.Step.After, moved = append(item.Step.After, step), true
+			}
+		}
+		if moved && len(found.Hooks) > 0 {
+			// A delete hook may destroy the application's data.
+			item.Change.Fields = nil
+			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Intent, Text: "its hooks do not run, because the inventory still has some of its objects"})
+		}
+		return true
+	}
+	return false
+}
+
+func retainedObjectWarning(id resource.ID) Problem {
+	o, _ := resource.ParseObjectID(id)
+	return Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s of an add-on stays on the cluster. Deleting it loses all objects and data in it, so back them up first. When nobody needs it: %s", o.Kind, o.Name, kubectl("delete", o))}
+}

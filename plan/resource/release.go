@@ -1,0 +1,82 @@
+package resource
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// Release is the Helm release of an add-on, and has the add-on's name. Its objects are not
+// known before the chart is rendered for the cluster, so they become steps only in a delta.
+type Release struct {
+	Namespace, Name string
+	Place           string // of the addon block, as FILE:LINE
+}
+
+// ID is "release:NAMESPACE/NAME".
+func (r Release) ID() ID { return NewID(KindRelease, r.Namespace+"/"+r.Name) }
+
+// Queries is empty: the query depends on the hosts' state. See plan.Plan.AddonQueries.
+func (r Release) Queries() []fact.Query { return nil }
+
+// Remembered is the record of a release with a fingerprint; "" is one that is not known to be deployed.
+func (r Release) Remembered(fingerprint string) fact.Record {
+	return fact.Record{Digest: addonRecord, Content: fingerprint, Addon: r.Name}
+}
+
+// Prefers reports whether the release only waits for another step, and runs even if that
+// fails. That is the case for another add-on's CRD, which the chart may or may not use.
+func (r Release) Prefers(before Resource) bool {
+	o, ok := before.(Object)
+	return ok && o.Kind == "CustomResourceDefinition" && o.Owner != r.Name
+}
+
+func (r Release) Diff(facts fact.Set) (Change, error) {
+	found, err := facts.Release(r.ID().Name())
+	if err != nil && !errors.Is(err, fact.ErrNotObserved) {
+		return Change{}, err
+	}
+	if found.Invalid != "" {
+		return Change{}, fmt.Errorf("the chart can't be rendered: %s (%s)", found.Invalid, r.Place)
+	}
+	change := Change{Action: NoOp, Record: r.Remembered(found.Fingerprint)}
+	if found.Chart != found.Installed {
+		change.Fields = append(change.Fields, Field{Name: "chart", Before: found.Installed, After: found.Chart})
+	}
+	if found.ValuesChange {
+		change.Fields = append(change.Fields, Field{Name: "values", Sensitive: true})
+	}
+	change.Fields = append(change.Fields, HookFields(found.Hooks)...)
+	switch {
+	case err != nil, found.Preview:
+		change.Action = Deferred
+		change.because(Unknown, "the API server does not answer yet")
+	case found.Failed != "":
+		change.Action = Deferred
+	case found.Action == "":
+	case found.Revision == 0:
+		change.Action = Create
+	default:
+		change.Action, change.Evidence = Update, "revision "+strconv.Itoa(found.Revision)
+		switch {
+		case found.Status != "deployed":
+			change.because(Drift, fmt.Sprintf("revision %d has the status %s", found.Revision, found.Status))
+		case found.Reason != "":
+			change.because(Intent, found.Reason)
+		default:
+			change.because(Intent, fmt.Sprintf("the chart or values differ from revision %d", found.Revision))
+		}
+	}
+	return change, nil
+}
+
+// HookFields lists the hooks that a change runs.
+func HookFields(hooks []fact.Hook) []Field {
+	var fields []Field
+	for _, h := range hooks {
+		fields = append(fields, Field{Name: h.Event + " hook", After: h.Object})
+	}
+	return fields
+}

@@ -1,0 +1,133 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
+)
+
+// claimAddons records the objects and releases that this apply may create, so that an apply
+// which is killed forgets none of them. It returns before the records are written.
+func (e *Executor) claimAddons() {
+	for _, item := range e.delta.Items {
+		record, id := item.Change.Record, item.Step.Resource.ID()
+		if found, _ := e.delta.ObservedObject(item.Step.ID()); record.Addon == "" || found.Exists || !item.Change.Changes() {
+			continue
+		}
+		record.Content = "" // which says that the step has succeeded
+		for _, m := range e.stateHosts(plan.Cluster) {
+			if _, recorded := m.State.Record(id); !recorded {
+				m.State.Put(id, record)
+			}
+		}
+	}
+}
+
+// writeClaims makes sure, once, that the records of claimAddons are on the hosts.
+func (e *Executor) writeClaims(ctx context.Context) error {
+	e.claimsMu.Lock()
+	defer e.claimsMu.Unlock()
+	if e.claimsWritten {
+		return nil
+	}
+	var hosts []string
+	for _, m := range e.stateHosts(plan.Cluster) {
+		hosts = append(hosts, m.Host.Name)
+	}
+	err := e.flush(ctx, hosts)
+	e.claimsWritten = err == nil
+	return err
+}
+
+// addonTimeout is the add-on's timeout, or -step-timeout if that is shorter.
+func (e *Executor) addonTimeout(addon string) time.Duration {
+	limit := gateTimeout
+	for _, a := range e.Fleet.Inventory.Addons {
+		if a.Name == addon {
+			limit = cmp.Or(a.Timeout, limit)
+		}
+	}
+	return min(limit, cmp.Or(e.Fleet.Options.Deadlines.Step, limit))
+}
+
+// changeAddon runs the work of an add-on's step, until the add-on's timeout or Ctrl-C.
+func (t *task) changeAddon(ctx context.Context, change func(context.Context) error) error {
+	if err := t.executor.writeClaims(ctx); err != nil {
+		return err
+	}
+	limit := t.executor.addonTimeout(plan.AddonOf(t.item.Step.Resource))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+	defer cancel()
+	return stale(t.executor.untilStopped(ctx, change))
+}
+
+// untilStopped runs work that mostly waits. If the apply is interrupted, it cancels the work and
+// returns ErrInterrupted, and the step counts as skipped.
+func (e *Executor) untilStopped(ctx context.Context, work func(context.Context) error) error {
+	if e.stopping == nil {
+		return work(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(e.stopping, cancel)()
+	err := work(ctx)
+	if err != nil && e.stopping.Err() != nil {
+		return ErrInterrupted
+	}
+	return err
+}
+
+// waitAddon waits until the pods of an add-on are ready, or one of them can never start.
+func (e clusterChecks) waitAddon(ctx context.Context, g resource.Gate, report func(string)) error {
+	client, err := e.kubernetes(ctx)
+	if err != nil {
+		return err
+	}
+	asks := slices.Clone(g.Asks)
+	for _, o := range e.releaseObjects(g.Addon) {
+		if o.Workload() {
+			asks = append(asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
+		}
+	}
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	var hopeless, waiting error
+	begin, next := time.Now(), time.Now()
+	hopelessSince := map[string]time.Time{}
+	err = e.until(ctx, report, func(ctx context.Context) error {
+		if time.Now().Before(next) {
+			return waiting
+		}
+		found, err := client.Observe(ctx, asks)
+		if err != nil {
+			return err
+		}
+		// Each round lists pods and events, so a long wait polls less often.
+		waiting, next = nil, time.Now().Add(min(time.Since(begin)/5, 5*time.Second))
+		for _, q := range asks {
+			w, _ := found.Workload(q.Name)
+			if !w.Hopeless || hopelessSince[q.Name].IsZero() {
+				hopelessSince[q.Name] = time.Now()
+			}
+			if w.Trouble == "" {
+				continue
+			}
+			o, _ := resource.ParseObjectID(resource.NewID(resource.KindObject, q.Name))
+			trouble := errors.New(o.Title() + ": " + w.Trouble)
+			if waiting = cmp.Or(waiting, trouble); time.Since(hopelessSince[q.Name]) > cluster.HopelessFor {
+				hopeless = trouble
+				giveUp()
+			}
+		}
+		return waiting
+	})
+	return cmp.Or(hopeless, err)
+}

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/dynamic"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// resolve returns the object of an ID, nil if there is none. The ID's API version does not
+// matter: the cluster may have stopped serving it.
+func (c *Client) resolve(ctx context.Context, id resource.ID) (dynamic.ResourceInterface, *unstructured.Unstructured, error) {
+	kind, namespace, name, err := parseObjectID(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	endpoint, err := c.resourceFor(ctx, kind, namespace)
+	if errors.Is(err, errNoKind) {
+		if kind, err = c.kinds.served(ctx, kind); err == nil {
+			endpoint, err = c.resourceFor(ctx, kind, namespace)
+		}
+	}
+	if errors.Is(err, errNoKind) {
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	live, err := get(ctx, endpoint, name)
+	return endpoint, live, err
+}
+
+func identityOf(live *unstructured.Unstructured) fact.LiveObject {
+	if live == nil {
+		return fact.LiveObject{}
+	}
+	return fact.LiveObject{UID: string(live.GetUID()), ClusterScoped: live.GetNamespace() == "", Keep: live.GetAnnotations()["helm.sh/resource-policy"] == "keep"}
+}
+
+// DeleteObject deletes the object of an ID ("object:apps/v1/Deployment/kube-system/coredns")
+// and, in the background, its dependents. An object that does not exist is no error.
+func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
+	return c.DeleteUnwanted(ctx, id, "", nil)
+}
+
+// DeleteUnwanted is DeleteObject, except that it keeps an object which one of the wanted IDs
+// resolves to. If uid is not empty and the object has another, the error matches ErrMoved.
+func (c *Client) DeleteUnwanted(ctx context.Context, id resource.ID, uid string, wanted []resource.ID) error {
+	return retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
+		endpoint, live, err := c.resolve(ctx, id)
+		if err != nil || live == nil {
+			return err
+		}
+		for _, other := range wanted {
+			if kind, _, name, _ := parseObjectID(other); kind.Kind != live.GetKind() || name != live.GetName() {
+				continue
+			}
+			if _, same, err := c.resolve(ctx, other); err != nil || same != nil && same.GetUID() == live.GetUID() {
+				return err
+			}
+		}
+		if uid != "" && uid != string(live.GetUID()) {
+			return fmt.Errorf("it was recreated: %w", ErrMoved)
+		}
+		background := metav1.DeletePropagationBackground
+		err = endpoint.Delete(ctx, live.GetName(), metav1.DeleteOptions{PropagationPolicy: &background, Preconditions: metav1.NewUIDPreconditions(string(live.GetUID()))})
+		if apierrors.IsNotFound(err) {
+			return nil
+		}
+		return err
+	})
+}

@@ -1,0 +1,146 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/kinstall/kinstall/internal/helm"
+	"github.com/kinstall/kinstall/internal/redact"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// MayDelete reports whether Helm may delete an object that has left its release.
+type MayDelete func(id resource.ID, uid string) bool
+
+// ApplyRelease installs or upgrades an observed release, and returns its fingerprint. The error
+// matches ErrMoved if the release or the chart's output has changed since the observation.
+func (c *Client) ApplyRelease(ctx context.Context, r *Release, mayDelete MayDelete, report func(string)) (string, error) {
+	if r.Action == "" {
+		return r.Fingerprint, nil
+	}
+	for _, o := range r.Objects {
+		if o.Found.TakenFrom == "" {
+			continue
+		}
+		id := resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}.ID()
+		err := retry(ctx, "take over "+string(id), nil, func(ctx context.Context) error {
+			endpoint, live, err := c.resolve(ctx, id)
+			if live != nil {
+				_, err = renameManager(ctx, endpoint, live, o.Found.TakenFrom, helm.FieldManager)
+			}
+			return err
+		})
+		if err != nil {
+			return "", err
+		}
+	}
+	controls, explain := c.controls(r, mayDelete, report)
+	fingerprint, objects, err := c.helm.Apply(ctx, r.plan, controls)
+	for i, o := range objects { // the same order as in the plan
+		if i < len(r.Objects) && r.Objects[i].Kind == o.GetKind() && r.Objects[i].Name == redact.Generated {
+			r.Objects[i].Name = o.GetName()
+		}
+	}
+	return fingerprint, explain(ctx, err)
+}
+
+// UninstallRelease uninstalls an observed release.
+func (c *Client) UninstallRelease(ctx context.Context, r *Release, runHooks bool, mayDelete MayDelete, report func(string)) error {
+	controls, explain := c.controls(r, mayDelete, report)
+	return explain(ctx, c.helm.Uninstall(ctx, r.plan, r.namespace, r.name, runHooks, controls))
+}
+
+// AwaitCRDs waits until discovery lists the kinds of some CRDs, and returns all API versions.
+// Discovery lags behind the creation of a CRD. It ignores the CRDs that don't exist.
+func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []string, err error) {
+	var defined []string
+	for _, id := range crds {
+		_, live, err := c.resolve(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if live != nil {
+			defined = append(defined, helm.DefinedVersions([]helm.Object{{Unstructured: live}})...)
+		}
+	}
+	err = retry(ctx, "wait for CRDs", settlingObject, func(ctx context.Context) (err error) {
+		versions, err = c.APIVersions(ctx)
+		if i := slices.IndexFunc(defined, func(version string) bool { return !slices.Contains(versions, version) }); i >= 0 && err == nil {
+			return fmt.Errorf("%s: %w", defined[i], errNoKind)
+		}
+		return err
+	})
+	return versions, err
+}
+
+// HopelessFor is how long a pod must look unable to start before a wait gives up. The kubelet
+// needs a few seconds to notice an image that has just been imported.
+const HopelessFor = 10 * time.Second
+
+// controls returns Helm's controls, and a function that adds the state of the running hook to an error.
+func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) (helm.Controls, func(context.Context, error) error) {
+	var waiting string
+	var hopelessSince time.Time
+	controls := helm.Controls{
+		MayDelete: func(live *unstructured.Unstructured) bool {
+			at := resource.Object{APIVersion: live.GetAPIVersion(), Kind: live.GetKind(), Namespace: live.GetNamespace(), Name: live.GetName()}
+			return mayDelete(at.ID(), string(live.GetUID()))
+		},
+		CheckHook: func(ctx context.Context, hook *unstructured.Unstructured) error {
+			found := c.hookState(ctx, hook)
+			text := fmt.Sprintf("hook %s %s", hook.GetKind(), hook.GetName())
+			if found.Trouble != "" {
+				text += ": " + r.plan.Credentials.Text(found.Trouble)
+			}
+			if text != waiting && ctx.Err() == nil {
+				waiting = text
+				report("waiting for " + text)
+			}
+			switch {
+			case !found.Hopeless:
+				hopelessSince = time.Time{}
+			case hopelessSince.IsZero():
+				hopelessSince = time.Now()
+			case time.Since(hopelessSince) > HopelessFor:
+				return errors.New(text)
+			}
+			return nil
+		},
+	}
+	return controls, func(ctx context.Context, err error) error {
+		switch {
+		case errors.Is(err, helm.ErrStale):
+			return fmt.Errorf("%w: %w", err, ErrMoved)
+		case err != nil && ctx.Err() != nil && waiting != "":
+			return fmt.Errorf("%w while waiting for %s", context.Cause(ctx), waiting)
+		case err != nil && !hopelessSince.IsZero() && time.Since(hopelessSince) <= HopelessFor:
+			return fmt.Errorf("%w; %s", err, waiting)
+		}
+		return err
+	}
+}
+
+// hookState is best effort: Helm's own watch decides whether the hook succeeds.
+func (c *Client) hookState(ctx context.Context, hook *unstructured.Unstructured) fact.Workload {
+	at := resource.Object{APIVersion: hook.GetAPIVersion(), Kind: hook.GetKind(), Namespace: hook.GetNamespace(), Name: hook.GetName()}
+	_, live, _ := c.resolve(ctx, at.ID())
+	var pod corev1.Pod
+	switch {
+	case live == nil:
+	case at.Kind == "Job":
+		found, _ := c.readiness(ctx, live)
+		return found
+	case at.Kind == "Pod" && runtime.DefaultUnstructuredConverter.FromUnstructured(live.Object, &pod) == nil:
+		why := neverStarts(&pod, pod.Spec)
+		return fact.Workload{Trouble: why, Hopeless: why != ""}
+	}
+	return fact.Workload{}
+}
