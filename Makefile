@@ -73,6 +73,7 @@ lab-down: build ## remove the lab's machines (the caches stay)
 .PHONY: test
 test: build ## unit and integration tests, and one cluster from bare machines through its life (30 minutes)
 	$(GO) test -timeout 30m $$(go list ./... | grep -v '/e2e$$')
+	KINSTALL_TESTS=addons; export KINSTALL_TESTS; $(GO) test -timeout 60m -count 1 -run '^TestAddonsWithAPIServer$$' ./provision
 	@# On their own: they say how long things take.
 	$(GO) test -timeout 60m -count 1 -v ./e2e
 
@@ -102,8 +103,9 @@ test-operations: build ## teams, lost keys, dangerous edits, etcd failures, stat
 
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
-test-addons: build ## add-ons, the user's own steps, bundles and mirror hosts; needs micromamba (30 minutes)
-	$(E2E) -run '^Test(Addons|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
+test-addons: build ## add-ons, the user's own steps, bundles and mirror hosts; needs micromamba (40 minutes)
+	$(E2E) -run '^TestAddons' ./provision
+	$(E2E) -run '^Test(Addons.*|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 
 .PHONY: test-earlier
 test-earlier: export KINSTALL_TESTS = earlier

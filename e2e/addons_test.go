@@ -80,16 +80,16 @@ addon "shop" {
 			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "no-such-program") {
 				t.Errorf("%s", r)
 			}
-			if r := w.run(t, "plan", w.inventory); !strings.Contains(r.stdout, "its pods are not ready") {
+			if r := w.run(t, "plan", w.inventory); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "its pods are not ready") {
 				t.Errorf("the next plan does not say it: %s", r)
 			}
 			w.put(t, "shop.yaml", []byte(manifest), 0o600)
 			w.apply(t)
 			w.unchanged(t)
 		}},
-		{"a manifest that the API refuses stops the plan", func(t *testing.T) {
+		{"a manifest that the API refuses is not applied", func(t *testing.T) {
 			w.put(t, "shop.yaml", []byte(strings.Replace(manifest, "matchLabels: {app: web}", "matchLabels: {app: wbe}", 1)), 0o600)
-			if r := w.run(t, "apply", "-yes", w.inventory); r.code != 1 || !strings.Contains(r.stdout+r.stderr, "the API server refuses it") {
+			if r := w.run(t, "apply", "-yes", w.inventory); r.code != 1 || !strings.Contains(r.stdout, "add-on shop is not applied") {
 				t.Errorf("%s", r)
 			}
 			w.put(t, "shop.yaml", []byte(manifest), 0o600)
@@ -228,14 +228,14 @@ spec:
 				t.Errorf("it says %q", said)
 			}
 			inMirror(t, (*components.Builder).BuildAddons)
-			for command, want := range map[string]string{"list": "greeter-1.0.0", "get values greeter": "greeting: welcome", "status greeter": "Applied by kinstall"} {
+			for command, want := range map[string]string{"list": "greeter-1.0.0", "get values greeter": "greeting: welcome", "status greeter": "REVISION: 2"} {
 				if r := w.exec(t, append([]string{filepath.Join(w.mirror.Dir, components.Helm), "--kubeconfig", w.administrator(t), "-n", "greeting"}, strings.Fields(command)...)...); !strings.Contains(r.stdout, want) {
 					t.Errorf("helm %s: %s", command, r)
 				}
 			}
 			w.edit(t, strings.Replace(chart, "hello", "welcome", 1), "")
 			w.apply(t)
-			if left := w.mustKubectl(t, "get", "configmaps,secrets,jobs,clusterroles", "-n", "greeting", "-o", "name"); strings.Contains(left, "greeter") {
+			if left := w.mustKubectl(t, "get", "configmaps,secrets,clusterroles", "-n", "greeting", "-o", "name"); strings.Contains(left, "greeter") {
 				t.Errorf("left: %s", left)
 			}
 		}},

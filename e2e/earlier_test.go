@@ -25,15 +25,7 @@ func TestEarlierVersions(t *testing.T) {
 		{"0d469c76", kubernetes("single")},
 	} {
 		t.Run(version.commit, func(t *testing.T) {
-			tree := t.TempDir()
-			for _, script := range []string{
-				"cd \"$(git rev-parse --show-toplevel)\" && git archive " + version.commit + " | tar -x -C \"$0\"",
-				"cd \"$0\" && CGO_ENABLED=0 go build -o kinstall ./cmd/kinstall",
-			} {
-				if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, tree).CombinedOutput(); err != nil {
-					t.Fatalf("%s: %v\n%s", script, err, out)
-				}
-			}
+			tree := buildEarlier(t, version.commit)
 			var parts []string
 			for _, part := range version.parts {
 				parts = append(parts, filepath.Join(tree, "e2e", part))
@@ -67,4 +59,19 @@ func TestEarlierVersions(t *testing.T) {
 			}
 		})
 	}
+}
+
+// buildEarlier returns a directory with the files of a commit and its kinstall binary.
+func buildEarlier(t *testing.T, commit string) string {
+	t.Helper()
+	tree := t.TempDir()
+	for _, script := range []string{
+		"cd \"$(git rev-parse --show-toplevel)\" && git archive " + commit + " | tar -x -C \"$0\"",
+		"cd \"$0\" && CGO_ENABLED=0 go build -trimpath -o kinstall ./cmd/kinstall",
+	} {
+		if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, tree).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", script, err, out)
+		}
+	}
+	return tree
 }
