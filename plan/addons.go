@@ -170,7 +170,7 @@ func AddonOf(r resource.Resource) string {
 // release, wanted or not, and one for each object that has left the inventory.
 func (p *Plan) AddonQueries(observed Observed) []fact.Query {
 	var queries []fact.Query
-	shared, wanted := p.shared(observed), map[resource.ID]bool{}
+	shared, wanted := p.look().shared(observed), map[resource.ID]bool{}
 	for _, s := range p.look().steps[Cluster] {
 		id := s.Resource.ID()
 		if wanted[id] = true; id.Kind() == resource.KindRelease {

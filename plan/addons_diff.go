@@ -167,8 +167,8 @@ func ownerName(addon string) string {
 // ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory, or was until now.
 func (d *Delta) ManagesRelease(name string) bool {
 	id := resource.NewID(resource.KindRelease, name)
-	_, recorded := d.Plan.shared(d.Observed).Record(string(id))
-	return recorded || d.Plan.has(Cluster, id)
+	_, recorded := d.Plan.look().shared(d.Observed).Record(string(id))
+	return recorded || d.Plan.look().has(Cluster, id)
 }
 
 // deferRelease has a chart rendered during the apply if earlier steps may change its output,

@@ -111,7 +111,7 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 		pruned = append(pruned, item)
 	}
 	// Deletions wait for the add-on's own replacements, and for no other add-on.
-	servers := j.apiServerGates()
+	servers := apiServerGates(j.Items)
 	for _, item := range pruned {
 		orphan, _ := item.Step.Resource.(resource.Orphan)
 		after := slices.Concat(item.Step.After, servers)

@@ -49,7 +49,9 @@ func (p *Plan) Forget(hosts []string) *Plan {
 // Departures returns the hosts that control-plane nodes have recorded and the inventory no longer
 // lists, sorted by name. A limited plan has none. A restore has none either, because no API server
 // could drain the nodes; the next apply removes them.
-func (p *Plan) Departures(observed Observed) []Departure { return p.departures(p.shared(observed)) }
+func (p *Plan) Departures(observed Observed) []Departure {
+	return p.departures(p.look().shared(observed))
+}
 
 func (p *Plan) departures(shared fact.State) []Departure {
 	if p.limited || p.restores != nil || p.Dismantles() {
@@ -58,7 +60,7 @@ func (p *Plan) departures(shared fact.State) []Departure {
 	var leaving []Departure
 	for id, record := range shared.Resources {
 		id := resource.ID(id)
-		if _, stays := p.host(id.Name()); id.Kind() != resource.KindHost || stays || record.Host == nil {
+		if _, stays := p.look().host(id.Name()); id.Kind() != resource.KindHost || stays || record.Host == nil {
 			continue
 		}
 		leaving = append(leaving, Departure{Name: id.Name(), HostRecord: *record.Host, Forgotten: slices.Contains(p.forgotten, id.Name())})
@@ -78,7 +80,7 @@ func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
 }
 
 // shared merges the cluster-wide records from the state files of all hosts.
-func (p *Plan) shared(observed Observed) fact.State {
+func (p *index) shared(observed Observed) fact.State {
 	shared := fact.State{Resources: map[string]*fact.Record{}}
 	for _, host := range p.Hosts() {
 		for id, record := range observed.Hosts[host].Facts.Host.State.Resources {
@@ -100,7 +102,7 @@ func kept(id resource.ID) bool {
 // was not observed.
 func (p *Plan) remember(name string, observed Observed) fact.Record {
 	o, ok := observed.Hosts[name]
-	h, _ := p.host(name)
+	h, _ := p.look().host(name)
 	if !ok || o.Err != nil {
 		return fact.Record{}
 	}
@@ -120,8 +122,8 @@ func (c *compiler) hosts() {
 	}
 }
 
-func (d *Delta) isLeaving(host string) bool {
-	return slices.ContainsFunc(d.Leaving, func(l Departure) bool { return l.Name == host })
+func isLeaving(leaving []Departure, host string) bool {
+	return slices.ContainsFunc(leaving, func(l Departure) bool { return l.Name == host })
 }
 
 // Hosts returns the names of the delta's hosts: those of the plan in inventory order, then the
@@ -210,7 +212,7 @@ func checkMasters(p *Plan, observed Observed) []Problem {
 	nodes := map[string]bool{} // hosts on which kinstall has started a kubelet
 	for name, o := range observed.Hosts {
 		if o.Err != nil {
-			if h, _ := p.host(name); h.Has(inventory.RoleMaster) {
+			if h, _ := p.look().host(name); h.Has(inventory.RoleMaster) {
 				return nil // the unreachable host may be an existing control-plane node
 			}
 		}

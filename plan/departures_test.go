@@ -35,7 +35,7 @@ func departed(old, next *Plan) Observed {
 		if h.IsNode() {
 			observed.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: h.Name}, fact.Node{Exists: true, Ready: true, Pods: []fact.NodePod{{Namespace: "default", Name: "web-" + h.Name}}})
 		}
-		if _, stays := next.host(h.Name); stays {
+		if _, stays := next.look().host(h.Name); stays {
 			continue
 		}
 		facts := fact.NewSet(fact.Host{State: fact.State{Cluster: old.Inventory.Cluster.Name, Resources: map[string]*fact.Record{}}})
@@ -63,7 +63,7 @@ func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step
 	for _, s := range order {
 		kind := s.Resource.ID().Kind()
 		_, orphan := s.Resource.(resource.Orphan)
-		if delta.isLeaving(s.Host) || kind == resource.KindDrain || orphan && (kind == resource.KindNode || kind == resource.KindHost) {
+		if isLeaving(delta.Leaving, s.Host) || kind == resource.KindDrain || orphan && (kind == resource.KindNode || kind == resource.KindHost) {
 			own = append(own, byID[s.ID()])
 		}
 	}

@@ -259,9 +259,9 @@ func (d *Delta) removedHosts() []DestructiveChange {
 	}
 	for item, orphan := range changesOfType[resource.Orphan](d) {
 		switch {
-		case orphan.Was.Kind() == resource.KindNode && !d.isLeaving(orphan.Was.Name()):
+		case orphan.Was.Kind() == resource.KindNode && !isLeaving(d.Leaving, orphan.Was.Name()):
 			nodes = append(nodes, orphan.Was.Name())
-		case d.isLeaving(item.Step.Host):
+		case isLeaving(d.Leaving, item.Step.Host):
 		case orphan.Was == unitID(KubeletUnit):
 			nodes = append(nodes, item.Step.Host)
 		case orphan.Was == podID(apiServerPod):

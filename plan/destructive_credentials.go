@@ -56,7 +56,7 @@ func (d *Delta) removedLogins() []DestructiveChange {
 	}
 	for item, orphan := range changesOfType[resource.Orphan](d) {
 		switch {
-		case !d.Plan.has(item.Step.Host, podID(apiServerPod)): // the whole API server is removed
+		case !d.Plan.look().has(item.Step.Host, podID(apiServerPod)): // the whole API server is removed
 		case orphan.Was.Name() == tokenFile:
 			deleted = append(deleted, item.Step.Host)
 		case orphan.Was.Name() == authenticationFile && !limitsAnonymousOnly(orphan.Record.Files[authenticationFile]):

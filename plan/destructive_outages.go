@@ -30,7 +30,7 @@ func (d *Delta) outageCause(item Item) string {
 	host, id := item.Step.Host, item.Step.Resource.ID()
 	if _, orphan := item.Step.Resource.(resource.Orphan); orphan {
 		shared := slices.ContainsFunc(balancerKinds, func(b balancerKind) bool { return !b.local && b.unit != "" && id == unitID(b.unit) })
-		if next, _ := balancerOf(d.Plan.Inventory); shared && !next.local && next.unit != "" && d.Plan.has(host, unitID(next.unit)) && d.soleBalancer(host) {
+		if next, _ := balancerOf(d.Plan.Inventory); shared && !next.local && next.unit != "" && d.Plan.look().has(host, unitID(next.unit)) && d.soleBalancer(host) {
 			return "the load balancer on " + host + " is replaced"
 		}
 		return ""
@@ -38,7 +38,7 @@ func (d *Delta) outageCause(item Item) string {
 	if !restarts(item) || !serves(item.Step.Resource, d.Observed.Facts(host)) {
 		return ""
 	}
-	h, _ := d.Plan.host(host)
+	h, _ := d.Plan.look().host(host)
 	switch {
 	case id == podID(apiServerPod):
 		return d.apiServerOutage(h, "restarts")
@@ -67,7 +67,7 @@ func (d *Delta) apiServerOutage(h inventory.Host, verb string) string {
 	// A host that -limit excludes is assumed to have a running API server.
 	otherServes := func(other *inventory.Host) bool {
 		pod, err := d.Observed.Facts(other.Name).Pod(apiServerPod)
-		return other.Name != h.Name && (!d.Plan.covers(other.Name) || err == nil && pod.Running)
+		return other.Name != h.Name && (!d.Plan.look().covers(other.Name) || err == nil && pod.Running)
 	}
 	switch endpoint := d.Plan.Inventory.Cluster.Endpoint; {
 	case !slices.ContainsFunc(d.Plan.look().masters, otherServes):
@@ -97,6 +97,6 @@ func (d *Delta) etcdVoters() int {
 // soleBalancer reports whether clients reach the API only through the load balancer on a host.
 func (d *Delta) soleBalancer(host string) bool {
 	inv := d.Plan.Inventory
-	h, _ := d.Plan.host(host)
+	h, _ := d.Plan.look().host(host)
 	return inv.LoadBalancer != nil && (len(inv.LoadBalancer.Hosts) == 1 || inv.Cluster.Endpoint.Address == h.Address)
 }

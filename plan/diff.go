@@ -98,7 +98,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	if problem := p.CheckPKI(observed); problem != nil {
 		return &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), Problems: []Problem{*problem}}
 	}
-	shared := p.shared(observed)
+	shared := p.look().shared(observed)
 	api := observed.Cluster // before a restore discards it
 	var again []resource.EtcdRestore
 	if p.restores != nil {
@@ -114,13 +114,13 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	keys, keyProblems := keyChanges(p, observed)
 	delta.keys = keys
 	delta.Upgrade = p.upgrade(observed)
-	delta.Problems = slices.Concat(preflight(p, observed, delta.Unreachable), checkReach(p, observed, delta.Unreachable), checkEtcdSpace(p, observed), checkIdentities(p, observed), memberProblems, keyProblems, checkAuthorities(p, observed),
-		checkDrains(p, observed), checkDepartures(p, observed, delta.Leaving), delta.Upgrade.check(p, observed))
+	delta.Problems = slices.Concat(preflight(p.look(), observed, delta.Unreachable), checkReach(p.look(), observed, delta.Unreachable), checkEtcdSpace(p.look(), observed), checkIdentities(p.look(), observed), memberProblems, keyProblems, checkAuthorities(p.look(), observed, p.rotates),
+		checkDrains(p.look(), observed), checkDepartures(p, observed, delta.Leaving), delta.Upgrade.check(p, observed))
 
 	if p.restores != nil {
 		delta.Problems = append(delta.Problems, delta.checkRestoration()...)
 	}
-	delta.Risks = slices.Concat(hostRisks(p, observed, delta.Unreachable), drainRisks(p, observed), idlePolicies(p, observed))
+	delta.Risks = slices.Concat(hostRisks(p.look(), observed, delta.Unreachable), drainRisks(p.look(), observed), idlePolicies(p, observed))
 	if p.pki != nil {
 		delta.keyRecord, _ = p.KeyRecord(observed)
 		delta.Problems = append(delta.Problems, delta.checkKeysInUse()...)

@@ -13,9 +13,9 @@ const maxBarePods = 5
 
 // checkDrains reports pods that a drain would delete permanently, because no controller recreates
 // them. A node is drained because of its state or for a minor upgrade of its kubelet.
-func checkDrains(p *Plan, observed Observed) []Problem {
+func checkDrains(p *index, observed Observed) []Problem {
 	var problems []Problem
-	for _, node := range p.drained(observed) {
+	for _, node := range drained(p, observed) {
 		found, _ := observed.Cluster.Node(node.Name)
 		problems = append(problems, barePods(node.Name, found.Pods)...)
 	}
@@ -23,7 +23,7 @@ func checkDrains(p *Plan, observed Observed) []Problem {
 }
 
 // drained returns the nodes that the plan drains.
-func (p *Plan) drained(observed Observed) []resource.Node {
+func drained(p *index, observed Observed) []resource.Node {
 	var nodes []resource.Node
 	for i := range p.Steps {
 		if node, ok := p.Steps[i].Resource.(resource.Node); ok && (node.Schedule == resource.Drained || p.evacuates(observed, node.Name)) {
@@ -34,9 +34,9 @@ func (p *Plan) drained(observed Observed) []resource.Node {
 }
 
 // drainRisks warns about pods whose eviction a disruption budget currently forbids.
-func drainRisks(p *Plan, observed Observed) []Problem {
+func drainRisks(p *index, observed Observed) []Problem {
 	var risks []Problem
-	for _, node := range p.drained(observed) {
+	for _, node := range drained(p, observed) {
 		found, _ := observed.Cluster.Node(node.Name)
 		for _, pod := range found.Pods {
 			if pod.Budget != "" {

@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -23,11 +24,11 @@ func TestCheckDrains(t *testing.T) {
 			[]string{"can't be drained: no controller would make these pods again elsewhere: default/by-hand, x/y",
 				"kubectl delete pod -n default by-hand", "kubectl delete pod -n x y"}},
 	} {
-		p := &Plan{Steps: []Step{{Host: Cluster, Resource: resource.Node{Name: "huashan", Schedule: c.schedule}}}}
+		p := &Plan{Inventory: &inventory.Inventory{}, Steps: []Step{{Host: Cluster, Resource: resource.Node{Name: "huashan", Schedule: c.schedule}}}}
 		observed := Observed{Cluster: fact.NewSet(fact.Host{})}
 		observed.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "huashan"}, fact.Node{Exists: true, Pods: c.pods})
 		var got []string
-		for _, problem := range checkDrains(p, observed) {
+		for _, problem := range checkDrains(p.look(), observed) {
 			got = append(got, problem.Summary)
 			got = append(got, strings.Split(problem.Hint, "\n")[1:]...)
 		}

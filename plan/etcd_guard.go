@@ -69,7 +69,7 @@ func hasHeldData(facts fact.Set) bool {
 
 // addsEtcdHost reports whether the plan adds a member on a host that has none.
 func (d *Delta) addsEtcdHost(host string) bool {
-	return d.memberStep(membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
+	return memberStep(d.members, membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
 }
 
 // EtcdDataProblems reports lost etcd data that an apply can't recover.
@@ -166,7 +166,7 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	if abandons {
 		unit.BeforeStart = acceptScript(inv)
 	}
-	if d.Plan.restores == nil && (d.memberStep(membership.StartMember, host) != nil || lacksLog(inv, facts) && !hasHeldData(facts)) {
+	if d.Plan.restores == nil && (memberStep(d.members, membership.StartMember, host) != nil || lacksLog(inv, facts) && !hasHeldData(facts)) {
 		unit.BeforeStart += "touch " + etcdPermit + "\n"
 	}
 	item.Step.Resource = unit

@@ -42,15 +42,3 @@ func publicPorts(inv *inventory.Inventory, h inventory.Host) []int {
 	slices.Sort(ports)
 	return slices.Compact(ports)
 }
-
-// opensItself reports whether the apply will change a host's firewalld zone to open the required
-// ports.
-func (p *Plan) opensItself(host string, observed Observed) bool {
-	for _, s := range p.look().steps[host] {
-		if zone, ok := s.Resource.(resource.FirewalldZone); ok {
-			change, err := zone.Diff(observed.Facts(host))
-			return err == nil && change.Changes()
-		}
-	}
-	return false
-}

@@ -87,7 +87,7 @@ func (d *Delta) storedHistory() storedHistory {
 			continue
 		}
 		if state := facts.Host.State; state.Cluster != inv.Cluster.Name || len(state.Resources) == 0 {
-			if d.Plan.covers(h.Name) {
+			if d.Plan.look().covers(h.Name) {
 				s.fresh = append(s.fresh, h.Name)
 			}
 			continue
@@ -154,7 +154,7 @@ func hostOfSetting(setting string) string {
 
 // leavesOut reports whether -limit or -skip-unreachable excludes a host from the delta.
 func (d *Delta) leavesOut(host string) bool {
-	return host != "" && (d.Plan.limited && !d.Plan.covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
+	return host != "" && (d.Plan.limited && !d.Plan.look().covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
 }
 
 // Run identifies one execution of a delta.
@@ -209,7 +209,7 @@ func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log 
 	}
 	pending := func(setting string) bool {
 		host := hostOfSetting(setting)
-		done := complete || succeeded && d.Plan.covers(host)
+		done := complete || succeeded && d.Plan.look().covers(host)
 		return d.leavesOut(host) || undone[setting] && !done
 	}
 	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, pending)

@@ -10,9 +10,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// index holds a plan's per-host lookups. It is built once, because scanning all steps or hosts for
-// each host would take quadratic time.
+// index is a read-only view of a plan, with lookups by host. It is built once for each plan,
+// because scanning all steps or hosts for each host would take quadratic time.
 type index struct {
+	Inventory *inventory.Inventory
+	Steps     []Step
+	Addresses []AddressRow
+
 	hosts      []string           // hosts that have steps, in inventory order
 	steps      map[string][]*Step // by host
 	places     map[string]int     // position in the inventory, by host name
@@ -25,55 +29,60 @@ type index struct {
 	outside map[netip.Prefix][]*inventory.Host // cache of outsideOf
 }
 
-// look returns the plan's index. The steps must not change after the first call.
-func (p *Plan) look() *index {
-	p.indexed.Do(func() {
-		x := &index{
-			steps: map[string][]*Step{}, places: map[string]int{}, containers: byName(p.Inventory.ContainerHosts()), masters: p.Inventory.With(inventory.RoleMaster),
-			subnets: map[string]AddressRow{}, outside: map[netip.Prefix][]*inventory.Host{},
+// newIndex indexes a plan's steps, which must not change afterwards.
+func newIndex(inv *inventory.Inventory, steps []Step, addresses []AddressRow) *index {
+	x := &index{
+		Inventory: inv, Steps: steps, Addresses: addresses,
+		steps: map[string][]*Step{}, places: map[string]int{}, containers: byName(inv.ContainerHosts()), masters: inv.With(inventory.RoleMaster),
+		subnets: map[string]AddressRow{}, outside: map[netip.Prefix][]*inventory.Host{},
+	}
+	for i := range steps {
+		host := steps[i].Host
+		x.steps[host] = append(x.steps[host], &steps[i])
+	}
+	for i := range inv.Hosts {
+		name := inv.Hosts[i].Name
+		x.places[name] = i
+		x.etcd = x.etcd || inv.Hosts[i].Has(inventory.RoleEtcd)
+		if len(x.steps[name]) > 0 {
+			x.hosts = append(x.hosts, name)
 		}
-		for i := range p.Steps {
-			host := p.Steps[i].Host
-			x.steps[host] = append(x.steps[host], &p.Steps[i])
-		}
-		for i := range p.Inventory.Hosts {
-			name := p.Inventory.Hosts[i].Name
-			x.places[name] = i
-			x.etcd = x.etcd || p.Inventory.Hosts[i].Has(inventory.RoleEtcd)
-			if len(x.steps[name]) > 0 {
-				x.hosts = append(x.hosts, name)
-			}
-		}
-		for _, row := range p.Addresses {
-			x.subnets[row.PodSubnet] = row
-		}
-		p.index = x
-	})
-	return p.index
+	}
+	for _, row := range addresses {
+		x.subnets[row.PodSubnet] = row
+	}
+	return x
 }
 
+// Hosts returns the names of the hosts that have steps, in inventory order.
+func (p *index) Hosts() []string { return slices.Clone(p.hosts) }
+
+// byName sorts hosts by name, in place.
 func byName(hosts []*inventory.Host) []*inventory.Host {
 	slices.SortFunc(hosts, func(a, b *inventory.Host) int { return strings.Compare(a.Name, b.Name) })
 	return hosts
 }
 
-func (p *Plan) host(name string) (inventory.Host, bool) {
-	i, ok := p.look().places[name]
+// host returns the inventory's host with this name.
+func (p *index) host(name string) (inventory.Host, bool) {
+	i, ok := p.places[name]
 	if !ok {
 		return inventory.Host{}, false
 	}
 	return p.Inventory.Hosts[i], true
 }
 
-func (p *Plan) covers(host string) bool { return len(p.look().steps[host]) > 0 }
+// covers reports whether the plan has steps for a host.
+func (p *index) covers(host string) bool { return len(p.steps[host]) > 0 }
 
-func (p *Plan) has(host string, id resource.ID) bool {
-	return id != "" && slices.ContainsFunc(p.look().steps[host], func(s *Step) bool { return s.Resource.ID() == id })
+// has reports whether the plan has a step for a resource on a host.
+func (p *index) has(host string, id resource.ID) bool {
+	return id != "" && slices.ContainsFunc(p.steps[host], func(s *Step) bool { return s.Resource.ID() == id })
 }
 
 // addressRow returns a host's row of the address plan, which has one row per host.
-func (p *Plan) addressRow(host string) (AddressRow, bool) {
-	i, ok := p.look().places[host]
+func (p *index) addressRow(host string) (AddressRow, bool) {
+	i, ok := p.places[host]
 	if !ok || i >= len(p.Addresses) {
 		return AddressRow{}, false
 	}
@@ -83,18 +92,17 @@ func (p *Plan) addressRow(host string) (AddressRow, bool) {
 // outsideOf returns the hosts that run containers and whose address of the same IP family is
 // outside a network. The result is cached: hosts on one link share a network, so there are few
 // distinct arguments.
-func (p *Plan) outsideOf(network netip.Prefix) []*inventory.Host {
-	x := p.look()
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	found, known := x.outside[network]
+func (p *index) outsideOf(network netip.Prefix) []*inventory.Host {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	found, known := p.outside[network]
 	if !known {
 		for _, h := range p.Inventory.ContainerHosts() {
 			if !network.Contains(addressLike(h, network.Addr())) {
 				found = append(found, h)
 			}
 		}
-		x.outside[network] = found
+		p.outside[network] = found
 	}
 	return found
 }

@@ -180,7 +180,7 @@ func (d *Delta) mustWait(missing []string) map[StepID]postponement {
 		}
 	}
 	stays := map[StepID]bool{} // drop-ins that must not outlive the restart of their unit
-	for _, ids := range d.dropIns() {
+	for _, ids := range dropIns(d.Items) {
 		for _, id := range ids {
 			stays[id] = true
 		}
@@ -214,7 +214,7 @@ func (d *Delta) mustWait(missing []string) map[StepID]postponement {
 				hold(item.Step, "the API server of %s must have the keys of all others", master)
 			}
 		case resource.EtcdRemoval:
-			if d.removesLate(r) { // its service stays as well
+			if removesLate(d.members, r) { // its service stays as well
 				hold(item.Step, "%s may still use it", names)
 			}
 		case resource.AuthorityFile:
@@ -255,7 +255,7 @@ func (d *Delta) mustWait(missing []string) map[StepID]postponement {
 func (d *Delta) asks(c resource.Check) string {
 	if c.Kind == resource.CheckEtcdWithout {
 		for _, host := range d.Skipped() {
-			if h, _ := d.Plan.host(host); h.Has(inventory.RoleEtcd) && host != c.Host {
+			if h, _ := d.Plan.look().host(host); h.Has(inventory.RoleEtcd) && host != c.Host {
 				return host
 			}
 		}
@@ -280,7 +280,7 @@ func (d *Delta) balancersLost() []string {
 // missingMaster is a master among hosts that can't be reached, "" if there is none.
 func (d *Delta) missingMaster() string {
 	for _, host := range d.Skipped() {
-		if h, _ := d.Plan.host(host); h.Has(inventory.RoleMaster) {
+		if h, _ := d.Plan.look().host(host); h.Has(inventory.RoleMaster) {
 			return host
 		}
 	}

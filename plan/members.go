@@ -67,7 +67,7 @@ func (p *Plan) ElsewhereAsked() []string {
 func (p *Plan) Elsewhere(role string) []string {
 	var names []string
 	for _, h := range p.Inventory.Hosts {
-		if p.limited && !p.covers(h.Name) && (role == "" || h.Has(role)) {
+		if p.limited && !p.look().covers(h.Name) && (role == "" || h.Has(role)) {
 			names = append(names, h.Name)
 		}
 	}

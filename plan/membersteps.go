@@ -19,7 +19,7 @@ func (d *Delta) asFound(step Step, facts fact.Set) (Step, fact.Set) {
 	case bootstrapID:
 		return d.bootstrap(step, facts)
 	case EtcdUnit:
-		if d.memberStep(membership.ClearData, step.Host) != nil {
+		if memberStep(d.members, membership.ClearData, step.Host) != nil {
 			return step, withoutEtcd(facts)
 		}
 	}
@@ -45,7 +45,7 @@ func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
 		return step, facts
 	}
 	content := []byte(nil)
-	if joins := d.memberStep(membership.StartMember, step.Host); joins != nil {
+	if joins := memberStep(d.members, membership.StartMember, step.Host); joins != nil {
 		content = templates.New().Render(bootstrapFile[1:], bootstrapFlags(d.Plan.Inventory, initialCluster(joins.List), "existing"))
 		if found.SHA256 == file.Digest() { // the content was not fetched because the digest matched
 			found.Content, found.HasContent = []byte(file.Content), true
@@ -78,9 +78,9 @@ func initialCluster(list resource.EtcdList) string {
 }
 
 // memberStep returns the planned membership change with this action and host, or nil.
-func (d *Delta) memberStep(action membership.Action, host string) *membership.Change {
-	for i := range d.members {
-		if c := &d.members[i]; c.Action == action && c.Host == host {
+func memberStep(changes []membership.Change, action membership.Action, host string) *membership.Change {
+	for i := range changes {
+		if c := &changes[i]; c.Action == action && c.Host == host {
 			return c
 		}
 	}
@@ -94,6 +94,6 @@ func (d *Delta) MovesInEtcd(host string) bool {
 }
 
 // removesLate reports whether a removal is of a healthy member, which keeps running until then.
-func (d *Delta) removesLate(r resource.EtcdRemoval) bool {
-	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
+func removesLate(changes []membership.Change, r resource.EtcdRemoval) bool {
+	return slices.ContainsFunc(changes, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
 }

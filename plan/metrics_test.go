@@ -147,7 +147,7 @@ func TestExposedMetricsAndFirewalls(t *testing.T) {
 		inv.Metrics.Expose = expose
 		worker, _ := inv.Host("huashan")
 		master, _ := inv.Host("shaolin")
-		probed := compile(t, inv).remotePorts(worker)
+		probed := remotePorts(compile(t, inv).look(), worker)
 		for _, e := range metricsEndpoints {
 			if got := slices.ContainsFunc(probed, func(r remotePort) bool { return r.host.Name == master.Name && r.port == e.port }); got != expose {
 				t.Errorf("expose = %t: port %d is probed: %t", expose, e.port, got)

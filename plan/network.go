@@ -82,7 +82,7 @@ func (c *compiler) network(h inventory.Host) {
 		c.add(h.Name, resource.Sysctl{Key: forwardingV6, Value: "1"}, step(h.Name, resource.Unit{Name: networkUnit}), step(h.Name, resource.Package{Name: "procps"}))
 	}
 
-	if add := networkOf(c.inventory).add; add != nil {
+	if add := networkComponents()[n.Kind]; add != nil {
 		add(c, h)
 	}
 	if n.Policies && h.IsNode() {
@@ -151,3 +151,13 @@ func (c *compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
 
 // dockerUserChain is the iptables chain that Docker reserves for its users.
 const dockerUserChain = "DOCKER-USER"
+
+// networkComponents returns, by kind of network, the function that adds a host's resources beyond
+// the bridge, rules and routes.
+func networkComponents() map[string]func(*compiler, inventory.Host) {
+	return map[string]func(*compiler, inventory.Host){
+		inventory.NetworkFlannel:     (*compiler).flannel,
+		inventory.NetworkBird:        (*compiler).bird,
+		inventory.NetworkOpenVSwitch: (*compiler).openVSwitch,
+	}
+}

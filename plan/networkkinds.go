@@ -12,8 +12,6 @@ import (
 // inventory attributes.
 type networkKind struct {
 	kind string
-	// add adds a host's resources beyond the bridge, rules and routes of network.go. It may be nil.
-	add func(*compiler, inventory.Host)
 	// programs are the daemons that carry pod traffic between hosts, for every store and mode.
 	// Their leftovers are recognized by resource kind (resource.Descriptor.CarriesPods).
 	programs []resource.ID
@@ -35,9 +33,9 @@ type networkKind struct {
 func networkKinds() []networkKind {
 	return []networkKind{
 		{kind: inventory.NetworkRoutes, reached: map[string]string{"": "a static route on each host to each other host's subnet"}, eachHost: []resource.Kind{resource.KindStaticRoutes, resource.KindRoute}, withdraws: true},
-		{kind: inventory.NetworkFlannel, reached: map[string]string{inventory.FlannelVXLAN: "VXLAN between the hosts, by flannel", inventory.FlannelHostGW: "routes between the hosts, by flannel"}, add: (*compiler).flannel, programs: []resource.ID{unitID(flannelUnit), flannelDaemonSet}, learnt: true},
-		{kind: inventory.NetworkBird, reached: map[string]string{inventory.BirdOSPF: "routes that hosts learn from each other by OSPF, with bird", inventory.BirdBGP: "routes that hosts learn from each other by BGP, with bird"}, add: (*compiler).bird, programs: []resource.ID{unitID(birdUnit)}, learnt: true, metric: birdMetric, withdraws: true},
-		{kind: inventory.NetworkOpenVSwitch, reached: map[string]string{inventory.TunnelVXLAN: "VXLAN tunnels between Open vSwitch bridges", inventory.TunnelGRE: "GRE tunnels between Open vSwitch bridges"}, add: (*compiler).openVSwitch, programs: []resource.ID{unitID(switchUnit)}},
+		{kind: inventory.NetworkFlannel, reached: map[string]string{inventory.FlannelVXLAN: "VXLAN between the hosts, by flannel", inventory.FlannelHostGW: "routes between the hosts, by flannel"}, programs: []resource.ID{unitID(flannelUnit), flannelDaemonSet}, learnt: true},
+		{kind: inventory.NetworkBird, reached: map[string]string{inventory.BirdOSPF: "routes that hosts learn from each other by OSPF, with bird", inventory.BirdBGP: "routes that hosts learn from each other by BGP, with bird"}, programs: []resource.ID{unitID(birdUnit)}, learnt: true, metric: birdMetric, withdraws: true},
+		{kind: inventory.NetworkOpenVSwitch, reached: map[string]string{inventory.TunnelVXLAN: "VXLAN tunnels between Open vSwitch bridges", inventory.TunnelGRE: "GRE tunnels between Open vSwitch bridges"}, programs: []resource.ID{unitID(switchUnit)}},
 		{kind: inventory.NetworkExternal, reached: map[string]string{"": "a network that is not kinstall's"}},
 	}
 }

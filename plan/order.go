@@ -96,8 +96,8 @@ func stepsOf(items []Item, are func(Item) bool) []StepID {
 }
 
 // apiServerGates are the steps that wait for API servers to serve.
-func (d *Delta) apiServerGates() []StepID {
-	return stepsOf(d.Items, func(item Item) bool {
+func apiServerGates(items []Item) []StepID {
+	return stepsOf(items, func(item Item) bool {
 		gate, is := item.Step.Resource.(resource.Gate)
 		return is && gate.Kind == resource.CheckAPIServer
 	})
@@ -186,7 +186,7 @@ func (d *Delta) signersFirst(o order) {
 // dropInsFirst has drop-ins that leave do so before their unit is restarted: systemd
 // reads them as long as they are there.
 func (d *Delta) dropInsFirst(o order) {
-	for unit, dropIns := range d.dropIns() {
+	for unit, dropIns := range dropIns(d.Items) {
 		o.wait(unit, dropIns...)
 	}
 }

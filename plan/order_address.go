@@ -28,7 +28,7 @@ func (d *Delta) addressFirst(o order) {
 // addressComes reports whether a running cluster gets a virtual IP that no host holds yet.
 func (d *Delta) addressComes() bool {
 	vip := d.Plan.Inventory.VirtualAddress()
-	return vip.IsValid() && d.living() && !slices.ContainsFunc(d.Plan.Inventory.LoadBalancer.Hosts, func(name string) bool {
+	return vip.IsValid() && clusterRuns(d.Plan.Inventory, d.Observed) && !slices.ContainsFunc(d.Plan.Inventory.LoadBalancer.Hosts, func(name string) bool {
 		return slices.Contains(d.Observed.Facts(name).Host.Addresses, vip.String())
 	})
 }

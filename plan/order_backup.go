@@ -33,7 +33,7 @@ func (d *Delta) backupFirst() {
 	items := d.byStep()
 	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: etcdBackupCert}} {
 		// On a host that loses the etcd role, these are orphans and are removed last.
-		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.has(host, needed.ID()) {
+		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.look().has(host, needed.ID()) {
 			snapshot.After = sortedIDs(append(snapshot.After, id))
 		}
 	}
@@ -128,7 +128,7 @@ func (d *Delta) backupHost() (host, whyNone string) {
 		o, planned := d.Observed.Hosts[m.Name]
 		switch {
 		case !m.Healthy || m.Learner || !planned || o.Err != nil || lacksLog(inv, o.Facts):
-		case d.Plan.has(m.Name, certificate):
+		case d.Plan.look().has(m.Name, certificate):
 			return m.Name, ""
 		case o.Facts.Host.State.Resources[string(certificate)] != nil:
 			leaving = m.Name

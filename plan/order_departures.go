@@ -179,5 +179,5 @@ func (d *Delta) clear(o order, host string, facts fact.Set, before []StepID) (al
 
 // leadsToPods reports whether a step configures the routes or tunnels to other hosts' pods.
 func (d *Delta) leadsToPods(s Step) bool {
-	return !d.isLeaving(s.Host) && (s.Successor || carriesPods(s.Resource.ID()) || s.Rollout != nil && s.Rollout.Group == groupNetworks)
+	return !isLeaving(d.Leaving, s.Host) && (s.Successor || carriesPods(s.Resource.ID()) || s.Rollout != nil && s.Rollout.Group == groupNetworks)
 }

@@ -65,7 +65,7 @@ func (k *keyOrder) add(c keyring.Change) {
 	wanted := len(k.delta.Plan.keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
 		k.crossed = true
-		k.last = slices.Concat(k.last, k.reads, k.pods, k.delta.apiServerGates())
+		k.last = slices.Concat(k.last, k.reads, k.pods, apiServerGates(k.delta.Items))
 	}
 	restoring := k.delta.Plan.restores != nil
 	if c.Stage != keyring.StageRead && restoring {

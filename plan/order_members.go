@@ -25,7 +25,7 @@ func (d *Delta) changeMembers(o order, gone []Item) []Item {
 	items := d.byStep()
 	for _, item := range d.Items {
 		id := item.Step.ID()
-		if item.Step.Resource.ID() != EtcdUnit || !item.Change.Changes() || d.memberStep(membership.StartMember, item.Step.Host) != nil {
+		if item.Step.Resource.ID() != EtcdUnit || !item.Change.Changes() || memberStep(d.members, membership.StartMember, item.Step.Host) != nil {
 			continue
 		}
 		if serves(item.Step.Resource, d.Observed.Facts(item.Step.Host)) {
@@ -94,7 +94,8 @@ func (d *Delta) readyToStart(unit *Item) []StepID {
 		return nil
 	}
 	u, ok := unit.Step.Resource.(resource.Unit)
-	if !ok || !d.takesTurn(*unit.Step, serves(u, d.Observed.Facts(unit.Step.Host)), true) {
+	facts := d.Observed.Facts(unit.Step.Host)
+	if !ok || !takesTurn(*unit.Step, facts, serves(u, facts), true) {
 		return unit.Step.After
 	}
 	inputs := inputSteps(unit.Step.Host, u.Inputs)

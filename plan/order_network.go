@@ -54,7 +54,7 @@ func (d *Delta) newHandover(reroutes bool) *handover {
 	var tools []StepID
 	for _, row := range d.Plan.Addresses {
 		switch {
-		case row.Bridge == "" || !d.Plan.covers(row.Host):
+		case row.Bridge == "" || !d.Plan.look().covers(row.Host):
 		case d.Unreachable[row.Host] != nil && !reroutes: // the route to this host does not change
 		case d.Unreachable[row.Host] != nil:
 			d.Problems = append(d.Problems, Problem{row.Host, "can't be reached, and the pod network changes: its pods would be cut off from the others'",
@@ -147,13 +147,13 @@ func (d *Delta) interimRoutes(hosts []string, leaving []Item) []Item {
 	}
 	var routes []resource.Route
 	for _, host := range hosts {
-		row, _ := d.Plan.addressRow(host)
+		row, _ := d.Plan.look().addressRow(host)
 		routes = append(routes, resource.Route{Destination: row.PodSubnet, Via: row.Address})
 	}
 	table := resource.NewRouteTable(routes)
 	var items []Item
 	for _, host := range hosts {
-		row, _ := d.Plan.addressRow(host)
+		row, _ := d.Plan.look().addressRow(host)
 		items = append(items, Item{
 			&Step{Host: host, Resource: resource.InterimRoutes{StaticRoutes: resource.StaticRoutes{Table: table, Own: []string{row.Address}}}},
 			&resource.Change{Action: resource.Create, Fields: []resource.Field{{Name: "routes", After: fmt.Sprint(len(routes) - 1)}}},

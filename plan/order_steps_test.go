@@ -91,7 +91,7 @@ func TestSysctlsOfSteps(t *testing.T) {
 		return &inventory.UserStep{Name: name, Hosts: []string{"worker-1"}, Sysctls: map[string]string{"vm.swappiness": value}, Place: "lab.hcl:3"}
 	}
 	p, problems := withSteps(t, set("one", "1"), set("other", "1"))
-	if p == nil || !p.has("worker-1", "sysctl:vm.swappiness") || p.has("worker-2", "sysctl:vm.swappiness") {
+	if p == nil || !p.look().has("worker-1", "sysctl:vm.swappiness") || p.look().has("worker-2", "sysctl:vm.swappiness") {
 		t.Errorf("it is not worker-1's alone: %q", problems)
 	}
 	_, problems = withSteps(t, set("one", "1"), set("other", "2"))

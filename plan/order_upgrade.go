@@ -26,7 +26,7 @@ func (d *Delta) upgradeInOrder(o order) {
 		var all []StepID
 		for _, h := range hosts {
 			for _, id := range ids {
-				if d.Plan.has(h.Name, id) {
+				if d.Plan.look().has(h.Name, id) {
 					all = append(all, NewStepID(h.Name, id))
 				}
 			}
@@ -67,7 +67,7 @@ func (d *Delta) upgradeInOrder(o order) {
 		case podID(apiServerPod):
 			o.wait(id, before...)
 			switch {
-			case !d.livingMaster(host): // a balancer may be waiting for this new API server
+			case !livingMaster(d.Observed, host): // a balancer may be waiting for this new API server
 			case item.Change.Action == resource.Verify:
 				// An interrupted apply left this server drained. The balancers add it back only
 				// after it passes its health check.
@@ -84,7 +84,7 @@ func (d *Delta) upgradeInOrder(o order) {
 			case !h.Has(inventory.RoleMaster):
 				o.wait(id, kubelets...)
 				o.wait(id, controllers...)
-			case d.livingMaster(host):
+			case livingMaster(d.Observed, host):
 				o.wait(id, controllers...)
 				o.wait(id, servers...)
 			}
@@ -92,7 +92,7 @@ func (d *Delta) upgradeInOrder(o order) {
 			o.wait(id, step(host, resource.Unit{Name: KubeletUnit})...)
 			o.wait(id, servers...)
 		}
-		if gate, ok := item.Step.Resource.(resource.Gate); ok && gate.Kind == resource.CheckAPIServer && d.livingMaster(gate.Host) {
+		if gate, ok := item.Step.Resource.(resource.Gate); ok && gate.Kind == resource.CheckAPIServer && livingMaster(d.Observed, gate.Host) {
 			kubelet := NewStepID(gate.Host, unitID(KubeletUnit))
 			item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return id == kubelet })
 		}

@@ -147,9 +147,9 @@ func (d *Delta) phaseOf(s *Step) *phase {
 		switch kind := r.Was.Kind(); {
 		case r.Was == unitID(KeepalivedUnit) && inv.VirtualAddress().IsValid(): // while the others listen to it
 			return d.phaseOfGroup(groupVirtualAddress)
-		case d.isLeaving(s.Host), d.Plan.Dismantles(), kind == resource.KindNode, kind == resource.KindHost:
+		case isLeaving(d.Leaving, s.Host), d.Plan.Dismantles(), kind == resource.KindNode, kind == resource.KindHost:
 			return phaseDepartures
-		case d.Plan.has(s.Host, unitOfDropIn(r.Was)): // systemd reads it as long as it is there
+		case d.Plan.look().has(s.Host, unitOfDropIn(r.Was)): // systemd reads it as long as it is there
 			return phasePreparation
 		}
 		return phaseCleanup
@@ -162,7 +162,7 @@ func (d *Delta) phaseOf(s *Step) *phase {
 			return phaseCleanup
 		}
 	case resource.EtcdRemoval:
-		if d.removesLate(r) { // it serves until whoever asks etcd knows the new list
+		if removesLate(d.members, r) { // it serves until whoever asks etcd knows the new list
 			return phaseCleanup
 		}
 	case resource.EncryptionStage:
@@ -189,7 +189,7 @@ func (d *Delta) phaseOf(s *Step) *phase {
 		if r.Name == backupTimer || r.Name == etcdUnit && d.Plan.restores != nil {
 			return phaseEtcd
 		}
-		if s.Rollout != nil && s.Rollout.Group == groupMasterKubelets && !d.livingMaster(s.Host) {
+		if s.Rollout != nil && s.Rollout.Group == groupMasterKubelets && !livingMaster(d.Observed, s.Host) {
 			return d.phaseOfGroup(groupAPIServers) // which it has to start
 		}
 	}

@@ -42,7 +42,7 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 		if before < 0 || nodes[i].Turn == nil && nodes[i].Items[0].Change.Action == resource.NoOp {
 			continue
 		}
-		excepted := d.isLeaving(step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && leadsToEndpoint(step(i))
+		excepted := isLeaving(d.Leaving, step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && leadsToEndpoint(step(i))
 		if turn := nodes[before].Turn; turn != nil && d.phaseOf(step(before)) == phaseBalancers {
 			excepted = excepted || slices.Contains(turn.Parts, NewStepID(step(before).Host, resource.AuthorityFile{Path: caFile}.ID()))
 		}

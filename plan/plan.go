@@ -108,7 +108,7 @@ type Plan struct {
 	pki *resource.PKICopy
 
 	indexed sync.Once
-	index   *index
+	cached  *index
 }
 
 // AddressRow is one host's line of the address plan.
@@ -126,7 +126,13 @@ type AddressRow struct {
 
 // Hosts returns the names of the real hosts that have steps, in inventory order.
 func (p *Plan) Hosts() []string {
-	return slices.Clone(p.look().hosts)
+	return p.look().Hosts()
+}
+
+// look returns the plan's index. The steps must not change after the first call.
+func (p *Plan) look() *index {
+	p.indexed.Do(func() { p.cached = newIndex(p.Inventory, p.Steps, p.Addresses) })
+	return p.cached
 }
 
 // Limit returns the plan for some hosts only; steps of the operator's machine

@@ -12,7 +12,7 @@ import (
 )
 
 // check is one preflight check that a host must pass before it is changed.
-type check func(p *Plan, host inventory.Host, o Observation) []Problem
+type check func(p *index, host inventory.Host, o Observation) []Problem
 
 var checks = []check{
 	byInventory(checkSystem), byInventory(checkHostname), byInventory(checkSSH), byInventory(checkAddress), byInventory(checkInterface),
@@ -23,11 +23,11 @@ var checks = []check{
 
 // byInventory adapts a check that needs only the inventory.
 func byInventory(check func(*inventory.Inventory, inventory.Host, Observation) []Problem) check {
-	return func(p *Plan, host inventory.Host, o Observation) []Problem { return check(p.Inventory, host, o) }
+	return func(p *index, host inventory.Host, o Observation) []Problem { return check(p.Inventory, host, o) }
 }
 
 // preflight runs the preflight checks on all reachable hosts, in inventory order.
-func preflight(p *Plan, observed Observed, unreachable map[string]error) []Problem {
+func preflight(p *index, observed Observed, unreachable map[string]error) []Problem {
 	problems := checkClocks(p, observed, unreachable)
 	for _, name := range p.Hosts() {
 		host, ok := p.host(name)
@@ -44,7 +44,7 @@ func preflight(p *Plan, observed Observed, unreachable map[string]error) []Probl
 }
 
 // hostRisks returns the warnings about reachable hosts, in inventory order.
-func hostRisks(p *Plan, observed Observed, unreachable map[string]error) []Problem {
+func hostRisks(p *index, observed Observed, unreachable map[string]error) []Problem {
 	var risks []Problem
 	for _, name := range p.Hosts() {
 		if host, ok := p.host(name); ok && unreachable[name] == nil {
@@ -56,7 +56,7 @@ func hostRisks(p *Plan, observed Observed, unreachable map[string]error) []Probl
 
 // untried warns once about each distribution that kinstall has not been tested on. It skips hosts
 // that are already installed.
-func untried(p *Plan, observed Observed, unreachable map[string]error) []Problem {
+func untried(p *index, observed Observed, unreachable map[string]error) []Problem {
 	var risks []Problem
 	told := map[string]bool{}
 	for _, name := range p.Hosts() {
@@ -91,13 +91,13 @@ func checkSystem(_ *inventory.Inventory, host inventory.Host, o Observation) []P
 }
 
 // checkPackages reports required packages that a host's distribution does not provide.
-func checkPackages(p *Plan, host inventory.Host, o Observation) []Problem {
+func checkPackages(p *index, host inventory.Host, o Observation) []Problem {
 	release, _ := distribution.Of(&o.Facts.Host)
 	if !release.Installs(distribution.DNF) {
 		return nil
 	}
 	var problems []Problem
-	for _, s := range p.look().steps[host.Name] {
+	for _, s := range p.steps[host.Name] {
 		if pkg, ok := s.Resource.(resource.Package); ok && len(release.Packages(pkg.Name)) == 0 {
 			problems = append(problems, Problem{host.Name, fmt.Sprintf("its distribution has no package for %s, which the inventory needs", pkg.Name),
 				"choose another kind of network, or another distribution for the host"})

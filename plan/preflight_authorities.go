@@ -13,16 +13,18 @@ import (
 )
 
 // AuthoritiesEnding reports the CAs that have expired or expire soon.
-func (d *Delta) AuthoritiesEnding() []Problem { return checkAuthorities(d.Plan, d.Observed) }
+func (d *Delta) AuthoritiesEnding() []Problem {
+	return checkAuthorities(d.Plan.look(), d.Observed, d.Plan.rotates)
+}
 
 // Now returns the local machine's time at which the hosts were observed, or false if no host was
 // reached.
-func (d *Delta) Now() (time.Time, bool) { return d.Observed.now(d.Plan) }
+func (d *Delta) Now() (time.Time, bool) { return localTime(d.Plan.look(), d.Observed) }
 
 // checkAuthorities reports CAs that have expired or expire soon. Renewing leaf certificates does
-// not help, because they can't outlive their CA.
-func checkAuthorities(p *Plan, observed Observed) []Problem {
-	now, ok := observed.now(p)
+// not help, because they can't outlive their CA. rotating names the CA that the plan rotates, if any.
+func checkAuthorities(p *index, observed Observed, rotating string) []Problem {
+	now, ok := localTime(p, observed)
 	if !ok {
 		return nil
 	}
@@ -34,7 +36,7 @@ func checkAuthorities(p *Plan, observed Observed) []Problem {
 		}
 		end, ends := a.Ends()
 		left := end.Sub(now)
-		if !ends || left >= p.Inventory.Cluster.CertRenewBefore || left > 0 && a.Name == p.rotates {
+		if !ends || left >= p.Inventory.Cluster.CertRenewBefore || left > 0 && a.Name == rotating {
 			continue
 		}
 		when := fmt.Sprintf("ends on %s, in %d days", end.UTC().Format(time.DateOnly), int(left/(24*time.Hour)))
@@ -51,7 +53,7 @@ func checkAuthorities(p *Plan, observed Observed) []Problem {
 			hint = fmt.Sprintf("have it certified anew for the same key, and put that certificate in the place of the old one in %s/%s-ca.crt: what it signed stays valid, and apply brings the new one to the hosts", p.Inventory.PKI.Dir, a.Name)
 		}
 		problems = append(problems, Problem{Operator,
-			fmt.Sprintf("the authority %q %s, and with it what it signed: %s", a.Name, when, strings.Join(p.signedBy(a.Name), ", ")),
+			fmt.Sprintf("the authority %q %s, and with it what it signed: %s", a.Name, when, strings.Join(signedBy(p, a.Name), ", ")),
 			hint})
 	}
 	return problems
@@ -80,8 +82,8 @@ func shellWord(s string) string {
 	return word
 }
 
-// now derives the local machine's time from a host's clock and its skew.
-func (o Observed) now(p *Plan) (time.Time, bool) {
+// localTime derives the local machine's time from a host's clock and its skew.
+func localTime(p *index, o Observed) (time.Time, bool) {
 	for _, name := range p.Hosts() {
 		if found, ok := o.Hosts[name]; ok && found.Err == nil && !found.Facts.Host.Time.IsZero() {
 			return found.Facts.Host.Time.Add(-found.Skew), true
@@ -91,7 +93,7 @@ func (o Observed) now(p *Plan) (time.Time, bool) {
 }
 
 // signedBy returns the sorted names of the host certificates that a CA signs.
-func (p *Plan) signedBy(authority string) []string {
+func signedBy(p *index, authority string) []string {
 	var names []string
 	for _, row := range certificateTable() {
 		for _, h := range p.Inventory.Hosts {

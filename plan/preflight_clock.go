@@ -6,11 +6,11 @@ import (
 )
 
 // ClocksOff reports clocks whose skew exceeds the inventory's limit.
-func (d *Delta) ClocksOff() []Problem { return checkClocks(d.Plan, d.Observed, d.Unreachable) }
+func (d *Delta) ClocksOff() []Problem { return checkClocks(d.Plan.look(), d.Observed, d.Unreachable) }
 
 // checkClocks reports hosts whose clock is skewed. If all hosts have about the same skew, it
 // reports the local machine's clock instead.
-func checkClocks(p *Plan, observed Observed, unreachable map[string]error) []Problem {
+func checkClocks(p *index, observed Observed, unreachable map[string]error) []Problem {
 	limit := p.Inventory.Preparation.MaxClockSkew
 	if limit <= 0 {
 		return nil

@@ -20,10 +20,10 @@ type hostCondition struct {
 	// It must only read, set its variables before using them, and print nothing if the check
 	// passes. A script that begins with beforeInstall costs nothing on an installed host.
 	ask  string
-	args func(*Plan, inventory.Host) []string // arguments of the script
+	args func(*index, inventory.Host) []string // arguments of the script
 	// judge turns the script's output into problems. It is nil if the check needs the output of
 	// several hosts.
-	judge func(p *Plan, host inventory.Host, lines []string, facts fact.Host) []Problem
+	judge func(p *index, host inventory.Host, lines []string, facts fact.Host) []Problem
 	// risk makes the result a warning, which does not block the apply.
 	risk bool
 }
@@ -37,7 +37,7 @@ func hostConditions() []hostCondition {
 }
 
 // conditionQueries returns the queries that run the conditions' scripts on a host.
-func conditionQueries(p *Plan, host inventory.Host) []fact.Query {
+func conditionQueries(p *index, host inventory.Host) []fact.Query {
 	var queries []fact.Query
 	for _, c := range hostConditions() {
 		if c.on != nil && !c.on(p.Inventory, host) {
@@ -55,7 +55,7 @@ func conditionQueries(p *Plan, host inventory.Host) []fact.Query {
 }
 
 // checkConditions returns a host's blocking problems or, if risk is true, its warnings.
-func checkConditions(p *Plan, host inventory.Host, o Observation, risk bool) []Problem {
+func checkConditions(p *index, host inventory.Host, o Observation, risk bool) []Problem {
 	var problems []Problem
 	for _, c := range hostConditions() {
 		lines, err := o.Facts.Condition(c.name)

@@ -93,7 +93,7 @@ func TestConditionsOfHosts(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(fact.Host{})}
 		o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: tt.condition}, tt.lines)
 		var got []string
-		for _, p := range slices.Concat(checkConditions(&Plan{Inventory: inv}, host, o, false), checkConditions(&Plan{Inventory: inv}, host, o, true)) {
+		for _, p := range slices.Concat(checkConditions(newIndex(inv, nil, nil), host, o, false), checkConditions(newIndex(inv, nil, nil), host, o, true)) {
 			got = append(got, p.Summary+": "+p.Hint)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -135,7 +135,7 @@ func TestReach(t *testing.T) {
 		observed := Observed{Hosts: map[string]Observation{}}
 		for _, h := range p.Inventory.Hosts {
 			lines := []string{"tried"}
-			for _, d := range p.remotePorts(h) {
+			for _, d := range remotePorts(p.look(), h) {
 				if !tt.closed(h.Name, d.host.Name, d.port) {
 					lines = append(lines, d.word())
 				}
@@ -146,7 +146,7 @@ func TestReach(t *testing.T) {
 			observed.Hosts[h.Name] = o
 		}
 		var got []string
-		for _, p := range checkReach(p, observed, nil) {
+		for _, p := range checkReach(p.look(), observed, nil) {
 			got = append(got, p.Host+": "+p.Summary)
 			if !strings.HasPrefix(p.Hint, tt.hint) {
 				t.Errorf("%s: hint %q, want %q", tt.name, p.Hint, tt.hint)
@@ -261,7 +261,7 @@ func TestClocks(t *testing.T) {
 			observed.Hosts[p.Inventory.Hosts[i].Name] = Observation{Skew: skew}
 		}
 		var got []string
-		for _, p := range checkClocks(p, observed, nil) {
+		for _, p := range checkClocks(p.look(), observed, nil) {
 			got = append(got, p.Host+": "+p.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -292,7 +292,7 @@ func TestEtcdSpace(t *testing.T) {
 		facts := fact.NewSet(fact.Host{})
 		facts.Put(fact.Key{Kind: fact.KindFile, Name: etcdConfig}, fact.File{Exists: true, HasContent: tt.config != "", Content: []byte(tt.config)})
 		observed.Hosts["shaolin"] = Observation{Facts: facts}
-		if got := checkEtcdSpace(p, observed); (len(got) > 0) != tt.want {
+		if got := checkEtcdSpace(p.look(), observed); (len(got) > 0) != tt.want {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
 	}

@@ -12,9 +12,9 @@ const defaultQuota = 2 << 30
 
 // checkEtcdSpace reports an etcd that rejects writes because its database has reached the quota. A
 // plan that raises the quota fixes that, so it is allowed.
-func checkEtcdSpace(p *Plan, observed Observed) []Problem {
+func checkEtcdSpace(p *index, observed Observed) []Problem {
 	found, err := observed.Cluster.EtcdMembers()
-	if err != nil || !found.Full || p.raisesQuota(observed) {
+	if err != nil || !found.Full || raisesQuota(p, observed) {
 		return nil
 	}
 	ctl := etcdctl(p.Inventory)
@@ -27,7 +27,7 @@ func checkEtcdSpace(p *Plan, observed Observed) []Problem {
 }
 
 // raisesQuota reports whether the plan raises the quota of any etcd member.
-func (p *Plan) raisesQuota(observed Observed) bool {
+func raisesQuota(p *index, observed Observed) bool {
 	wanted := quotaIn(p.Inventory.Etcd.Args["quota-backend-bytes"])
 	for _, h := range p.Inventory.With(inventory.RoleEtcd) {
 		facts, ok := observed.Learnt(h.Name)

@@ -21,7 +21,7 @@ type identity struct {
 // that file.
 var machineIDForm = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-func (o Observed) identity(h inventory.Host) identity {
+func identityOf(o Observed, h inventory.Host) identity {
 	// A pinned fingerprint is known even if the host is unreachable.
 	id := identity{host: h.Name, hostKey: strings.TrimRight(h.SSH.Fingerprint, "=")}
 	observation, ok := o.Hosts[h.Name]
@@ -44,10 +44,10 @@ func (o Observed) identity(h inventory.Host) identity {
 // checkIdentities reports inventory hosts that are, or look like, the same machine: two names for
 // one machine, and clones. Hosts that share an address and use different ports are compared like
 // any others.
-func checkIdentities(p *Plan, observed Observed) []Problem {
+func checkIdentities(p *index, observed Observed) []Problem {
 	var all []identity
 	for _, h := range p.Inventory.Hosts {
-		all = append(all, observed.identity(h))
+		all = append(all, identityOf(observed, h))
 	}
 	var problems []Problem
 	said := map[string]bool{} // groups already reported as one machine

@@ -30,14 +30,14 @@ func leftovers() []hostCondition {
 			remedy: "use another machine, or back up that cluster and uninstall it with the command that the plan names; its workloads and data are lost",
 			on:     onContainers,
 			ask:    beforeInstall + existing,
-			args: func(*Plan, inventory.Host) []string {
+			args: func(*index, inventory.Host) []string {
 				var files []string
 				for _, i := range installers {
 					files = append(files, i.file)
 				}
 				return files
 			},
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				var found []Problem
 				for _, i := range installers {
 					for _, line := range lines {
@@ -56,7 +56,7 @@ func leftovers() []hostCondition {
 			on:     onMasters,
 			ask: `cd ` + ManifestDirectory + ` || exit
 grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|kube-scheduler)["'\'']?[[:blank:]]*$' -- *`,
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				var found []Problem
 				for _, name := range lines {
 					switch name {
@@ -78,7 +78,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 			remedy: "give it a name that the runtime does not read",
 			on:     onBridgedCNI,
 			ask:    `cd ` + path.Dir(cniConfig) + ` && for f in *.conf *.conflist *.json; do [ -e "$f" ] && echo "$f"; done`,
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				var found []Problem
 				for _, name := range lines {
 					if file := path.Dir(cniConfig) + "/" + name; file < cniConfig {
@@ -105,8 +105,8 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 			remedy: "check that no cluster uses them, then remove them and reboot; pods that still use Cilium lose their network",
 			on:     onBridged,
 			ask:    beforeInstall + existing,
-			args:   func(*Plan, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
-			judge: func(_ *Plan, host inventory.Host, _ []string, _ fact.Host) []Problem {
+			args:   func(*index, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
+			judge: func(_ *index, host inventory.Host, _ []string, _ fact.Host) []Problem {
 				return []Problem{{host.Name, "Cilium's programs are still in the kernel, and would answer for services", "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
 			},
 		},
@@ -116,7 +116,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 			remedy: "they go on running; the plan tells how many there are",
 			on:     onContainerd,
 			ask:    beforeInstall + `[ -S /run/docker.sock ] && has docker && timeout 10 docker ps -q | grep -c .`,
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				return []Problem{{host.Name, fmt.Sprintf("Docker runs %s here: they go on running, and Docker will use the containerd that kinstall installs", containers(lines[0])), ""}}
 			},
 			risk: true,
@@ -136,7 +136,7 @@ func containers(count string) string {
 
 // judgePolicies compares lines of the form FILE:"policyName":"NAME" with the planned kubelet
 // settings.
-func judgePolicies(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+func judgePolicies(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	var found []Problem
 	for _, line := range lines {
 		file, rest, _ := strings.Cut(line, ":")

@@ -34,7 +34,7 @@ grep -s '^nameserver' "$f"`,
 			on:     onNodes,
 			ask: beforeInstall + `grep -qs -E '^(search|domain)[[:blank:]]+[^.[:blank:]]' /etc/resolv.conf || exit
 timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				address, _, _ := strings.Cut(lines[0], " ")
 				return []Problem{{host.Name, fmt.Sprintf("a domain in `search` of its /etc/resolv.conf answers for names that don't exist (with %s): pods would be led there for names outside of the cluster; take it out of `search`", address), ""}}
 			},
@@ -56,14 +56,14 @@ func endpointNamed() hostCondition {
 		case $name/$at in "$1/$2" | "$1/127."* | "$1/::1") ;; "$1/"*) echo "$at" ;; esac
 	done
 done`,
-		args: func(p *Plan, _ inventory.Host) []string {
+		args: func(p *index, _ inventory.Host) []string {
 			endpoint := p.Inventory.Cluster.Endpoint
 			if !endpoint.Address.IsValid() || endpoint.Host == endpoint.Address.String() {
 				return nil
 			}
 			return []string{endpoint.Host, endpoint.Address.String()}
 		},
-		judge: func(p *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+		judge: func(p *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 			endpoint := p.Inventory.Cluster.Endpoint
 			var found []Problem
 			for _, address := range lines {
@@ -79,7 +79,7 @@ done`,
 
 // judgeResolver checks the DNS servers in the resolv.conf that pods inherit. The first line is that
 // file's path.
-func judgeResolver(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+func judgeResolver(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	const hint = "name servers that pods can reach in the inventory, those that this one asks:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"
 	for _, line := range lines[1:] {
 		words := strings.Fields(line)

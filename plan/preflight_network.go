@@ -14,7 +14,7 @@ import (
 )
 
 // networkQueries returns the queries that only the network preflight checks need.
-func networkQueries(p *Plan, host inventory.Host) []fact.Query {
+func networkQueries(p *index, host inventory.Host) []fact.Query {
 	inv := p.Inventory
 	var queries []fact.Query
 	for _, need := range kernelNeeds {
@@ -109,7 +109,7 @@ func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o Observation)
 
 // checkLink reports nodes that are reachable only through a router, if the network routes pod
 // traffic directly to the nodes. The router would have no route to the pods.
-func checkLink(p *Plan, host inventory.Host, o Observation) []Problem {
+func checkLink(p *index, host inventory.Host, o Observation) []Problem {
 	inv := p.Inventory
 	if !host.RunsContainers() || !inv.Network.Direct() {
 		return nil
@@ -171,14 +171,13 @@ func checkMTU(inv *inventory.Inventory, host inventory.Host, o Observation) []Pr
 // all hosts form a ring, and the first other control-plane node. Probing all pairs would cost too
 // much, and hosts behind one router fail together. Tunnels with a separate address take another
 // path, which is not checked.
-func pathPeers(p *Plan, host inventory.Host) []inventory.Host {
+func pathPeers(p *index, host inventory.Host) []inventory.Host {
 	if !onBridged(p.Inventory, host) || onOpenVSwitch(p.Inventory, host) && host.TunnelAddress.IsValid() {
 		return nil
 	}
-	x := p.look()
-	at, _ := slices.BinarySearchFunc(x.containers, host.Name, func(h *inventory.Host, name string) int { return strings.Compare(h.Name, name) })
-	candidates := []*inventory.Host{x.containers[(at+1)%len(x.containers)]}
-	for _, m := range x.masters {
+	at, _ := slices.BinarySearchFunc(p.containers, host.Name, func(h *inventory.Host, name string) int { return strings.Compare(h.Name, name) })
+	candidates := []*inventory.Host{p.containers[(at+1)%len(p.containers)]}
+	for _, m := range p.masters {
 		if m.Name != host.Name {
 			candidates = append(candidates, m)
 			break
@@ -195,7 +194,7 @@ func pathPeers(p *Plan, host inventory.Host) []inventory.Host {
 
 // checkPath reports paths between hosts that drop large packets. It skips peers that answer no ping
 // at all.
-func checkPath(p *Plan, host inventory.Host, o Observation) []Problem {
+func checkPath(p *index, host inventory.Host, o Observation) []Problem {
 	inv := p.Inventory
 	size := packetSize(inv)
 	if mtu := o.Facts.Host.MTU; mtu != 0 && mtu < size {
@@ -224,7 +223,7 @@ func checkPath(p *Plan, host inventory.Host, o Observation) []Problem {
 // checkAddresses runs before the first apply. It reports pod and Service addresses that are already
 // used by another interface (a VPN, libvirt, an older cluster) or by a route. A route to a larger,
 // enclosing network is harmless, because the more specific route wins.
-func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
+func checkAddresses(p *index, host inventory.Host, o Observation) []Problem {
 	if len(o.Facts.Host.State.Resources) > 0 || !host.RunsContainers() {
 		return nil
 	}
@@ -268,7 +267,7 @@ func checkAddresses(p *Plan, host inventory.Host, o Observation) []Problem {
 		if err != nil || devices[route.Device] || destination == p.Inventory.Cluster.ServiceCIDR && route.Via == "" {
 			continue // a host without a default route needs the Service route, see serviceRoute
 		}
-		planned, known := p.look().subnets[route.Destination]
+		planned, known := p.subnets[route.Destination]
 		if known && (planned.Host == host.Name || planned.Address == route.Via) {
 			continue
 		}
@@ -296,7 +295,7 @@ func checkDuplicate(_ *inventory.Inventory, host inventory.Host, o Observation) 
 
 // checkOverrides reports files that would override kinstall's kernel parameters, such as
 // forwarding, at the next boot. systemd reads those files after kinstall's.
-func checkOverrides(p *Plan, host inventory.Host, o Observation) []Problem {
+func checkOverrides(p *index, host inventory.Host, o Observation) []Problem {
 	later := map[string]map[string]fact.SysctlLine{sysctlFile: {}, sysctlMinimumFile: {}}
 	for _, line := range o.Facts.Host.Sysctls {
 		for ours, lines := range later {
@@ -309,7 +308,7 @@ func checkOverrides(p *Plan, host inventory.Host, o Observation) []Problem {
 		return nil
 	}
 	var problems []Problem
-	for _, s := range p.look().steps[host.Name] {
+	for _, s := range p.steps[host.Name] {
 		wanted, ok := s.Resource.(resource.Sysctl)
 		if !ok {
 			continue

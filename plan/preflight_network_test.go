@@ -105,7 +105,7 @@ func TestPreflightOfTheWire(t *testing.T) {
 		}
 		o.Facts.Host = tt.host
 		var got []string
-		for _, problem := range preflight(p, Observed{Hosts: map[string]Observation{"huashan": o}}, map[string]error{"shaolin": fact.ErrNotObserved, "wudang": fact.ErrNotObserved, "emei": fact.ErrNotObserved}) {
+		for _, problem := range preflight(p.look(), Observed{Hosts: map[string]Observation{"huashan": o}}, map[string]error{"shaolin": fact.ErrNotObserved, "wudang": fact.ErrNotObserved, "emei": fact.ErrNotObserved}) {
 			got = append(got, problem.Summary, problem.Hint)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -147,7 +147,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 		}
 		host, _ := inv.Host("huashan")
 		facts := fact.NewSet(fact.Host{Kernel: "6.1.0"})
-		for _, q := range networkQueries(&Plan{Inventory: inv}, host) {
+		for _, q := range networkQueries(newIndex(inv, nil, nil), host) {
 			if q.Kind == fact.KindModule {
 				found, said := tt.modules[q.Name]
 				if !said {
@@ -168,7 +168,7 @@ func TestPathPeers(t *testing.T) {
 	inv.Network = routes
 	got := map[string][]string{}
 	for _, h := range inv.Hosts {
-		for _, peer := range pathPeers(&Plan{Inventory: inv}, h) {
+		for _, peer := range pathPeers(newIndex(inv, nil, nil), h) {
 			got[h.Name] = append(got[h.Name], peer.Name)
 		}
 	}
@@ -179,7 +179,7 @@ func TestPathPeers(t *testing.T) {
 		t.Errorf("peers (-want +got):\n%s", diff)
 	}
 	inv.Network.Kind = inventory.NetworkExternal
-	if peers := pathPeers(&Plan{Inventory: inv}, inv.Hosts[0]); len(peers) > 0 {
+	if peers := pathPeers(newIndex(inv, nil, nil), inv.Hosts[0]); len(peers) > 0 {
 		t.Errorf("packets of a network that is not kinstall's: %v", peers)
 	}
 }

@@ -42,16 +42,16 @@ grep -s -H -E '^[[:blank:]]*(ExecStart|Type|User|RootDirectory|RootImage)=' $fou
 			ask: `names=
 for m; do names="$names${names:+|}$m"; done
 grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(true|false)" /etc/modprobe.d/*.conf /run/modprobe.d/*.conf /usr/local/lib/modprobe.d/*.conf /usr/lib/modprobe.d/*.conf`,
-			args: func(p *Plan, host inventory.Host) []string {
+			args: func(p *index, host inventory.Host) []string {
 				var names []string
-				for _, s := range p.look().steps[host.Name] {
+				for _, s := range p.steps[host.Name] {
 					if m, ok := s.Resource.(resource.Module); ok {
 						names = append(names, strings.ReplaceAll(m.Name, "_", "[_-]"))
 					}
 				}
 				return names
 			},
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				var found []Problem
 				for _, line := range lines {
 					file, rule, _ := strings.Cut(line, ":")
@@ -96,7 +96,7 @@ if [ "$own" = nft ] && grep -qsx filter /proc/net/ip_tables_names; then
 	*'-P FORWARD DROP'*) printf '%s\n' "$rules" | grep -e ' -j ' | grep -q -v -E 'ESTABLISHED|icmp|-j (DROP|REJECT)' || echo legacy ;;
 	esac
 fi`,
-			judge: func(p *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(p *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				pods := p.Inventory.Cluster.PodCIDR
 				var found []Problem
 				for _, line := range lines {
@@ -118,9 +118,9 @@ fi`,
 }
 
 // unitsWritten returns the units whose files kinstall writes on a host.
-func unitsWritten(p *Plan, host inventory.Host) []string {
+func unitsWritten(p *index, host inventory.Host) []string {
 	var units []string
-	for _, s := range p.look().steps[host.Name] {
+	for _, s := range p.steps[host.Name] {
 		if f, ok := s.Resource.(resource.File); ok && path.Dir(f.Path) == unitDirectory {
 			units = append(units, path.Base(f.Path))
 		}
@@ -131,7 +131,7 @@ func unitsWritten(p *Plan, host inventory.Host) []string {
 
 // judgeDropIns reads the paths of all drop-ins, followed by their overriding lines as PATH:LINE. Of
 // two drop-ins with the same name, systemd reads the one in /etc.
-func judgeDropIns(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+func judgeDropIns(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	var found []Problem
 	said := map[string]bool{}
 	for _, line := range lines {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // portNeed is a port that must be reachable on some hosts from other hosts.
@@ -58,9 +59,9 @@ type remotePort struct {
 func (d remotePort) word() string { return d.host.Address.String() + "," + strconv.Itoa(d.port) }
 
 // remotePorts returns the ports on other hosts that a host must be able to reach.
-func (p *Plan) remotePorts(from inventory.Host) []remotePort {
+func remotePorts(p *index, from inventory.Host) []remotePort {
 	inv := p.Inventory
-	own := p.look().places[from.Name]
+	own := p.places[from.Name]
 	var ports []remotePort
 	for _, need := range portNeeds {
 		if !need.from(inv, from) {
@@ -104,9 +105,9 @@ for at; do
 	esac
 done
 if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
-		args: func(p *Plan, host inventory.Host) []string {
+		args: func(p *index, host inventory.Host) []string {
 			var words []string
-			for _, d := range p.remotePorts(host) {
+			for _, d := range remotePorts(p, host) {
 				words = append(words, d.word())
 			}
 			return words
@@ -160,10 +161,10 @@ func serviceRoute() hostCondition {
 			return h.IsNode() && inv.KubeProxy.Mode != proxyNone && inv.Cluster.ServiceCIDR.Addr().Is4()
 		},
 		ask: `ip -4 route get "$1" >/dev/null 2>&1 || echo none`,
-		args: func(p *Plan, _ inventory.Host) []string {
+		args: func(p *index, _ inventory.Host) []string {
 			return []string{p.Inventory.Cluster.ServiceCIDR.Addr().Next().String()}
 		},
-		judge: func(p *Plan, host inventory.Host, _ []string, facts fact.Host) []Problem {
+		judge: func(p *index, host inventory.Host, _ []string, facts fact.Host) []Problem {
 			return []Problem{{host.Name, fmt.Sprintf("knows no way to the service network %s: it has no default route", p.Inventory.Cluster.ServiceCIDR),
 				fmt.Sprintf("add a route, and the same to the host's network configuration, so that it is there after a reboot:\nip route add %s dev %s", p.Inventory.Cluster.ServiceCIDR, facts.Interface)}}
 		},
@@ -171,7 +172,7 @@ func serviceRoute() hostCondition {
 }
 
 // checkReach reports the hosts whose ports other hosts could not reach.
-func checkReach(p *Plan, observed Observed, unreachable map[string]error) []Problem {
+func checkReach(p *index, observed Observed, unreachable map[string]error) []Problem {
 	type closed struct{ ports, from []string }
 	found := map[string]*closed{}
 	tried := map[string]map[string]bool{} // for each host, the hosts that probed it
@@ -181,7 +182,7 @@ func checkReach(p *Plan, observed Observed, unreachable map[string]error) []Prob
 		if !ok || unreachable[name] != nil || err != nil || len(lines) == 0 {
 			continue
 		}
-		for _, d := range p.remotePorts(host) {
+		for _, d := range remotePorts(p, host) {
 			if facts, ok := observed.Learnt(d.host.Name); !ok || facts.Host.Hostname == "" {
 				continue // the target host is down
 			}
@@ -205,7 +206,7 @@ func checkReach(p *Plan, observed Observed, unreachable map[string]error) []Prob
 			}
 			continue
 		}
-		if p.opensItself(h.Name, observed) {
+		if opensItself(p, h.Name, observed) {
 			continue
 		}
 		slices.Sort(c.ports)
@@ -253,4 +254,16 @@ func letIn(inv *inventory.Inventory, host inventory.Host, facts fact.Set) string
 		return "let " + who + ":\n" + commands
 	}
 	return fmt.Sprintf("let these networks in: %s. `nft list ruleset` shows the host's own rules; in a cloud, look at its security group, too", strings.Join(networks, ", "))
+}
+
+// opensItself reports whether the apply will change a host's firewalld zone to open the required
+// ports.
+func opensItself(p *index, host string, observed Observed) bool {
+	for _, s := range p.steps[host] {
+		if zone, ok := s.Resource.(resource.FirewalldZone); ok {
+			change, err := zone.Diff(observed.Facts(host))
+			return err == nil && change.Changes()
+		}
+	}
+	return false
 }

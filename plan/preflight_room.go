@@ -26,7 +26,7 @@ func room() []hostCondition {
 				return h.IsNode() && h.Kubelet.Settings["evictionHard"] == nil
 			},
 			ask:   beforeInstall + nearest + `df -P -k "$@" | tail -n +2; df -P -i "$@" | tail -n +2`,
-			args:  func(p *Plan, _ inventory.Host) []string { return []string{kubeletData, runtimeOf(p.Inventory).data} },
+			args:  func(p *index, _ inventory.Host) []string { return []string{kubeletData, runtimeOf(p.Inventory).data} },
 			judge: judgePressure,
 		},
 		{
@@ -39,7 +39,7 @@ for p; do
 	while [ ! -d "$q" ]; do q=${q%/*}; q=${q:-/}; done
 	echo "$p $(findmnt -n -r -o OPTIONS,TARGET -T "$q" | tail -n 1)"
 done`,
-			args: func(p *Plan, host inventory.Host) []string {
+			args: func(p *index, host inventory.Host) []string {
 				var places []string
 				for _, place := range dataPlaces(p.Inventory, host) {
 					places = append(places, place.path)
@@ -53,7 +53,7 @@ done`,
 			state:  "a file that the installation changes is protected by `chattr +i`, as hardening guides advise for the lists of users",
 			remedy: "take the attribute away until kinstall is done",
 			ask:    beforeInstall + `lsattr -d /etc /etc/hosts /etc/fstab /etc/passwd /etc/shadow /etc/group /etc/gshadow /usr/local/bin | sed -n 's/^[^ ]*[ia][^ ]* //p'`,
-			judge: func(_ *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+			judge: func(_ *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 				return []Problem{{
 					host.Name, fmt.Sprintf("not even root may change %s, which chattr protects", enumerate(lines)),
 					"take that away, at least until kinstall is done:\nchattr -i -a " + strings.Join(lines, " "),
@@ -100,7 +100,7 @@ var tableLine = regexp.MustCompile(`\s([0-9]+)\s+[0-9]+\s+([0-9]+)\s+[0-9]+%\s+(
 
 // judgePressure reads df's output for the kubelet's and the runtime's directory, first in KiB and
 // then in inodes.
-func judgePressure(p *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+func judgePressure(p *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	if len(lines) != 4 {
 		return nil
 	}
@@ -135,7 +135,7 @@ func judgePressure(p *Plan, host inventory.Host, lines []string, _ fact.Host) []
 }
 
 // judgeMounts reads lines of "PLACE OPTIONS MOUNTPOINT".
-func judgeMounts(p *Plan, host inventory.Host, lines []string, _ fact.Host) []Problem {
+func judgeMounts(p *index, host inventory.Host, lines []string, _ fact.Host) []Problem {
 	var found []Problem
 	places := dataPlaces(p.Inventory, host)
 	for _, line := range lines {

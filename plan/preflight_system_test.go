@@ -46,7 +46,7 @@ func TestPreflightOfDistributions(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(facts)}
 		p := &Plan{Inventory: inv, Steps: []Step{{Host: "huashan", Resource: resource.Hostname{Name: "huashan"}}}}
 		var got []string
-		for _, problem := range append(append(checkSystem(inv, host, o), checkRuntime(inv, host, o)...), untried(p, Observed{Hosts: map[string]Observation{"huashan": o}}, nil)...) {
+		for _, problem := range append(append(checkSystem(inv, host, o), checkRuntime(inv, host, o)...), untried(p.look(), Observed{Hosts: map[string]Observation{"huashan": o}}, nil)...) {
 			got = append(got, problem.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {

@@ -3,33 +3,11 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/inventory"
 )
-
-// check reports version changes that are not allowed, and problems that must be fixed before an
-// allowed upgrade.
-func (u *Upgrade) check(p *Plan, o Observed) []Problem {
-	if u == nil {
-		return nil
-	}
-	problems := checkEtcdVersions(p, o)
-	if !u.kubernetes() {
-		return problems
-	}
-	skew := checkSkew(p, o)
-	problems = append(problems, skew...)
-	if len(skew) > 0 {
-		return problems // a different version must be applied first
-	}
-	if u.minor {
-		problems = append(problems, checkLeftOut(p, o)...)
-	}
-	return slices.Concat(problems, checkRunningKubelets(p, o), checkEtcdQuorum(o), checkUpgradeDisk(p, o))
-}
 
 // setVersion formats a version as an inventory attribute, for hints.
 func setVersion(version string) string { return fmt.Sprintf("`version = %q`", version) }
@@ -44,7 +22,7 @@ func nextMinor(version string) string {
 // checkSkew compares the observed versions with the API servers' target version. No component may
 // be newer, and each may be older only by its allowed skew. Every step of the upgrade then
 // satisfies the Kubernetes version skew policy.
-func checkSkew(p *Plan, o Observed) []Problem {
+func checkSkew(p *index, o Observed) []Problem {
 	target := p.Inventory.Cluster.Version
 	minor := inventory.MinorOf(target)
 	servers := byVersion(p.findings(o, serverProgram()))
@@ -94,7 +72,7 @@ func passThrough(minor, target string) string {
 
 // checkLeftOut refuses a minor upgrade that would leave an API server behind, because components on
 // other hosts would become newer than that server.
-func checkLeftOut(p *Plan, o Observed) []Problem {
+func checkLeftOut(p *index, o Observed) []Problem {
 	target := p.Inventory.Cluster.Version
 	var left, silent []string
 	for _, f := range p.findings(o, serverProgram()) {
@@ -121,7 +99,7 @@ func checkLeftOut(p *Plan, o Observed) []Problem {
 
 // checkRunningKubelets reports control-plane nodes whose kubelet is not running. The kubelet must
 // start the new API server before it is upgraded itself.
-func checkRunningKubelets(p *Plan, o Observed) []Problem {
+func checkRunningKubelets(p *index, o Observed) []Problem {
 	target := p.Inventory.Cluster.Version
 	var problems []Problem
 	for _, f := range p.findings(o, serverProgram()) {
@@ -139,7 +117,7 @@ func checkRunningKubelets(p *Plan, o Observed) []Problem {
 
 // checkEtcdVersions reports upgrade paths that etcd does not support
 // (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/).
-func checkEtcdVersions(p *Plan, o Observed) []Problem {
+func checkEtcdVersions(p *index, o Observed) []Problem {
 	target := p.Inventory.Etcd.Version
 	var problems []Problem
 	etcd := otherSoftware(p.Inventory)[0].program
@@ -174,7 +152,7 @@ func checkEtcdQuorum(o Observed) []Problem {
 const upgradeNeeds = 1 << 30
 
 // checkUpgradeDisk reports hosts without enough disk space for the new version beside the old one.
-func checkUpgradeDisk(p *Plan, o Observed) []Problem {
+func checkUpgradeDisk(p *index, o Observed) []Problem {
 	var problems []Problem
 	for _, name := range p.Hosts() {
 		facts, ok := o.Learnt(name)

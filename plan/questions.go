@@ -11,7 +11,7 @@ func (p *Plan) Queries(host string) []fact.Query {
 	for _, s := range p.look().steps[host] {
 		queries = append(queries, s.Resource.Queries())
 	}
-	if h, ok := p.host(host); ok && !p.Dismantles() {
+	if h, ok := p.look().host(host); ok && !p.Dismantles() {
 		queries = append(queries, hostQueries(p, h)...)
 	}
 	asked := fact.Merge(queries...)
@@ -33,7 +33,7 @@ func (p *Plan) Queries(host string) []fact.Query {
 func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	return [][]fact.Query{
 		historyQueries(p, h),
-		networkQueries(p, h), runtimeQueries(p.Inventory, h), conditionQueries(p, h), memberQueries(p, h),
+		networkQueries(p.look(), h), runtimeQueries(p.Inventory, h), conditionQueries(p.look(), h), memberQueries(p, h),
 		settingQueries(p.Inventory, h),
 		encryptionQueries(h), nginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h), nodeHealthQueries(p.Inventory, h),
 		backupQueries(p.Inventory, h),

@@ -92,16 +92,16 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 			continue
 		}
 		here := observed.Hosts[name]
-		host, _ := p.host(name)
+		host, _ := p.look().host(name)
 		if problems := checkOwner(p.Inventory, host, here); len(problems) > 0 {
 			delta.Problems = append(delta.Problems, problems...)
 			continue
 		}
 		delta.clear(o, name, here.Facts, nil)
 	}
-	for id := range p.shared(observed).Resources {
+	for id := range p.look().shared(observed).Resources {
 		if id := resource.ID(id); id.Kind() == resource.KindHost {
-			if _, stays := p.host(id.Name()); !stays {
+			if _, stays := p.look().host(id.Name()); !stays {
 				delta.Risks = append(delta.Risks, Problem{id.Name(), "left the inventory, and is not reset with the others", "put its block back first, or leave the machine as it is"})
 			}
 		}

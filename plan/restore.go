@@ -182,9 +182,9 @@ func (d *Delta) restartControlPlane(served bool) {
 // Kubernetes would wait minutes for those machines before it reschedules their pods, which may
 // include CoreDNS.
 func (d *Delta) lostNodes() []Item {
-	serves := d.apiServerGates()
+	serves := apiServerGates(d.Items)
 	var gone []string
-	for id := range d.Plan.shared(d.Observed).Resources {
+	for id := range d.Plan.look().shared(d.Observed).Resources {
 		name := resource.ID(id).Name()
 		if _, stays := d.Plan.Inventory.Host(name); resource.ID(id).Kind() == resource.KindHost && !stays {
 			gone = append(gone, name)

@@ -178,7 +178,7 @@ func (d *Delta) restartWorkloads(o order) []Item {
 		return nil
 	}
 	controllers := stepsOf(d.Items, func(item Item) bool { return item.Step.Resource.ID() == podID(controllerPod) })
-	step := &Step{Host: Cluster, Resource: resource.WorkloadRestart{}, After: sortedIDs(slices.Concat(d.apiServerGates(), controllers))}
+	step := &Step{Host: Cluster, Resource: resource.WorkloadRestart{}, After: sortedIDs(slices.Concat(apiServerGates(d.Items), controllers))}
 	o.follow(stepsOf(d.Items, func(item Item) bool {
 		gate, ok := item.Step.Resource.(resource.Gate)
 		return ok && (gate.Kind == resource.CheckUsable || gate.Kind == resource.CheckAddon)

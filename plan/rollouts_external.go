@@ -29,7 +29,7 @@ func (d *Delta) checkExternalNetwork() {
 	for i := range d.Turns {
 		turn := &d.Turns[i]
 		step := items[turn.Step].Step
-		h, _ := d.Plan.host(step.Host)
+		h, _ := d.Plan.look().host(step.Host)
 		if !h.IsNode() || !slices.Contains([]string{groupMasterRuntimes, groupMasterKubelets, groupWorkerRuntimes, groupWorkerKubelets}, turn.Group) {
 			continue
 		}
@@ -43,7 +43,7 @@ func (d *Delta) checkExternalNetwork() {
 			if turn.Group == groupWorkerKubelets && d.Upgrade == nil {
 				r.Timeout = workerReadyTimeout
 			}
-		} else if !h.Has(inventory.RoleMaster) || d.livingMaster(h.Name) { // the canary may wait for a new API server
+		} else if !h.Has(inventory.RoleMaster) || livingMaster(d.Observed, h.Name) { // the canary may wait for a new API server
 			unchecked = append(unchecked, turn)
 		}
 		step.Rollout = &r

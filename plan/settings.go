@@ -221,7 +221,7 @@ func (c settingsCheck) planned(host, path string) string {
 func (c settingsCheck) reachedHosts() []*inventory.Host {
 	var hosts []*inventory.Host
 	for i := range c.inventory.Hosts {
-		if h := &c.inventory.Hosts[i]; c.Plan.covers(h.Name) && c.Unreachable[h.Name] == nil {
+		if h := &c.inventory.Hosts[i]; c.Plan.look().covers(h.Name) && c.Unreachable[h.Name] == nil {
 			hosts = append(hosts, h)
 		}
 	}

@@ -130,7 +130,7 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 	known := false
 	for _, h := range c.inventory.Nodes() {
 		subnets, assigned := c.nodeSubnets(h.Name)
-		row, ok := c.Plan.addressRow(h.Name)
+		row, ok := c.Plan.look().addressRow(h.Name)
 		if !ok || len(subnets) == 0 {
 			continue
 		}
@@ -146,7 +146,7 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 			return ofRange("")
 		case assigned && !within(subnet, f.wanted):
 			return ofRange(cmp.Or(c.podRange(subnet), current+" on node "+h.Name))
-		case c.Plan.covers(h.Name) && c.Plan.restores == nil: // a restore replaces the Node objects
+		case c.Plan.look().covers(h.Name) && c.Plan.restores == nil: // a restore replaces the Node objects
 			changes = append(changes, settingChange{setting: f.subnetSetting, host: h.Name, current: current, wanted: f.subnet(row), prepared: !assigned})
 		}
 	}
@@ -262,5 +262,5 @@ func (c settingsCheck) etcdDataDirs() []settingChange {
 		changes = append(changes, change)
 	}
 	// Members move one at a time, with -limit.
-	return slices.DeleteFunc(changes, func(s settingChange) bool { return moving && !c.Plan.covers(s.host) })
+	return slices.DeleteFunc(changes, func(s settingChange) bool { return moving && !c.Plan.look().covers(s.host) })
 }

@@ -69,7 +69,7 @@ func (d *Delta) turns() []Turn {
 		return nil
 	}
 	items := d.byStep()
-	dropIns := d.dropIns()
+	dropInsOf := dropIns(d.Items)
 	claimed := d.restoreInputs()
 	var turns []Turn
 	for i := range d.Items {
@@ -79,7 +79,7 @@ func (d *Delta) turns() []Turn {
 		step, change := *d.Items[i].Step, d.Items[i].Change
 		facts := d.Observed.Facts(step.Host)
 		up := serves(step.Resource, facts) && !ended.hold(&step)
-		if !d.takesTurn(step, up, living[step.Rollout.Group]) {
+		if !takesTurn(step, facts, up, living[step.Rollout.Group]) {
 			continue
 		}
 		d.Items[i].Step.Rollout = d.withOldPorts(d.withoutUnreadyNode(step))
@@ -91,7 +91,7 @@ func (d *Delta) turns() []Turn {
 				turn.keep(*part, facts)
 			}
 		}
-		for _, id := range slices.Concat(inputSteps(step.Host, resource.InputsOf(step.Resource)), dropIns[step.ID()]) {
+		for _, id := range slices.Concat(inputSteps(step.Host, resource.InputsOf(step.Resource)), dropInsOf[step.ID()]) {
 			// The proxy is set in two drop-ins. The second is not an input, because it restarts
 			// nothing, but it must be rolled back with the first.
 			if dir, proxy := strings.CutSuffix(string(id), "/"+proxyInput); proxy && items[id] != nil && isPart(*items[id], facts) {
@@ -154,12 +154,15 @@ func (ended endedCertificates) hold(member *Step) bool {
 	return ended[member.ID()] || slices.ContainsFunc(resource.InputsOf(member.Resource), func(input resource.Input) bool { return ended[NewStepID(member.Host, input.ID())] })
 }
 
-func (d *Delta) byStep() map[StepID]*Item {
-	items := make(map[StepID]*Item, len(d.Items))
-	for i := range d.Items {
-		items[d.Items[i].Step.ID()] = &d.Items[i]
+func (d *Delta) byStep() map[StepID]*Item { return itemsByID(d.Items) }
+
+// itemsByID indexes items by their step's ID.
+func itemsByID(items []Item) map[StepID]*Item {
+	byID := make(map[StepID]*Item, len(items))
+	for i := range items {
+		byID[items[i].Step.ID()] = &items[i]
 	}
-	return items
+	return byID
 }
 
 // reloadBalancers reloads the balancers that an interrupted apply left with a drained API server.
@@ -202,11 +205,10 @@ func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 // takesTurn reports whether a member is changed by a rolling update. A running member is, if its
 // group is in service. So is a stopped member that ran before, so that its files are rolled back if
 // it does not start with the new ones.
-func (d *Delta) takesTurn(step Step, up, living bool) bool {
+func takesTurn(step Step, facts fact.Set, up, living bool) bool {
 	if up {
 		return living
 	}
-	facts := d.Observed.Facts(step.Host)
 	known := facts.Host.State.Resources[string(step.Resource.ID())] != nil
 	return known && isProgram(step.Resource) && (living || proven(step.Resource, facts))
 }
@@ -307,22 +309,22 @@ func (t *Turn) keep(item Item, facts fact.Set) {
 
 // dropIns returns the orphaned drop-ins of each remaining unit. systemd reads a drop-in as long as
 // it exists, so it is removed during its unit's turn or before the unit starts.
-func (d *Delta) dropIns() map[StepID][]StepID {
+func dropIns(items []Item) map[StepID][]StepID {
 	found := map[StepID][]StepID{}
 	isOrphan := func(item Item) bool {
 		_, ok := item.Step.Resource.(resource.Orphan)
 		return ok
 	}
-	if !slices.ContainsFunc(d.Items, isOrphan) {
+	if !slices.ContainsFunc(items, isOrphan) {
 		return found
 	}
 	units := map[StepID]bool{}
-	for i := range d.Items {
-		if _, ok := d.Items[i].Step.Resource.(resource.Unit); ok {
-			units[d.Items[i].Step.ID()] = true
+	for i := range items {
+		if _, ok := items[i].Step.Resource.(resource.Unit); ok {
+			units[items[i].Step.ID()] = true
 		}
 	}
-	for _, item := range d.Items {
+	for _, item := range items {
 		orphan, ok := item.Step.Resource.(resource.Orphan)
 		if !ok {
 			continue

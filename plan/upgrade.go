@@ -89,10 +89,10 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 	}
 	u := &Upgrade{}
 	target := p.Inventory.Cluster.Version
-	elsewhere := func(f finding) bool { return !p.covers(f.host) }
+	elsewhere := func(f finding) bool { return !p.look().covers(f.host) }
 	var found []finding
 	for _, program := range kubernetesPrograms() {
-		found = append(found, slices.DeleteFunc(p.findings(o, program), elsewhere)...)
+		found = append(found, slices.DeleteFunc(p.look().findings(o, program), elsewhere)...)
 	}
 	if s, ok := upgraded(kubernetesName, found, target); ok {
 		u.Software = append(u.Software, s)
@@ -100,13 +100,13 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 		if inventory.CompareVersions(s.From[len(s.From)-1], target) > 0 && !u.minor {
 			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: Kubernetes goes back from %s to %s, and loses what was mended in between", s.From[len(s.From)-1], target))
 		}
-		if len(checkSkew(p, o)) == 0 {
+		if len(checkSkew(p.look(), o)) == 0 {
 			u.Risks = append(u.Risks, p.skewMended(o)...)
 			u.Risks = append(u.Risks, p.deprecated(o)...)
 		}
 	}
 	for _, other := range otherSoftware(p.Inventory) {
-		s, ok := upgraded(other.name, slices.DeleteFunc(p.findings(o, other.program), elsewhere), other.wanted)
+		s, ok := upgraded(other.name, slices.DeleteFunc(p.look().findings(o, other.program), elsewhere), other.wanted)
 		if !ok {
 			continue
 		}
@@ -127,14 +127,14 @@ func (u *Upgrade) kubernetes() bool { return u != nil && u.Software[0].Name == k
 // skewMended warns about components that already have the target version and are newer than an API
 // server. The upgrade fixes that skew, because it starts with the API servers.
 func (p *Plan) skewMended(o Observed) []string {
-	servers := p.findings(o, serverProgram())
+	servers := p.look().findings(o, serverProgram())
 	if len(servers) == 0 {
 		return nil
 	}
 	oldest := slices.MinFunc(servers, func(a, b finding) int { return inventory.CompareVersions(a.version, b.version) })
 	var risks []string
 	for _, program := range kubernetesPrograms()[1:] {
-		for _, group := range byVersion(p.findings(o, program)) {
+		for _, group := range byVersion(p.look().findings(o, program)) {
 			if inventory.MinorsBetween(oldest.version, group.version) > 0 && inventory.MinorsBetween(group.version, p.Inventory.Cluster.Version) == 0 {
 				risks = append(risks, fmt.Sprintf("version skew: %s, newer than the API server of %s, which is %s; the API servers come first and mend that",
 					group.state(program), oldest.host, oldest.version))
@@ -151,11 +151,11 @@ func (p *Plan) LaterQueries(o Observed) []fact.Query {
 		return nil
 	}
 	var queries []fact.Query
-	for _, f := range p.findings(o, serverProgram()) {
+	for _, f := range p.look().findings(o, serverProgram()) {
 		queries = append(queries, fact.Query{Kind: fact.KindDeprecated, Name: f.host})
 	}
 	for _, host := range p.Hosts() {
-		if p.evacuates(o, host) {
+		if p.look().evacuates(o, host) {
 			queries = append(queries, fact.Query{Kind: fact.KindNode, Name: host, Pods: true})
 		}
 	}
@@ -167,7 +167,7 @@ func (p *Plan) LaterQueries(o Observed) []fact.Query {
 func (p *Plan) deprecated(o Observed) []string {
 	minor := inventory.MinorOf(p.Inventory.Cluster.Version)
 	asked := map[string][]string{} // for each warning, the hosts whose API server reported it
-	for _, f := range p.findings(o, serverProgram()) {
+	for _, f := range p.look().findings(o, serverProgram()) {
 		found, err := o.Cluster.Deprecated(f.host)
 		if err != nil {
 			continue // not queried, because the minor version does not change
@@ -237,4 +237,25 @@ func byVersion(found []finding) []versionGroup {
 	}
 	slices.SortStableFunc(groups, func(a, b versionGroup) int { return inventory.CompareVersions(a.version, b.version) })
 	return groups
+}
+
+// check reports version changes that are not allowed, and problems that must be fixed before an
+// allowed upgrade.
+func (u *Upgrade) check(p *Plan, o Observed) []Problem {
+	if u == nil {
+		return nil
+	}
+	problems := checkEtcdVersions(p.look(), o)
+	if !u.kubernetes() {
+		return problems
+	}
+	skew := checkSkew(p.look(), o)
+	problems = append(problems, skew...)
+	if len(skew) > 0 {
+		return problems // a different version must be applied first
+	}
+	if u.minor {
+		problems = append(problems, checkLeftOut(p.look(), o)...)
+	}
+	return slices.Concat(problems, checkRunningKubelets(p.look(), o), checkEtcdQuorum(o), checkUpgradeDisk(p.look(), o))
 }

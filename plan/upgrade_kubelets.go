@@ -12,15 +12,15 @@ const etcdGateID resource.ID = "gate:etcd"
 
 // livingMaster reports whether a control-plane node has a running kubelet and an API server of a
 // known version.
-func (d *Delta) livingMaster(host string) bool {
-	unit, err := d.Observed.Facts(host).Unit(KubeletUnit)
-	return err == nil && unit.Running() && serverProgram().found(d.Observed, host) != ""
+func livingMaster(o Observed, host string) bool {
+	unit, err := o.Facts(host).Unit(KubeletUnit)
+	return err == nil && unit.Running() && serverProgram().found(o, host) != ""
 }
 
 // evacuates reports whether a node is drained before its kubelet changes, as Kubernetes requires
 // for a minor upgrade. The only node of a cluster is not drained, because its pods can't move. A
 // NotReady node is not drained, because nothing there would terminate the pods.
-func (p *Plan) evacuates(o Observed, host string) bool {
+func (p *index) evacuates(o Observed, host string) bool {
 	version := kubeletFound(o, host)
 	node, err := o.Cluster.Node(host)
 	return version != "" && p.Inventory.Rollout.Drain && inventory.MinorsBetween(version, p.Inventory.Cluster.Version) != 0 &&
@@ -38,7 +38,7 @@ func (d *Delta) kubelets() {
 	pods := map[string][]*Rollout{} // static pod rollouts on running control-plane nodes
 	for i := range d.Items {
 		step := d.Items[i].Step
-		if _, pod := step.Resource.(resource.StaticPod); pod && step.Rollout != nil && d.livingMaster(step.Host) {
+		if _, pod := step.Resource.(resource.StaticPod); pod && step.Rollout != nil && livingMaster(d.Observed, step.Host) {
 			pods[step.Host] = append(pods[step.Host], step.Rollout)
 		}
 	}
@@ -52,7 +52,7 @@ func (d *Delta) kubelets() {
 		}
 		rollout := *item.Step.Rollout // copy, because the plan must not change
 		rollout.Before, rollout.After = slices.Clone(rollout.Before), slices.Clone(rollout.After)
-		if d.Plan.evacuates(d.Observed, host) {
+		if d.Plan.look().evacuates(d.Observed, host) {
 			rollout.Evacuate = host
 		}
 		if len(pods[host]) > 0 && inventory.MinorsBetween(version, d.Plan.Inventory.Cluster.Version) != 0 {

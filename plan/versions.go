@@ -44,7 +44,7 @@ type finding struct{ host, version string }
 
 // findings returns a component's version on each observed host, in inventory order. It includes
 // hosts that the plan excludes.
-func (p *Plan) findings(o Observed, of program) []finding {
+func (p *index) findings(o Observed, of program) []finding {
 	var all []finding
 	for i := range p.Inventory.Hosts {
 		host := p.Inventory.Hosts[i].Name

@@ -172,11 +172,11 @@ func checkVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 		"choose a free address, or take it from that machine; `ip neigh` and the switches say where it is"}}
 }
 
-// living reports whether an API server is running and has ever passed its health check.
-func (d *Delta) living() bool {
+// clusterRuns reports whether an API server is running and has ever passed its health check.
+func clusterRuns(inv *inventory.Inventory, observed Observed) bool {
 	server := resource.StaticPod{Name: apiServerPod, Path: manifestPath(apiServerPod)}
-	return slices.ContainsFunc(d.Plan.Inventory.With(inventory.RoleMaster), func(h *inventory.Host) bool {
-		facts := d.Observed.Facts(h.Name)
+	return slices.ContainsFunc(inv.With(inventory.RoleMaster), func(h *inventory.Host) bool {
+		facts := observed.Facts(h.Name)
 		return serves(server, facts) && proven(server, facts)
 	})
 }
