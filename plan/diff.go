@@ -87,6 +87,7 @@ type Delta struct {
 	keys        []keyring.Change       // of what API servers encrypt with
 	objects     map[StepID]fact.Object // see ObservedObject
 	regenerated []StepID               // Secrets whose generated values an upgrade replaces
+	edges       map[StepID][]Edges     // the edges that ordering rules added, by the waiting step
 	keyRecord   keyset.Record          // the control-plane nodes' current record of the cluster's keys
 }
 
@@ -178,7 +179,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	addons.findBroken()
 	delta.reloadBalancers()
 	delta.replaceBalancers(late)
-	delta.arrange(early, late)
+	delta.reorder(func(g *orderGraph) { g.Arrange(early, late) })
 	addons.dropBlocked()
 	delta.kubelets()
 	delta.replaceAPIServersWithKubelets()

@@ -8,28 +8,28 @@ import (
 
 // addressFirst keeps the hosts of a running cluster on their current endpoint until the virtual IP
 // is up and every API server's certificate includes it.
-func (d *Delta) addressFirst(o order) {
-	if !d.addressComes() {
+func (g *orderGraph) addressFirst() {
+	if !g.addressComes() {
 		return
 	}
 	gate := NewStepID(Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckVirtualAddress}}.ID())
 	certificate := resource.Certificate{Path: APIServerCertificate}.ID()
-	before := stepsOf(d.Items, func(item Item) bool {
+	before := stepsOf(g.Items, func(item Item) bool {
 		return item.Step.ID() == gate || item.Step.Resource.ID() == certificate && item.Change.Changes()
 	})
 	if !slices.Contains(before, gate) {
 		return // the virtual IP's hosts are unreachable
 	}
-	o.follow(stepsOf(d.Items, func(item Item) bool {
+	g.follow(stepsOf(g.Items, func(item Item) bool {
 		return item.Change.Changes() && item.Change.Action != resource.Create && leadsToEndpoint(item.Step)
 	}), before)
 }
 
 // addressComes reports whether a running cluster gets a virtual IP that no host holds yet.
-func (d *Delta) addressComes() bool {
-	vip := d.Plan.Inventory.VirtualAddress()
-	return vip.IsValid() && clusterRuns(d.Plan.Inventory, d.Observed) && !slices.ContainsFunc(d.Plan.Inventory.LoadBalancer.Hosts, func(name string) bool {
-		return slices.Contains(d.Observed.Facts(name).Host.Addresses, vip.String())
+func (g *orderGraph) addressComes() bool {
+	vip := g.Plan.Inventory.VirtualAddress()
+	return vip.IsValid() && clusterRuns(g.Plan.Inventory, g.Observed) && !slices.ContainsFunc(g.Plan.Inventory.LoadBalancer.Hosts, func(name string) bool {
+		return slices.Contains(g.Observed.Facts(name).Host.Addresses, vip.String())
 	})
 }
 
@@ -46,19 +46,19 @@ func leadsToEndpoint(s *Step) bool {
 // hosts still accept their VRRP advertisements, so they resign and another host takes over. If they
 // stopped later, their advertisements would be ignored and two hosts would hold the address. The
 // current holder is changed last.
-func (d *Delta) addressMovesOnce(o order) {
-	vip := d.Plan.Inventory.VirtualAddress()
+func (g *orderGraph) addressMovesOnce() {
+	vip := g.Plan.Inventory.VirtualAddress()
 	if !vip.IsValid() {
 		return
 	}
 	var coming, leaving, staying, holding []StepID
-	for _, item := range d.Items {
+	for _, item := range g.Items {
 		if item.Step.Resource.ID() != unitID(KeepalivedUnit) || !item.Change.Changes() {
 			continue
 		}
 		id := item.Step.ID()
 		_, leaves := item.Step.Resource.(resource.Orphan)
-		switch has := slices.Contains(d.Observed.Facts(item.Step.Host).Host.Addresses, vip.String()); {
+		switch has := slices.Contains(g.Observed.Facts(item.Step.Host).Host.Addresses, vip.String()); {
 		case leaves:
 			leaving = append(leaving, id)
 		case has: // also if keepalived was killed and left the address behind
@@ -69,7 +69,7 @@ func (d *Delta) addressMovesOnce(o order) {
 			staying = append(staying, id)
 		}
 	}
-	o.follow(leaving, coming)
-	o.follow(staying, leaving)
-	o.follow(holding, slices.Concat(leaving, coming, staying))
+	g.follow(leaving, coming)
+	g.follow(staying, leaving)
+	g.follow(holding, slices.Concat(leaving, coming, staying))
 }

@@ -43,8 +43,7 @@ func TestAddressComesFirst(t *testing.T) {
 			for _, s := range p.Steps {
 				d.Items = append(d.Items, Item{&s, &resource.Change{Action: resource.Update}})
 			}
-			o := order{}
-			d.addressFirst(o)
+			o := addedBy(d, "add-virtual-ip")
 			waits := func(id StepID) bool {
 				return slices.Contains(o[id], NewStepID(Cluster, "gate:virtual-address")) && slices.Contains(o[id], NewStepID("master-1", "cert:"+APIServerCertificate))
 			}
@@ -62,10 +61,6 @@ func TestAddressComesFirst(t *testing.T) {
 				}
 			}
 			// The added edges must not create a cycle.
-			for i := range d.Items {
-				s := d.Items[i].Step
-				s.After = sortedIDs(slices.Concat(s.After, o[s.ID()]))
-			}
 			var steps []Step
 			for _, item := range d.Items {
 				steps = append(steps, *item.Step)

@@ -9,8 +9,7 @@ import (
 
 // keyOrder inserts the stages of an encryption key change into the delta.
 type keyOrder struct {
-	delta   *Delta
-	order   order
+	graph   *orderGraph
 	items   map[StepID]*Item
 	steps   []Item
 	last    []StepID // dependencies of the next stage's step
@@ -19,7 +18,7 @@ type keyOrder struct {
 	crossed bool // the edges to the API servers have been added
 }
 
-// encrypt returns the steps that add and remove the API servers' encryption keys, and orders them:
+// encrypt adds the steps that add and remove the API servers' encryption keys, and orders them:
 //
 //   - API servers change one at a time, and stored objects are rewritten between stages.
 //   - An API server that starts or restarts gets its file first.
@@ -27,12 +26,12 @@ type keyOrder struct {
 //     because each of them must be able to read that key.
 //   - If the inventory disables encryption, API servers restart without the file only when
 //     nothing needs it any more.
-func (d *Delta) encrypt(o order) []Item {
-	k := keyOrder{delta: d, order: o, items: map[StepID]*Item{}}
+func (g *orderGraph) encrypt() {
+	k := keyOrder{graph: g, items: map[StepID]*Item{}}
 	var finals []*Item
 	server, directory := podID(apiServerPod), resource.Directory{Path: encryptionDirectory}.ID()
-	for i := range d.Items {
-		item := &d.Items[i]
+	for i := range g.Items {
+		item := &g.Items[i]
 		switch id := item.Step.Resource.ID(); {
 		case id.Kind() == resource.KindEncryptionConfig:
 			if item.Change.Changes() {
@@ -45,36 +44,36 @@ func (d *Delta) encrypt(o order) []Item {
 		}
 		k.items[item.Step.ID()] = item
 	}
-	for _, c := range d.keys {
+	for _, c := range g.Keys {
 		k.add(c)
 	}
-	if len(d.keys) > 0 && len(d.Plan.keyring) == 0 {
+	if len(g.Keys) > 0 && len(g.Keyring) == 0 {
 		for _, pod := range k.pods {
-			o.wait(pod, k.last...)
+			g.wait(pod, k.last...)
 		}
 	}
 	for _, item := range finals {
 		k.finish(item)
 	}
-	return k.steps
+	g.insert(k.steps)
 }
 
 // add adds the step for one key change. The step for a host's final configuration already exists,
 // so add only updates it.
 func (k *keyOrder) add(c keyring.Change) {
-	wanted := len(k.delta.Plan.keyring) > 0
+	wanted := len(k.graph.Keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
 		k.crossed = true
-		k.last = slices.Concat(k.last, k.reads, k.pods, apiServerGates(k.delta.Items))
+		k.last = slices.Concat(k.last, k.reads, k.pods, apiServerGates(k.graph.Items))
 	}
-	restoring := k.delta.Plan.restores != nil
+	restoring := k.graph.Restoring
 	if c.Stage != keyring.StageRead && restoring {
 		k.last = append(k.last, NewStepID(Cluster, etcdGateID)) // rewrite the objects from the restored backup
 	}
 	switch c.Stage {
 	case keyring.StageRewrite:
-		key := k.delta.Plan.keyring.Of(c.Resource)[0]
-		found, err := k.delta.Observed.Cluster.Stored(c.Resource)
+		key := k.graph.Keyring.Of(c.Resource)[0]
+		found, err := k.graph.Observed.Cluster.Stored(c.Resource)
 		k.put(Cluster, resource.Rewrite{Resource: c.Resource, Key: key, Found: keyring.DescribeStored(found, err == nil)})
 	case keyring.StageDrop:
 		item := k.items[NewStepID(c.Host, resource.EncryptionConfig{Path: encryptionFile}.ID())]
@@ -89,7 +88,7 @@ func (k *keyOrder) add(c keyring.Change) {
 			item.Change.Action = resource.Update
 			item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "no object needs the other keys any more"}}
 		}
-		k.order.wait(item.Step.ID(), k.last...)
+		k.graph.wait(item.Step.ID(), k.last...)
 		k.last = []StepID{item.Step.ID()}
 	default:
 		id := NewStepID(c.Host, resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile}, Stage: string(c.Stage)}.ID())
@@ -99,11 +98,11 @@ func (k *keyOrder) add(c keyring.Change) {
 		})
 		if c.Stage == keyring.StageRead && wanted {
 			k.reads = append(k.reads, id)
-			k.order.wait(serverStep(c.Host), id)
+			k.graph.wait(serverStep(c.Host), id)
 		}
 		if c.Stage == keyring.StageRead {
-			for _, m := range k.delta.restoration { // etcd stops only when the backup's keys are in place
-				k.order.wait(NewStepID(m.Name, m.ID()), id)
+			for _, m := range k.graph.Restores { // etcd stops only when the backup's keys are in place
+				k.graph.wait(NewStepID(m.Name, m.ID()), id)
 			}
 		}
 	}
@@ -111,10 +110,10 @@ func (k *keyOrder) add(c keyring.Change) {
 
 // readsAnew reports whether an API server reloads the file in this stage without a restart.
 func (k *keyOrder) readsAnew(c keyring.Change) bool {
-	if c.Stage == keyring.StageRead && k.delta.Plan.restores != nil {
+	if c.Stage == keyring.StageRead && k.graph.Restoring {
 		return false // the API server may be down until etcd is restored
 	}
-	if c.Stage != keyring.StageRead || len(k.delta.Plan.keyring) == 0 {
+	if c.Stage != keyring.StageRead || len(k.graph.Keyring) == 0 {
 		return true
 	}
 	item := k.items[serverStep(c.Host)]
@@ -146,9 +145,9 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 		step.After = append(step.After, directory)
 	}
 	step.After = sortedIDs(step.After)
-	change, err := r.Diff(k.delta.Observed.Facts(host))
+	change, err := r.Diff(k.graph.Observed.Facts(host))
 	if err != nil {
-		k.delta.Problems = append(k.delta.Problems, Problem{host, err.Error(), ""})
+		k.graph.Problems = append(k.graph.Problems, Problem{host, err.Error(), ""})
 		return
 	}
 	k.steps = append(k.steps, Item{&step, &change})
@@ -163,19 +162,38 @@ func (k *keyOrder) finish(item *Item) {
 	if !ok || config.Read { // already ordered by add
 		return
 	}
-	if len(k.delta.keys) > 0 {
+	if len(k.graph.Keys) > 0 {
 		config.Read = true
 		item.Step.Resource = config
-		k.order.wait(item.Step.ID(), k.last...)
+		k.graph.wait(item.Step.ID(), k.last...)
 		return
 	}
 	server := k.items[serverStep(item.Step.Host)]
 	if server == nil || isWritten(server.Change.Action) {
-		k.order.wait(serverStep(item.Step.Host), item.Step.ID())
+		k.graph.wait(serverStep(item.Step.Host), item.Step.ID())
 		return
 	}
 	config.Read = true
 	item.Step.Resource = config
-	k.order.wait(item.Step.ID(), k.last...)
+	k.graph.wait(item.Step.ID(), k.last...)
 	k.last = []StepID{item.Step.ID()}
+}
+
+// copyKeysFirst makes steps that write key material wait until every reachable
+// control-plane node has a copy of it. A key that is in use can then always be recovered,
+// even if the apply is killed and its directory is lost.
+func (g *orderGraph) copyKeysFirst() {
+	copies := stepsOf(g.Items, func(item Item) bool {
+		return isPKICopy(item) && item.Step.Resource.(resource.PKICopy).ChangesKeys()
+	})
+	if len(copies) == 0 {
+		return
+	}
+	g.follow(stepsOf(g.Items, func(item Item) bool {
+		switch item.Step.Resource.(type) {
+		case resource.AuthorityFile, resource.Certificate, resource.EncryptionConfig, resource.EncryptionStage:
+			return item.Change.Changes()
+		}
+		return false
+	}), copies)
 }

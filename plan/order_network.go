@@ -21,21 +21,21 @@ import (
 // Interfaces and switches are removed when no host sends through them. flannel's etcd keys are
 // removed when no flannel is left to recreate them.
 //
-// leaving are the orphans that carry pod traffic. handOver returns the additional items, mostly
-// gates. It returns none if there is no switch, as on a first installation or when only nodes are
-// added or removed.
-func (d *Delta) handOver(o order, leaving []Item) []Item {
-	if !d.switches(leaving) {
-		o.departures(leaving, nil, nil)
-		return nil
+// No gates are added if there is no switch, as on a first installation or when only nodes are added
+// or removed.
+func (g *orderGraph) handOver() {
+	leaving := g.networkOrphans
+	if !g.switches(leaving) {
+		g.departures(leaving, nil, nil)
+		return
 	}
-	h := d.newHandover(d.reroutes(leaving))
-	interim := d.interimRoutes(h.hosts, leaving)
-	arriving := h.arrive(o, d.Items, interim)
+	h := g.newHandover(g.reroutes(leaving))
+	interim := g.interimRoutes(h.hosts, leaving)
+	arriving := h.arrive(g, interim)
 	turn := h.depart(leaving)
-	o.departures(leaving, turn, h.last)
-	o.mtu(d, arriving, h.last[0])
-	return append(interim, h.gates...)
+	g.departures(leaving, turn, h.last)
+	g.mtu(arriving, h.last[0])
+	g.insert(append(interim, h.gates...))
 }
 
 // handover is a chain of gates, each of which waits for the previous one.
@@ -49,15 +49,15 @@ type handover struct {
 
 // newHandover starts the chain with a gate that records the current connectivity. If traffic is
 // rerouted, an unreachable host is a problem, because its pods would be cut off.
-func (d *Delta) newHandover(reroutes bool) *handover {
-	h := &handover{inventory: d.Plan.Inventory, all: d.Plan.Hosts()}
+func (g *orderGraph) newHandover(reroutes bool) *handover {
+	h := &handover{inventory: g.Plan.Inventory, all: g.Plan.Hosts()}
 	var tools []StepID
-	for _, row := range d.Plan.Addresses {
+	for _, row := range g.Plan.Addresses {
 		switch {
-		case row.Bridge == "" || !d.Plan.look().covers(row.Host):
-		case d.Unreachable[row.Host] != nil && !reroutes: // the route to this host does not change
-		case d.Unreachable[row.Host] != nil:
-			d.Problems = append(d.Problems, Problem{row.Host, "can't be reached, and the pod network changes: its pods would be cut off from the others'",
+		case row.Bridge == "" || !g.Plan.covers(row.Host):
+		case g.Unreachable[row.Host] != nil && !reroutes: // the route to this host does not change
+		case g.Unreachable[row.Host] != nil:
+			g.Problems = append(g.Problems, Problem{row.Host, "can't be reached, and the pod network changes: its pods would be cut off from the others'",
 				"make it reachable, or take it out of the inventory; with -limit only the hosts you name are changed"})
 		default:
 			h.hosts = append(h.hosts, row.Host)
@@ -77,9 +77,9 @@ func (h *handover) gate(kind resource.CheckKind, host, text string, after []Step
 
 // arrive orders the new network's steps: cluster-wide steps first, then one host at a time. It
 // returns these steps by host.
-func (h *handover) arrive(o order, items, interim []Item) map[string][]StepID {
+func (h *handover) arrive(g *orderGraph, interim []Item) map[string][]StepID {
 	arriving, ahead := map[string][]StepID{}, map[string]StepID{}
-	for _, item := range items {
+	for _, item := range g.Items {
 		if item.Step.Successor && item.Change.Changes() {
 			arriving[item.Step.Host] = append(arriving[item.Step.Host], item.Step.ID())
 		}
@@ -93,7 +93,7 @@ func (h *handover) arrive(o order, items, interim []Item) map[string][]StepID {
 			came = append(came, id)
 		}
 		for _, id := range came {
-			o.wait(id, h.last...)
+			g.wait(id, h.last...)
 		}
 		return came
 	}
@@ -134,8 +134,8 @@ func (h *handover) depart(leaving []Item) map[string][]StepID {
 // interimRoutes returns temporary routes for a switch to flannel's host-gw backend. flannel does
 // not add a route if an equivalent one exists. When the old network withdraws that route, flannel
 // takes ten seconds to notice.
-func (d *Delta) interimRoutes(hosts []string, leaving []Item) []Item {
-	n := d.Plan.Inventory.Network
+func (g *orderGraph) interimRoutes(hosts []string, leaving []Item) []Item {
+	n := g.Plan.Inventory.Network
 	if n.Kind != inventory.NetworkFlannel || n.Backend != inventory.FlannelHostGW {
 		return nil
 	}
@@ -147,13 +147,13 @@ func (d *Delta) interimRoutes(hosts []string, leaving []Item) []Item {
 	}
 	var routes []resource.Route
 	for _, host := range hosts {
-		row, _ := d.Plan.look().addressRow(host)
+		row, _ := g.Plan.addressRow(host)
 		routes = append(routes, resource.Route{Destination: row.PodSubnet, Via: row.Address})
 	}
 	table := resource.NewRouteTable(routes)
 	var items []Item
 	for _, host := range hosts {
-		row, _ := d.Plan.look().addressRow(host)
+		row, _ := g.Plan.addressRow(host)
 		items = append(items, Item{
 			&Step{Host: host, Resource: resource.InterimRoutes{StaticRoutes: resource.StaticRoutes{Table: table, Own: []string{row.Address}}}},
 			&resource.Change{Action: resource.Create, Fields: []resource.Field{{Name: "routes", After: fmt.Sprint(len(routes) - 1)}}},
@@ -164,11 +164,11 @@ func (d *Delta) interimRoutes(hosts []string, leaving []Item) []Item {
 
 // switches reports whether pod traffic between existing hosts may take a new path: a network is
 // removed, or its daemon restarts.
-func (d *Delta) switches(leaving []Item) bool {
-	if !d.Plan.Inventory.Network.Bridged() {
+func (g *orderGraph) switches(leaving []Item) bool {
+	if !g.Plan.Inventory.Network.Bridged() {
 		return false // no kinstall network takes over
 	}
-	for _, item := range d.Items {
+	for _, item := range g.Items {
 		if !item.Step.Successor {
 			continue
 		}
@@ -176,7 +176,7 @@ func (d *Delta) switches(leaving []Item) bool {
 			return true
 		}
 	}
-	own := networkOf(d.Plan.Inventory).eachHost
+	own := networkOf(g.Plan.Inventory).eachHost
 	return slices.ContainsFunc(leaving, func(item Item) bool {
 		// Removing the route to a removed host is not a switch of networks.
 		return !slices.Contains(own, item.Step.Resource.ID().Kind())
@@ -186,11 +186,11 @@ func (d *Delta) switches(leaving []Item) bool {
 // reroutes reports whether pod traffic really takes a new path. It does not if nothing is removed
 // and flannel restarts with the same network, for example for an upgrade or a new API or etcd
 // address.
-func (d *Delta) reroutes(leaving []Item) bool {
-	if len(leaving) > 0 || d.Plan.Inventory.Network.Kind != inventory.NetworkFlannel {
+func (g *orderGraph) reroutes(leaving []Item) bool {
+	if len(leaving) > 0 || g.Plan.Inventory.Network.Kind != inventory.NetworkFlannel {
 		return true
 	}
-	return slices.ContainsFunc(d.Items, func(item Item) bool {
+	return slices.ContainsFunc(g.Items, func(item Item) bool {
 		id := item.Step.Resource.ID()
 		return item.Change.Changes() && (id == flannelConfigMap || id == resource.NewID(resource.KindFile, flannelConfig))
 	})
@@ -199,7 +199,7 @@ func (d *Delta) reroutes(leaving []Item) bool {
 // departures orders the removal of a network's resources. Each waits for its host's position in the
 // chain, and for the daemons that would recreate it. Resources that other hosts may still use wait
 // for the end.
-func (o order) departures(leaving []Item, turn map[string][]StepID, end []StepID) {
+func (g *orderGraph) departures(leaving []Item, turn map[string][]StepID, end []StepID) {
 	programs := map[string][]StepID{}
 	var all []StepID
 	for _, item := range leaving {
@@ -210,35 +210,35 @@ func (o order) departures(leaving []Item, turn map[string][]StepID, end []StepID
 	}
 	for _, item := range leaving {
 		id, host := item.Step.ID(), item.Step.Host
-		o.wait(id, turn[host]...)
+		g.wait(id, turn[host]...)
 		kind := describe(item.Step.Resource.ID())
 		if kind.Remade && kind.Scope == resource.ScopeCluster {
-			o.wait(id, all...)
+			g.wait(id, all...)
 		} else if kind.Remade {
-			o.wait(id, programs[host]...)
-			o.wait(id, programs[Cluster]...)
+			g.wait(id, programs[host]...)
+			g.wait(id, programs[Cluster]...)
 		}
 		if kind.Outlasts {
-			o.wait(id, end...)
+			g.wait(id, end...)
 		}
 	}
 }
 
 // mtu lowers the pods' MTU before traffic takes the new path, and raises it only after no traffic
 // takes the old path.
-func (o order) mtu(d *Delta, arriving map[string][]StepID, end StepID) {
-	for _, item := range d.Items {
+func (g *orderGraph) mtu(arriving map[string][]StepID, end StepID) {
+	for _, item := range g.Items {
 		s := item.Step
 		r, ok := s.Resource.(resource.PodMTU)
 		if !ok || !item.Change.Changes() {
 			continue
 		}
-		if r.Grows(d.Observed.Facts(s.Host)) {
-			o.wait(s.ID(), end)
+		if r.Grows(g.Observed.Facts(s.Host)) {
+			g.wait(s.ID(), end)
 			continue
 		}
 		for _, id := range slices.Concat(arriving[s.Host], arriving[Cluster]) {
-			o.wait(id, s.ID())
+			g.wait(id, s.ID())
 		}
 	}
 }

@@ -194,7 +194,8 @@ func TestHandOverOfRestarts(t *testing.T) {
 			}
 			delta.Items = append(delta.Items, Item{&p.Steps[i], &change})
 		}
-		if found := delta.handOver(order{}, nil); len(found) != gates {
+		addedBy(delta, "switch-network")
+		if found := delta.Items[len(p.Steps):]; len(found) != gates {
 			t.Errorf("%s: %d gates, want %d", action, len(found), gates)
 		}
 	}

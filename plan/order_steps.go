@@ -9,28 +9,28 @@ import (
 
 // commandsInTurn runs a user step's `run` on one host at a time, so that a failure stops it before
 // the next host.
-func (d *Delta) commandsInTurn(o order) {
+func (g *orderGraph) commandsInTurn() {
 	last := map[resource.ID][]StepID{}
-	for _, item := range d.Items {
+	for _, item := range g.Items {
 		if c, ok := item.Step.Resource.(resource.Command); ok && item.Step.User != nil && item.Step.User.Name == c.Name && item.Change.Changes() {
-			o.wait(item.Step.ID(), last[c.ID()]...)
+			g.wait(item.Step.ID(), last[c.ID()]...)
 			last[c.ID()] = []StepID{item.Step.ID()}
 		}
 	}
 }
 
 // startedBeforeStopped starts a user's unit on its new hosts before it is stopped on the old ones.
-func (d *Delta) startedBeforeStopped(o order, gone []Item) {
-	for _, s := range d.Plan.Inventory.Steps {
+func (g *orderGraph) startedBeforeStopped() {
+	for _, s := range g.Plan.Inventory.Steps {
 		its := func(item Item) bool { return item.Step.Resource.ID() == unitID(s.Unit) && item.Change.Changes() }
-		o.follow(stepsOf(gone, its), stepsOf(d.Items, func(item Item) bool { return item.Step.User == s && its(item) }))
+		g.follow(stepsOf(g.orphans, its), stepsOf(g.Items, func(item Item) bool { return item.Step.User == s && its(item) }))
 	}
 }
 
 // changesOf returns the changes of a user step, by host and as one list.
-func (d *Delta) changesOf(s *inventory.UserStep) (own map[string][]StepID, all []StepID) {
+func (g *orderGraph) changesOf(s *inventory.UserStep) (own map[string][]StepID, all []StepID) {
 	own = map[string][]StepID{}
-	for _, item := range d.Items {
+	for _, item := range g.Items {
 		if item.Step.User == s && item.Change.Changes() {
 			own[item.Step.Host], all = append(own[item.Step.Host], item.Step.ID()), append(all, item.Step.ID())
 		}
@@ -41,23 +41,23 @@ func (d *Delta) changesOf(s *inventory.UserStep) (own map[string][]StepID, all [
 // stepsAfterPhases makes a user step with `after` wait for that phase and all earlier ones: for
 // their changes on the step's host, and for their gates. Of the node gates, it waits only for that
 // of its own host.
-func (d *Delta) stepsAfterPhases(o order) {
-	for _, s := range d.Plan.Inventory.Steps {
+func (g *orderGraph) stepsAfterPhases() {
+	for _, s := range g.Plan.Inventory.Steps {
 		if s.After == "" {
 			continue
 		}
-		own, all := d.changesOf(s)
-		_, last := d.span(s.After)
-		for _, item := range d.Items {
+		own, all := g.changesOf(s)
+		_, last := g.span(s.After)
+		for _, item := range g.Items {
 			id := []StepID{item.Step.ID()}
 			switch gate, isGate := item.Step.Resource.(resource.Gate); {
-			case item.Change.Action == resource.NoOp || d.position(item.Step) > last:
+			case item.Change.Action == resource.NoOp || g.position(item.Step) > last:
 			case isGate && gate.Kind == resource.CheckNode:
-				o.follow(own[gate.Host], id)
+				g.follow(own[gate.Host], id)
 			case isGate:
-				o.follow(all, id)
-			case !isPart(item, d.Observed.Facts(item.Step.Host)): // a service's file may be written later, in the service's rolling update
-				o.follow(own[item.Step.Host], id)
+				g.follow(all, id)
+			case !isPart(item, g.Observed.Facts(item.Step.Host)): // a service's file may be written later, in the service's rolling update
+				g.follow(own[item.Step.Host], id)
 			}
 		}
 	}
@@ -67,49 +67,45 @@ func (d *Delta) stepsAfterPhases(o order) {
 // step. This applies to changes on the step's hosts and to Kubernetes objects. The step's own
 // dependencies, such as its file's directory, don't wait. Finding those requires that all other
 // edges have been added.
-func (d *Delta) stepsBeforePhases() {
-	for _, s := range stepsInOrder(d.Plan.Inventory) {
+func (g *orderGraph) stepsBeforePhases() {
+	for _, s := range stepsInOrder(g.Plan.Inventory) {
 		if s.Before == "" {
 			continue
 		}
-		needs, o := order{}, order{}
-		for _, item := range d.Items {
-			needs[item.Step.ID()] = item.Step.After
-		}
-		own, all := d.changesOf(s)
-		needed := needs.reachable(all)
-		first, _ := d.span(s.Before)
-		for _, item := range d.Items {
+		own, all := g.changesOf(s)
+		needed := g.dependencies().reachable(all)
+		first, _ := g.span(s.Before)
+		for _, item := range g.Items {
 			switch id := item.Step.ID(); {
-			case needed[id] || item.Step.User != nil || !item.Change.Changes() || d.position(item.Step) < first:
+			case needed[id] || item.Step.User != nil || !item.Change.Changes() || g.position(item.Step) < first:
 			case id.Kind() == resource.KindObject, id.Kind() == resource.KindRelease:
-				o.wait(id, all...)
+				g.wait(id, all...)
 			default:
-				o.wait(id, own[item.Step.Host]...)
+				g.wait(id, own[item.Step.Host]...)
 			}
 		}
-		d.impose(o)
+		g.commit()
 	}
 }
 
 // span returns the positions of the first and last phase with this name in inventories.
-func (d *Delta) span(name string) (first, last int) {
-	first = slices.IndexFunc(d.phases(), func(p *phase) bool { return p.name == name })
-	for last = first; d.phases()[last+1].name == name; {
+func (g *orderGraph) span(name string) (first, last int) {
+	first = slices.IndexFunc(g.phases(), func(p *phase) bool { return p.name == name })
+	for last = first; g.phases()[last+1].name == name; {
 		last++
 	}
 	return first, last
 }
 
-func (d *Delta) position(s *Step) int { return slices.Index(d.phases(), d.phaseOf(s)) }
+func (g *orderGraph) position(s *Step) int { return slices.Index(g.phases(), g.phaseOf(s)) }
 
 // reachable returns the given steps and their transitive dependencies.
-func (o order) reachable(from []StepID) map[StepID]bool {
+func (deps dependencies) reachable(from []StepID) map[StepID]bool {
 	seen := map[StepID]bool{}
 	for queue := slices.Clone(from); len(queue) > 0; queue = queue[1:] {
 		if !seen[queue[0]] {
 			seen[queue[0]] = true
-			queue = append(queue, o[queue[0]]...)
+			queue = append(queue, deps[queue[0]]...)
 		}
 	}
 	return seen

@@ -12,12 +12,12 @@ import (
 // fails the test.
 func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 	t.Helper()
-	nodes, edges := d.Graph(), order{}
+	nodes, edges := d.Graph(), dependencies{}
 	keepsPhases(t, d, nodes)
 	name := func(n Node) StepID { return n.Items[len(n.Items)-1].Step.ID() }
 	for _, n := range nodes {
 		for _, before := range n.After {
-			edges.wait(name(n), name(nodes[before]))
+			edges[name(n)] = append(edges[name(n)], name(nodes[before]))
 		}
 	}
 	for _, n := range nodes {

@@ -23,11 +23,15 @@ type phase struct {
 	what  string // happens
 	seen  string // of it, before what needs it begins; "" where there is nothing to see
 	// A member of what serves belongs to the phase that has its group, a gate to the one
-	// that has its check, other steps to the one that has their kind. Delta.phaseOf knows
+	// that has its check, other steps to the one that has their kind. orderGraph.phaseOf knows
 	// the exceptions.
 	groups []string
 	gates  []resource.CheckKind
 	kinds  []resource.Kind
+	// upgrades are the Kubernetes components that this phase of an upgrade replaces, and hosts
+	// returns the hosts that run them. See upgradeInOrder.
+	upgrades []resource.ID
+	hosts    func(*inventory.Inventory) []*inventory.Host
 }
 
 // changePhases are the order of an installation, and of a change that keeps versions.
@@ -87,26 +91,30 @@ var (
 	}
 	phaseServers = &phase{
 		title: "API servers", name: "masters", what: "load balancers, then API servers, to which they send nothing new meanwhile", seen: "`/readyz` of each, and at the cluster's endpoint",
-		groups: append([]string{groupAPIServers}, phaseBalancers.groups...),
-		gates:  append([]resource.CheckKind{resource.CheckAPIServer}, phaseBalancers.gates...),
-		kinds:  phaseMasters.kinds,
+		groups:   append([]string{groupAPIServers}, phaseBalancers.groups...),
+		gates:    append([]resource.CheckKind{resource.CheckAPIServer}, phaseBalancers.gates...),
+		kinds:    phaseMasters.kinds,
+		upgrades: []resource.ID{podID(apiServerPod)}, hosts: controlPlaneNodes,
 	}
 	phaseControllers = &phase{
 		title: "controllers", name: "masters", what: "controller managers and schedulers", seen: "each says that it is well",
-		groups: []string{groupControllers},
+		groups:   []string{groupControllers},
+		upgrades: []resource.ID{podID(controllerPod), podID(schedulerPod)}, hosts: controlPlaneNodes,
 	}
 	phaseMasterKubelets = &phase{
 		title: "kubelets of masters", name: "masters", what: "kubelets of masters", seen: "their nodes are Ready",
-		groups: []string{groupMasterKubelets},
+		groups:   []string{groupMasterKubelets},
+		upgrades: []resource.ID{unitID(KubeletUnit)}, hosts: controlPlaneNodes,
 	}
 	phaseAccess = &phase{
 		title: "access rules", name: "masters", what: "what API servers and kubelets may do",
 	}
 	phaseWorkers = &phase{
 		title: "workers and kube-proxies", name: "workers", what: "kubelets of workers, kube-proxies; labels and taints of all nodes", seen: "all nodes are Ready",
-		groups: []string{groupWorkerKubelets, groupProxies},
-		gates:  []resource.CheckKind{resource.CheckNode},
-		kinds:  []resource.Kind{resource.KindNode, resource.KindJoined, resource.KindServingCertificate},
+		groups:   []string{groupWorkerKubelets, groupProxies},
+		gates:    []resource.CheckKind{resource.CheckNode},
+		kinds:    []resource.Kind{resource.KindNode, resource.KindJoined, resource.KindServingCertificate},
+		upgrades: []resource.ID{unitID(KubeletUnit)}, hosts: otherHosts,
 	}
 	phaseObjects = &phase{
 		title: "DNS", name: "dns", what: "DNS, and flannel where Kubernetes runs it", seen: "pods start on every node, reach each other and resolve names",
@@ -132,24 +140,24 @@ var (
 )
 
 // phases are those of a delta, in their order.
-func (d *Delta) phases() []*phase {
-	if d.Upgrade != nil {
+func (g *orderGraph) phases() []*phase {
+	if g.Upgrading {
 		return upgradePhases
 	}
 	return changePhases
 }
 
 // phaseOf is the phase of a step: first the exceptions, then what the phases say.
-func (d *Delta) phaseOf(s *Step) *phase {
-	inv := d.Plan.Inventory
+func (g *orderGraph) phaseOf(s *Step) *phase {
+	inv := g.Plan.Inventory
 	switch r := s.Resource.(type) {
 	case resource.Orphan:
 		switch kind := r.Was.Kind(); {
 		case r.Was == unitID(KeepalivedUnit) && inv.VirtualAddress().IsValid(): // while the others listen to it
-			return d.phaseOfGroup(groupVirtualAddress)
-		case isLeaving(d.Leaving, s.Host), d.Plan.Dismantles(), kind == resource.KindNode, kind == resource.KindHost:
+			return g.phaseOfGroup(groupVirtualAddress)
+		case isLeaving(g.Leaving, s.Host), g.Uninstalling, kind == resource.KindNode, kind == resource.KindHost:
 			return phaseDepartures
-		case d.Plan.look().has(s.Host, unitOfDropIn(r.Was)): // systemd reads it as long as it is there
+		case g.Plan.has(s.Host, unitOfDropIn(r.Was)): // systemd reads it as long as it is there
 			return phasePreparation
 		}
 		return phaseCleanup
@@ -162,15 +170,15 @@ func (d *Delta) phaseOf(s *Step) *phase {
 			return phaseCleanup
 		}
 	case resource.EtcdRemoval:
-		if removesLate(d.members, r) { // it serves until whoever asks etcd knows the new list
+		if removesLate(g.Members, r) { // it serves until whoever asks etcd knows the new list
 			return phaseCleanup
 		}
 	case resource.EncryptionStage:
-		if d.Plan.restores != nil && r.Stage == string(keyring.StageRead) { // before etcd stops
+		if g.Restoring && r.Stage == string(keyring.StageRead) { // before etcd stops
 			return phasePreparation
 		}
 	case resource.PodMTU:
-		if r.Grows(d.Observed.Facts(s.Host)) { // when nothing takes a previous network's way any more
+		if r.Grows(g.Observed.Facts(s.Host)) { // when nothing takes a previous network's way any more
 			return phaseCleanup
 		}
 	case resource.RotatedCertificate:
@@ -186,14 +194,14 @@ func (d *Delta) phaseOf(s *Step) *phase {
 		}
 	case resource.Unit:
 		// The timer takes the first snapshot at once; members that begin anew take no turns.
-		if r.Name == backupTimer || r.Name == etcdUnit && d.Plan.restores != nil {
+		if r.Name == backupTimer || r.Name == etcdUnit && g.Restoring {
 			return phaseEtcd
 		}
-		if s.Rollout != nil && s.Rollout.Group == groupMasterKubelets && !livingMaster(d.Observed, s.Host) {
-			return d.phaseOfGroup(groupAPIServers) // which it has to start
+		if s.Rollout != nil && s.Rollout.Group == groupMasterKubelets && !livingMaster(g.Observed, s.Host) {
+			return g.phaseOfGroup(groupAPIServers) // which it has to start
 		}
 	}
-	p := d.listed(s)
+	p := g.listed(s)
 	switch {
 	case s.User != nil && s.User.Before != "":
 		return phasePreparation
@@ -210,68 +218,23 @@ func (d *Delta) phaseOf(s *Step) *phase {
 }
 
 // listed is the phase that names a step's group, check or kind, nil if none does.
-func (d *Delta) listed(s *Step) *phase {
+func (g *orderGraph) listed(s *Step) *phase {
 	if s.Rollout != nil {
-		return d.phaseOfGroup(s.Rollout.Group)
+		return g.phaseOfGroup(s.Rollout.Group)
 	}
 	if gate, ok := s.Resource.(resource.Gate); ok {
-		return d.phaseWith(func(p *phase) bool { return slices.Contains(p.gates, gate.Kind) })
+		return g.phaseWith(func(p *phase) bool { return slices.Contains(p.gates, gate.Kind) })
 	}
-	return d.phaseWith(func(p *phase) bool { return slices.Contains(p.kinds, s.Resource.ID().Kind()) })
+	return g.phaseWith(func(p *phase) bool { return slices.Contains(p.kinds, s.Resource.ID().Kind()) })
 }
 
-func (d *Delta) phaseOfGroup(group string) *phase {
-	return d.phaseWith(func(p *phase) bool { return slices.Contains(p.groups, group) })
+func (g *orderGraph) phaseOfGroup(group string) *phase {
+	return g.phaseWith(func(p *phase) bool { return slices.Contains(p.groups, group) })
 }
 
-func (d *Delta) phaseWith(has func(*phase) bool) *phase {
-	if i := slices.IndexFunc(d.phases(), has); i >= 0 {
-		return d.phases()[i]
+func (g *orderGraph) phaseWith(has func(*phase) bool) *phase {
+	if i := slices.IndexFunc(g.phases(), has); i >= 0 {
+		return g.phases()[i]
 	}
 	return nil
-}
-
-// Phase is a part of an apply.
-type Phase struct {
-	Title string   `json:"title"`
-	Hosts []string `json:"hosts"` // that it changes, in the order of the plan
-	// Seen is what must be seen of it before what needs it begins.
-	Seen string `json:"seen,omitempty"`
-}
-
-// Phases are what an apply of the delta goes through, each with the hosts that it
-// changes. What comes in a member's turn belongs to the member's phase.
-func (d *Delta) Phases() []Phase {
-	parts := map[StepID]bool{}
-	for _, turn := range d.Turns {
-		for _, part := range turn.Parts {
-			parts[part] = true
-		}
-	}
-	hosts, drains := map[*phase]map[string]bool{}, map[*phase]bool{}
-	for i := range d.Items {
-		item := &d.Items[i]
-		if !item.Change.Changes() || parts[item.Step.ID()] {
-			continue
-		}
-		p := d.phaseOf(item.Step)
-		drains[p] = drains[p] || item.Step.Rollout != nil && item.Step.Rollout.Evacuate != ""
-		if hosts[p] == nil {
-			hosts[p] = map[string]bool{}
-		}
-		hosts[p][item.Step.Host] = true
-	}
-	all := d.Hosts()
-	var phases []Phase
-	for _, p := range d.phases() {
-		if hosts[p] != nil {
-			changed := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return !hosts[p][host] })
-			title := p.title
-			if drains[p] {
-				title += ", nodes drained"
-			}
-			phases = append(phases, Phase{Title: title, Hosts: changed, Seen: p.seen})
-		}
-	}
-	return phases
 }

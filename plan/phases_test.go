@@ -16,8 +16,9 @@ import (
 // phase.
 func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
+	g := d.ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
-	phase := func(i int) int { return slices.Index(d.phases(), d.phaseOf(step(i))) }
+	phase := func(i int) int { return slices.Index(g.phases(), g.phaseOf(step(i))) }
 	latest := make([]int, len(nodes)) // the dependency with the latest phase, also through unchanged steps; -1 for none
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
@@ -36,18 +37,18 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 		}
 		return latest[i]
 	}
-	addressComes := d.addressComes()
+	addressComes := g.addressComes()
 	for i := range nodes {
 		before := look(i)
 		if before < 0 || nodes[i].Turn == nil && nodes[i].Items[0].Change.Action == resource.NoOp {
 			continue
 		}
 		excepted := isLeaving(d.Leaving, step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && leadsToEndpoint(step(i))
-		if turn := nodes[before].Turn; turn != nil && d.phaseOf(step(before)) == phaseBalancers {
+		if turn := nodes[before].Turn; turn != nil && g.phaseOf(step(before)) == phaseBalancers {
 			excepted = excepted || slices.Contains(turn.Parts, NewStepID(step(before).Host, resource.AuthorityFile{Path: caFile}.ID()))
 		}
 		if phase(before) > phase(i) && !excepted {
-			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), d.phaseOf(step(i)).title, step(before).ID(), d.phaseOf(step(before)).title)
+			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), g.phaseOf(step(i)).title, step(before).ID(), g.phaseOf(step(before)).title)
 		}
 	}
 }
@@ -152,4 +153,28 @@ func documented(t *testing.T, page, source, table string) {
 	if want != string(text) {
 		t.Errorf("%s has another table: go test ./plan -run %s -update", page, t.Name())
 	}
+}
+
+// TestRulesAreDocumented checks the table in docs/guides/changing.md against the ordering rules.
+func TestRulesAreDocumented(t *testing.T) {
+	table := "| rule | reason |\n|---|---|\n"
+	for _, r := range Rules() {
+		table += fmt.Sprintf("| `%s` | %s |\n", r.Name, r.Reason)
+	}
+	documented(t, "../docs/guides/changing.md", "plan/internal/order/rules.go", table)
+}
+
+// addedBy runs all ordering rules on a delta, and returns the edges that one of them added.
+func addedBy(d *Delta, rule string) map[StepID][]StepID {
+	d.edges = nil
+	d.reorder(func(g *orderGraph) { g.Arrange(nil, nil) })
+	added := map[StepID][]StepID{}
+	for id, all := range d.edges {
+		for _, edges := range all {
+			if edges.Rule.Name == rule {
+				added[id] = append(added[id], edges.Before...)
+			}
+		}
+	}
+	return added
 }

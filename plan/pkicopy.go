@@ -99,22 +99,3 @@ func isPKICopy(item Item) bool {
 	_, ok := item.Step.Resource.(resource.PKICopy)
 	return ok
 }
-
-// copyKeysFirst makes steps that write key material wait until every reachable
-// control-plane node has a copy of it. A key that is in use can then always be recovered,
-// even if the apply is killed and its directory is lost.
-func (d *Delta) copyKeysFirst(o order) {
-	copies := stepsOf(d.Items, func(item Item) bool {
-		return isPKICopy(item) && item.Step.Resource.(resource.PKICopy).ChangesKeys()
-	})
-	if len(copies) == 0 {
-		return
-	}
-	o.follow(stepsOf(d.Items, func(item Item) bool {
-		switch item.Step.Resource.(type) {
-		case resource.AuthorityFile, resource.Certificate, resource.EncryptionConfig, resource.EncryptionStage:
-			return item.Change.Changes()
-		}
-		return false
-	}), copies)
-}

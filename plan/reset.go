@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -59,34 +58,9 @@ func (r *reset) named(leaving []Departure) []Departure {
 	return leaving
 }
 
-// restoreOriginals adds the last step on a host that is reset, which restores the original files
-// and settings after everything else is removed. It returns nil if there is nothing to restore.
-func (d *Delta) restoreOriginals(o order, host string, facts fact.Set, after []StepID) []StepID {
-	if d.Plan.reset == nil {
-		return nil
-	}
-	change, err := d.Plan.reset.Diff(facts)
-	if err != nil {
-		d.Problems = append(d.Problems, Problem{Host: host, Summary: fmt.Sprintf("what was there before kinstall is not known: %v", err), Hint: "look at " + fact.OriginalsPath + " on the host"})
-		return nil
-	}
-	if !change.Changes() {
-		return nil
-	}
-	return []StepID{d.add(o, host, d.Plan.reset.Reset, change, after)}
-}
-
-// broughtRuntime reports whether kinstall installed a host's runtime, so that all its containers
-// and images may be removed.
-func broughtRuntime(facts fact.Set, runtime runtimeKind) bool {
-	list, err := facts.File(fact.OriginalsPath)
-	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.data && o.Absent() })
-}
-
 // dismantle returns the delta that removes every recorded resource from every host.
 func (p *Plan) dismantle(observed Observed) *Delta {
 	delta := &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed)}
-	o := order{}
 	for _, name := range p.Hosts() {
 		if delta.Unreachable[name] != nil {
 			continue
@@ -97,7 +71,7 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 			delta.Problems = append(delta.Problems, problems...)
 			continue
 		}
-		delta.clear(o, name, here.Facts, nil)
+		delta.reorder(func(g *orderGraph) { g.Uninstall(name) })
 	}
 	for id := range p.look().shared(observed).Resources {
 		if id := resource.ID(id); id.Kind() == resource.KindHost {
@@ -107,18 +81,5 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 		}
 	}
 	slices.SortFunc(delta.Risks, func(a, b Problem) int { return strings.Compare(a.Host, b.Host) })
-	for i := range delta.Items {
-		if before := o[delta.Items[i].Step.ID()]; len(before) > 0 {
-			delta.Items[i].Step.After = sortedIDs(before)
-		}
-	}
 	return delta
-}
-
-// add appends a step that waits for the steps in after, and returns its ID.
-func (d *Delta) add(o order, host string, r resource.Resource, change resource.Change, after []StepID) StepID {
-	step := &Step{Host: host, Resource: r}
-	d.Items = append(d.Items, Item{step, &change})
-	o.wait(step.ID(), after...)
-	return step.ID()
 }

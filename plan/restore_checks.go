@@ -170,19 +170,3 @@ func (p *Plan) backupRisks() []Problem {
 	}
 	return risks
 }
-
-// restartWorkloads returns the step that restarts workloads. Their pods would otherwise keep the
-// backup's CA bundle, which they mount before the controller manager publishes the current one.
-func (d *Delta) restartWorkloads(o order) []Item {
-	if !d.Plan.backupLacksCA() {
-		return nil
-	}
-	controllers := stepsOf(d.Items, func(item Item) bool { return item.Step.Resource.ID() == podID(controllerPod) })
-	step := &Step{Host: Cluster, Resource: resource.WorkloadRestart{}, After: sortedIDs(slices.Concat(apiServerGates(d.Items), controllers))}
-	o.follow(stepsOf(d.Items, func(item Item) bool {
-		gate, ok := item.Step.Resource.(resource.Gate)
-		return ok && (gate.Kind == resource.CheckUsable || gate.Kind == resource.CheckAddon)
-	}), []StepID{step.ID()})
-	change, _ := step.Resource.Diff(d.Observed.Cluster) // never fails
-	return []Item{{step, &change}}
-}

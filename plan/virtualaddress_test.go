@@ -170,16 +170,14 @@ func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 				others = append(others, s.ID())
 			}
 		}
-		o := order{}
-		d.addressMovesOnce(o)
+		o := addedBy(d, "move-virtual-ip")
 		if len(holders) != 1 || len(others) != 1 || !slices.Equal(o[holders[0]], others) || len(o[others[0]]) > 0 {
 			t.Errorf("%s has it: %v", holder, o)
 		}
 		for i := range d.Items {
 			d.Items[i].Change.Action = resource.NoOp
 		}
-		o = order{}
-		if d.addressMovesOnce(o); len(o) > 0 {
+		if o = addedBy(d, "move-virtual-ip"); len(o) > 0 {
 			t.Errorf("nothing changes: %v", o)
 		}
 	}

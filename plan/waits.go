@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/resource"
@@ -9,20 +10,58 @@ import (
 // Waits returns the direct dependencies of each change and gate, in item order. Unchanged steps are
 // replaced by their own dependencies. An edge that another path implies is omitted if a bounded
 // search finds that path. The search stays within the hosts at both ends of the edge.
-func (d *Delta) Waits() map[StepID][]StepID {
+func (d *Delta) Waits() map[StepID][]StepID { return newWaits(d).names() }
+
+// WaitsWithRules returns the result of Waits, and the ordering rule behind each of its edges. An edge
+// that is a plain Prerequisite has no entry in rules.
+func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]map[StepID]*Rule) {
 	w := newWaits(d)
+	rules = map[StepID]map[StepID]*Rule{}
+	for id, added := range d.edges {
+		if i, ok := w.at[id]; ok && w.counts(i) {
+			rules[id] = w.rules(i, added)
+		}
+	}
+	return w.names(), rules
+}
+
+// rules attributes a step's remaining edges to the first rule that added them, either directly or
+// through an unchanged step.
+func (w *waits) rules(i int, added []Edges) map[StepID]*Rule {
+	found := map[StepID]*Rule{}
+	for _, edges := range added {
+		for _, id := range edges.Before {
+			b, ok := w.at[id]
+			if !ok {
+				continue
+			}
+			targets := w.before[b]
+			if w.counts(b) {
+				targets = []int{b}
+			}
+			for _, target := range targets {
+				if _, kept := slices.BinarySearch(w.cut[i], target); kept {
+					name := w.items[target].Step.ID()
+					found[name] = cmp.Or(found[name], edges.Rule)
+				}
+			}
+		}
+	}
+	return found
+}
+
+// names returns the remaining edges of all changes and gates.
+func (w *waits) names() map[StepID][]StepID {
 	waits := map[StepID][]StepID{}
-	for i := range d.Items {
-		if !w.counts(i) {
+	for i, before := range w.cut {
+		if len(before) == 0 || !w.counts(i) {
 			continue
 		}
-		if before := w.cut[i]; len(before) > 0 {
-			names := make([]StepID, len(before))
-			for j, b := range before {
-				names[j] = d.Items[b].Step.ID()
-			}
-			waits[d.Items[i].Step.ID()] = names
+		names := make([]StepID, len(before))
+		for j, b := range before {
+			names[j] = w.items[b].Step.ID()
 		}
+		waits[w.items[i].Step.ID()] = names
 	}
 	return waits
 }

@@ -42,6 +42,8 @@ type Document struct {
 	// Blocks maps each inventory block that a change refers to, to its FILE:LINE. A block that the
 	// inventory omits has no entry.
 	Blocks map[string]string `json:"blocks,omitempty"`
+	// Rules maps the name of each ordering rule in after_rules to its reason.
+	Rules map[string]string `json:"rules,omitempty"`
 }
 
 // Cluster identifies the cluster that the plan applies to.
@@ -107,6 +109,8 @@ type Change struct {
 	Binary *Binary `json:"binary,omitempty"`
 	// After lists the changes and gates that this change waits for.
 	After []plan.StepID `json:"after,omitempty"`
+	// AfterRules names the ordering rule behind each entry of after. A plain prerequisite has none.
+	AfterRules map[plan.StepID]string `json:"after_rules,omitempty"`
 	// Block is the inventory block that configures the resource, in addition to its host block.
 	Block string `json:"block,omitempty"`
 	// ReadBy lists the units and static pods that use the resource as an input.
@@ -132,6 +136,8 @@ type Gate struct {
 	Position int `json:"position"`
 	// After lists the changes and gates that this gate waits for.
 	After []plan.StepID `json:"after,omitempty"`
+	// AfterRules names the ordering rule behind each entry of after. A plain prerequisite has none.
+	AfterRules map[plan.StepID]string `json:"after_rules,omitempty"`
 }
 
 // NewDocument builds the document for a delta. It omits sensitive values.
@@ -212,7 +218,8 @@ func written(a interface {
 // addChanges adds the changes and gates, grouped by host. It returns the set of hosts with changes.
 func (doc *Document) addChanges(d *plan.Delta) (changed map[string]bool) {
 	changed = map[string]bool{}
-	byPlace, waits, readers := map[string][]plan.Item{}, d.Waits(), readersOf(d)
+	byPlace, readers := map[string][]plan.Item{}, readersOf(d)
+	waits, rules := d.WaitsWithRules()
 	for _, item := range d.Items {
 		if item.Change.Action != resource.NoOp {
 			byPlace[item.Step.Host] = append(byPlace[item.Step.Host], item)
@@ -222,17 +229,33 @@ func (doc *Document) addChanges(d *plan.Delta) (changed map[string]bool) {
 		for _, item := range byPlace[place] {
 			id := item.Step.Resource.ID()
 			if gate, ok := item.Step.Resource.(resource.Gate); ok {
-				doc.Gates = append(doc.Gates, Gate{Host: place, ID: id, Text: gate.Text, Position: len(doc.Changes), After: waits[item.Step.ID()]})
+				doc.Gates = append(doc.Gates, Gate{Host: place, ID: id, Text: gate.Text, Position: len(doc.Changes), After: waits[item.Step.ID()], AfterRules: doc.addRules(rules[item.Step.ID()])})
 				continue
 			}
 			changed[place] = true
 			change := changeOf(item)
 			change.After, change.ReadBy = waits[item.Step.ID()], readers[item.Step.ID()]
+			change.AfterRules = doc.addRules(rules[item.Step.ID()])
 			doc.remember(d, change.Block)
 			doc.Changes = append(doc.Changes, change)
 		}
 	}
 	return changed
+}
+
+// addRules adds the rules' reasons to the document, and returns their names.
+func (doc *Document) addRules(rules map[plan.StepID]*plan.Rule) map[plan.StepID]string {
+	if len(rules) == 0 {
+		return nil
+	}
+	if doc.Rules == nil {
+		doc.Rules = map[string]string{}
+	}
+	names := make(map[plan.StepID]string, len(rules))
+	for id, rule := range rules {
+		names[id], doc.Rules[rule.Name] = rule.Name, rule.Reason
+	}
+	return names
 }
 
 func changeOf(item plan.Item) Change {

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -113,13 +114,22 @@ func ExplanationText(w io.Writer, doc Document, e Explanation, o Options) error 
 	t.entry(shown)
 	t.line()
 	t.list("why it is there", e.origins())
-	t.list("waits for", called(e.Change.After))
+	t.list("waits for", doc.waitsOf(e.Change))
 	t.list("waited for by", called(e.WaitedForBy))
 	t.list("seen to work", e.seen())
 	t.list("taken back", e.takenBack())
 	t.scripts(e, header)
 	_, err := w.Write(t.out.Bytes())
 	return err
+}
+
+// waitsOf lists a change's dependencies, each with its reason.
+func (doc *Document) waitsOf(c Change) []string {
+	var lines []string
+	for _, id := range c.After {
+		lines = append(lines, calledOne(id)+": "+cmp.Or(doc.Rules[c.AfterRules[id]], plan.Prerequisite))
+	}
+	return lines
 }
 
 // list prints a heading and its lines.

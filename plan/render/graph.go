@@ -21,6 +21,7 @@ type graphLanguage struct {
 	placeEnd   string
 	node       string // takes the node's number and label
 	edge       string // takes two node numbers, the dependency first
+	ruleEdge   string // as edge, and also takes the reason
 	text       func(string) string
 }
 
@@ -29,10 +30,10 @@ type graphLanguage struct {
 func Graph(w io.Writer, format string, doc Document, places []string) error {
 	language := graphLanguage{
 		"digraph " + dotText("kinstall plan for "+doc.Cluster.Name) + " {\n  rankdir=LR;\n  node [shape=box, fontname=\"monospace\"];\n", "}\n",
-		"  subgraph cluster_%d {\n    label=%s;\n", "  }\n", "    n%d [label=%s];\n", "  n%d -> n%d;\n", dotText,
+		"  subgraph cluster_%d {\n    label=%s;\n", "  }\n", "    n%d [label=%s];\n", "  n%d -> n%d;\n", "  n%d -> n%d [label=%s];\n", dotText,
 	}
 	if format == "mermaid" {
-		language = graphLanguage{"flowchart LR\n", "", "  subgraph s%d[%s]\n", "  end\n", "    n%d[%s]\n", "  n%d --> n%d\n", mermaidText}
+		language = graphLanguage{"flowchart LR\n", "", "  subgraph s%d[%s]\n", "  end\n", "    n%d[%s]\n", "  n%d --> n%d\n", "  n%[1]d -->|%[3]s| n%[2]d\n", mermaidText}
 	}
 	b := bytes.NewBufferString(language.begin)
 	numbers, shown := map[plan.StepID]int{}, 0
@@ -56,7 +57,12 @@ func Graph(w io.Writer, format string, doc Document, places []string) error {
 	}
 	for i, e := range entries {
 		for _, id := range e.After {
-			if before, ok := numbers[id]; ok {
+			before, ok := numbers[id]
+			switch reason := doc.Rules[e.AfterRules[id]]; {
+			case !ok:
+			case reason != "":
+				fmt.Fprintf(b, language.ruleEdge, before, i, language.text(reason))
+			default:
 				fmt.Fprintf(b, language.edge, before, i)
 			}
 		}

@@ -174,7 +174,7 @@ func (doc *Document) sections() []section {
 		for len(gates) > 0 && (gates[0].Position <= i || i == len(doc.Changes)) {
 			g := gates[0]
 			gates = gates[1:]
-			add(entry{Change{Host: g.Host, ID: g.ID, Kind: string(g.ID.Kind()), Name: g.ID.Name(), After: g.After, Change: resource.Change{Action: resource.Wait}}, &g})
+			add(entry{Change{Host: g.Host, ID: g.ID, Kind: string(g.ID.Kind()), Name: g.ID.Name(), After: g.After, AfterRules: g.AfterRules, Change: resource.Change{Action: resource.Wait}}, &g})
 		}
 		if i < len(doc.Changes) {
 			add(entry{Change: doc.Changes[i]})

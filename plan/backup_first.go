@@ -37,31 +37,8 @@ func (d *Delta) backupFirst() {
 			snapshot.After = sortedIDs(append(snapshot.After, id))
 		}
 	}
-	prerequisites := map[StepID]bool{}
-	for queue := slices.Clone(snapshot.After); len(queue) > 0; queue = queue[1:] {
-		if id := queue[0]; !prerequisites[id] && items[id] != nil {
-			prerequisites[id] = true
-			queue = append(queue, items[id].Step.After...)
-		}
-	}
-	for _, item := range d.Items {
-		if item.Change.Changes() && waitsForBackup(item.Step) && !prerequisites[item.Step.ID()] {
-			item.Step.After = sortedIDs(append(slices.Clone(item.Step.After), snapshot.ID()))
-		}
-	}
 	created, _ := backup.Diff(fact.Set{}) // it can't fail
-	d.Items = slices.Insert(d.Items, 0, Item{snapshot, &created})
-}
-
-// waitsForBackup reports whether a step changes running services, keys or etcd's members.
-func waitsForBackup(s *Step) bool {
-	switch s.Resource.(type) {
-	case resource.AuthorityFile, resource.Certificate, resource.RotatedCertificate,
-		resource.EncryptionConfig, resource.EncryptionStage, resource.Rewrite,
-		resource.EtcdData, resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
-		return true
-	}
-	return s.Rollout != nil
+	d.reorder(func(g *orderGraph) { g.AddSnapshot(Item{snapshot, &created}) })
 }
 
 // riskyChange names the change that needs a snapshot: label is for the file name, and text is for

@@ -1,0 +1,73 @@
+package plan
+
+import (
+	"slices"
+)
+
+// Phase is a part of an apply.
+type Phase struct {
+	Title string   `json:"title"`
+	Hosts []string `json:"hosts"` // the hosts that the phase changes, in the order of the plan
+	// Seen is the health check that must pass before dependent steps start.
+	Seen string `json:"seen,omitempty"`
+}
+
+// ordering returns the view of the delta that the ordering rules work on.
+func (d *Delta) ordering() *orderGraph {
+	g := &orderGraph{
+		Plan: d.Plan.look(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving,
+		Members: d.members, Keys: d.keys, Keyring: d.Plan.keyring, Restores: d.restoration,
+		Upgrading: d.Upgrade != nil, Restoring: d.Plan.restores != nil, Uninstalling: d.Plan.Dismantles(),
+		BackupLacksCA: len(d.restoration) > 0 && d.Plan.backupLacksCA(),
+		Items:         d.Items, Problems: d.Problems, Edges: d.edges,
+	}
+	if d.Plan.reset != nil {
+		g.Reset = &d.Plan.reset.Reset
+	}
+	return g
+}
+
+// reorder runs ordering rules on the delta, and keeps the steps, problems and edges that they add.
+func (d *Delta) reorder(run func(*orderGraph)) {
+	g := d.ordering()
+	run(g)
+	d.Items, d.Problems, d.edges = g.Items, g.Problems, g.Edges
+}
+
+// Phases returns the phases that have changes, each with its hosts. A file that is written in a
+// rolling update belongs to the phase of its service.
+func (d *Delta) Phases() []Phase {
+	g := d.ordering()
+	parts := map[StepID]bool{}
+	for _, turn := range d.Turns {
+		for _, part := range turn.Parts {
+			parts[part] = true
+		}
+	}
+	hosts, drains := map[*phase]map[string]bool{}, map[*phase]bool{}
+	for i := range d.Items {
+		item := &d.Items[i]
+		if !item.Change.Changes() || parts[item.Step.ID()] {
+			continue
+		}
+		p := g.phaseOf(item.Step)
+		drains[p] = drains[p] || item.Step.Rollout != nil && item.Step.Rollout.Evacuate != ""
+		if hosts[p] == nil {
+			hosts[p] = map[string]bool{}
+		}
+		hosts[p][item.Step.Host] = true
+	}
+	all := d.Hosts()
+	var phases []Phase
+	for _, p := range g.phases() {
+		if hosts[p] != nil {
+			changed := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return !hosts[p][host] })
+			title := p.title
+			if drains[p] {
+				title += ", nodes drained"
+			}
+			phases = append(phases, Phase{Title: title, Hosts: changed, Seen: p.seen})
+		}
+	}
+	return phases
+}
