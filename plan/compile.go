@@ -17,19 +17,33 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// Compile says what should be on every host.
+// Compile returns the desired state of every host as a plan.
 //
-// The lock must hold a digest for each of Releases(inv) that the inventory
-// does not pin itself (ProposeLock makes it so) and is shown as a change of the
-// lock file, whose present bytes are before (nil if there is none). What
-// can't be compiled is reported as diagnostics, all at once, and there is then
-// no plan.
+// The lock must hold a digest for each of Releases(inv) that the inventory does not pin; ProposeLock
+// returns such a lock. The plan shows it as a change of the lock file, whose current content is
+// before (nil if there is no file). files holds the content of each of OperatorFiles(inv).
 //
-// files holds the content of every one of OperatorFiles(inv).
-//
-// The order of host blocks decides the order of steps and nothing else: the
-// content of every file is the same for any order.
+// All errors are reported together as diagnostics, and the plan is then nil. The order of host
+// blocks affects only the order of steps, never the content of a file.
 func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, authorities Authorities, files map[string][]byte) (*Plan, hcl.Diagnostics) {
+	s, diags := desiredState(inv, lock, before, authorities, files)
+	if s == nil {
+		return nil, diags
+	}
+	return &Plan{Inventory: inv, Steps: s.steps, Addresses: s.addresses, fingerprints: s.fingerprints, keyring: s.keyring, keys: authorities.EncryptionKeys(), pki: s.pki}, diags
+}
+
+// state is the desired state of a cluster.
+type state struct {
+	steps        []Step // each after its dependencies
+	addresses    []AddressRow
+	fingerprints map[string]string // the inventory's settings as the history records them
+	keyring      resource.Keyring  // the final encryption keys
+	pki          *resource.PKICopy // describes the pki directory; nil if there is nothing to check
+}
+
+// desiredState runs all components. Its arguments and diagnostics are those of plan.Compile.
+func desiredState(inv *inventory.Inventory, lock inventory.Lock, before []byte, authorities Authorities, files map[string][]byte) (*state, hcl.Diagnostics) {
 	c := &compiler{
 		builder:   newBuilder(inv, lock, authorities),
 		templates: templates.New(),
@@ -88,7 +102,7 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, autho
 	if c.diags.HasErrors() {
 		return nil, c.diags
 	}
-	return &Plan{Inventory: inv, Steps: inOrder(c.steps), Addresses: c.addresses(), fingerprints: c.fingerprints(), keyring: c.keyring(), keys: authorities.EncryptionKeys(), pki: c.pki}, c.diags
+	return &state{steps: inOrder(c.steps), addresses: c.addresses(), fingerprints: c.fingerprints(), keyring: c.keyring(), pki: c.pki}, c.diags
 }
 
 // compiler is a builder with what all components share.

@@ -100,45 +100,90 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		return &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), Problems: []Problem{*problem}}
 	}
 	shared := p.look().shared(observed)
-	api := observed.Cluster // before a restore discards it
-	var again []resource.EtcdRestore
-	if p.restores != nil {
-		again = p.restoration(observed)
-		observed = beforeRestoration(observed, again)
-	}
-	delta := &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), restoration: again}
-	delta.Leaving = p.departures(shared)
-	var memberProblems []Problem
-	if p.restores == nil {
-		delta.members, memberProblems = memberChanges(p, observed)
-	}
-	keys, keyProblems := keyChanges(p, observed)
-	delta.keys = keys
-	delta.Upgrade = p.upgrade(observed)
-	delta.Problems = slices.Concat(preflight(p.look(), observed, delta.Unreachable), checkReach(p.look(), observed, delta.Unreachable), checkEtcdSpace(p.look(), observed), checkIdentities(p.look(), observed), memberProblems, keyProblems, checkAuthorities(p.look(), observed, p.rotates),
-		checkDrains(p.look(), observed), checkDepartures(p, observed, delta.Leaving), delta.Upgrade.check(p, observed))
+	delta := p.newDelta(observed, shared)
+	delta.runPreflight()
 
-	if p.restores != nil {
-		delta.Problems = append(delta.Problems, delta.checkRestoration()...)
-	}
-	delta.Risks = slices.Concat(hostRisks(p.look(), observed, delta.Unreachable), drainRisks(p.look(), observed), idlePolicies(p, observed))
-	if p.pki != nil {
-		delta.keyRecord, _ = p.KeyRecord(observed)
-		delta.Problems = append(delta.Problems, delta.checkKeysInUse()...)
-	}
-	delta.Risks = append(delta.Risks, p.backupRisks()...)
+	// Compare each step with the observed state.
 	delta.judge()
 	delta.protectEtcdData()
 	delta.registerAgain()
 	delta.judgeHealth()
-	if p.restores == nil { // which restarts them
+	if p.restores == nil { // a restore restarts the controllers anyway
 		delta.verifyControllers()
 	}
 	delta.verifyUnusable()
 	addons := delta.judgeAddons(shared)
 	delta.awaitChanges()
-	var early, late []Item           // what carries pods, and the rest
-	wanted := map[resource.ID]bool{} // of one host after the other
+
+	// Find the resources to delete.
+	networkOrphans, otherOrphans := delta.findOrphans(shared, addons.expanded)
+	otherOrphans = addons.prune(otherOrphans)
+	addons.findBroken()
+	delta.reloadBalancers()
+	delta.replaceBalancers(otherOrphans)
+
+	// Order the changes, and group them into rolling updates.
+	delta.reorder(func(g *orderGraph) { g.Arrange(networkOrphans, otherOrphans) })
+	addons.dropBlocked()
+	delta.kubelets()
+	delta.replaceAPIServersWithKubelets()
+	delta.Turns = delta.turns()
+	delta.checkExternalNetwork()
+	delta.checkSettings(observed.Cluster) // as observed, because a restore discards the delta's copy
+	delta.postpone()
+	delta.backupFirst()
+	delta.refuseWrongMachines()
+	return delta
+}
+
+// newDelta returns a delta without items. It determines which etcd members are restored, which
+// hosts are removed and which versions change.
+func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
+	d := &Delta{Plan: p, Observed: observed, Leaving: p.departures(shared)}
+	if p.restores != nil {
+		d.restoration = p.restoration(observed)
+		d.Observed = beforeRestoration(observed, d.restoration)
+	}
+	d.Unreachable, d.Upgrade = p.unreachable(d.Observed), p.upgrade(d.Observed)
+	return d
+}
+
+// runPreflight runs the preflight checks. It also plans the changes of etcd's members and of the
+// encryption keys, because those can fail with a problem too.
+func (d *Delta) runPreflight() {
+	p, x, observed := d.Plan, d.Plan.look(), d.Observed
+	var memberProblems, keyProblems []Problem
+	if p.restores == nil {
+		d.members, memberProblems = memberChanges(p, observed)
+	}
+	d.keys, keyProblems = keyChanges(p, observed)
+	d.Problems = slices.Concat(
+		preflight(x, observed, d.Unreachable),
+		checkReach(x, observed, d.Unreachable),
+		checkEtcdSpace(x, observed),
+		checkIdentities(x, observed),
+		memberProblems,
+		keyProblems,
+		checkAuthorities(x, observed, p.rotates),
+		checkDrains(x, observed),
+		checkDepartures(p, observed, d.Leaving),
+		d.Upgrade.check(p, observed),
+	)
+	if p.restores != nil {
+		d.Problems = append(d.Problems, d.checkRestoration()...)
+	}
+	if p.pki != nil {
+		d.keyRecord, _ = p.KeyRecord(observed)
+		d.Problems = append(d.Problems, d.checkKeysInUse()...)
+	}
+	d.Risks = slices.Concat(hostRisks(x, observed, d.Unreachable), drainRisks(x, observed), idlePolicies(x, observed), p.backupRisks())
+}
+
+// findOrphans returns the deletions of recorded resources that the plan no longer has. Those that
+// carry pod traffic are returned separately. expanded are the objects of Helm releases.
+func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (network, other []Item) {
+	p, observed := d.Plan, d.Observed
+	wanted := map[resource.ID]bool{} // reused for each host
 	collect := func(host string, state fact.State, counts func(resource.ID) bool) {
 		clear(wanted)
 		var routes resource.StaticRoutes
@@ -150,46 +195,32 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		}
 		for _, item := range orphans(host, state, func(id resource.ID) bool { return !wanted[id] && counts(id) }) {
 			if was := item.Step.Resource.ID(); was.Kind() == resource.KindRoute && routes.Table != nil && routes.Leads(was.Name()) {
-				// Remembered by a version that had a resource for each route. It stays: it is
-				// one of StaticRoutes now, and no more to be remembered by itself.
+				// An older version recorded each route separately. The route stays as part of
+				// StaticRoutes, and only its record is dropped.
 				item.Change = &resource.Change{Action: resource.NoOp}
-				late = append(late, item)
+				other = append(other, item)
 			} else if carriesPods(item.Step.Resource.ID()) {
-				early = append(early, item)
+				network = append(network, item)
 			} else {
-				late = append(late, item)
+				other = append(other, item)
 			}
 		}
 	}
 	for _, host := range p.Hosts() {
-		if delta.Unreachable[host] != nil {
+		if d.Unreachable[host] != nil {
 			continue
 		}
 		collect(host, observed.Hosts[host].Facts.Host.State, func(id resource.ID) bool {
-			return !kept(id) && (!p.limited || !madeByDaemonSet(id, shared)) // which runs as long as others have it
+			return !kept(id) && (!p.limited || !madeByDaemonSet(id, shared)) // the DaemonSet keeps running for the excluded hosts
 		})
 	}
-	if !p.limited { // else other hosts may live by what is shared
-		// A node goes with its host, and not before: see Delta.depart.
+	if !p.limited { // excluded hosts may still use cluster-wide resources
+		// A Node object is deleted with its host, by the rule remove-hosts.
 		collect(Cluster, shared, func(id resource.ID) bool {
-			return ofCluster(id) && id.Kind() != resource.KindNode && !addons.expanded[id]
+			return ofCluster(id) && id.Kind() != resource.KindNode && !expanded[id]
 		})
 	}
-	late = addons.prune(late)
-	addons.findBroken()
-	delta.reloadBalancers()
-	delta.replaceBalancers(late)
-	delta.reorder(func(g *orderGraph) { g.Arrange(early, late) })
-	addons.dropBlocked()
-	delta.kubelets()
-	delta.replaceAPIServersWithKubelets()
-	delta.Turns = delta.turns()
-	delta.checkExternalNetwork()
-	delta.checkSettings(api)
-	delta.postpone()
-	delta.backupFirst()
-	delta.refuseWrongMachines()
-	return delta
+	return network, other
 }
 
 // madeByDaemonSet reports whether a host has something because of a DaemonSet of kinstall's,

@@ -49,9 +49,9 @@ func networkPolicyQueries(p *Plan) []fact.Query {
 
 // IdlePolicies warns about NetworkPolicies that no controller enforces. The API accepts them
 // silently, so their authors believe that pods are isolated.
-func (d *Delta) IdlePolicies() []Problem { return idlePolicies(d.Plan, d.Observed) }
+func (d *Delta) IdlePolicies() []Problem { return idlePolicies(d.Plan.look(), d.Observed) }
 
-func idlePolicies(p *Plan, observed Observed) []Problem {
+func idlePolicies(p *index, observed Observed) []Problem {
 	found, err := observed.Cluster.NetworkPolicies()
 	if err != nil || found.Count == 0 || found.Enforced {
 		return nil // no policies, enforced, or unknown

@@ -94,7 +94,7 @@ func (s SSHSetting) Forbids(needed int) bool {
 	return false
 }
 
-// wanted returns the sshd_config line that should replace the setting.
+// sshWanted returns the sshd_config line that should replace the setting.
 func (s SSHSetting) wanted(closed []string) string {
 	switch s.Name {
 	case "AllowTcpForwarding":
