@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -25,12 +27,12 @@ type addonJudge struct {
 func (d *Delta) judgeAddons(recorded fact.State) *addonJudge {
 	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}}
 	d.objects = map[StepID]fact.Object{}
-	owners := map[objectIdentity]string{}
+	owners := map[component.ObjectIdentity]string{}
 	for _, item := range d.Items {
 		if o, ok := item.Step.Resource.(resource.Object); ok {
 			found, err := d.Observed.Cluster.Object(o.ID().Name())
-			if owners[identify(o, found.ClusterScoped)] = o.Owner; o.IfOwned {
-				delete(owners, identify(o, found.ClusterScoped))
+			if owners[component.Identify(o, found.ClusterScoped)] = o.Owner; o.IfOwned {
+				delete(owners, component.Identify(o, found.ClusterScoped))
 			}
 			if err != nil {
 				continue
@@ -88,7 +90,7 @@ func crdGroup(o resource.Object) string {
 
 // expand returns the steps of a release's objects: those of the crds folders, which kinstall
 // applies before the release, and the others. earlier are the items before the release.
-func (j *addonJudge) expand(item Item, earlier []Item, owners map[objectIdentity]string) (crds, objects []Item) {
+func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.ObjectIdentity]string) (crds, objects []Item) {
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
 	if (err != nil || found.Preview || found.Failed != "") && len(found.Objects) == 0 {
@@ -103,7 +105,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[objectIdentity
 		r.APIVersion, r.Kind, r.Namespace, r.Name, r.Manifest, r.YAML = o.APIVersion, o.Kind, o.Namespace, o.Name, o.Manifest, o.YAML
 		r.Addon, r.Owner, r.Place, r.Conditional = true, release.Name, release.Place, true
 		change, _ := r.Compare(o.Found) // Conditional objects don't fail
-		added := Item{&Step{Host: Cluster, Resource: r, After: after, Block: blockAddon}, &change}
+		added := Item{Step: &Step{Host: Cluster, Resource: r, After: after, Block: model.BlockAddon}, Change: &change}
 		if o.Found != nil {
 			j.objects[added.Step.ID()] = *o.Found
 		} else if !found.Preview {
@@ -112,7 +114,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[objectIdentity
 		return added
 	}
 	claim := func(o fact.ReleaseObject) (owner string, taken bool) {
-		id := identify(resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, o.Found != nil && o.Found.ClusterScoped)
+		id := component.Identify(resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, o.Found != nil && o.Found.ClusterScoped)
 		if owner, taken = owners[id]; !taken {
 			owners[id] = release.Name
 		}
@@ -123,7 +125,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[objectIdentity
 			crds = append(crds, add(o, resource.Object{IfOwned: true}, item.Step.After))
 		}
 	}
-	item.Step.After = sortedIDs(slices.Concat(item.Step.After, stepsOf(crds, anyItem)))
+	item.Step.After = model.SortedIDs(slices.Concat(item.Step.After, model.StepsOf(crds, anyItem)))
 	byHelm := item.Change.Changes()
 	for _, o := range found.Objects {
 		added := add(o, resource.Object{Release: release.ID().Name(), ByHelm: byHelm}, []StepID{item.Step.ID()})
@@ -167,8 +169,8 @@ func ownerName(addon string) string {
 // ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory, or was until now.
 func (d *Delta) ManagesRelease(name string) bool {
 	id := resource.NewID(resource.KindRelease, name)
-	_, recorded := d.Plan.look().shared(d.Observed).Record(string(id))
-	return recorded || d.Plan.look().has(Cluster, id)
+	_, recorded := d.Plan.index().ClusterState(d.Observed).Record(string(id))
+	return recorded || d.Plan.index().Has(Cluster, id)
 }
 
 // deferRelease has a chart rendered during the apply if earlier steps may change its output,
@@ -179,7 +181,7 @@ func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item)
 	for _, e := range earlier {
 		o, ok := e.Step.Resource.(resource.Object)
 		if ok && (e.Change.Action == resource.Create || e.Change.Action == resource.Deferred) && slices.Contains(found.Groups, crdGroup(o)) {
-			item.Step.After = sortedIDs(append(slices.Clone(item.Step.After), e.Step.ID()))
+			item.Step.After = model.SortedIDs(append(slices.Clone(item.Step.After), e.Step.ID()))
 			cause = fmt.Sprintf("the chart is rendered when the CRDs of add-on %s exist", o.Owner)
 		}
 	}
@@ -216,7 +218,7 @@ func (j *addonJudge) afterOf(addon string) []string {
 
 // extendGate has an add-on's gate wait for the objects of its release, and check their pods.
 func (j *addonJudge) extendGate(addon string, items []Item) {
-	id := addonGate(addon, nil).ID()
+	id := component.AddonGate(addon, nil).ID()
 	at := slices.IndexFunc(j.Items, func(item Item) bool { return item.Step.Host == Cluster && item.Step.Resource.ID() == id })
 	step := j.Items[at].Step
 	gate, _ := step.Resource.(resource.Gate)
@@ -227,5 +229,5 @@ func (j *addonJudge) extendGate(addon string, items []Item) {
 			gate.Asks = append(gate.Asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
 		}
 	}
-	step.Resource, step.After = gate, sortedIDs(slices.Concat(step.After, stepsOf(items, anyItem)))
+	step.Resource, step.After = gate, model.SortedIDs(slices.Concat(step.After, model.StepsOf(items, anyItem)))
 }

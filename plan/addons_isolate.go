@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -36,7 +38,7 @@ func (j *addonJudge) findBroken() {
 			}
 			if j.Summary().HostsChanged == 0 {
 				j.block(a.Name, fmt.Sprintf("it comes after add-on %s, whose pods are not ready", name), "apply again when they are")
-			} else if gate := j.byStep()[NewStepID(Cluster, addonGate(name, nil).ID())]; gate != nil {
+			} else if gate := j.byStep()[NewStepID(Cluster, component.AddonGate(name, nil).ID())]; gate != nil {
 				gate.Change.Action = resource.Wait // the changes on the hosts may fix it
 			}
 		}
@@ -68,7 +70,7 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 		for _, other := range j.Items {
 			_, isGate := other.Step.Resource.(resource.Gate)
 			if i := slices.Index(other.Step.After, item.Step.ID()); i >= 0 && !isGate {
-				other.Step.After = sortedIDs(slices.Concat(other.Step.After[:i], other.Step.After[i+1:], item.Step.After))
+				other.Step.After = model.SortedIDs(slices.Concat(other.Step.After[:i], other.Step.After[i+1:], item.Step.After))
 			} else if i >= 0 {
 				j.releaseDeletions(other.Step.ID())
 			}

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -13,21 +15,21 @@ import (
 func removedFrom(release Item, name string) Item {
 	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true}.Remembered()}
 	change, _ := orphan.Diff(fact.Set{}) // never fails
-	return Item{&Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, &change}
+	return Item{Step: &Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, Change: &change}
 }
 
 // wantedObjects finds the step that wants an object, by the object's UID or identity.
 type wantedObjects struct {
 	byUID map[string]StepID
-	// byName has two entries for each object: with and without its namespace. The scope of a
+	// ByName has two entries for each object: with and without its namespace. The scope of a
 	// kind is known only when an object of it is looked up.
-	byName map[objectIdentity]StepID
+	byName map[component.ObjectIdentity]StepID
 }
 
 func (j *addonJudge) wantedObjects() wantedObjects {
-	w := wantedObjects{map[string]StepID{}, map[objectIdentity]StepID{}}
+	w := wantedObjects{map[string]StepID{}, map[component.ObjectIdentity]StepID{}}
 	add := func(o resource.Object, step StepID) {
-		w.byName[identify(o, false)], w.byName[identify(o, true)] = step, step
+		w.byName[component.Identify(o, false)], w.byName[component.Identify(o, true)] = step, step
 	}
 	for _, item := range j.Items {
 		switch r := item.Step.Resource.(type) {
@@ -54,7 +56,7 @@ func (j *addonJudge) wantedBy(w wantedObjects, id resource.ID) StepID {
 	if step, ok := w.byUID[live.UID]; ok {
 		return step
 	}
-	return w.byName[identify(o, live.ClusterScoped)]
+	return w.byName[component.Identify(o, live.ClusterScoped)]
 }
 
 // prune decides on the objects and releases that have left the inventory. It adds those of
@@ -92,7 +94,7 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 		seen[item.Step.ID()] = true
 		switch {
 		case step != "":
-			item.Step.After = sortedIDs(append(item.Step.After, step))
+			item.Step.After = model.SortedIDs(append(item.Step.After, step))
 			fallthrough
 		case err == nil && live.UID == "":
 			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
@@ -111,14 +113,14 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 		pruned = append(pruned, item)
 	}
 	// Deletions wait for the add-on's own replacements, and for no other add-on.
-	servers := apiServerGates(j.Items)
+	servers := model.APIServerGates(j.Items)
 	for _, item := range pruned {
 		orphan, _ := item.Step.Resource.(resource.Orphan)
 		after := slices.Concat(item.Step.After, servers)
-		if gate := NewStepID(Cluster, addonGate(orphan.Record.Addon, nil).ID()); seen[gate] {
+		if gate := NewStepID(Cluster, component.AddonGate(orphan.Record.Addon, nil).ID()); seen[gate] {
 			after = append(after, gate)
 		}
-		item.Step.After = sortedIDs(after)
+		item.Step.After = model.SortedIDs(after)
 	}
 	j.Items = append(j.Items, pruned...)
 	return others

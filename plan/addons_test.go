@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -17,23 +19,23 @@ import (
 func TestManifestProblems(t *testing.T) {
 	for _, tt := range []struct {
 		name, manifest string
-		want           []fileProblem
+		want           []component.FileProblem
 	}{
-		{"nothing in it", "# later\n---\n", []fileProblem{{text: "there is no object in it"}}},
-		{"no name", "apiVersion: v1\nkind: ConfigMap\n---\n\nkind: Secret\nmetadata: {name: a}\n", []fileProblem{
-			{1, "it has no metadata.name"}, {5, "it has no apiVersion"}}},
-		{"another name each time", "apiVersion: batch/v1\nkind: Job\nmetadata:\n  generateName: x-\n", []fileProblem{
-			{1, "metadata.generateName would make another object each time: give it a name"}}},
-		{"a key twice, in the second document", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n---\napiVersion: v1\nkind: ConfigMap\nkind: Secret\n", []fileProblem{
-			{7, `key "kind" already set in map`}}},
-		{"no YAML", "apiVersion: v1\n  kind: x\n", []fileProblem{{2, "mapping values are not allowed in this context"}}},
-		{"a text", "hello\n", []fileProblem{{1, "it is no object"}}},
-		{"a list with a nameless object", `{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"v1","kind":"ConfigMap"}]}`, []fileProblem{{1, "items[0]: it has no metadata.name"}}},
+		{"nothing in it", "# later\n---\n", []component.FileProblem{{Text: "there is no object in it"}}},
+		{"no name", "apiVersion: v1\nkind: ConfigMap\n---\n\nkind: Secret\nmetadata: {name: a}\n", []component.FileProblem{
+			{Line: 1, Text: "it has no metadata.name"}, {Line: 5, Text: "it has no apiVersion"}}},
+		{"another name each time", "apiVersion: batch/v1\nkind: Job\nmetadata:\n  generateName: x-\n", []component.FileProblem{
+			{Line: 1, Text: "metadata.generateName would make another object each time: give it a name"}}},
+		{"a key twice, in the second document", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n---\napiVersion: v1\nkind: ConfigMap\nkind: Secret\n", []component.FileProblem{
+			{Line: 7, Text: `key "kind" already set in map`}}},
+		{"no YAML", "apiVersion: v1\n  kind: x\n", []component.FileProblem{{Line: 2, Text: "mapping values are not allowed in this context"}}},
+		{"a text", "hello\n", []component.FileProblem{{Line: 1, Text: "it is no object"}}},
+		{"a list with a nameless object", `{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"v1","kind":"ConfigMap"}]}`, []component.FileProblem{{Line: 1, Text: "items[0]: it has no metadata.name"}}},
 		{"Windows' line ends", "apiVersion: v1\r\nkind: ConfigMap\r\nmetadata: {name: a}\r\n---\r\napiVersion: v1\r\nkind: ConfigMap\r\nmetadata: {name: b}\r\n", nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			_, problems := manifestObjects([]byte(tt.manifest))
-			if diff := cmp.Diff(tt.want, problems, cmp.AllowUnexported(fileProblem{})); diff != "" {
+			_, problems := component.ManifestObjects([]byte(tt.manifest))
+			if diff := cmp.Diff(tt.want, problems, cmp.AllowUnexported(component.FileProblem{})); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
@@ -79,7 +81,7 @@ func TestAddons(t *testing.T) {
 	}
 	var order []string
 	for _, s := range p.Steps {
-		if s.Block == blockAddon {
+		if s.Block == model.BlockAddon {
 			order = append(order, string(s.Resource.ID()))
 		}
 		if o, ok := s.Resource.(resource.Object); ok {
@@ -160,7 +162,7 @@ func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]an
 	}
 	d, actions := p.Diff(observed), map[string]resource.Action{}
 	for _, item := range d.Items {
-		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() || item.Step.Block == blockAddon {
+		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() || item.Step.Block == model.BlockAddon {
 			actions[string(item.Step.Resource.ID())] = item.Change.Action
 		}
 	}

@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/internal/component"
 )
 
 func TestMistypedObjects(t *testing.T) {
-	_, problems := manifestObjects([]byte(`apiVersion: v1
+	_, problems := component.ManifestObjects([]byte(`apiVersion: v1
 kind: ResourceQuota
 metadata: {name: team}
 spec:
@@ -42,7 +44,7 @@ anything: goes
 `))
 	var got []string
 	for _, p := range problems {
-		got = append(got, fmt.Sprint(p.line, " ", p.text))
+		got = append(got, fmt.Sprint(p.Line, " ", p.Text))
 	}
 	want := []string{
 		"7 ResourceQuota team: spec.hard[requests.memory] is no quantity: write it like 500m, 2 or 16Gi",

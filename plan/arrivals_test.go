@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -35,7 +37,7 @@ func TestNewWorkerTouchesOthersLittle(t *testing.T) {
 		for _, s := range compile(t, with).Steps {
 			if id := s.Resource.ID(); s.Host != "yandang" && s.Host != Operator && before[s.ID()] != nil && !reflect.DeepEqual(before[s.ID()], s.Resource) {
 				touched[id] = true
-				if id.Kind() == resource.KindStaticPod || id.Kind() == resource.KindUnit && !carriesPods(id) && id != unitID(networkUnit) {
+				if id.Kind() == resource.KindStaticPod || id.Kind() == resource.KindUnit && !model.CarriesPods(id) && id != layout.UnitID(layout.NetworkUnit) {
 					t.Errorf("%s: %s is started anew", name, s.ID())
 				}
 			}

@@ -18,6 +18,8 @@ import (
 
 	"github.com/kinstall/kinstall/e2e/hardeningtest"
 	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -68,10 +70,10 @@ func renderedAuthentication(t *testing.T, p *Plan) apiserverv1.AuthenticationCon
 	t.Helper()
 	r := renderedOn(p, "solo")
 	var config apiserverv1.AuthenticationConfiguration
-	if err := yaml.UnmarshalStrict([]byte(r.text[authenticationFile]), &config); err != nil {
+	if err := yaml.UnmarshalStrict([]byte(r.text[layout.AuthenticationFile]), &config); err != nil {
 		t.Fatal(err)
 	}
-	if got := r.seen(t).Flags[hardening.APIServer]["authentication-config"]; got != authenticationFile {
+	if got := r.seen(t).Flags[hardening.APIServer]["authentication-config"]; got != layout.AuthenticationFile {
 		t.Errorf("authentication-config is %q", got)
 	}
 	return config
@@ -102,12 +104,12 @@ func TestProviders(t *testing.T) {
 			}},
 			Anonymous: &apiserverv1.AnonymousAuthConfig{Enabled: true, Conditions: []apiserverv1.AnonymousAuthCondition{{Path: "/healthz"}, {Path: "/livez"}, {Path: "/readyz"}}},
 		}
-		want.APIVersion, want.Kind = authenticationVersion(version), "AuthenticationConfiguration"
+		want.APIVersion, want.Kind = component.AuthenticationVersion(version), "AuthenticationConfiguration"
 		if diff := cmp.Diff(want, config); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", version, diff)
 		}
 		// API servers must accept the rendered file.
-		if _, problems := authenticationConfig(p.Inventory, []byte(renderedOn(p, "solo").text[authenticationFile])); len(problems) > 0 {
+		if _, problems := component.AuthenticationConfig(p.Inventory, []byte(renderedOn(p, "solo").text[layout.AuthenticationFile])); len(problems) > 0 {
 			t.Errorf("%s: %v", version, problems)
 		}
 		for _, rule := range hardening.Rules() {
@@ -155,11 +157,11 @@ func TestInsecureAccess(t *testing.T) {
 		t.Fatal(problem)
 	}
 	r := renderedOn(p, "solo")
-	if r.text[tokenFile] != "hush,jane,7,\"a,b\"\n" || r.text[abacFile] != goodABAC {
-		t.Errorf("files: %q, %q", r.text[tokenFile], r.text[abacFile])
+	if r.text[layout.TokenFile] != "hush,jane,7,\"a,b\"\n" || r.text[layout.AbacFile] != goodABAC {
+		t.Errorf("files: %q, %q", r.text[layout.TokenFile], r.text[layout.AbacFile])
 	}
 	seen := r.seen(t)
-	for flag, want := range map[string]string{"token-auth-file": tokenFile, "authorization-policy-file": abacFile, "authorization-mode": "Node,RBAC,ABAC", "authentication-config": authenticationFile} {
+	for flag, want := range map[string]string{"token-auth-file": layout.TokenFile, "authorization-policy-file": layout.AbacFile, "authorization-mode": "Node,RBAC,ABAC", "authentication-config": layout.AuthenticationFile} {
 		if got := seen.Flags[hardening.APIServer][flag]; got != want {
 			t.Errorf("%s is %q, want %q", flag, got, want)
 		}
@@ -174,7 +176,7 @@ func TestInsecureAccess(t *testing.T) {
 		t.Errorf("rules that fail (-want +got):\n%s", diff)
 	}
 	for _, s := range p.Steps {
-		if f, ok := s.Resource.(resource.File); ok && f.Path == tokenFile && (!f.Sensitive || f.Mode != 0o600) {
+		if f, ok := s.Resource.(resource.File); ok && f.Path == layout.TokenFile && (!f.Sensitive || f.Mode != 0o600) {
 			t.Errorf("the tokens may be read: %+v", f.Own())
 		}
 	}

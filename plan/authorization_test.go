@@ -18,6 +18,8 @@ import (
 
 	"github.com/kinstall/kinstall/e2e/hardeningtest"
 	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -52,7 +54,7 @@ func TestAuthorizationWebhooks(t *testing.T) {
 		}
 		r := renderedOn(p, "solo")
 		var config apiserverv1.AuthorizationConfiguration
-		if err := yaml.UnmarshalStrict([]byte(r.text[authorizationFile]), &config); err != nil {
+		if err := yaml.UnmarshalStrict([]byte(r.text[layout.AuthorizationFile]), &config); err != nil {
 			t.Fatal(err)
 		}
 		var order []string
@@ -82,7 +84,7 @@ func TestAuthorizationWebhooks(t *testing.T) {
 			t.Errorf("%s: conditions %v, %v", version, early.MatchConditions, late.MatchConditions)
 		}
 		flags := r.seen(t).Flags[hardening.APIServer]
-		if _, mode := flags["authorization-mode"]; mode || flags["authorization-config"] != authorizationFile {
+		if _, mode := flags["authorization-mode"]; mode || flags["authorization-config"] != layout.AuthorizationFile {
 			t.Errorf("%s: flags %v", version, flags)
 		}
 		for _, rule := range hardening.Rules() {
@@ -118,7 +120,7 @@ func TestWebhooksLeaveTheClusterAlone(t *testing.T) {
 	for _, version := range versions() {
 		compiler := authorizationcel.NewCompiler(inventory.ExpressionEnvironment(version))
 		var conditions []apiserver.WebhookMatchCondition
-		for _, expression := range withoutTheCluster() {
+		for _, expression := range component.WithoutTheCluster() {
 			conditions = append(conditions, apiserver.WebhookMatchCondition{Expression: expression})
 		}
 		matcher, errs := validation.ValidateAndCompileMatchConditions(compiler, conditions)
@@ -152,8 +154,8 @@ func TestWebhooksLeaveTheClusterAlone(t *testing.T) {
 	}
 }
 
-// isWebhookFile reports whether a path has the form that webhookFile returns.
+// isWebhookFile reports whether a path has the form that WebhookFile returns.
 func isWebhookFile(file string) bool {
-	ok, err := path.Match(webhookFile("*"), file)
+	ok, err := path.Match(component.WebhookFile("*"), file)
 	return ok && err == nil
 }

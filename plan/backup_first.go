@@ -5,6 +5,10 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/templates"
@@ -23,22 +27,22 @@ func (d *Delta) backupFirst() {
 	}
 	host, why := d.backupHost()
 	if host == "" {
-		d.Risks = append(d.Risks, Problem{Cluster, "no snapshot of etcd is taken before " + change + ": " + why,
-			"make sure that you have a recent backup: `kinstall backup " + quoted(inv.Path) + "`"})
+		d.Risks = append(d.Risks, Problem{Host: Cluster, Summary: "no snapshot of etcd is taken before " + change + ": " + why,
+			Hint: "make sure that you have a recent backup: `kinstall backup " + quoted(inv.Path) + "`"})
 		return
 	}
 	backup := resource.EtcdBackup{Directory: inv.Backup.Directory, Label: label, Before: change,
-		Script: string(templates.New().Render(backupScript[1:], backupSettings(inv)))}
-	snapshot := &Step{Host: host, Resource: backup, Block: blockBackup}
+		Script: string(templates.New().Render(layout.BackupScript[1:], component.BackupSettings(inv)))}
+	snapshot := &Step{Host: host, Resource: backup, Block: model.BlockBackup}
 	items := d.byStep()
-	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: etcdBackupCert}} {
+	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: layout.EtcdBackupCert}} {
 		// On a host that loses the etcd role, these are orphans and are removed last.
-		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.look().has(host, needed.ID()) {
-			snapshot.After = sortedIDs(append(snapshot.After, id))
+		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.index().Has(host, needed.ID()) {
+			snapshot.After = model.SortedIDs(append(snapshot.After, id))
 		}
 	}
 	created, _ := backup.Diff(fact.Set{}) // it can't fail
-	d.reorder(func(g *orderGraph) { g.AddSnapshot(Item{snapshot, &created}) })
+	d.reorder(func(g *order.Graph) { g.AddSnapshot(Item{Step: snapshot, Change: &created}) })
 }
 
 // riskyChange names the change that needs a snapshot: label is for the file name, and text is for
@@ -54,7 +58,7 @@ func (d *Delta) riskyChange() (label, text string) {
 		updated := item.Change.Action == resource.Update
 		switch r := item.Step.Resource.(type) {
 		case resource.Artifact: // upgrading only a kubelet changes no stored data
-			upgrades = upgrades || updated && r.Name == releaseEtcd
+			upgrades = upgrades || updated && r.Name == layout.ReleaseEtcd
 		case resource.StaticPod:
 			upgrades = upgrades || updated
 		case resource.Authority:
@@ -99,13 +103,13 @@ func (d *Delta) backupHost() (host, whyNone string) {
 	if err != nil || !found.Quorum {
 		return "", "etcd has no quorum"
 	}
-	certificate := resource.Certificate{Path: etcdBackupCert}.ID()
+	certificate := resource.Certificate{Path: layout.EtcdBackupCert}.ID()
 	leaving := "" // fallback: a member that is losing the etcd role
 	for _, m := range found.Members {
 		o, planned := d.Observed.Hosts[m.Name]
 		switch {
 		case !m.Healthy || m.Learner || !planned || o.Err != nil || lacksLog(inv, o.Facts):
-		case d.Plan.look().has(m.Name, certificate):
+		case d.Plan.index().Has(m.Name, certificate):
 			return m.Name, ""
 		case o.Facts.Host.State.Resources[string(certificate)] != nil:
 			leaving = m.Name

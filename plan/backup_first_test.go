@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -36,13 +37,13 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 		"only a worker":        {draft: func(d *draft) { d.kubernetes++ }, limit: []string{"worker-0"}},
 		"an interrupted rotation": {want: "master-0 rotation-etcd", observed: func(c *etcdCase) {
 			facts := c.Facts("master-2")
-			file, _ := facts.File(etcdCAFile)
+			file, _ := facts.File(layout.EtcdCAFile)
 			file.SHA256 = "old"
-			facts.Put(fact.Key{Kind: fact.KindFile, Name: etcdCAFile}, file)
-			id := string(resource.AuthorityFile{Path: etcdCAFile}.ID())
+			facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.EtcdCAFile}, file)
+			id := string(resource.AuthorityFile{Path: layout.EtcdCAFile}.ID())
 			record, _ := facts.Host.State.Record(id)
 			record.Files = maps.Clone(record.Files)
-			record.Files[etcdCAFile] = "old"
+			record.Files[layout.EtcdCAFile] = "old"
 			facts.Host.State.Resources[id] = &record
 		}},
 	} {

@@ -94,12 +94,18 @@ type authority struct {
 	text        []byte
 }
 
-func (a authority) Certificate(string) []byte           { return a.text }
+func (a authority) Certificate(string) []byte { return a.text }
+
 func (a authority) SHA256(string, resource.Part) string { return resource.SHA256(a.text) }
-func (a authority) Chain(string) []byte                 { return nil }
-func (a authority) Encrypted(string) bool               { return false }
-func (authority) Stage(string) resource.Stage           { return "" }
-func (a authority) Exists(string) bool                  { return true }
+
+func (a authority) Chain(string) []byte { return nil }
+
+func (a authority) Encrypted(string) bool { return false }
+
+func (authority) Stage(string) resource.Stage { return "" }
+
+func (a authority) Exists(string) bool { return true }
+
 func (authority) EncryptionKeys() map[string]resource.EncryptionKeyFile {
 	// The key of the golden case with encryption, matching the simulated hosts.
 	return map[string]resource.EncryptionKeyFile{"2026-11": {Length: 32, Fingerprint: resource.Fingerprint(make([]byte, 32))}}

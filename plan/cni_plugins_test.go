@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -16,10 +17,10 @@ func TestExternalNetworkMayReplaceCNIPlugins(t *testing.T) {
 		found                   fact.File
 		want                    resource.Action
 	}{
-		{"replaced by an external network", inventory.NetworkExternal, releaseCNI, replaced, resource.NoOp},
-		{"deleted", inventory.NetworkExternal, releaseCNI, fact.File{}, resource.Update},
-		{"replaced under kinstall's network", inventory.NetworkRoutes, releaseCNI, replaced, resource.Update},
-		{"another artifact", inventory.NetworkExternal, releaseKubelet, replaced, resource.Update},
+		{"replaced by an external network", inventory.NetworkExternal, layout.ReleaseCNI, replaced, resource.NoOp},
+		{"deleted", inventory.NetworkExternal, layout.ReleaseCNI, fact.File{}, resource.Update},
+		{"replaced under kinstall's network", inventory.NetworkRoutes, layout.ReleaseCNI, replaced, resource.Update},
+		{"another artifact", inventory.NetworkExternal, layout.ReleaseKubelet, replaced, resource.Update},
 	} {
 		inv := load(t, "single")
 		inv.Network = inventory.Network{Kind: tt.network}

@@ -20,6 +20,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -29,12 +31,18 @@ var update = flag.Bool("update", false, "rewrite golden files")
 // noAuthorities is a pki directory before the first apply.
 type noAuthorities struct{}
 
-func (noAuthorities) Certificate(string) []byte                             { return nil }
-func (noAuthorities) SHA256(string, resource.Part) string                   { return "" }
-func (noAuthorities) Chain(string) []byte                                   { return nil }
-func (noAuthorities) Encrypted(string) bool                                 { return false }
-func (noAuthorities) Stage(string) resource.Stage                           { return "" }
-func (noAuthorities) Exists(string) bool                                    { return false }
+func (noAuthorities) Certificate(string) []byte { return nil }
+
+func (noAuthorities) SHA256(string, resource.Part) string { return "" }
+
+func (noAuthorities) Chain(string) []byte { return nil }
+
+func (noAuthorities) Encrypted(string) bool { return false }
+
+func (noAuthorities) Stage(string) resource.Stage { return "" }
+
+func (noAuthorities) Exists(string) bool { return false }
+
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
 // load reads a golden case's own inventory, or else the example with that name.
@@ -493,8 +501,8 @@ func TestCompileReportsEverything(t *testing.T) {
 func TestInOrderRefusesMistakes(t *testing.T) {
 	a, b := resource.Module{Name: "a"}, resource.Module{Name: "b"}
 	for name, steps := range map[string][]Step{
-		"cycle":        {{Host: "h", Resource: a, After: step("h", b)}, {Host: "h", Resource: b, After: step("h", a)}},
-		"unknown step": {{Host: "h", Resource: a, After: step("h", b)}},
+		"cycle":        {{Host: "h", Resource: a, After: model.IDOf("h", b)}, {Host: "h", Resource: b, After: model.IDOf("h", a)}},
+		"unknown step": {{Host: "h", Resource: a, After: model.IDOf("h", b)}},
 	} {
 		err := func() (err error) {
 			defer func() {
@@ -502,7 +510,7 @@ func TestInOrderRefusesMistakes(t *testing.T) {
 					err = errors.New(fmt.Sprint(r))
 				}
 			}()
-			inOrder(steps)
+			component.TopologicalSort(steps)
 			return nil
 		}()
 		if err == nil {

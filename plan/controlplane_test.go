@@ -6,6 +6,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -25,21 +28,21 @@ func TestMastersDialTheirOwnServer(t *testing.T) {
 				continue
 			}
 			dialled[s.Host]++
-			if want := "server: \"https://" + hostPort(h.Address, APIServerPort) + "\""; !strings.Contains(f.Content, want) {
+			if want := "server: \"https://" + component.HostPort(h.Address, APIServerPort) + "\""; !strings.Contains(f.Content, want) {
 				t.Errorf("%s: %s lacks %s:\n%s", name, s.ID(), want, f.Content)
 			}
 		}
 		for _, h := range inv.With(inventory.RoleMaster) {
 			want := 4
-			if !onProxied(inv, *h) {
+			if !component.OnProxied(inv, *h) {
 				want = 3
 			}
 			if dialled[h.Name] != want {
 				t.Errorf("%s: %s has %d kubeconfigs, want %d", name, h.Name, dialled[h.Name], want)
 			}
-			for _, pod := range []string{controllerPod, schedulerPod} {
-				id := step(h.Name, resource.StaticPod{Path: manifestPath(pod)})[0]
-				if waits := awaited(after, id); waits[NewStepID(Cluster, "gate:endpoint")] || waits[NewStepID(h.Name, unitID(nginxUnit))] {
+			for _, pod := range []string{layout.ControllerPod, layout.SchedulerPod} {
+				id := model.IDOf(h.Name, resource.StaticPod{Path: layout.ManifestPath(pod)})[0]
+				if waits := awaited(after, id); waits[NewStepID(Cluster, "gate:endpoint")] || waits[NewStepID(h.Name, layout.UnitID(layout.NginxUnit))] {
 					t.Errorf("%s: %s waits for the load balancer", name, id)
 				}
 			}
@@ -71,10 +74,10 @@ func TestOnlyAPIServerIsNotTheLastThingSeen(t *testing.T) {
 		program string
 		want    map[string]resource.Action
 	}{
-		{1, "api_server", map[string]resource.Action{apiServerPod: resource.Update, controllerPod: resource.Verify, schedulerPod: resource.Verify}},
-		{1, "etcd", map[string]resource.Action{apiServerPod: resource.NoOp, controllerPod: resource.Verify, schedulerPod: resource.Verify}},
-		{1, "scheduler", map[string]resource.Action{apiServerPod: resource.NoOp, controllerPod: resource.NoOp, schedulerPod: resource.Update}},
-		{3, "api_server", map[string]resource.Action{apiServerPod: resource.Update, controllerPod: resource.NoOp, schedulerPod: resource.NoOp}},
+		{1, "api_server", map[string]resource.Action{layout.APIServerPod: resource.Update, layout.ControllerPod: resource.Verify, layout.SchedulerPod: resource.Verify}},
+		{1, "etcd", map[string]resource.Action{layout.APIServerPod: resource.NoOp, layout.ControllerPod: resource.Verify, layout.SchedulerPod: resource.Verify}},
+		{1, "scheduler", map[string]resource.Action{layout.APIServerPod: resource.NoOp, layout.ControllerPod: resource.NoOp, layout.SchedulerPod: resource.Update}},
+		{3, "api_server", map[string]resource.Action{layout.APIServerPod: resource.Update, layout.ControllerPod: resource.NoOp, layout.SchedulerPod: resource.NoOp}},
 	} {
 		first := draft{masters: tt.masters, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7}
 		w := living(t, loadDraft(t, first))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/templates"
 )
@@ -99,8 +100,8 @@ func TestCorefile(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			inv := variants(t)["single"]
 			inv.DNS = tt.dns
-			c := &compiler{builder: builder{inventory: inv}, templates: templates.New()}
-			text := string(c.corefile())
+			c := &component.Compiler{Builder: component.Builder{Inventory: inv}, Templates: templates.New()}
+			text := string(c.Corefile())
 			got, err := parseCorefile(text)
 			if err != nil {
 				t.Fatalf("%v:\n%s", err, text)
@@ -108,7 +109,7 @@ func TestCorefile(t *testing.T) {
 			if diff := cmp.Diff(tt.want, got, cmp.AllowUnexported(corefileServer{})); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
-			for _, line := range c.hostLines() {
+			for _, line := range c.HostLines() {
 				if strings.Count(text, "        "+line.Address+" "+line.Name+"\n") != map[bool]int{true: len(tt.want)}[tt.dns.Nodes] {
 					t.Errorf("%v is not in every server block that is to have it, or elsewhere:\n%s", line, text)
 				}
@@ -150,9 +151,9 @@ func TestRealCoreDNS(t *testing.T) {
 			if name == "nothing to ask" {
 				inv.DNS = inventory.DNS{Nodes: true, Upstreams: []string{"none"}, Stubs: []*inventory.Stub{{Zone: "example", Servers: []string{"192.0.2.53"}}}}
 			}
-			c := &compiler{builder: builder{inventory: inv}, templates: templates.New()}
-			answer := startCoreDNS(t, coredns, string(c.corefile()))
-			for _, line := range c.hostLines() {
+			c := &component.Compiler{Builder: component.Builder{Inventory: inv}, Templates: templates.New()}
+			answer := startCoreDNS(t, coredns, string(c.Corefile()))
+			for _, line := range c.HostLines() {
 				got, err := answer.LookupHost(t.Context(), line.Name+".")
 				if inv.DNS.Nodes && (err != nil || !slices.Equal(got, []string{line.Address})) {
 					t.Errorf("%s is %v (%v), want %s", line.Name, got, err, line.Address)
@@ -164,7 +165,7 @@ func TestRealCoreDNS(t *testing.T) {
 			if !inv.DNS.Nodes {
 				return
 			}
-			line := c.hostLines()[0]
+			line := c.HostLines()[0]
 			if names, err := answer.LookupAddr(t.Context(), line.Address); err != nil || !slices.Contains(names, line.Name+".") {
 				t.Errorf("%s is called %v (%v)", line.Address, names, err)
 			}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -259,12 +261,12 @@ func (d *Delta) removedHosts() []DestructiveChange {
 	}
 	for item, orphan := range changesOfType[resource.Orphan](d) {
 		switch {
-		case orphan.Was.Kind() == resource.KindNode && !isLeaving(d.Leaving, orphan.Was.Name()):
+		case orphan.Was.Kind() == resource.KindNode && !model.IsLeaving(d.Leaving, orphan.Was.Name()):
 			nodes = append(nodes, orphan.Was.Name())
-		case isLeaving(d.Leaving, item.Step.Host):
-		case orphan.Was == unitID(KubeletUnit):
+		case model.IsLeaving(d.Leaving, item.Step.Host):
+		case orphan.Was == layout.UnitID(KubeletUnit):
 			nodes = append(nodes, item.Step.Host)
-		case orphan.Was == podID(apiServerPod):
+		case orphan.Was == layout.PodID(layout.APIServerPod):
 			controlPlane = append(controlPlane, item.Step.Host)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 
 	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/templates"
 )
@@ -50,16 +52,16 @@ func (d *Delta) removedLogins() []DestructiveChange {
 	}
 	var replaced, deleted, providers, users []string
 	for item, file := range changesOfType[resource.File](d) {
-		if file.Path == tokenFile && overwrites(item, file.Digest()) {
+		if file.Path == layout.TokenFile && overwrites(item, file.Digest()) {
 			replaced = append(replaced, item.Step.Host)
 		}
 	}
 	for item, orphan := range changesOfType[resource.Orphan](d) {
 		switch {
-		case !d.Plan.look().has(item.Step.Host, podID(apiServerPod)): // the whole API server is removed
-		case orphan.Was.Name() == tokenFile:
+		case !d.Plan.index().Has(item.Step.Host, layout.PodID(layout.APIServerPod)): // the whole API server is removed
+		case orphan.Was.Name() == layout.TokenFile:
 			deleted = append(deleted, item.Step.Host)
-		case orphan.Was.Name() == authenticationFile && !limitsAnonymousOnly(orphan.Record.Files[authenticationFile]):
+		case orphan.Was.Name() == layout.AuthenticationFile && !limitsAnonymousOnly(orphan.Record.Files[layout.AuthenticationFile]):
 			providers = append(providers, item.Step.Host)
 		}
 	}
@@ -82,8 +84,8 @@ func (d *Delta) removedLogins() []DestructiveChange {
 // limitsAnonymousOnly recognizes, by its digest, the authentication configuration that kinstall
 // writes when there is no identity provider.
 func limitsAnonymousOnly(sha256 string) bool {
-	return slices.ContainsFunc([]string{authenticationBeta, apiserverv1.SchemeGroupVersion.String()}, func(version string) bool {
-		return sha256 == resource.SHA256(templates.New().Render(authenticationFile[1:], map[string]any{"Version": version, "Paths": hardening.HealthPaths()}))
+	return slices.ContainsFunc([]string{component.AuthenticationBeta, apiserverv1.SchemeGroupVersion.String()}, func(version string) bool {
+		return sha256 == resource.SHA256(templates.New().Render(layout.AuthenticationFile[1:], map[string]any{"Version": version, "Paths": hardening.HealthPaths()}))
 	})
 }
 
@@ -99,7 +101,7 @@ func (d *Delta) removedIssuers() []string {
 		if text == nil {
 			continue
 		}
-		if id := item.Step.Resource.ID(); id != podID(apiServerPod) && id != resource.NewID(resource.KindFile, authenticationFile) {
+		if id := item.Step.Resource.ID(); id != layout.PodID(layout.APIServerPod) && id != resource.NewID(resource.KindFile, layout.AuthenticationFile) {
 			continue
 		}
 		for _, match := range issuerSetting.FindAllStringSubmatch(text.Before, -1) {

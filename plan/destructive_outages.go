@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -29,26 +32,26 @@ func (d *Delta) apiOutages() []DestructiveChange {
 func (d *Delta) outageCause(item Item) string {
 	host, id := item.Step.Host, item.Step.Resource.ID()
 	if _, orphan := item.Step.Resource.(resource.Orphan); orphan {
-		shared := slices.ContainsFunc(balancerKinds, func(b balancerKind) bool { return !b.local && b.unit != "" && id == unitID(b.unit) })
-		if next, _ := balancerOf(d.Plan.Inventory); shared && !next.local && next.unit != "" && d.Plan.look().has(host, unitID(next.unit)) && d.soleBalancer(host) {
+		shared := slices.ContainsFunc(component.BalancerKinds, func(b component.BalancerKind) bool { return !b.Local && b.Unit != "" && id == layout.UnitID(b.Unit) })
+		if next, _ := component.BalancerOf(d.Plan.Inventory); shared && !next.Local && next.Unit != "" && d.Plan.index().Has(host, layout.UnitID(next.Unit)) && d.soleBalancer(host) {
 			return "the load balancer on " + host + " is replaced"
 		}
 		return ""
 	}
-	if !restarts(item) || !serves(item.Step.Resource, d.Observed.Facts(host)) {
+	if !restarts(item) || !model.IsRunning(item.Step.Resource, d.Observed.Facts(host)) {
 		return ""
 	}
-	h, _ := d.Plan.look().host(host)
+	h, _ := d.Plan.index().Host(host)
 	switch {
-	case id == podID(apiServerPod):
+	case id == layout.PodID(layout.APIServerPod):
 		return d.apiServerOutage(h, "restarts")
-	case id == unitID(DockerUnit) && h.Has(inventory.RoleMaster) && !h.Runtime.LiveRestore:
+	case id == layout.UnitID(DockerUnit) && h.Has(inventory.RoleMaster) && !h.Runtime.LiveRestore:
 		return d.apiServerOutage(h, "restarts with Docker")
 	case id == EtcdUnit && d.etcdVoters() == 1:
 		return fmt.Sprintf("the only etcd member, on %s, restarts", host)
 	case id == EtcdUnit && d.etcdVoters() == 2:
 		return fmt.Sprintf("etcd on %s restarts: one of two members is no quorum", host)
-	case item.Step.Rollout != nil && item.Step.Rollout.Group == groupBalancers && d.soleBalancer(host):
+	case item.Step.Rollout != nil && item.Step.Rollout.Group == model.GroupBalancers && d.soleBalancer(host):
 		return fmt.Sprintf("the load balancer on %s restarts", host)
 	}
 	return ""
@@ -66,11 +69,11 @@ func restarts(item Item) bool {
 func (d *Delta) apiServerOutage(h inventory.Host, verb string) string {
 	// A host that -limit excludes is assumed to have a running API server.
 	otherServes := func(other *inventory.Host) bool {
-		pod, err := d.Observed.Facts(other.Name).Pod(apiServerPod)
-		return other.Name != h.Name && (!d.Plan.look().covers(other.Name) || err == nil && pod.Running)
+		pod, err := d.Observed.Facts(other.Name).Pod(layout.APIServerPod)
+		return other.Name != h.Name && (!d.Plan.index().Covers(other.Name) || err == nil && pod.Running)
 	}
 	switch endpoint := d.Plan.Inventory.Cluster.Endpoint; {
-	case !slices.ContainsFunc(d.Plan.look().masters, otherServes):
+	case !slices.ContainsFunc(d.Plan.index().ControlPlane, otherServes):
 		return fmt.Sprintf("the only running API server, on %s, %s", h.Name, verb)
 	case endpoint.Address == h.Address && endpoint.Port == APIServerPort:
 		return fmt.Sprintf("the API server on %s %s: cluster.endpoint points to it", h.Name, verb)
@@ -97,6 +100,6 @@ func (d *Delta) etcdVoters() int {
 // soleBalancer reports whether clients reach the API only through the load balancer on a host.
 func (d *Delta) soleBalancer(host string) bool {
 	inv := d.Plan.Inventory
-	h, _ := d.Plan.look().host(host)
+	h, _ := d.Plan.index().Host(host)
 	return inv.LoadBalancer != nil && (len(inv.LoadBalancer.Hosts) == 1 || inv.Cluster.Endpoint.Address == h.Address)
 }

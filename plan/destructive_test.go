@@ -7,6 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -60,7 +62,7 @@ func TestDestructiveChanges(t *testing.T) {
 	item := func(host string, r resource.Resource, c resource.Change) func() *Delta {
 		return func() *Delta {
 			d := change(unchanged, unchanged)()
-			d.Items = append(d.Items, Item{&Step{Host: host, Resource: r}, &c})
+			d.Items = append(d.Items, Item{Step: &Step{Host: host, Resource: r}, Change: &c})
 			return d
 		}
 	}
@@ -90,7 +92,7 @@ func TestDestructiveChanges(t *testing.T) {
 		"the only load balancer reloads":     {change(unchanged, func(inv *inventory.Inventory) { inv.LoadBalancer.Timeout *= 2 }), nil},
 		"the only load balancer restarts": {func() *Delta {
 			d := change(unchanged, unchanged)()
-			d.byStep()[NewStepID("emei", unitID(nginxUnit))].Change = &balancer
+			d.byStep()[NewStepID("emei", layout.UnitID(layout.NginxUnit))].Change = &balancer
 			return d
 		}, []string{"api-outage: the load balancer on emei restarts"}},
 		"the only load balancer is replaced": {change(unchanged, func(inv *inventory.Inventory) { inv.LoadBalancer.Kind = inventory.BalancerHAProxy }), []string{"api-outage: the load balancer on emei is replaced"}},
@@ -125,10 +127,10 @@ func TestDestructiveChanges(t *testing.T) {
 			"object:v1/Namespace//db", "object:apps/v1/Deployment/db/web", "object:networking.k8s.io/v1/Ingress/db/web", "object:v1/Secret/db/sh.helm.release.v1.db.v1",
 			"object:apps/v1/StatefulSet/db/queue", "object:example.com/v1/Database/db/orders", "object:v1/Secret/db/login", "object:v1/ServiceAccount/db/ci")),
 			[]string{"data-loss: deleted: StatefulSet db/queue, Database db/orders, Secret db/login", "credential-invalidation: ServiceAccount db/ci"}},
-		"static tokens are turned off": {change(unchanged, unchanged, remembers(fact.Record{Digest: "x"}, "file:"+tokenFile)), []string{"credential-invalidation: all its tokens"}},
-		"the token file is replaced":   {item("emei", newFile(tokenFile, []byte("new")), resource.Change{Action: resource.Update, Evidence: "old"}), []string{"credential-invalidation: the static token file is replaced"}},
+		"static tokens are turned off": {change(unchanged, unchanged, remembers(fact.Record{Digest: "x"}, "file:"+layout.TokenFile)), []string{"credential-invalidation: all its tokens"}},
+		"the token file is replaced":   {item("emei", component.NewFile(layout.TokenFile, []byte("new")), resource.Change{Action: resource.Update, Evidence: "old"}), []string{"credential-invalidation: the static token file is replaced"}},
 		"hardening is turned off":      {change(unchanged, func(inv *inventory.Inventory) { inv.Cluster.Hardening = inventory.HardeningBaseline }), nil},
-		"an identity provider is removed": {item("emei", resource.File{Path: authenticationFile}, resource.Change{Action: resource.Update, Text: &resource.Text{
+		"an identity provider is removed": {item("emei", resource.File{Path: layout.AuthenticationFile}, resource.Change{Action: resource.Update, Text: &resource.Text{
 			Before: "    url: https://a.example\n    url: https://b.example\n", After: "    url: https://a.example\n"}}), []string{"credential-invalidation: stop working: https://b.example"}},
 		"a rotation begins": {item(Operator, resource.Authority{Name: AuthorityKubernetes, Stage: resource.StageTrust}, update), nil},
 		"a rotation ends":   {item(Operator, resource.Authority{Name: AuthorityServiceAccount, Stage: resource.StageForget}, update), []string{"credential-invalidation: service account tokens"}},

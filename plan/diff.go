@@ -3,58 +3,16 @@ package plan
 import (
 	"fmt"
 	"slices"
-	"sort"
-	"time"
 
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
-	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 )
-
-// Observation is what was learnt of one host.
-type Observation struct {
-	Facts fact.Set
-	// Skew is how far the host's clock is ahead of the operator's, give or
-	// take the round trip.
-	Skew time.Duration
-	// HostKey is the fingerprint of the SSH host key that it showed
-	// ("SHA256:…"), of a certificate that of the key in it.
-	HostKey string
-	SSH     SSHLogin
-	Err     error // why nothing was learnt; the rest is then empty
-}
-
-// Observed is what was learnt of all hosts and of the cluster's API.
-type Observed struct {
-	Hosts map[string]Observation
-	// Elsewhere holds hosts that a limited plan leaves out, as far as they were
-	// asked: for what concerns the cluster as a whole.
-	Elsewhere map[string]Observation
-	// Leaving holds the hosts that leave the inventory (Plan.Departures), but for
-	// those that are gone for good.
-	Leaving map[string]Observation
-	// Cluster holds the answers of the API server; ClusterErr says why there
-	// are none. No answers and no error means there is no API server yet.
-	Cluster    fact.Set
-	ClusterErr error
-}
-
-// Item is a step and what it would change. Both are the item's own: their fields may
-// be set. What these point to (lists, a Rollout) is the plan's, and is replaced as a whole.
-type Item struct {
-	Step   *Step
-	Change *resource.Change
-}
-
-// Problem is something that must be mended before anything may be applied.
-type Problem struct {
-	Host    string `json:"host"`
-	Summary string `json:"summary"`
-	Hint    string `json:"hint,omitempty"`
-}
 
 // Delta is the difference between a plan and what was observed: exactly what
 // apply will do, in a valid order.
@@ -82,13 +40,13 @@ type Delta struct {
 	// Turns are the changes of members of what serves; see Turn.
 	Turns []Turn
 
-	restoration []resource.EtcdRestore // of etcd's members; nil where they go on with what they have
-	members     []membership.Change    // of etcd's list
-	keys        []keyring.Change       // of what API servers encrypt with
-	objects     map[StepID]fact.Object // see ObservedObject
-	regenerated []StepID               // Secrets whose generated values an upgrade replaces
-	edges       map[StepID][]Edges     // the edges that ordering rules added, by the waiting step
-	keyRecord   keyset.Record          // the control-plane nodes' current record of the cluster's keys
+	restores    []resource.EtcdRestore   // of etcd's members; nil where they go on with what they have
+	members     []membership.Change      // of etcd's list
+	keys        []keyring.Change         // of what API servers encrypt with
+	objects     map[StepID]fact.Object   // see ObservedObject
+	regenerated []StepID                 // Secrets whose generated values an upgrade replaces
+	edges       map[StepID][]order.Edges // the edges that ordering rules added, by the waiting step
+	keyRecord   keyset.Record            // the control-plane nodes' current record of the cluster's keys
 }
 
 // Diff compares the plan with what was observed.
@@ -99,21 +57,21 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	if problem := p.CheckPKI(observed); problem != nil {
 		return &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), Problems: []Problem{*problem}}
 	}
-	shared := p.look().shared(observed)
+	shared := p.index().ClusterState(observed)
 	delta := p.newDelta(observed, shared)
 	delta.runPreflight()
 
 	// Compare each step with the observed state.
-	delta.judge()
+	delta.diffSteps()
 	delta.protectEtcdData()
 	delta.registerAgain()
-	delta.judgeHealth()
+	delta.checkHealth()
 	if p.restores == nil { // a restore restarts the controllers anyway
 		delta.verifyControllers()
 	}
 	delta.verifyUnusable()
 	addons := delta.judgeAddons(shared)
-	delta.awaitChanges()
+	delta.activateGates()
 
 	// Find the resources to delete.
 	networkOrphans, otherOrphans := delta.findOrphans(shared, addons.expanded)
@@ -123,9 +81,9 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.replaceBalancers(otherOrphans)
 
 	// Order the changes, and group them into rolling updates.
-	delta.reorder(func(g *orderGraph) { g.Arrange(networkOrphans, otherOrphans) })
+	delta.reorder(func(g *order.Graph) { g.Arrange(networkOrphans, otherOrphans) })
 	addons.dropBlocked()
-	delta.kubelets()
+	delta.adjustKubeletRollouts()
 	delta.replaceAPIServersWithKubelets()
 	delta.Turns = delta.turns()
 	delta.checkExternalNetwork()
@@ -141,42 +99,11 @@ func (p *Plan) Diff(observed Observed) *Delta {
 func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
 	d := &Delta{Plan: p, Observed: observed, Leaving: p.departures(shared)}
 	if p.restores != nil {
-		d.restoration = p.restoration(observed)
-		d.Observed = beforeRestoration(observed, d.restoration)
+		d.restores = p.etcdRestores(observed)
+		d.Observed = beforeRestore(observed, d.restores)
 	}
 	d.Unreachable, d.Upgrade = p.unreachable(d.Observed), p.upgrade(d.Observed)
 	return d
-}
-
-// runPreflight runs the preflight checks. It also plans the changes of etcd's members and of the
-// encryption keys, because those can fail with a problem too.
-func (d *Delta) runPreflight() {
-	p, x, observed := d.Plan, d.Plan.look(), d.Observed
-	var memberProblems, keyProblems []Problem
-	if p.restores == nil {
-		d.members, memberProblems = memberChanges(p, observed)
-	}
-	d.keys, keyProblems = keyChanges(p, observed)
-	d.Problems = slices.Concat(
-		preflight(x, observed, d.Unreachable),
-		checkReach(x, observed, d.Unreachable),
-		checkEtcdSpace(x, observed),
-		checkIdentities(x, observed),
-		memberProblems,
-		keyProblems,
-		checkAuthorities(x, observed, p.rotates),
-		checkDrains(x, observed),
-		checkDepartures(p, observed, d.Leaving),
-		d.Upgrade.check(p, observed),
-	)
-	if p.restores != nil {
-		d.Problems = append(d.Problems, d.checkRestoration()...)
-	}
-	if p.pki != nil {
-		d.keyRecord, _ = p.KeyRecord(observed)
-		d.Problems = append(d.Problems, d.checkKeysInUse()...)
-	}
-	d.Risks = slices.Concat(hostRisks(x, observed, d.Unreachable), drainRisks(x, observed), idlePolicies(x, observed), p.backupRisks())
 }
 
 // findOrphans returns the deletions of recorded resources that the plan no longer has. Those that
@@ -187,19 +114,19 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 	collect := func(host string, state fact.State, counts func(resource.ID) bool) {
 		clear(wanted)
 		var routes resource.StaticRoutes
-		for _, s := range p.look().steps[host] {
+		for _, s := range p.index().ByHost[host] {
 			wanted[s.Resource.ID()] = true
 			if r, ok := s.Resource.(resource.StaticRoutes); ok {
 				routes = r
 			}
 		}
-		for _, item := range orphans(host, state, func(id resource.ID) bool { return !wanted[id] && counts(id) }) {
+		for _, item := range model.Orphans(host, state, func(id resource.ID) bool { return !wanted[id] && counts(id) }) {
 			if was := item.Step.Resource.ID(); was.Kind() == resource.KindRoute && routes.Table != nil && routes.Leads(was.Name()) {
 				// An older version recorded each route separately. The route stays as part of
 				// StaticRoutes, and only its record is dropped.
 				item.Change = &resource.Change{Action: resource.NoOp}
 				other = append(other, item)
-			} else if carriesPods(item.Step.Resource.ID()) {
+			} else if model.CarriesPods(item.Step.Resource.ID()) {
 				network = append(network, item)
 			} else {
 				other = append(other, item)
@@ -211,13 +138,13 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 			continue
 		}
 		collect(host, observed.Hosts[host].Facts.Host.State, func(id resource.ID) bool {
-			return !kept(id) && (!p.limited || !madeByDaemonSet(id, shared)) // the DaemonSet keeps running for the excluded hosts
+			return !model.RecordedOnControlPlane(id) && (!p.limited || !madeByDaemonSet(id, shared)) // the DaemonSet keeps running for the excluded hosts
 		})
 	}
 	if !p.limited { // excluded hosts may still use cluster-wide resources
 		// A Node object is deleted with its host, by the rule remove-hosts.
 		collect(Cluster, shared, func(id resource.ID) bool {
-			return ofCluster(id) && id.Kind() != resource.KindNode && !expanded[id]
+			return model.IsClusterWide(id) && id.Kind() != resource.KindNode && !expanded[id]
 		})
 	}
 	return network, other
@@ -226,8 +153,8 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 // madeByDaemonSet reports whether a host has something because of a DaemonSet of kinstall's,
 // by what control plane hosts remember.
 func madeByDaemonSet(id resource.ID, shared fact.State) bool {
-	_, flannel := shared.Record(string(flannelDaemonSet))
-	return id.Kind() == resource.KindPolicyRules || flannel && carriesPods(id) && describe(id).Remade
+	_, flannel := shared.Record(string(layout.FlannelDaemonSet))
+	return id.Kind() == resource.KindPolicyRules || flannel && model.CarriesPods(id) && model.Describe(id).Remade
 }
 
 // unreachable are the plan's hosts of which nothing was learnt, with the reasons.
@@ -244,14 +171,14 @@ func (p *Plan) unreachable(observed Observed) map[string]error {
 	return unreachable
 }
 
-// judge compares the steps of all hosts that were reached with what was found there.
-func (d *Delta) judge() {
+// diffSteps compares the steps of all hosts that were reached with what was found there.
+func (d *Delta) diffSteps() {
 	d.Items = make([]Item, 0, len(d.Plan.Steps))
 	for _, step := range d.Plan.Steps {
 		if d.Unreachable[step.Host] != nil {
 			continue
 		}
-		item, err := d.judgeStep(step, d.Observed.Facts(step.Host))
+		item, err := d.diffStep(step, d.Observed.Facts(step.Host))
 		if err != nil {
 			d.Problems = append(d.Problems, Problem{Host: step.Host, Summary: fmt.Sprintf("%s: %v", step.Resource.ID(), err)})
 			continue
@@ -260,8 +187,8 @@ func (d *Delta) judge() {
 	}
 }
 
-func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
-	step, facts := d.asFound(planned, found)
+func (d *Delta) diffStep(planned Step, found fact.Set) (Item, error) {
+	step, facts := d.adjustForMembership(planned, found)
 	if o, ok := step.Resource.(resource.Object); ok && o.Addon {
 		o.Conditional = true // a refusal blocks only its add-on; see addonJudge.checkRefusal
 		step.Resource = o
@@ -271,7 +198,7 @@ func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
 		step.Resource = c
 	}
 	if change := d.diffDNSService(step); change != nil {
-		return Item{&step, change}, nil
+		return Item{Step: &step, Change: change}, nil
 	}
 	change, err := step.Resource.Diff(facts)
 	if err != nil {
@@ -283,18 +210,18 @@ func (d *Delta) judgeStep(planned Step, found fact.Set) (Item, error) {
 	if known, ok := facts.Host.State.Record(string(step.Resource.ID())); ok && known.Equal(change.Record) {
 		change.Record = known // which is there already
 	}
-	return Item{&step, &change}, nil
+	return Item{Step: &step, Change: &change}, nil
 }
 
-// awaitChanges makes gates wait for what changes before them.
-func (d *Delta) awaitChanges() {
+// activateGates makes gates wait for what changes before them.
+func (d *Delta) activateGates() {
 	changed := map[StepID]bool{}
 	for i := range d.Items {
 		item := &d.Items[i]
 		if _, isGate := item.Step.Resource.(resource.Gate); isGate {
 			// etcd is asked before API servers of another version are touched, and all
 			// are when it has begun anew.
-			if d.Plan.restores != nil || d.Upgrade != nil && item.Step.Resource.ID() == etcdGateID || slices.ContainsFunc(item.Step.After, func(before StepID) bool { return changed[before] }) {
+			if d.Plan.restores != nil || d.Upgrade != nil && item.Step.Resource.ID() == layout.EtcdGateID || slices.ContainsFunc(item.Step.After, func(before StepID) bool { return changed[before] }) {
 				item.Change.Action = resource.Wait
 			}
 		}
@@ -302,58 +229,6 @@ func (d *Delta) awaitChanges() {
 			changed[item.Step.ID()] = true
 		}
 	}
-}
-
-// Facts are what was learnt of a host, nothing of one that could not be asked.
-func (o Observed) Facts(host string) fact.Set {
-	switch host {
-	case Operator:
-		return fact.NewSet(fact.Host{})
-	case Cluster:
-		return o.Cluster
-	}
-	if leaving, ok := o.Leaving[host]; ok {
-		return leaving.Facts
-	}
-	return o.Hosts[host].Facts
-}
-
-// ofCluster tells what belongs to no single host: every one of ControlPlane
-// remembers it.
-func ofCluster(id resource.ID) bool { return describe(id).Scope == resource.ScopeCluster }
-
-// ControlPlane are the hosts whose states remember what belongs to no single host:
-// the masters, and without Kubernetes the members of etcd.
-func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
-	if inv.Kubernetes() {
-		return inv.With(inventory.RoleMaster)
-	}
-	return inv.With(inventory.RoleEtcd)
-}
-
-// orphans returns deletions for what a state remembers and the plan no longer
-// has, programs first. When each may go is decided later.
-func orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
-	var ids []string
-	for id := range state.Resources {
-		if gone(resource.ID(id)) {
-			ids = append(ids, id)
-		}
-	}
-	sort.Slice(ids, func(i, j int) bool {
-		a, b := describe(resource.ID(ids[i])).Program(), describe(resource.ID(ids[j])).Program()
-		if a != b {
-			return a
-		}
-		return ids[i] < ids[j]
-	})
-	var items []Item
-	for _, id := range ids {
-		orphan := resource.Orphan{Was: resource.ID(id), Record: *state.Resources[id]}
-		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff looks at nothing and can't fail
-		items = append(items, Item{&Step{Host: host, Resource: orphan}, &change})
-	}
-	return items
 }
 
 // Summary counts what a delta would do.

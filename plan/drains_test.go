@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -28,7 +29,7 @@ func TestCheckDrains(t *testing.T) {
 		observed := Observed{Cluster: fact.NewSet(fact.Host{})}
 		observed.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "huashan"}, fact.Node{Exists: true, Pods: c.pods})
 		var got []string
-		for _, problem := range checkDrains(p.look(), observed) {
+		for _, problem := range preflight.CheckDrains(p.index(), observed) {
 			got = append(got, problem.Summary)
 			got = append(got, strings.Split(problem.Hint, "\n")[1:]...)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -22,10 +23,10 @@ func TestDualStackGolden(t *testing.T) {
 // kinstall does not override IPv6 forwarding if the inventory sets it.
 func TestDualStackWithOwnForwarding(t *testing.T) {
 	inv := dual(load(t, "lab"))
-	inv.Preparation.Sysctls = map[string]string{forwardingV6: "1"}
+	inv.Preparation.Sysctls = map[string]string{component.ForwardingV6: "1"}
 	p := compile(t, inv)
 	i := slices.IndexFunc(p.Steps, func(s Step) bool {
-		return s.Host == "huashan" && s.Resource == resource.Sysctl{Key: forwardingV6, Value: "1"}
+		return s.Host == "huashan" && s.Resource == resource.Sysctl{Key: component.ForwardingV6, Value: "1"}
 	})
 	if i < 0 || slices.Contains(p.Steps[i].After, NewStepID("huashan", resource.Unit{Name: "kinstall-network.service"}.ID())) {
 		t.Errorf("it is not what the inventory says: %v", p.Steps)

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -24,7 +26,7 @@ func (d *Delta) EtcdCrashHint(host, log string) string {
 	}
 	condition := "the member's data is damaged or was rolled back. "
 	if !damagedData.MatchString(line) {
-		if unit, _ := facts.Unit(etcdUnit); fact.Hint(log) != "" || unit.Running() && unit.Trouble() == "" {
+		if unit, _ := facts.Unit(layout.EtcdService); fact.Hint(log) != "" || unit.Running() && unit.Trouble() == "" {
 			return "" // a member that was healthy before this apply crashes because of the change
 		}
 		condition = "`journalctl -u etcd` has the full log. The following helps if the member's data is damaged. "
@@ -33,7 +35,7 @@ func (d *Delta) EtcdCrashHint(host, log string) string {
 		return condition + "There is no quorum to copy the data from, so " + d.noQuorumHint([]string{host})
 	}
 	return condition + fmt.Sprintf("The other members have a quorum, so replace this member: run `systemctl stop etcd && mv -T %[1]s %[1]s.damaged-$(date +%%s)` on %s, then `kinstall apply %s`",
-		quoted(memberDirectory(inv)), host, quoted(inv.Path))
+		quoted(layout.MemberDirectory(inv)), host, quoted(inv.Path))
 }
 
 // quorumWithout reports whether a majority of etcd's voting members are healthy and have
@@ -64,7 +66,7 @@ func (d *Delta) noQuorumHint(broken []string) string {
 	var intact []string
 	for _, h := range members {
 		facts, _ := d.Observed.Learnt(h.Name) // an unreachable host may have its data
-		if unit, _ := facts.Unit(etcdUnit); !slices.Contains(broken, h.Name) && !lacksLog(inv, facts) && !damagedData.MatchString(fact.CrashLine(unit.Log)) {
+		if unit, _ := facts.Unit(layout.EtcdService); !slices.Contains(broken, h.Name) && !lacksLog(inv, facts) && !damagedData.MatchString(fact.CrashLine(unit.Log)) {
 			intact = append(intact, h.Name)
 		}
 	}
@@ -73,7 +75,7 @@ func (d *Delta) noQuorumHint(broken []string) string {
 	case len(intact) == 0:
 		return restore
 	case 2*len(intact) > len(members):
-		return fmt.Sprintf("start etcd on %s, and plan again. If their data is lost too, %s", enumerate(intact), restore)
+		return fmt.Sprintf("start etcd on %s, and plan again. If their data is lost too, %s", model.Enumerate(intact), restore)
 	}
 	return fmt.Sprintf("recover from a remaining member with `kinstall restore %s -from %s`. If its data is lost too, %s", quoted(inv.Path), intact[0], restore)
 }

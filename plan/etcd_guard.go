@@ -6,26 +6,13 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/membership"
 	"github.com/kinstall/kinstall/plan/resource"
 )
-
-// EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
-// unit, so adding it restarts nothing.
-const EtcdGuardDropIn = "kinstall-guard.conf"
-
-const (
-	etcdGuardScript = "/usr/local/lib/kinstall/etcd-guard.sh"
-	// etcdPermit allows a start without data. A successful start or a reboot removes it.
-	etcdPermit = "/run/kinstall-etcd-bootstrap"
-)
-
-// etcdGuard adds the guard to a member and returns the step that installs it.
-func (c *compiler) etcdGuard(h inventory.Host) []StepID {
-	script := c.script(h.Name, etcdGuardScript, map[string]any{"Log": logDirectory(c.inventory), "Permit": etcdPermit})
-	return step(h.Name, c.dropIn(h.Name, etcdUnit, EtcdGuardDropIn, "etcd-guard.conf", map[string]any{"Script": etcdGuardScript, "Permit": etcdPermit}, step(h.Name, script)))
-}
 
 const etcdDataQuery = "etcd-data"
 
@@ -49,7 +36,7 @@ func etcdDataQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		return nil
 	}
 	queries := []fact.Query{{Kind: fact.KindCondition, Name: etcdDataQuery, Script: etcdDataScript, Args: []string{inv.Etcd.DataDir}}}
-	if onBackedUp(inv, h) {
+	if component.OnBackedUp(inv, h) {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: historyQuery, Script: historyScript, Args: []string{inv.Backup.Directory}})
 	}
 	return queries
@@ -69,7 +56,7 @@ func hasHeldData(facts fact.Set) bool {
 
 // addsEtcdHost reports whether the plan adds a member on a host that has none.
 func (d *Delta) addsEtcdHost(host string) bool {
-	return memberStep(d.members, membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
+	return model.MemberChange(d.members, membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
 }
 
 // EtcdDataProblems reports lost etcd data that an apply can't recover.
@@ -101,8 +88,8 @@ func (d *Delta) missingEtcdData() []Problem {
 	// that there was a cluster.
 	if _, err := d.Observed.Cluster.EtcdMembers(); err != nil && len(snapshots) > 0 {
 		if len(lost) == 0 && len(empty) == len(members) {
-			return []Problem{{Cluster, fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", enumerate(snapshots)),
-				d.restoreHint(d.newestSnapshot()) + ". To install an empty cluster instead, " + acceptHint(inv, snapshots)}}
+			return []Problem{{Host: Cluster, Summary: fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", model.Enumerate(snapshots)),
+				Hint: d.restoreHint(d.newestSnapshot()) + ". To install an empty cluster instead, " + acceptHint(inv, snapshots)}}
 		}
 		lost = empty
 	}
@@ -111,17 +98,17 @@ func (d *Delta) missingEtcdData() []Problem {
 	}
 	hint := d.moveBackHints(lost)
 	if hint == "" {
-		hint = fmt.Sprintf("if the data was moved or its disk is not mounted, bring it back to %s and run `systemctl start etcd`", memberDirectory(inv))
+		hint = fmt.Sprintf("if the data was moved or its disk is not mounted, bring it back to %s and run `systemctl start etcd`", layout.MemberDirectory(inv))
 	}
-	return []Problem{{Cluster, fmt.Sprintf("etcd's data is missing from %s on %s, and there is no quorum to copy it from", memberDirectory(inv), enumerate(lost)),
-		hint + ". Otherwise " + d.noQuorumHint(lost)}}
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("etcd's data is missing from %s on %s, and there is no quorum to copy it from", layout.MemberDirectory(inv), model.Enumerate(lost)),
+		Hint: hint + ". Otherwise " + d.noQuorumHint(lost)}}
 }
 
 // moveBackHints returns the commands that move a renamed data directory back on these hosts, or ""
 // if none was found.
 func (d *Delta) moveBackHints(hosts []string) string {
 	inv := d.Plan.Inventory
-	member := quoted(memberDirectory(inv))
+	member := quoted(layout.MemberDirectory(inv))
 	var hints []string
 	for _, host := range hosts {
 		facts, _ := d.Observed.Learnt(host)
@@ -166,8 +153,8 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	if abandons {
 		unit.BeforeStart = acceptScript(inv)
 	}
-	if d.Plan.restores == nil && (memberStep(d.members, membership.StartMember, host) != nil || lacksLog(inv, facts) && !hasHeldData(facts)) {
-		unit.BeforeStart += "touch " + etcdPermit + "\n"
+	if d.Plan.restores == nil && (model.MemberChange(d.members, membership.StartMember, host) != nil || lacksLog(inv, facts) && !hasHeldData(facts)) {
+		unit.BeforeStart += "touch " + layout.EtcdPermit + "\n"
 	}
 	item.Step.Resource = unit
 }
@@ -176,7 +163,7 @@ func (d *Delta) prepareEtcdStart(item Item) {
 func (d *Delta) protectEtcdData() {
 	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // listed first because they cause other problems
 	if found, err := d.Observed.Cluster.EtcdMembers(); err == nil && found.Quorum && d.EtcdHistoryUnchecked() {
-		d.Risks = append(d.Risks, Problem{Cluster, "etcd's database could not be compared with its snapshots", "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"})
+		d.Risks = append(d.Risks, Problem{Host: Cluster, Summary: "etcd's database could not be compared with its snapshots", Hint: "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"})
 	}
 	for _, item := range d.Items {
 		if item.Step.Resource.ID() != EtcdUnit {

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/templates"
 )
@@ -37,7 +38,7 @@ func (c *etcdCase) crash(log string, hosts ...string) {
 	for i, m := range c.members.Members {
 		if slices.Contains(hosts, m.Name) {
 			c.members.Members[i].Healthy = false
-			c.Facts(m.Name).Put(fact.Key{Kind: fact.KindUnit, Name: etcdUnit},
+			c.Facts(m.Name).Put(fact.Key{Kind: fact.KindUnit, Name: layout.EtcdService},
 				fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "auto-restart", UnitFileState: "enabled", NRestarts: 3, Log: log})
 		}
 	}
@@ -172,7 +173,7 @@ func TestEtcdDataIsProtected(t *testing.T) {
 		c.condition("worker-0", historyQuery, "snapshot "+testSnapshot, "counter 9 9 9")
 		d := c.diff(p)
 		containsInOrder(t, problemsText(d.Problems))
-		containsInOrder(t, d.byStep()[NewStepID("worker-0", EtcdUnit)].Step.Resource.(resource.Unit).BeforeStart, ".earlier-history", etcdPermit)
+		containsInOrder(t, d.byStep()[NewStepID("worker-0", EtcdUnit)].Step.Resource.(resource.Unit).BeforeStart, ".earlier-history", layout.EtcdPermit)
 	})
 
 	const rolledBack = "panic: tocommit(30) is out of range [lastIndex(9)]"
@@ -225,7 +226,7 @@ func TestEtcdGuardAndDataScripts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "it's here")
 			touchFiles(t, dir, tt.files...)
-			guard := templates.New().Render(etcdGuardScript[1:], map[string]any{"Log": dir + "/etcd/member/wal", "Permit": dir + "/permit"})
+			guard := templates.New().Render(layout.EtcdGuardScript[1:], map[string]any{"Log": dir + "/etcd/member/wal", "Permit": dir + "/permit"})
 			if out, err := exec.Command("sh", "-c", string(guard)).CombinedOutput(); (err == nil) != tt.starts {
 				t.Errorf("the guard: %v: %s", err, out)
 			}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/templates"
 )
@@ -141,7 +143,7 @@ func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked 
 	if back := d.moveBackHints(members); back != "" {
 		hint = back + ". Otherwise " + hint
 	}
-	return []Problem{{Cluster, fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), hint}}, true
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), Hint: hint}}, true
 }
 
 // EtcdHistoryUnchecked reports whether the hosts have snapshots that the plan could not
@@ -156,14 +158,14 @@ func (d *Delta) EtcdHistoryUnchecked() bool {
 const acceptCommand = "cd %[1]s && ls etcd-*.db >.earlier-history"
 
 func acceptHint(inv *inventory.Inventory, hosts []string) string {
-	return fmt.Sprintf("run `"+acceptCommand+"` on %s", quoted(inv.Backup.Directory), enumerate(hosts))
+	return fmt.Sprintf("run `"+acceptCommand+"` on %s", quoted(inv.Backup.Directory), model.Enumerate(hosts))
 }
 
 // acceptScript is acceptCommand for a host that may have no snapshots. It also clears the
 // failure of a backup that refused to continue the earlier history.
 func acceptScript(inv *inventory.Inventory) string {
 	return fmt.Sprintf("if ls %[1]s/etcd-*.db >/dev/null 2>&1; then\n\t("+acceptCommand+" && sync .earlier-history .)\n\tsystemctl reset-failed %[2]s 2>/dev/null || true\nfi\n",
-		quoted(inv.Backup.Directory), backupService)
+		quoted(inv.Backup.Directory), layout.BackupService)
 }
 
 // newestSnapshot returns the best snapshot to restore, or "" if no reachable host has one.

@@ -11,6 +11,7 @@ import (
 
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -69,7 +70,7 @@ func TestMerge(t *testing.T) {
 		if err != nil || string(got) != test.want {
 			t.Errorf("%s: %s (%v), want %s", test.name, got, err, test.want)
 		}
-		if before, _ := json.Marshal(base()); !bytes.Equal(before, must(json.Marshal(under))) {
+		if before, _ := json.Marshal(base()); !bytes.Equal(before, component.Must(json.Marshal(under))) {
 			t.Errorf("%s: merging changed what it was merged over", test.name)
 		}
 	}
@@ -82,8 +83,8 @@ func TestWholeNumbersStayWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	inv := loadText(t, string(text)+"runtime \"containerd\" {\n  settings = { max = 200.0, part = 0.5, list = [1.0] }\n}\n")
-	got := string(mergedTOML([]byte("version = 3\n"), inv.Runtime.Settings))
-	want := writtenBy + "list = [1]\nmax = 200\npart = 0.5\nversion = 3\n"
+	got := string(component.MergedTOML([]byte("version = 3\n"), inv.Runtime.Settings))
+	want := component.WrittenBy + "list = [1]\nmax = 200\npart = 0.5\nversion = 3\n"
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/kinstall/kinstall/e2e/hardeningtest"
 	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -87,9 +89,9 @@ func (r *rendered) seen(t *testing.T) hardeningtest.Seen {
 			seen.Users[program] = "root"
 		}
 	}
-	if unit, ok := r.text[etcdUnitFile]; ok {
+	if unit, ok := r.text[layout.EtcdUnitFile]; ok {
 		var environment []string
-		for _, m := range etcdEnvForm.FindAllStringSubmatch(r.text[etcdConfig], -1) {
+		for _, m := range etcdEnvForm.FindAllStringSubmatch(r.text[layout.EtcdConfig], -1) {
 			environment = append(environment, m[1]+"="+m[2])
 		}
 		seen.Flags[hardening.Etcd] = hardeningtest.FlagsOf(words(unit), environment)
@@ -101,7 +103,7 @@ func (r *rendered) seen(t *testing.T) hardeningtest.Seen {
 	if data, ok := seen.Files[r.data]; ok {
 		seen.Files[hardening.DataDirectory] = data
 	}
-	seen.Kubelet, seen.Proxy = document(kubeletConfig), document("/var/lib/kube-proxy/config.yaml")
+	seen.Kubelet, seen.Proxy = document(layout.KubeletConfig), document("/var/lib/kube-proxy/config.yaml")
 	if file := seen.Flags[hardening.APIServer]["authentication-config"]; file != "" {
 		seen.Anonymous, _ = document(file)["anonymous"].(map[string]any)
 	}
@@ -205,7 +207,7 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 		where := "    command:\n    - " + test.Program + "\n"
 		if test.Program == hardening.Etcd {
 			variable := "ETCD_" + strings.ToUpper(strings.ReplaceAll(test.Name, "-", "_"))
-			file, line = etcdConfig, regexp.MustCompile(`(?m)^`+variable+`=.*\n?`)
+			file, line = layout.EtcdConfig, regexp.MustCompile(`(?m)^`+variable+`=.*\n?`)
 			added, where = func(value string) string { return variable + "=\"" + value + "\"\n" }, "\n"
 		}
 		without := line.ReplaceAllString(r.text[file], "")
@@ -216,7 +218,7 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 			all = append(all, changed(file, strings.Replace(without, where, where+added(value), 1)))
 		}
 	case hardening.Setting:
-		file := kubeletConfig
+		file := layout.KubeletConfig
 		if test.Proxy {
 			file = "/var/lib/kube-proxy/config.yaml"
 		}
@@ -225,7 +227,7 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 			for i := len(test.Path) - 1; i >= 0; i-- {
 				inner = map[string]any{test.Path[i]: inner}
 			}
-			return string(mergedYAML([]byte(r.text[file]), inner.(map[string]any)))
+			return string(component.MergedYAML([]byte(r.text[file]), inner.(map[string]any)))
 		}
 		if !test.Is.Unset {
 			null := regexp.MustCompile(`(?m)^ *` + test.Path[len(test.Path)-1] + `: null\n`)
@@ -255,7 +257,7 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 		c.files[test.Path] = hardeningtest.File{Mode: 0o600, Owner: "root:root"}
 		all = append(all, c)
 	case hardening.User:
-		all = append(all, changed(etcdUnitFile, strings.Replace(r.text[etcdUnitFile], "User=etcd\n", "", 1)))
+		all = append(all, changed(layout.EtcdUnitFile, strings.Replace(r.text[layout.EtcdUnitFile], "User=etcd\n", "", 1)))
 	case hardening.Authorizers:
 		file := ManifestDirectory + "/kube-apiserver.yaml"
 		if line := regexp.MustCompile(`(?m)"--authorization-mode=.*"$`); line.MatchString(r.text[file]) {
@@ -263,14 +265,14 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 			all = append(all, changed(file, line.ReplaceAllString(r.text[file], `"--authorization-mode=`+wrong+`"`)),
 				changed(file, line.ReplaceAllString(r.text[file], `"--v=0"`)))
 		} else {
-			all = append(all, changed(authorizationFile, "authorizers: [{type: AlwaysAllow}]"))
+			all = append(all, changed(layout.AuthorizationFile, "authorizers: [{type: AlwaysAllow}]"))
 		}
 	case hardening.AnonymousPaths:
 		line := regexp.MustCompile(`(?m)^ *- "--authentication-config=.*\n`)
 		manifest := ManifestDirectory + "/kube-apiserver.yaml"
 		all = append(all, changed(manifest, line.ReplaceAllString(r.text[manifest], "")),
-			changed(authenticationFile, strings.Replace(r.text[authenticationFile], "/healthz", "/api", 1)),
-			changed(authenticationFile, "anonymous: {enabled: true}"))
+			changed(layout.AuthenticationFile, strings.Replace(r.text[layout.AuthenticationFile], "/healthz", "/api", 1)),
+			changed(layout.AuthenticationFile, "anonymous: {enabled: true}"))
 	}
 	return all
 }

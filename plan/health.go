@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -41,8 +42,8 @@ type healthJudge struct {
 	items map[StepID]*Item // see item
 }
 
-// judgeHealth must run after the steps were compared, because repairs modify unchanged steps.
-func (d *Delta) judgeHealth() {
+// checkHealth must run after the steps were compared, because repairs modify unchanged steps.
+func (d *Delta) checkHealth() {
 	j := &healthJudge{Delta: d}
 	j.found, _ = d.Observed.Cluster.Health() // empty if no API server answers
 	j.webhooks()
@@ -114,7 +115,7 @@ func describeService(service string) string {
 func (d *Delta) EtcdStopped() bool {
 	members, stopped := d.Plan.Inventory.With(inventory.RoleEtcd), 0
 	for _, h := range members {
-		if unit, err := d.Observed.Facts(h.Name).Unit(etcdUnit); err == nil && (!unit.Running() || unit.Trouble() != "") {
+		if unit, err := d.Observed.Facts(h.Name).Unit(layout.EtcdService); err == nil && (!unit.Running() || unit.Trouble() != "") {
 			stopped++
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -39,15 +41,15 @@ func (j *healthJudge) defaultRBAC() {
 	if more := len(defects) - shown; more > 1 {
 		defects = append(defects[:shown], fmt.Sprintf("%d more", more))
 	}
-	summary := "the default RBAC that Kubernetes components depend on is incomplete: " + enumerate(defects)
+	summary := "the default RBAC that Kubernetes components depend on is incomplete: " + model.Enumerate(defects)
 	const action = "restarts an API server, which restores the default roles and bindings"
-	servers := j.staticPods(apiServerPod)
+	servers := j.staticPods(layout.APIServerPod)
 	if i := slices.IndexFunc(servers, func(item *Item) bool { return item.Change.Changes() && item.Change.Action != resource.Verify }); i >= 0 {
 		j.reportRepair(Cluster, summary, servers[i], action)
 		return
 	}
 	for _, server := range servers {
-		if j.restartPod(server, apiServerPod, "restart: it restores the default RBAC roles and bindings when it starts") {
+		if j.restartPod(server, layout.APIServerPod, "restart: it restores the default RBAC roles and bindings when it starts") {
 			j.reportRepair(Cluster, summary, server, action)
 			return
 		}
@@ -61,7 +63,7 @@ func (j *healthJudge) controllers() {
 		return // that is the likely cause, and it is reported
 	}
 	inv := j.Plan.Inventory
-	args := map[string]map[string]string{controllerPod: inv.ControllerManager.Args, schedulerPod: inv.Scheduler.Args}
+	args := map[string]map[string]string{layout.ControllerPod: inv.ControllerManager.Args, layout.SchedulerPod: inv.Scheduler.Args}
 	reported := map[string]bool{}
 	for _, c := range j.found.Controllers {
 		uptime, runs := j.uptime(c.Component)
@@ -102,7 +104,7 @@ func (j *healthJudge) lastLeader(c fact.StalledController) *Item {
 func (j *healthJudge) staticPods(name string) []*Item {
 	var items []*Item
 	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {
-		if item := j.item(NewStepID(h.Name, podID(name))); item != nil {
+		if item := j.item(NewStepID(h.Name, layout.PodID(name))); item != nil {
 			items = append(items, item)
 		}
 	}
@@ -125,14 +127,14 @@ func (j *healthJudge) restartPod(item *Item, name, reason string) bool {
 func (j *healthJudge) uptime(component string) (uptime time.Duration, runs bool) {
 	uptime = math.MaxInt64
 	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {
-		for _, name := range []string{apiServerPod, component} {
+		for _, name := range []string{layout.APIServerPod, component} {
 			if pod, err := j.Observed.Facts(h.Name).Pod(name); err == nil && pod.Running {
 				uptime, runs = min(uptime, pod.Age), runs || name == component
 			}
 		}
 	}
 	for _, h := range j.Plan.Inventory.With(inventory.RoleEtcd) {
-		uptime = min(uptime, j.unitUptime(h.Name, etcdUnit))
+		uptime = min(uptime, j.unitUptime(h.Name, layout.EtcdService))
 	}
 	return uptime, runs
 }
@@ -143,4 +145,32 @@ func (j *healthJudge) unitUptime(host, name string) time.Duration {
 		return unit.Age
 	}
 	return math.MaxInt64
+}
+
+// verifyControllers has the controller manager and the scheduler looked at when the only
+// API server, or the only member of etcd, is started anew: they end when no API server
+// answers for ten seconds, and the kubelet backs off before it starts them again.
+func (d *Delta) verifyControllers() {
+	inv := d.Plan.Inventory
+	masters := inv.With(inventory.RoleMaster)
+	if len(masters) != 1 {
+		return
+	}
+	items := d.byStep()
+	restarts := []StepID{model.ServerStep(masters[0].Name)}
+	if members := inv.With(inventory.RoleEtcd); len(members) == 1 {
+		restarts = append(restarts, NewStepID(members[0].Name, EtcdUnit))
+	}
+	if !slices.ContainsFunc(restarts, func(id StepID) bool {
+		item := items[id]
+		return item != nil && item.Change.Changes() && item.Change.Action != resource.Verify
+	}) {
+		return
+	}
+	for _, name := range []string{layout.ControllerPod, layout.SchedulerPod} {
+		if item := items[NewStepID(masters[0].Name, layout.PodID(name))]; item != nil && item.Change.Action == resource.NoOp {
+			item.Change.Action = resource.Verify
+			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "may end while no API server answers"})
+		}
+	}
 }

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -19,14 +22,14 @@ var (
 
 // dnsAddresses returns the addresses of Service kube-dns, or nil if kinstall does not manage it.
 func dnsAddresses(inv *inventory.Inventory) []string {
-	if inv.DNS.Kind != dnsCoreDNS {
+	if inv.DNS.Kind != component.DNSCoreDNS {
 		return nil
 	}
-	first, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // Compile has checked the size
+	first, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // Compile has checked the size
 	if !inv.DualStack() {
 		return []string{first.String()}
 	}
-	second, _ := nthAddress(inv.Cluster.ServiceCIDRv6, dnsIndex)
+	second, _ := component.NthAddress(inv.Cluster.ServiceCIDRv6, component.DNSIndex)
 	return []string{first.String(), second.String()}
 }
 
@@ -40,7 +43,7 @@ func DNSServiceQueries(inv *inventory.Inventory) []fact.Query {
 
 // otherServiceRange reports whether the cluster's service range is not the inventory's.
 func otherServiceRange(inv *inventory.Inventory, found fact.DNSService) bool {
-	api, _ := nthAddress(inv.Cluster.ServiceCIDR, apiIndex)
+	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
 	return found.APIAddress != "" && found.APIAddress != api.String()
 }
 
@@ -59,9 +62,9 @@ func (d *Delta) diffDNSService(step Step) *resource.Change {
 	change := &resource.Change{Action: resource.NoOp, Record: object.Remembered()}
 	switch {
 	case otherServiceRange(inv, found):
-		d.Problems = append(d.Problems, Problem{Cluster,
-			fmt.Sprintf("Service kube-dns can't get the address %s: service_cidr is %s, but the cluster's service range begins with %s", dnsAddresses(inv)[0], inv.Cluster.ServiceCIDR, found.APIAddress),
-			"set service_cidr back to the range that `kubectl get servicecidr` shows. Keep the Service: without it, pods have no DNS"})
+		d.Problems = append(d.Problems, Problem{Host: Cluster,
+			Summary: fmt.Sprintf("Service kube-dns can't get the address %s: service_cidr is %s, but the cluster's service range begins with %s", dnsAddresses(inv)[0], inv.Cluster.ServiceCIDR, found.APIAddress),
+			Hint:    "set service_cidr back to the range that `kubectl get servicecidr` shows. Keep the Service: without it, pods have no DNS"})
 	case found.Holder != "" || found.Refused != "": // dnsService reports this
 	case !found.Exists:
 		return nil
@@ -90,7 +93,7 @@ func (j *healthJudge) dnsService() {
 		}
 		return
 	}
-	wanted := enumerate(dnsAddresses(inv))
+	wanted := model.Enumerate(dnsAddresses(inv))
 	summary := fmt.Sprintf("cluster DNS is down: pods send their queries to %s, but Service kube-system/kube-dns ", wanted)
 	switch {
 	case !found.Exists:
@@ -98,7 +101,7 @@ func (j *healthJudge) dnsService() {
 	case len(found.Addresses) == 0:
 		summary += "has no address"
 	default:
-		summary += "has the address " + enumerate(found.Addresses)
+		summary += "has the address " + model.Enumerate(found.Addresses)
 	}
 	switch item := j.item(step); {
 	case otherServiceRange(inv, found):
@@ -134,7 +137,7 @@ func (j *healthJudge) coreDNS() {
 	}
 	// A restart of the API server, or of the kubelet, which issues new tokens, may have fixed it.
 	i := slices.IndexFunc(j.found.DNSRejected, func(pod fact.RejectedPod) bool {
-		uptime, _ := j.uptime(apiServerPod)
+		uptime, _ := j.uptime(layout.APIServerPod)
 		return pod.Age <= min(uptime, j.unitUptime(pod.Node, KubeletUnit))
 	})
 	if i < 0 {
@@ -143,7 +146,7 @@ func (j *healthJudge) coreDNS() {
 	rejected := fmt.Sprintf("%spod %s: %s", summary, j.found.DNSRejected[i].Name, j.found.DNSRejected[i].Message)
 	// A rolling restart stops one pod first, so it is only safe if a new pod would start.
 	podsStart := len(j.found.Webhooks)+len(j.found.RBAC)+len(j.found.Controllers)+len(j.found.Sandboxes)+len(j.LayerRepairs()) == 0
-	item := j.item(NewStepID(Cluster, dnsDeployment))
+	item := j.item(NewStepID(Cluster, component.DNSDeployment))
 	if item == nil || item.Change.Action != resource.NoOp || !podsStart || !j.mayRestart() {
 		j.report(Cluster, rejected, "when new pods can start, restart CoreDNS to give it new credentials: `kubectl -n kube-system rollout restart deployment coredns`")
 		return

@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -56,10 +59,10 @@ func nodeHealthQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query 
 // nodes reports the nodes on which a new pod would not start.
 func (j *healthJudge) nodes() {
 	inv := j.Plan.Inventory
-	for _, host := range j.Plan.look().hosts {
+	for _, host := range j.Plan.index().HostNames {
 		facts := j.Observed.Facts(host)
 		if tools, _ := facts.Condition(podViewToolsQuery); len(tools) > 0 {
-			j.unknown(host, "the pod network", "the host has no "+enumerate(tools), "install the packages bash and util-linux")
+			j.unknown(host, "the pod network", "the host has no "+model.Enumerate(tools), "install the packages bash and util-linux")
 		}
 		if lines, _ := facts.Condition(layersQuery); len(lines) > 0 {
 			j.missingLayers(host, lines[0])
@@ -68,17 +71,17 @@ func (j *healthJudge) nodes() {
 	if len(j.found.Sandboxes) == 0 {
 		return
 	}
-	unusable, runtime := j.Plan.Unusable(j.Observed), runtimeOf(inv)
+	unusable, runtime := j.Plan.Unusable(j.Observed), component.RuntimeOf(inv)
 	for _, s := range j.found.Sandboxes {
 		step := NewStepID(Cluster, resource.Node{Name: s.Node}.ID())
 		node, err := j.Observed.Cluster.Node(s.Node)
 		switch {
 		case err != nil || !node.Ready: // not in the inventory, or reported as NotReady
-		case s.Age > min(j.unitUptime(s.Node, KubeletUnit), j.unitUptime(s.Node, runtime.criUnit)): // the failure predates a restart or reboot
+		case s.Age > min(j.unitUptime(s.Node, KubeletUnit), j.unitUptime(s.Node, runtime.CRIUnit)): // the failure predates a restart or reboot
 		case slices.ContainsFunc(unusable, func(u Unusable) bool { return u.Step == step }):
 		case slices.Contains(j.LayerRepairs(), s.Node):
 		default:
-			hint := fmt.Sprintf("`journalctl -u kubelet -u %s` on the node shows more", runtime.criUnit)
+			hint := fmt.Sprintf("`journalctl -u kubelet -u %s` on the node shows more", runtime.CRIUnit)
 			// A missing file is usually a symptom and not the cause. For example, the runtime's log
 			// is missing if runc failed early.
 			if cause := fact.Hint(s.Message); cause != "" && !strings.HasSuffix(cause, " is missing") {
@@ -95,7 +98,7 @@ func (j *healthJudge) nodes() {
 func (j *healthJudge) missingLayers(host, line string) {
 	count, directory, known := strings.Cut(line, " ")
 	if !known {
-		if unit, err := j.Observed.Facts(host).Unit(containerdUnit); err == nil && unit.Running() {
+		if unit, err := j.Observed.Facts(host).Unit(layout.ContainerdUnit); err == nil && unit.Running() {
 			j.unknown(host, "the image layers", "containerd does not answer", "`journalctl -u containerd` on the node shows why")
 		}
 		return
@@ -108,8 +111,8 @@ func (j *healthJudge) missingLayers(host, line string) {
 	}
 	item.Change.RepairLayers()
 	j.reportRepair(host, summary, item, "makes containerd unpack them again. It stops no container; to replace the running ones, which have lost files, `kubectl drain "+host+"` afterwards")
-	if gate := j.item(NewStepID(Cluster, usableGate)); gate != nil {
-		gate.Step.After = sortedIDs(append([]StepID{item.Step.ID()}, gate.Step.After...))
+	if gate := j.item(NewStepID(Cluster, component.UsableGate)); gate != nil {
+		gate.Step.After = model.SortedIDs(append([]StepID{item.Step.ID()}, gate.Step.After...))
 	}
 }
 

@@ -9,6 +9,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -33,7 +36,7 @@ func (c *healthCase) wrongDNSService(change func(*fact.DNSService)) {
 	service := fact.DNSService{Exists: true, Wrong: true, Addresses: []string{"10.96.3.4"}, APIAddress: "10.96.0.1"}
 	change(&service)
 	c.put(Cluster, fact.KindDNSService, "", service)
-	c.put(c.master, fact.KindPodView, checkPods, fact.PodView{API: fact.Answers, DNS: fact.Silent})
+	c.put(c.master, fact.KindPodView, component.CheckPods, fact.PodView{API: fact.Answers, DNS: fact.Silent})
 }
 
 func (c *healthCase) delta() *Delta {
@@ -44,9 +47,9 @@ func (c *healthCase) delta() *Delta {
 		if change == nil {
 			change = &resource.Change{Action: resource.NoOp}
 		}
-		d.Items = append(d.Items, Item{&step, change})
+		d.Items = append(d.Items, Item{Step: &step, Change: change})
 	}
-	d.judgeHealth()
+	d.checkHealth()
 	d.verifyUnusable()
 	return d
 }
@@ -55,7 +58,7 @@ func TestHealth(t *testing.T) {
 	compiled := compile(t, load(t, "three-masters"))
 	master := compiled.Inventory.With(inventory.RoleMaster)[0].Name
 	webhook := fact.BrokenWebhook{Kind: "MutatingWebhookConfiguration", Configuration: "mesh", Name: "inject.example", Resource: "pods", Namespace: "shop", Service: "mesh/injector", Cause: "no endpoints"}
-	lease := []fact.StalledController{{Component: schedulerPod, Lease: true, Evidence: "its Lease was last renewed 2m0s ago"}}
+	lease := []fact.StalledController{{Component: layout.SchedulerPod, Lease: true, Evidence: "its Lease was last renewed 2m0s ago"}}
 	sandbox := []fact.SandboxFailure{{Node: master, Namespace: "shop", Pod: "web", Message: "no IP addresses available", Age: time.Minute}}
 	rejected := []fact.RejectedPod{{Name: "coredns-1", Node: master, Message: "Unauthorized", Age: 20 * time.Second}}
 	binding := []fact.RBACDefect{{Kind: "ClusterRoleBinding", Name: "system:controller:job-controller"}}
@@ -73,19 +76,19 @@ func TestHealth(t *testing.T) {
 			c.health.APIServices = []fact.UnavailableAPIService{{Name: "v1.x.example", Service: "x/y"}}
 		}, want: "APIService v1.x.example is unavailable"},
 		{name: "default RBAC", setup: func(c *healthCase) { c.health.RBAC, c.health.Controllers = binding, lease },
-			want: "ClusterRoleBinding system:controller:job-controller is missing", change: "restart " + string(serverStep(master))},
+			want: "ClusterRoleBinding system:controller:job-controller is missing", change: "restart " + string(model.ServerStep(master))},
 		{name: "default RBAC during a rotation", setup: func(c *healthCase) { c.health.RBAC, c.plan.rotates = binding, AuthorityEtcd }, want: "restart an API server"},
 		{name: "default RBAC without autoupdate", setup: func(c *healthCase) {
 			c.health.RBAC = []fact.RBACDefect{{Name: "system:kube-scheduler", Denied: "create pods/binding", Pinned: true}}
 		}, want: "autoupdate=true"},
 		{name: "expired Lease", setup: func(c *healthCase) { c.health.Controllers = lease },
-			want: "kube-scheduler runs but does not act", change: "restart " + string(NewStepID(master, podID(schedulerPod)))},
-		{name: "expired Lease after a restore", setup: func(c *healthCase) { c.health.Controllers = lease; c.started(schedulerPod, 10*time.Second) }},
+			want: "kube-scheduler runs but does not act", change: "restart " + string(NewStepID(master, layout.PodID(layout.SchedulerPod)))},
+		{name: "expired Lease after a restore", setup: func(c *healthCase) { c.health.Controllers = lease; c.started(layout.SchedulerPod, 10*time.Second) }},
 		{name: "expired Lease without leader election", setup: func(c *healthCase) {
 			c.health.Controllers, c.plan.Inventory.Scheduler.Args = lease, map[string]string{"leader-elect": "false"}
 		}},
 		{name: "ignored work", setup: func(c *healthCase) {
-			c.health.Controllers = []fact.StalledController{{Component: controllerPod, Evidence: "it has ignored a change"}}
+			c.health.Controllers = []fact.StalledController{{Component: layout.ControllerPod, Evidence: "it has ignored a change"}}
 		}, want: "logs -l component=kube-controller-manager"},
 		{name: "sandbox", setup: func(c *healthCase) { c.health.Sandboxes = sandbox }, want: "the sandbox of pod shop/web fails"},
 		{name: "sandbox before a reboot", setup: func(c *healthCase) {
@@ -97,13 +100,13 @@ func TestHealth(t *testing.T) {
 			c.put(master, fact.KindCondition, layersQuery, []string{"7 /var/lib/containerd/snapshots"})
 		}, want: "image layers were deleted", change: "replace " + master + "/image:" + compiled.Inventory.Runtime.SandboxImage},
 		{name: "containerd hangs", setup: func(c *healthCase) {
-			c.put(master, fact.KindUnit, containerdUnit, fact.Unit{ActiveState: "active"})
+			c.put(master, fact.KindUnit, layout.ContainerdUnit, fact.Unit{ActiveState: "active"})
 			c.put(master, fact.KindCondition, layersQuery, []string{"unknown"})
 		}, want: "could not check the image layers", unknown: true},
 		{name: "no nsenter", setup: func(c *healthCase) { c.put(master, fact.KindCondition, podViewToolsQuery, []string{"nsenter"}) }, want: "has no nsenter", unknown: true},
 		{name: "CoreDNS gets 401", setup: func(c *healthCase) { c.health.DNSRejected = rejected },
-			want: "pod coredns-1: Unauthorized", change: "restart " + string(NewStepID(Cluster, dnsDeployment))},
-		{name: "CoreDNS got 401 from the previous API server", setup: func(c *healthCase) { c.health.DNSRejected = rejected; c.started(apiServerPod, 10*time.Second) }},
+			want: "pod coredns-1: Unauthorized", change: "restart " + string(NewStepID(Cluster, component.DNSDeployment))},
+		{name: "CoreDNS got 401 from the previous API server", setup: func(c *healthCase) { c.health.DNSRejected = rejected; c.started(layout.APIServerPod, 10*time.Second) }},
 		{name: "CoreDNS gets 401 and no pod can be created", setup: func(c *healthCase) {
 			c.health.DNSRejected, c.health.Webhooks = rejected, []fact.BrokenWebhook{webhook}
 		}, want: "rollout restart deployment coredns"},
@@ -130,9 +133,9 @@ func TestHealth(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inv := *compiled.Inventory
-			c := &healthCase{plan: compiled.another(), o: seenCluster(compiled), master: master}
+			c := &healthCase{plan: compiled.clone(), o: seenCluster(compiled), master: master}
 			c.plan.Inventory = &inv
-			for _, pod := range []string{apiServerPod, controllerPod, schedulerPod} {
+			for _, pod := range []string{layout.APIServerPod, layout.ControllerPod, layout.SchedulerPod} {
 				c.started(pod, time.Hour)
 			}
 			tt.setup(c)

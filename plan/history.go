@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,50 +13,20 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/history"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/keyring"
-	"github.com/kinstall/kinstall/plan/resource"
 )
-
-// fingerprints returns the inventory's settings as the history records them. They include the
-// content of local files and add-ons, unless that may hold secrets.
-func (c *compiler) fingerprints() map[string]string {
-	public := map[string][]byte{}
-	for path, secret := range PolicyFiles(c.inventory) {
-		if !secret {
-			public[path] = c.files[path]
-		}
-	}
-	for _, s := range c.inventory.Steps {
-		for _, path := range s.Files {
-			if s.Mode&0o004 != 0 {
-				public[path] = c.files[path]
-			}
-		}
-	}
-	all := inventory.Fingerprints(c.inventory, public)
-	for _, a := range c.inventory.Addons {
-		digests, _, _ := bytes.Cut(bytes.Clone(c.files[Rendered(a)]), []byte("\n"))
-		for _, id := range c.steps[c.places[NewStepID(Cluster, addonGate(a.Name, nil).ID())]].After {
-			if o, ok := c.steps[c.places[id]].Resource.(resource.Object); ok && o.Addon && o.Kind != "Secret" {
-				digests = append(digests, o.Digest()...)
-			}
-		}
-		all[fmt.Sprintf("addon %q.objects", a.Name)] = inventory.DigestFingerprint(digests)
-	}
-	return all
-}
 
 // keepsHistory reports whether a host stores the apply history. The hosts of ControlPlane do; if
 // there are none, the first three hosts of the inventory do.
 func (p *Plan) keepsHistory(h inventory.Host) bool {
-	switch x := p.look(); {
+	switch x := p.index(); {
 	case p.fingerprints == nil:
 		return false
-	case len(x.masters) > 0:
+	case len(x.ControlPlane) > 0:
 		return h.Has(inventory.RoleMaster)
-	case x.etcd:
+	case x.HasEtcd:
 		return h.Has(inventory.RoleEtcd)
 	default:
-		return x.places[h.Name] < 3
+		return x.Positions[h.Name] < 3
 	}
 }
 
@@ -87,7 +56,7 @@ func (d *Delta) storedHistory() storedHistory {
 			continue
 		}
 		if state := facts.Host.State; state.Cluster != inv.Cluster.Name || len(state.Resources) == 0 {
-			if d.Plan.look().covers(h.Name) {
+			if d.Plan.index().Covers(h.Name) {
 				s.fresh = append(s.fresh, h.Name)
 			}
 			continue
@@ -154,7 +123,7 @@ func hostOfSetting(setting string) string {
 
 // leavesOut reports whether -limit or -skip-unreachable excludes a host from the delta.
 func (d *Delta) leavesOut(host string) bool {
-	return host != "" && (d.Plan.limited && !d.Plan.look().covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
+	return host != "" && (d.Plan.limited && !d.Plan.index().Covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
 }
 
 // Run identifies one execution of a delta.
@@ -209,7 +178,7 @@ func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log 
 	}
 	pending := func(setting string) bool {
 		host := hostOfSetting(setting)
-		done := complete || succeeded && d.Plan.look().covers(host)
+		done := complete || succeeded && d.Plan.index().Covers(host)
 		return d.leavesOut(host) || undone[setting] && !done
 	}
 	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, pending)

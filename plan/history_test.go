@@ -36,7 +36,7 @@ func (c *recordedCluster) diff(p *Plan) *Delta {
 		if content := c.files[h.Name]; content != nil {
 			o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.HistoryPath}, fact.File{Exists: true, Content: content, SHA256: resource.SHA256(content)})
 		}
-		if observed.Hosts[h.Name] = o; !p.look().covers(h.Name) {
+		if observed.Hosts[h.Name] = o; !p.index().Covers(h.Name) {
 			observed.Elsewhere[h.Name] = o
 			delete(observed.Hosts, h.Name)
 		}

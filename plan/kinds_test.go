@@ -6,6 +6,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/templates"
@@ -15,32 +17,32 @@ import (
 // row.
 func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
 	var networks, runtimes, balancers []string
-	for _, n := range networkKinds() {
-		networks = append(networks, n.kind)
+	for _, n := range model.NetworkKinds() {
+		networks = append(networks, n.Kind)
 	}
-	for _, r := range runtimeKinds() {
-		runtimes = append(runtimes, r.kind)
-		if r.add == nil || r.unit == "" || r.criUnit == "" || r.criSocket == "" || r.forward == "" {
-			t.Errorf("runtime %s is described in part: %+v", r.kind, r)
+	for _, r := range component.RuntimeKinds() {
+		runtimes = append(runtimes, r.Kind)
+		if r.Add == nil || r.Unit == "" || r.CRIUnit == "" || r.CRISocket == "" || r.Forward == "" {
+			t.Errorf("runtime %s is described in part: %+v", r.Kind, r)
 		}
 	}
-	for _, b := range balancerKinds {
-		balancers = append(balancers, b.kind)
+	for _, b := range component.BalancerKinds {
+		balancers = append(balancers, b.Kind)
 		upstreams := 0
-		for _, f := range b.files {
-			if f.upstream {
+		for _, f := range b.Files {
+			if f.Upstream {
 				upstreams++
 			}
-			if !slices.Contains(templates.Names(), f.path[1:]) {
-				t.Errorf("load balancer %s: %s has no template", b.kind, f.path)
+			if !slices.Contains(templates.Names(), f.Path[1:]) {
+				t.Errorf("load balancer %s: %s has no template", b.Kind, f.Path)
 			}
 		}
-		installed := len(b.packages) > 0 && b.unit != "" && upstreams == 1
-		if b.kind == inventory.BalancerExternal {
-			installed = len(b.packages) == 0 && b.unit == "" && upstreams == 0
+		installed := len(b.Packages) > 0 && b.Unit != "" && upstreams == 1
+		if b.Kind == inventory.BalancerExternal {
+			installed = len(b.Packages) == 0 && b.Unit == "" && upstreams == 0
 		}
-		if !installed || b.asks == nil {
-			t.Errorf("load balancer %s is described in part: %+v", b.kind, b)
+		if !installed || b.Asks == nil {
+			t.Errorf("load balancer %s is described in part: %+v", b.Kind, b)
 		}
 	}
 	for _, c := range []struct {
@@ -62,8 +64,8 @@ func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
 func TestStepsAreAsDescribed(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {
-			own := networkOf(inv)
-			if own.kind != inv.Network.Kind {
+			own := model.NetworkOf(inv)
+			if own.Kind != inv.Network.Kind {
 				t.Errorf("network %q is described as %+v", inv.Network.Kind, own)
 			}
 			for _, s := range compile(t, inv).Steps {
@@ -85,10 +87,10 @@ func TestStepsAreAsDescribed(t *testing.T) {
 				if d.Scope != scope {
 					t.Errorf("%s has the scope %q", s.ID(), d.Scope)
 				}
-				if s.Successor && !carriesPods(id) {
+				if s.Successor && !model.CarriesPods(id) {
 					t.Errorf("%s carries pods, and would not be known as such when it leaves", s.ID())
 				}
-				if carriesPods(id) && (d.Program() || slices.Contains(own.eachHost, id.Kind())) && (!s.Successor || !own.sends(id)) {
+				if model.CarriesPods(id) && (d.Program() || slices.Contains(own.EachHost, id.Kind())) && (!s.Successor || !own.Carries(id)) {
 					t.Errorf("%s carries pods, and would not be known as such when it comes", s.ID())
 				}
 			}
@@ -110,24 +112,24 @@ func TestSharedKinds(t *testing.T) {
 		{resource.Unit{Name: "x.service"}, false},
 		{resource.Sysctl{Key: "net.x"}, false},
 	} {
-		b := newBuilder(&inventory.Inventory{}, inventory.Lock{}, nil)
+		b := component.NewBuilder(&inventory.Inventory{}, inventory.Lock{}, nil)
 		twice := func() (panicked bool) {
 			defer func() { panicked = recover() != nil }()
-			b.add("emei", c.r, []StepID{"emei/file:/b"})
-			b.add("emei", c.r, []StepID{"emei/file:/a"}, []StepID{"emei/file:/b"})
+			b.Add("emei", c.r, []StepID{"emei/file:/b"})
+			b.Add("emei", c.r, []StepID{"emei/file:/a"}, []StepID{"emei/file:/b"})
 			return false
 		}
 		if panicked := twice(); panicked == c.shared {
 			t.Errorf("%s added twice: a mistake: %v", c.r.ID(), panicked)
 		}
-		if len(b.steps) != 1 {
-			t.Fatalf("%s: %d steps", c.r.ID(), len(b.steps))
+		if len(b.Steps) != 1 {
+			t.Fatalf("%s: %d steps", c.r.ID(), len(b.Steps))
 		}
 		want := []StepID{"emei/file:/b"}
 		if c.shared {
 			want = []StepID{"emei/file:/a", "emei/file:/b"}
 		}
-		if diff := cmp.Diff(want, b.steps[0].After); diff != "" {
+		if diff := cmp.Diff(want, b.Steps[0].After); diff != "" {
 			t.Errorf("%s comes after (-want +got):\n%s", c.r.ID(), diff)
 		}
 	}

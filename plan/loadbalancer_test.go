@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -40,25 +43,25 @@ func TestBalancersFollowEachOther(t *testing.T) {
 		for _, item := range delta.Items {
 			after[item.Step.ID()] = item.Step.After
 		}
-		kind, _ := balancerOf(before.Inventory)
-		gone := awaited(after, NewStepID("emei", unitID(kind.unit)))
+		kind, _ := component.BalancerOf(before.Inventory)
+		gone := awaited(after, NewStepID("emei", layout.UnitID(kind.Unit)))
 		if len(gone) == 0 {
-			t.Fatalf("%s is not deleted", kind.unit)
+			t.Fatalf("%s is not deleted", kind.Unit)
 		}
 		for _, h := range next.Inventory.Nodes() {
-			for _, unit := range []string{KubeletUnit, kubeProxyUnit, localUnit} {
-				id := NewStepID(h.Name, unitID(unit))
+			for _, unit := range []string{KubeletUnit, layout.KubeProxyUnit, layout.LocalUnit} {
+				id := NewStepID(h.Name, layout.UnitID(unit))
 				if !gone[id] {
-					t.Errorf("%s is deleted before %s was changed", kind.unit, id)
+					t.Errorf("%s is deleted before %s was changed", kind.Unit, id)
 				}
-				if unit == localUnit || h.Has(inventory.RoleMaster) {
+				if unit == layout.LocalUnit || h.Has(inventory.RoleMaster) {
 					continue
 				}
 				if waits := awaited(after, id); !waits[NewStepID(Cluster, resource.ID("gate:endpoint/"+h.Name))] {
 					t.Errorf("%s does not wait until the node's balancer was seen to work", id)
 				}
 			}
-			if waits := awaited(after, NewStepID(Cluster, resource.ID("gate:endpoint/"+h.Name))); !waits[NewStepID(h.Name, unitID(localUnit))] {
+			if waits := awaited(after, NewStepID(Cluster, resource.ID("gate:endpoint/"+h.Name))); !waits[NewStepID(h.Name, layout.UnitID(layout.LocalUnit))] {
 				t.Errorf("the balancer of %s is not started before it is looked at", h.Name)
 			}
 		}
@@ -102,7 +105,7 @@ func TestIdleBalancerIsStopped(t *testing.T) {
 	for _, c := range []struct {
 		old  *Plan
 		want []string
-	}{{withBalancer(t, nginxOnEmei), []string{haproxyUnit}}, {next, nil}} {
+	}{{withBalancer(t, nginxOnEmei), []string{layout.HaproxyUnit}}, {next, nil}} {
 		observed := follows(c.old, next)
 		if c.want == nil {
 			for host, o := range observed.Hosts {
@@ -116,7 +119,7 @@ func TestIdleBalancerIsStopped(t *testing.T) {
 			}
 		}
 		for _, item := range next.Diff(observed).Items {
-			if unit, ok := item.Step.Resource.(resource.Unit); ok && unit.Name == localUnit && !slices.Equal(unit.Idle, c.want) {
+			if unit, ok := item.Step.Resource.(resource.Unit); ok && unit.Name == layout.LocalUnit && !slices.Equal(unit.Idle, c.want) {
 				t.Errorf("%s stops %v, want %v", item.Step.ID(), unit.Idle, c.want)
 			}
 		}
@@ -131,12 +134,12 @@ func TestServersAreAskedInTime(t *testing.T) {
 		for i := range inv.Hosts {
 			inv.Hosts[i].Roles = []string{inventory.RoleWorker}
 		}
-		every := checkInterval(inv)
+		every := component.CheckInterval(inv)
 		if rate := float64(nodes) / every.Seconds(); rate > 1000 {
 			t.Errorf("%d nodes: %.0f questions a second", nodes, rate)
 		}
 		// Up to one interval until the first check, 500 ms until the second, and 500 ms of margin.
-		if delay := shutdownDelay(inv); delay < every+time.Second || delay > 10*time.Second {
+		if delay := component.ShutdownDelay(inv); delay < every+time.Second || delay > 10*time.Second {
 			t.Errorf("%d nodes: a server that is to end serves on for %s, asked every %s", nodes, delay, every)
 		}
 	}
@@ -158,7 +161,7 @@ func TestBalancersThatCanNotAskAreTold(t *testing.T) {
 		}
 		for _, s := range compile(t, inv).Steps {
 			pod, ok := s.Resource.(resource.StaticPod)
-			if !ok || pod.Name != apiServerPod {
+			if !ok || pod.Name != layout.APIServerPod {
 				continue
 			}
 			if probes := strings.Contains(pod.Manifest, "httpGet"); probes != (want == 0) {
@@ -189,9 +192,9 @@ func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
 	for _, kind := range []string{inventory.BalancerNginx, inventory.BalancerHAProxy} {
 		before, next := at(kind, 8443), at(kind, 9443)
 		config := func(p *Plan, host string) resource.File {
-			b, _ := balancerOf(p.Inventory)
+			b, _ := component.BalancerOf(p.Inventory)
 			for _, s := range p.Steps {
-				if f, ok := s.Resource.(resource.File); ok && s.Host == host && f.Path == b.files[0].path {
+				if f, ok := s.Resource.(resource.File); ok && s.Host == host && f.Path == b.Files[0].Path {
 					return f
 				}
 			}
@@ -211,9 +214,9 @@ func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
 				found := config(before, host)
 				if slices.Contains(c.done, host) {
 					settle(t, observed.Hosts[host].Facts, config(next, host), a)
-					b, _ := balancerOf(next.Inventory)
+					b, _ := component.BalancerOf(next.Inventory)
 					for _, s := range next.Steps {
-						if s.Host == host && s.Resource.ID() == unitID(b.unit) {
+						if s.Host == host && s.Resource.ID() == layout.UnitID(b.Unit) {
 							settle(t, observed.Hosts[host].Facts, s.Resource, a)
 						}
 					}
@@ -229,7 +232,7 @@ func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
 			delta, got := next.Diff(observed), map[string]int{}
 			for _, turn := range delta.Turns {
 				for _, item := range delta.Items {
-					if item.Step.ID() != turn.Step || turn.Group != groupBalancers {
+					if item.Step.ID() != turn.Step || turn.Group != model.GroupBalancers {
 						continue
 					}
 					for _, check := range item.Step.Rollout.Before {

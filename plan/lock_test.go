@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -181,7 +182,7 @@ func TestAllocatedSubnetsAreStable(t *testing.T) {
 			t.Fatalf("round %d: %d subnets for %d hosts", round, len(subnets), len(present))
 		}
 		for host, subnet := range subnets {
-			if !within(subnet, pods) {
+			if !component.Within(subnet, pods) {
 				t.Errorf("round %d: %s of %s lies outside", round, subnet, host)
 			}
 			if had, ok := lock.Subnets[host]; ok && had != subnet {
@@ -290,8 +291,8 @@ func BenchmarkAddressPlan(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		c := compiler{builder: builder{inventory: inv}, subnets: subnets}
-		if rows := c.addresses(); len(rows) != 5000 || rows[4999].PodSubnet == "" {
+		c := component.Compiler{Builder: component.Builder{Inventory: inv}, Subnets: subnets}
+		if rows := c.Addresses(); len(rows) != 5000 || rows[4999].PodSubnet == "" {
 			b.Fatalf("%d rows", len(rows))
 		}
 	}

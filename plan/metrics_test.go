@@ -10,6 +10,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -51,10 +54,10 @@ func TestExposedMetricsChangeOnlyListenAddresses(t *testing.T) {
 	got := slices.DeleteFunc(after, func(line string) bool { return slices.Contains(before, line) })
 	slices.Sort(got)
 	want := []string{
-		etcdConfig + `: ETCD_LISTEN_METRICS_URLS="http://127.0.0.1:2381,http://192.168.10.5:2381"`,
-		manifestPath(controllerPod) + `: - "--bind-address=0.0.0.0"`,
-		manifestPath(schedulerPod) + `: - "--bind-address=0.0.0.0"`,
-		kubeProxyConfig + `: metricsBindAddress: 192.168.10.5:10249`,
+		layout.EtcdConfig + `: ETCD_LISTEN_METRICS_URLS="http://127.0.0.1:2381,http://192.168.10.5:2381"`,
+		layout.ManifestPath(layout.ControllerPod) + `: - "--bind-address=0.0.0.0"`,
+		layout.ManifestPath(layout.SchedulerPod) + `: - "--bind-address=0.0.0.0"`,
+		layout.KubeProxyConfig + `: metricsBindAddress: 192.168.10.5:10249`,
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("changed lines (-want +got):\n%s", diff)
@@ -86,8 +89,8 @@ func TestExposedMetricsYieldToExplicitSettings(t *testing.T) {
 	inv.KubeProxy.Settings = map[string]any{"metricsBindAddress": "127.0.0.1:10249"}
 	lines := renderedLines(compile(t, inv), "solo")
 	for _, want := range []string{
-		manifestPath(schedulerPod) + `: - "--bind-address=127.0.0.1"`,
-		kubeProxyConfig + `: metricsBindAddress: 127.0.0.1:10249`,
+		layout.ManifestPath(layout.SchedulerPod) + `: - "--bind-address=127.0.0.1"`,
+		layout.KubeProxyConfig + `: metricsBindAddress: 127.0.0.1:10249`,
 	} {
 		if !slices.Contains(lines, want) {
 			t.Errorf("missing line %s", want)
@@ -97,7 +100,7 @@ func TestExposedMetricsYieldToExplicitSettings(t *testing.T) {
 
 func TestExposedMetricsOnIPv6(t *testing.T) {
 	inv, h := withExposedMetrics(t, "single"), inventory.Host{Address: netip.MustParseAddr("fd00::5")}
-	got := []string{etcdMetricsURLs(inv, h), controllerBindAddress(inv, h), kubeProxyMetricsAddress(inv, h)}
+	got := []string{component.EtcdMetricsURLs(inv, h), component.ControllerBindAddress(inv, h), component.KubeProxyMetricsAddress(inv, h)}
 	want := []string{"http://127.0.0.1:2381,http://[fd00::5]:2381", "::", "[fd00::5]:10249"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -120,7 +123,7 @@ func TestExposedMetricsPortsMustBeFree(t *testing.T) {
 	}{
 		{"not exposed", false, false, "iptables", others, nil},
 		{"new host", true, false, "iptables", others, []string{etcdTaken, proxyTaken}},
-		{"without kube-proxy", true, false, proxyNone, others, []string{etcdTaken}},
+		{"without kube-proxy", true, false, component.ProxyNone, others, []string{etcdTaken}},
 		{"installed host", true, true, "iptables", others, []string{etcdTaken, proxyTaken}},
 		{"held by the components", true, true, "iptables", components, nil},
 	} {
@@ -131,7 +134,7 @@ func TestExposedMetricsPortsMustBeFree(t *testing.T) {
 			found.State.Resources = map[string]*fact.Record{EtcdUnit: {}}
 		}
 		var got []string
-		for _, p := range checkPorts(inv, inv.Hosts[0], Observation{Facts: fact.NewSet(found)}) {
+		for _, p := range preflight.CheckPorts(inv, inv.Hosts[0], Observation{Facts: fact.NewSet(found)}) {
 			got = append(got, p.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -147,13 +150,13 @@ func TestExposedMetricsAndFirewalls(t *testing.T) {
 		inv.Metrics.Expose = expose
 		worker, _ := inv.Host("huashan")
 		master, _ := inv.Host("shaolin")
-		probed := remotePorts(compile(t, inv).look(), worker)
-		for _, e := range metricsEndpoints {
-			if got := slices.ContainsFunc(probed, func(r remotePort) bool { return r.host.Name == master.Name && r.port == e.port }); got != expose {
-				t.Errorf("expose = %t: port %d is probed: %t", expose, e.port, got)
+		probed := preflight.RemotePorts(compile(t, inv).index(), worker)
+		for _, e := range component.MetricsEndpoints {
+			if got := slices.ContainsFunc(probed, func(r preflight.RemotePort) bool { return r.Host.Name == master.Name && r.Port == e.Port }); got != expose {
+				t.Errorf("expose = %t: port %d is probed: %t", expose, e.Port, got)
 			}
-			if slices.Contains(publicPorts(inv, master), e.port) {
-				t.Errorf("expose = %t: port %d is open to everyone", expose, e.port)
+			if slices.Contains(component.PublicPorts(inv, master), e.Port) {
+				t.Errorf("expose = %t: port %d is open to everyone", expose, e.Port)
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -71,21 +72,21 @@ func TestIntermediates(t *testing.T) {
 				t.Errorf("%s is served with %q, want %q", s.ID(), got, want)
 			}
 		case resource.File:
-			if r.Path == kubeletConfig && !strings.Contains(r.Content, "clientCAFile: "+clientCAFile) {
+			if r.Path == layout.KubeletConfig && !strings.Contains(r.Content, "clientCAFile: "+layout.ClientCAFile) {
 				t.Errorf("%s does not verify clients by the intermediate:\n%s", s.ID(), r.Content)
 			}
 		}
 	}
 	want := map[string]resource.Part{
-		caFile: resource.PartBundle, clientCAFile: resource.PartCertificate, caKeyFile: resource.PartPrivateKey, frontProxyCAFile: resource.PartCertificate,
-		saKeyFile: resource.PartPrivateKey, saPublicFile: resource.PartPublicKey, etcdCAFile: resource.PartCertificate,
+		layout.CAFile: resource.PartBundle, layout.ClientCAFile: resource.PartCertificate, layout.CAKeyFile: resource.PartPrivateKey, layout.FrontProxyCAFile: resource.PartCertificate,
+		layout.SaKeyFile: resource.PartPrivateKey, layout.SaPublicFile: resource.PartPublicKey, layout.EtcdCAFile: resource.PartCertificate,
 	}
 	if diff := cmp.Diff(want, parts); diff != "" {
 		t.Errorf("parts on hosts (-want +got):\n%s", diff)
 	}
 	for pod, flags := range map[string][]string{
-		apiServerPod:  {"--client-ca-file=" + clientCAFile, "--kubelet-certificate-authority=" + caFile},
-		controllerPod: {"--client-ca-file=" + clientCAFile, "--cluster-signing-cert-file=" + clientCAFile, "--cluster-signing-key-file=" + caKeyFile, "--root-ca-file=" + caFile},
+		layout.APIServerPod:  {"--client-ca-file=" + layout.ClientCAFile, "--kubelet-certificate-authority=" + layout.CAFile},
+		layout.ControllerPod: {"--client-ca-file=" + layout.ClientCAFile, "--cluster-signing-cert-file=" + layout.ClientCAFile, "--cluster-signing-key-file=" + layout.CAKeyFile, "--root-ca-file=" + layout.CAFile},
 	} {
 		hasFlags(t, p, pod, flags, nil)
 	}
@@ -130,7 +131,7 @@ func TestAuthoritiesOfASigner(t *testing.T) {
 	for _, s := range p.Steps {
 		switch r := s.Resource.(type) {
 		case resource.AuthorityFile:
-			if r.Path == caKeyFile {
+			if r.Path == layout.CAKeyFile {
 				t.Errorf("%s: a key that is not there", s.ID())
 			}
 		case resource.Certificate:
@@ -143,5 +144,5 @@ func TestAuthoritiesOfASigner(t *testing.T) {
 			}
 		}
 	}
-	hasFlags(t, p, controllerPod, []string{"--root-ca-file=" + caFile}, []string{"cluster-signing", caKeyFile})
+	hasFlags(t, p, layout.ControllerPod, []string{"--root-ca-file=" + layout.CAFile}, []string{"cluster-signing", layout.CAKeyFile})
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -15,7 +17,7 @@ import (
 func TestAddressComesFirst(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
-	server := resource.StaticPod{Path: ManifestDirectory + "/" + apiServerPod + ".yaml"}.ID()
+	server := resource.StaticPod{Path: ManifestDirectory + "/" + layout.APIServerPod + ".yaml"}.ID()
 	for _, c := range []struct {
 		name           string
 		living, holder bool
@@ -36,26 +38,26 @@ func TestAddressComesFirst(t *testing.T) {
 					host.Addresses = []string{vip}
 				}
 				facts := fact.NewSet(host)
-				facts.Put(fact.Key{Kind: fact.KindStaticPod, Name: apiServerPod}, fact.Pod{Running: c.living})
+				facts.Put(fact.Key{Kind: fact.KindStaticPod, Name: layout.APIServerPod}, fact.Pod{Running: c.living})
 				observed.Hosts[h.Name] = Observation{Facts: facts}
 			}
 			d := &Delta{Plan: p, Observed: observed}
 			for _, s := range p.Steps {
-				d.Items = append(d.Items, Item{&s, &resource.Change{Action: resource.Update}})
+				d.Items = append(d.Items, Item{Step: &s, Change: &resource.Change{Action: resource.Update}})
 			}
 			o := addedBy(d, "add-virtual-ip")
 			waits := func(id StepID) bool {
 				return slices.Contains(o[id], NewStepID(Cluster, "gate:virtual-address")) && slices.Contains(o[id], NewStepID("master-1", "cert:"+APIServerCertificate))
 			}
 			for _, id := range []StepID{
-				NewStepID("worker-1", "block:/etc/hosts#hosts"), NewStepID("worker-1", unitID(KubeletUnit)), NewStepID("master-2", unitID(KubeletUnit)),
+				NewStepID("worker-1", "block:/etc/hosts#hosts"), NewStepID("worker-1", layout.UnitID(KubeletUnit)), NewStepID("master-2", layout.UnitID(KubeletUnit)),
 				NewStepID("master-1", "staticpod:/etc/kubernetes/manifests/kube-scheduler.yaml"),
 			} {
 				if waits(id) != c.want {
 					t.Errorf("%s waits: %v", id, o[id])
 				}
 			}
-			for _, id := range []StepID{NewStepID("master-1", server), NewStepID("balancer-1", unitID(nginxUnit)), NewStepID("balancer-1", unitID(KeepalivedUnit))} {
+			for _, id := range []StepID{NewStepID("master-1", server), NewStepID("balancer-1", layout.UnitID(layout.NginxUnit)), NewStepID("balancer-1", layout.UnitID(KeepalivedUnit))} {
 				if len(o[id]) > 0 {
 					t.Errorf("%s waits: %v", id, o[id])
 				}
@@ -65,7 +67,7 @@ func TestAddressComesFirst(t *testing.T) {
 			for _, item := range d.Items {
 				steps = append(steps, *item.Step)
 			}
-			inOrder(steps) // panics on a cycle
+			component.TopologicalSort(steps) // panics on a cycle
 		})
 	}
 }
@@ -96,9 +98,9 @@ func TestAddressGoesLast(t *testing.T) {
 			after[item.Step.ID()] = item.Step.After
 		}
 		for _, host := range []string{"balancer-1", "balancer-2"} {
-			gone := awaited(after, NewStepID(host, unitID(KeepalivedUnit)))
-			for _, unit := range []string{KubeletUnit, kubeProxyUnit} {
-				if id := NewStepID("worker-1", unitID(unit)); !gone[id] {
+			gone := awaited(after, NewStepID(host, layout.UnitID(KeepalivedUnit)))
+			for _, unit := range []string{KubeletUnit, layout.KubeProxyUnit} {
+				if id := NewStepID("worker-1", layout.UnitID(unit)); !gone[id] {
 					t.Errorf("%s: keepalived on %s goes before %s was changed", c.name, host, id)
 				}
 			}
@@ -136,7 +138,7 @@ func TestKeepalivedLeavesFirst(t *testing.T) {
 			after[item.Step.ID()] = item.Step.After
 			orderly = append(orderly, *item.Step)
 		}
-		inOrder(orderly) // panics on a cycle
+		component.TopologicalSort(orderly) // panics on a cycle
 		// A keepalived that was killed has left the address on its host.
 		o := observed.Hosts["master-1"]
 		o.Facts.Host.Addresses = append(o.Facts.Host.Addresses, vip)
@@ -145,7 +147,7 @@ func TestKeepalivedLeavesFirst(t *testing.T) {
 		for _, item := range next.Diff(observed).Items {
 			killed = append(killed, *item.Step)
 		}
-		inOrder(killed)
+		component.TopologicalSort(killed)
 		goes, stays, comes := NewStepID("balancer-1", unit.ID()), NewStepID("balancer-2", unit.ID()), NewStepID("master-1", unit.ID())
 		if _, there := after[goes]; !there || !awaited(after, stays)[goes] || !awaited(after, goes)[comes] {
 			t.Errorf("%s: %s is there: %v, waits for %v; %s waits for %v", name, goes, there, after[goes], stays, after[stays])

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -62,8 +63,8 @@ func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.St
 func TestKeysInOrder(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	const (
-		file    = "encryption:" + encryptionFile
-		stage   = "encryption-stage:" + encryptionFile
+		file    = "encryption:" + layout.EncryptionFile
+		stage   = "encryption-stage:" + layout.EncryptionFile
 		server  = "staticpod:/etc/kubernetes/manifests/kube-apiserver.yaml"
 		rewrite = "(cluster)/rewrite:secrets"
 	)
@@ -74,7 +75,7 @@ func TestKeysInOrder(t *testing.T) {
 		restarts       bool
 	}{
 		{"on", "", "new", fact.Stored{Count: 3}, [][]StepID{
-			{"shaolin/directory:" + encryptionDirectory, "shaolin/" + stage + "/read", "shaolin/" + server, "shaolin/" + stage + "/write", "wudang/" + stage + "/write",
+			{"shaolin/directory:" + layout.EncryptionDirectory, "shaolin/" + stage + "/read", "shaolin/" + server, "shaolin/" + stage + "/write", "wudang/" + stage + "/write",
 				"emei/" + stage + "/write", rewrite, "shaolin/" + file, "wudang/" + file, "emei/" + file},
 			{"emei/" + stage + "/read", "emei/" + server, "(cluster)/gate:apiserver/emei", "shaolin/" + stage + "/write"},
 		}, true},

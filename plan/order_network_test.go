@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -21,13 +24,13 @@ func follows(old, next *Plan) Observed {
 		o := bare(next, h)
 		state := fact.State{Cluster: next.Inventory.Cluster.Name, Resources: map[string]*fact.Record{}}
 		for _, s := range old.Steps {
-			if s.Host == h.Name || s.Host == Cluster && slices.ContainsFunc(ControlPlane(old.Inventory), func(k *inventory.Host) bool { return k.Name == h.Name }) && ofCluster(s.Resource.ID()) {
+			if s.Host == h.Name || s.Host == Cluster && slices.ContainsFunc(ControlPlane(old.Inventory), func(k *inventory.Host) bool { return k.Name == h.Name }) && model.IsClusterWide(s.Resource.ID()) {
 				state.Resources[string(s.Resource.ID())] = &fact.Record{Digest: "x"}
 			}
 		}
 		o.Facts.Host.State = state
 		o.Facts.Host.Links = map[string]fact.Link{"cni0": {MTU: old.Inventory.Network.PodMTU()}}
-		o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: memberDirectory(old.Inventory)}, fact.File{Exists: h.Has(inventory.RoleEtcd), Type: "directory"})
+		o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.MemberDirectory(old.Inventory)}, fact.File{Exists: h.Has(inventory.RoleEtcd), Type: "directory"})
 		observed.Hosts[h.Name] = o
 	}
 	return observed
@@ -64,7 +67,7 @@ func TestHandOver(t *testing.T) {
 				steps[item.Step.ID()] = *item.Step
 				order = append(order, *item.Step)
 			}
-			order = inOrder(order) // panics on a cycle
+			order = component.TopologicalSort(order) // panics on a cycle
 			if len(order) != len(delta.Items) {
 				t.Fatalf("%d of %d steps can be ordered", len(order), len(delta.Items))
 			}
@@ -78,7 +81,7 @@ func TestHandOver(t *testing.T) {
 				switch {
 				case isGate && ofHandOver(gate):
 					sign = "◷"
-				case leaves && carriesPods(s.Resource.ID()):
+				case leaves && model.CarriesPods(s.Resource.ID()):
 					sign = "-"
 					departures = append(departures, s.ID())
 				case s.Successor || s.Resource.ID().Kind() == resource.KindInterimRoutes:
@@ -113,7 +116,7 @@ func TestHandOver(t *testing.T) {
 				for _, a := range ids {
 					for _, b := range ids {
 						i, j := indexOf(hosts, steps[a].Host), indexOf(hosts, steps[b].Host)
-						if i >= 0 && j == i+1 && !waits(b, a) && !describe(steps[a].Resource.ID()).Outlasts {
+						if i >= 0 && j == i+1 && !waits(b, a) && !model.Describe(steps[a].Resource.ID()).Outlasts {
 							t.Errorf("%s does not wait for %s", b, a)
 						}
 					}
@@ -192,7 +195,7 @@ func TestHandOverOfRestarts(t *testing.T) {
 			if p.Steps[i].Successor {
 				change.Action = action
 			}
-			delta.Items = append(delta.Items, Item{&p.Steps[i], &change})
+			delta.Items = append(delta.Items, Item{Step: &p.Steps[i], Change: &change})
 		}
 		addedBy(delta, "switch-network")
 		if found := delta.Items[len(p.Steps):]; len(found) != gates {
@@ -237,7 +240,9 @@ func TestFlannelGoesOnWithoutAHost(t *testing.T) {
 		if len(delta.Problems) != c.problems {
 			t.Errorf("%s: problems: %v", c.name, delta.Problems)
 		}
-		if !slices.ContainsFunc(delta.Items, func(item Item) bool { return item.Step.Resource.ID() == flannelDaemonSet && item.Change.Changes() }) {
+		if !slices.ContainsFunc(delta.Items, func(item Item) bool {
+			return item.Step.Resource.ID() == layout.FlannelDaemonSet && item.Change.Changes()
+		}) {
 			t.Errorf("%s: flannel is not started anew", c.name)
 		}
 	}
@@ -260,12 +265,12 @@ func TestLimitKeepsWhatIsShared(t *testing.T) {
 			if item.Step.Host == Cluster {
 				t.Errorf("%s: %s is deleted", store, item.Step.ID())
 			}
-			if item.Step.Resource.ID() == (resource.Link{Name: flannelLink}).ID() {
+			if item.Step.Resource.ID() == (resource.Link{Name: layout.FlannelLink}).ID() {
 				gone++
 			}
 		}
 		if gone != links {
-			t.Errorf("%s: %d hosts lose %s, want %d", store, gone, flannelLink, links)
+			t.Errorf("%s: %d hosts lose %s, want %d", store, gone, layout.FlannelLink, links)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -12,7 +13,7 @@ import (
 // fails the test.
 func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 	t.Helper()
-	nodes, edges := d.Graph(), dependencies{}
+	nodes, edges := d.Graph(), order.Dependencies{}
 	keepsPhases(t, d, nodes)
 	name := func(n Node) StepID { return n.Items[len(n.Items)-1].Step.ID() }
 	for _, n := range nodes {
@@ -21,11 +22,11 @@ func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 		}
 	}
 	for _, n := range nodes {
-		if n.Items[0].Step.User != nil && edges.reachable(edges[name(n)])[name(n)] {
+		if n.Items[0].Step.User != nil && edges.Reachable(edges[name(n)])[name(n)] {
 			t.Fatalf("%s waits for itself", name(n))
 		}
 	}
-	return func(later, earlier StepID) bool { return edges.reachable(edges[later])[earlier] }
+	return func(later, earlier StepID) bool { return edges.Reachable(edges[later])[earlier] }
 }
 
 // User steps run before and after every phase while the cluster changes in other ways.
@@ -91,7 +92,7 @@ func TestSysctlsOfSteps(t *testing.T) {
 		return &inventory.UserStep{Name: name, Hosts: []string{"worker-1"}, Sysctls: map[string]string{"vm.swappiness": value}, Place: "lab.hcl:3"}
 	}
 	p, problems := withSteps(t, set("one", "1"), set("other", "1"))
-	if p == nil || !p.look().has("worker-1", "sysctl:vm.swappiness") || p.look().has("worker-2", "sysctl:vm.swappiness") {
+	if p == nil || !p.index().Has("worker-1", "sysctl:vm.swappiness") || p.index().Has("worker-2", "sysctl:vm.swappiness") {
 		t.Errorf("it is not worker-1's alone: %q", problems)
 	}
 	_, problems = withSteps(t, set("one", "1"), set("other", "2"))

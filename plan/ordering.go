@@ -2,6 +2,8 @@ package plan
 
 import (
 	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/order"
 )
 
 // Phase is a part of an apply.
@@ -13,12 +15,12 @@ type Phase struct {
 }
 
 // ordering returns the view of the delta that the ordering rules work on.
-func (d *Delta) ordering() *orderGraph {
-	g := &orderGraph{
-		Plan: d.Plan.look(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving,
-		Members: d.members, Keys: d.keys, Keyring: d.Plan.keyring, Restores: d.restoration,
+func (d *Delta) ordering() *order.Graph {
+	g := &order.Graph{
+		Plan: d.Plan.index(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving,
+		Members: d.members, Keys: d.keys, Keyring: d.Plan.keyring, Restores: d.restores,
 		Upgrading: d.Upgrade != nil, Restoring: d.Plan.restores != nil, Uninstalling: d.Plan.Dismantles(),
-		BackupLacksCA: len(d.restoration) > 0 && d.Plan.backupLacksCA(),
+		BackupLacksCA: len(d.restores) > 0 && d.Plan.backupLacksCA(),
 		Items:         d.Items, Problems: d.Problems, Edges: d.edges,
 	}
 	if d.Plan.reset != nil {
@@ -28,7 +30,7 @@ func (d *Delta) ordering() *orderGraph {
 }
 
 // reorder runs ordering rules on the delta, and keeps the steps, problems and edges that they add.
-func (d *Delta) reorder(run func(*orderGraph)) {
+func (d *Delta) reorder(run func(*order.Graph)) {
 	g := d.ordering()
 	run(g)
 	d.Items, d.Problems, d.edges = g.Items, g.Problems, g.Edges
@@ -44,13 +46,13 @@ func (d *Delta) Phases() []Phase {
 			parts[part] = true
 		}
 	}
-	hosts, drains := map[*phase]map[string]bool{}, map[*phase]bool{}
+	hosts, drains := map[*order.Phase]map[string]bool{}, map[*order.Phase]bool{}
 	for i := range d.Items {
 		item := &d.Items[i]
 		if !item.Change.Changes() || parts[item.Step.ID()] {
 			continue
 		}
-		p := g.phaseOf(item.Step)
+		p := g.PhaseOf(item.Step)
 		drains[p] = drains[p] || item.Step.Rollout != nil && item.Step.Rollout.Evacuate != ""
 		if hosts[p] == nil {
 			hosts[p] = map[string]bool{}
@@ -59,14 +61,14 @@ func (d *Delta) Phases() []Phase {
 	}
 	all := d.Hosts()
 	var phases []Phase
-	for _, p := range g.phases() {
+	for _, p := range g.Phases() {
 		if hosts[p] != nil {
 			changed := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return !hosts[p][host] })
-			title := p.title
+			title := p.Title
 			if drains[p] {
 				title += ", nodes drained"
 			}
-			phases = append(phases, Phase{Title: title, Hosts: changed, Seen: p.seen})
+			phases = append(phases, Phase{Title: title, Hosts: changed, Seen: p.Check})
 		}
 	}
 	return phases

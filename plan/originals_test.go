@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -14,12 +15,12 @@ func TestOriginals(t *testing.T) {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}}
 	for _, r := range []resource.Resource{
-		resource.File{Path: "/etc/known"}, resource.File{Path: "/etc/new"}, resource.Unit{Name: containerdUnit},
+		resource.File{Path: "/etc/known"}, resource.File{Path: "/etc/new"}, resource.Unit{Name: layout.ContainerdUnit},
 		resource.Orphan{Was: "file:/etc/old"}, resource.Directory{Path: "/disk", Unit: "etcd.service", Ownership: resource.Ownership{Owner: "etcd", Group: "etcd"}},
 	} {
-		delta.Items = append(delta.Items, Item{&Step{Host: "emei", Resource: r}, &resource.Change{}})
+		delta.Items = append(delta.Items, Item{Step: &Step{Host: "emei", Resource: r}, Change: &resource.Change{}})
 	}
-	delta.Items = append(delta.Items, Item{&Step{Host: Cluster, Resource: resource.Host{Name: "emei"}}, &resource.Change{}})
+	delta.Items = append(delta.Items, Item{Step: &Step{Host: Cluster, Resource: resource.Host{Name: "emei"}}, Change: &resource.Change{}})
 	has := func(kind fact.OriginalKind, name string) bool {
 		return slices.Contains(delta.Originals()["emei"], fact.Original{Kind: kind, Name: name})
 	}
@@ -39,8 +40,8 @@ func TestOriginals(t *testing.T) {
 func TestOriginalsOfRHEL(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}, Items: []Item{
-		{&Step{Host: "emei", Resource: resource.File{Path: "/etc/there", Elsewhere: map[string]resource.File{"RHEL": {Path: "/etc/here"}}}}, &resource.Change{}},
-		{&Step{Host: "emei", Resource: resource.Package{Name: "nginx"}}, &resource.Change{}},
+		{Step: &Step{Host: "emei", Resource: resource.File{Path: "/etc/there", Elsewhere: map[string]resource.File{"RHEL": {Path: "/etc/here"}}}}, Change: &resource.Change{}},
+		{Step: &Step{Host: "emei", Resource: resource.Package{Name: "nginx"}}, Change: &resource.Change{}},
 	}}
 	want := []fact.Original{
 		{Kind: fact.OriginalFile, Name: "/etc/here"},

@@ -12,6 +12,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -118,7 +119,7 @@ func TestOwnSettingsStayKinstalls(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Kubelet.Settings, inv.KubeProxy.Settings, inv.Runtime.Settings = nil, nil, nil
 	p := compile(t, inv)
-	block := map[string]string{kubeletConfig: "kubelet", "/var/lib/kube-proxy/config.yaml": "kube_proxy", "/etc/containerd/config.toml": "runtime"}
+	block := map[string]string{layout.KubeletConfig: "kubelet", "/var/lib/kube-proxy/config.yaml": "kube_proxy", "/etc/containerd/config.toml": "runtime"}
 	checked := map[string]bool{}
 	for _, s := range p.Steps {
 		f, ok := s.Resource.(resource.File)

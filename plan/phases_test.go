@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -18,7 +21,7 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
 	g := d.ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
-	phase := func(i int) int { return slices.Index(g.phases(), g.phaseOf(step(i))) }
+	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
 	latest := make([]int, len(nodes)) // the dependency with the latest phase, also through unchanged steps; -1 for none
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
@@ -37,18 +40,18 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 		}
 		return latest[i]
 	}
-	addressComes := g.addressComes()
+	addressComes := g.AddsVirtualIP()
 	for i := range nodes {
 		before := look(i)
 		if before < 0 || nodes[i].Turn == nil && nodes[i].Items[0].Change.Action == resource.NoOp {
 			continue
 		}
-		excepted := isLeaving(d.Leaving, step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && leadsToEndpoint(step(i))
-		if turn := nodes[before].Turn; turn != nil && g.phaseOf(step(before)) == phaseBalancers {
-			excepted = excepted || slices.Contains(turn.Parts, NewStepID(step(before).Host, resource.AuthorityFile{Path: caFile}.ID()))
+		excepted := model.IsLeaving(d.Leaving, step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && order.LeadsToEndpoint(step(i))
+		if turn := nodes[before].Turn; turn != nil && g.PhaseOf(step(before)) == order.PhaseBalancers {
+			excepted = excepted || slices.Contains(turn.Parts, NewStepID(step(before).Host, resource.AuthorityFile{Path: layout.CAFile}.ID()))
 		}
 		if phase(before) > phase(i) && !excepted {
-			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), g.phaseOf(step(i)).title, step(before).ID(), g.phaseOf(step(before)).title)
+			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), g.PhaseOf(step(i)).Title, step(before).ID(), g.PhaseOf(step(before)).Title)
 		}
 	}
 }
@@ -106,18 +109,18 @@ func TestPhasesOfChanges(t *testing.T) {
 
 // TestPhasesAreDocumented checks the table in docs/guides/changing.md against the phases.
 func TestPhasesAreDocumented(t *testing.T) {
-	number := func(phases []*phase, p *phase) string {
+	number := func(phases []*order.Phase, p *order.Phase) string {
 		if i := slices.Index(phases, p); i >= 0 {
 			return fmt.Sprint(i + 1)
 		}
 		return ""
 	}
 	table := "| phase | install, change | upgrade | what is changed | what is seen of it |\n|---|---|---|---|---|\n"
-	rest := upgradePhases
-	add := func(p *phase) {
-		table += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", p.title, number(changePhases, p), number(upgradePhases, p), p.what, p.seen)
+	rest := order.UpgradePhases
+	add := func(p *order.Phase) {
+		table += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", p.Title, number(order.ChangePhases, p), number(order.UpgradePhases, p), p.Changes, p.Check)
 	}
-	for _, p := range changePhases {
+	for _, p := range order.ChangePhases {
 		if i := slices.Index(rest, p); i >= 0 {
 			for _, before := range rest[:i] {
 				add(before)
@@ -158,7 +161,7 @@ func documented(t *testing.T, page, source, table string) {
 // TestRulesAreDocumented checks the table in docs/guides/changing.md against the ordering rules.
 func TestRulesAreDocumented(t *testing.T) {
 	table := "| rule | reason |\n|---|---|\n"
-	for _, r := range Rules() {
+	for _, r := range order.Rules() {
 		table += fmt.Sprintf("| `%s` | %s |\n", r.Name, r.Reason)
 	}
 	documented(t, "../docs/guides/changing.md", "plan/internal/order/rules.go", table)
@@ -167,7 +170,7 @@ func TestRulesAreDocumented(t *testing.T) {
 // addedBy runs all ordering rules on a delta, and returns the edges that one of them added.
 func addedBy(d *Delta, rule string) map[StepID][]StepID {
 	d.edges = nil
-	d.reorder(func(g *orderGraph) { g.Arrange(nil, nil) })
+	d.reorder(func(g *order.Graph) { g.Arrange(nil, nil) })
 	added := map[StepID][]StepID{}
 	for id, all := range d.edges {
 		for _, edges := range all {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -26,7 +27,7 @@ func TestPlacement(t *testing.T) {
 		}
 		lock := inventory.Lock{Steps: map[string][]string{"job": strings.Fields(c.locked)}}
 		for range 2 { // the second plan changes nothing
-			lock.Steps = placeSteps(inv, lock)
+			lock.Steps = component.PlaceSteps(inv, lock)
 			if got := strings.Join(lock.Steps["job"], " "); got != c.want {
 				t.Errorf("%s: on %q, want %q", c.name, got, c.want)
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -110,23 +111,23 @@ admission {
 		t.Fatal(problem)
 	}
 	r := renderedOn(p, "solo")
-	if r.text[auditPolicyFile] != goodPolicy || r.text[auditWebhookFile] != goodWebhook {
+	if r.text[layout.AuditPolicyFile] != goodPolicy || r.text[layout.AuditWebhookFile] != goodWebhook {
 		t.Error("the files are not as they are on the operator's machine")
 	}
 	flags := r.seen(t).Flags["kube-apiserver"]
 	for flag, want := range map[string]string{
-		"audit-policy-file": auditPolicyFile, "audit-webhook-config-file": auditWebhookFile, "audit-log-path": "/srv/audit/api.log",
+		"audit-policy-file": layout.AuditPolicyFile, "audit-webhook-config-file": layout.AuditWebhookFile, "audit-log-path": "/srv/audit/api.log",
 		"audit-log-maxage": "90", "audit-log-maxbackup": "7", "audit-log-maxsize": "50",
 		"enable-admission-plugins": "AlwaysPullImages,NodeRestriction", "disable-admission-plugins": "DefaultIngressClass",
-		"admission-control-config-file": admissionFile,
+		"admission-control-config-file": layout.AdmissionFile,
 	} {
 		if flags[flag] != want {
 			t.Errorf("%s is %q, want %q", flag, flags[flag], want)
 		}
 	}
 	for _, want := range []string{"enforce: restricted", "audit: restricted", "- kube-system", "- storage", "name: PodSecurity"} {
-		if !strings.Contains(r.text[admissionFile], want) {
-			t.Errorf("the admission configuration lacks %q:\n%s", want, r.text[admissionFile])
+		if !strings.Contains(r.text[layout.AdmissionFile], want) {
+			t.Errorf("the admission configuration lacks %q:\n%s", want, r.text[layout.AdmissionFile])
 		}
 	}
 	inputs := map[string]bool{}
@@ -134,13 +135,13 @@ admission {
 		switch s := s.Resource.(type) {
 		case resource.StaticPod:
 			for _, input := range s.Inputs {
-				inputs[input.ID().Name()] = inputs[input.ID().Name()] || s.Name == apiServerPod
+				inputs[input.ID().Name()] = inputs[input.ID().Name()] || s.Name == layout.APIServerPod
 			}
 		case resource.File:
-			if s.Path == auditWebhookFile && !s.Sensitive {
+			if s.Path == layout.AuditWebhookFile && !s.Sensitive {
 				t.Error("the kubeconfig of the webhook may be shown")
 			}
-			if strings.HasPrefix(s.Path, apiServerDirectory) && s.Own().Mode != 0o600 {
+			if strings.HasPrefix(s.Path, layout.APIServerDirectory) && s.Own().Mode != 0o600 {
 				t.Errorf("%s has mode %04o", s.Path, s.Own().Mode)
 			}
 		case resource.Directory:
@@ -150,7 +151,7 @@ admission {
 		}
 	}
 	manifest := r.text[ManifestDirectory+"/kube-apiserver.yaml"]
-	for _, file := range []string{auditPolicyFile, auditWebhookFile, authenticationFile, admissionFile} {
+	for _, file := range []string{layout.AuditPolicyFile, layout.AuditWebhookFile, layout.AuthenticationFile, layout.AdmissionFile} {
 		if !inputs[file] || !strings.Contains(manifest, `mountPath: "`+file+`"`) {
 			t.Errorf("%s is no input, or not mounted", file)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -57,10 +58,10 @@ func changedSteps(t *testing.T, before, after *Plan) map[string][]string {
 // A setting of a pool or host affects only its own hosts.
 func TestPoolsTouchTheirHosts(t *testing.T) {
 	const (
-		kubelet    = "file:" + kubeletConfig
+		kubelet    = "file:" + layout.KubeletConfig
 		unit       = "unit:" + KubeletUnit
 		unitFile   = "file:/etc/systemd/system/" + KubeletUnit
-		containerd = "unit:" + containerdUnit
+		containerd = "unit:" + layout.ContainerdUnit
 		toml       = "file:/etc/containerd/config.toml"
 	)
 	for _, tt := range []struct {
@@ -116,7 +117,7 @@ func TestFeatureGatesOfPools(t *testing.T) {
 	} {
 		var config struct{ FeatureGates map[string]bool }
 		for i := range p.Steps {
-			if f, ok := p.Steps[i].Resource.(resource.File); ok && p.Steps[i].Host == host && f.Path == kubeletConfig {
+			if f, ok := p.Steps[i].Resource.(resource.File); ok && p.Steps[i].Host == host && f.Path == layout.KubeletConfig {
 				if err := yaml.Unmarshal([]byte(f.Content), &config); err != nil {
 					t.Fatal(err)
 				}

@@ -16,6 +16,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -26,12 +28,18 @@ type endingAuthorities struct {
 	certificates map[string][]byte
 }
 
-func (a endingAuthorities) Chain(string) []byte                                 { return nil }
-func (a endingAuthorities) Encrypted(string) bool                               { return false }
-func (endingAuthorities) Stage(string) resource.Stage                           { return "" }
-func (a endingAuthorities) Exists(string) bool                                  { return true }
+func (a endingAuthorities) Chain(string) []byte { return nil }
+
+func (a endingAuthorities) Encrypted(string) bool { return false }
+
+func (endingAuthorities) Stage(string) resource.Stage { return "" }
+
+func (a endingAuthorities) Exists(string) bool { return true }
+
 func (endingAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
-func (a endingAuthorities) Certificate(name string) []byte                      { return a.certificates[name] }
+
+func (a endingAuthorities) Certificate(name string) []byte { return a.certificates[name] }
+
 func (a endingAuthorities) SHA256(name string, part resource.Part) string {
 	if part == resource.PartOwn { // no rotation, so there is only one certificate
 		part = resource.PartCertificate
@@ -138,7 +146,7 @@ func TestKeyToSignWith(t *testing.T) {
 		{true, nil, `<(age --decrypt -i identity.age etcd-ca.key)`},
 	} {
 		a.Encrypted, inv.PKI.Encryption = tt.encrypted, tt.encryption
-		if got := keyToSignWith(inv, a); got != tt.want {
+		if got := preflight.KeyToSignWith(inv, a); got != tt.want {
 			t.Errorf("%+v: %s, want %s", tt, got, tt.want)
 		}
 	}
@@ -156,14 +164,14 @@ func TestSigningCertificate(t *testing.T) {
 	for _, tt := range []struct {
 		authorities Authorities
 		want        string
-	}{{noAuthorities{}, caFile}, {succeeded{}, signingCAFile}} {
+	}{{noAuthorities{}, layout.CAFile}, {succeeded{}, layout.SigningCAFile}} {
 		p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, tt.authorities, operatorFiles(inv))
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
 		for _, s := range p.Steps {
 			pod, ok := s.Resource.(resource.StaticPod)
-			if !ok || pod.Name != controllerPod {
+			if !ok || pod.Name != layout.ControllerPod {
 				continue
 			}
 			text := pod.RenderWith(nil)
@@ -194,7 +202,7 @@ func TestNewKeyBeforeRequests(t *testing.T) {
 		}
 		asked++
 		for _, master := range []string{"master-0", "master-1", "master-2"} {
-			if signer := NewStepID(master, resource.StaticPod{Path: manifestPath(controllerPod)}.ID()); !slices.Contains(item.Step.After, signer) {
+			if signer := NewStepID(master, resource.StaticPod{Path: layout.ManifestPath(layout.ControllerPod)}.ID()); !slices.Contains(item.Step.After, signer) {
 				t.Errorf("%s does not wait for %s", item.Step.ID(), signer)
 			}
 		}

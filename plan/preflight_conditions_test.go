@@ -12,14 +12,17 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/membership"
 )
 
 func TestConditionsAreDocumented(t *testing.T) {
 	table := "| state | what becomes of it |\n|---|---|\n"
-	for _, c := range hostConditions() {
-		table += "| " + strings.ToUpper(c.state[:1]) + c.state[1:] + ". | " + strings.ToUpper(c.remedy[:1]) + c.remedy[1:] + ". |\n"
+	for _, c := range preflight.HostConditions() {
+		table += "| " + strings.ToUpper(c.State[:1]) + c.State[1:] + ". | " + strings.ToUpper(c.Remedy[:1]) + c.Remedy[1:] + ". |\n"
 	}
 	documented(t, "../docs/reference/preflight.md", "plan/preflight_conditions.go", table)
 }
@@ -93,7 +96,7 @@ func TestConditionsOfHosts(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(fact.Host{})}
 		o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: tt.condition}, tt.lines)
 		var got []string
-		for _, p := range slices.Concat(checkConditions(newIndex(inv, nil, nil), host, o, false), checkConditions(newIndex(inv, nil, nil), host, o, true)) {
+		for _, p := range slices.Concat(preflight.CheckConditions(model.NewIndex(inv, nil, nil), host, o, false), preflight.CheckConditions(model.NewIndex(inv, nil, nil), host, o, true)) {
 			got = append(got, p.Summary+": "+p.Hint)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -135,18 +138,18 @@ func TestReach(t *testing.T) {
 		observed := Observed{Hosts: map[string]Observation{}}
 		for _, h := range p.Inventory.Hosts {
 			lines := []string{"tried"}
-			for _, d := range remotePorts(p.look(), h) {
-				if !tt.closed(h.Name, d.host.Name, d.port) {
-					lines = append(lines, d.word())
+			for _, d := range preflight.RemotePorts(p.index(), h) {
+				if !tt.closed(h.Name, d.Host.Name, d.Port) {
+					lines = append(lines, d.Word())
 				}
 			}
 			o := Observation{Facts: fact.NewSet(fact.Host{Hostname: h.Name, Networks: []string{"10.88.0.0/24"}})}
-			o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: reach().name}, lines)
-			o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: ufw().name}, tt.ufw)
+			o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: preflight.Connectivity().Name}, lines)
+			o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: preflight.UFW().Name}, tt.ufw)
 			observed.Hosts[h.Name] = o
 		}
 		var got []string
-		for _, p := range checkReach(p.look(), observed, nil) {
+		for _, p := range preflight.CheckConnectivity(p.index(), observed, nil) {
 			got = append(got, p.Host+": "+p.Summary)
 			if !strings.HasPrefix(p.Hint, tt.hint) {
 				t.Errorf("%s: hint %q, want %q", tt.name, p.Hint, tt.hint)
@@ -160,18 +163,18 @@ func TestReach(t *testing.T) {
 
 // TestConditionScripts checks the syntax of each script with the shells that hosts have.
 func TestConditionScripts(t *testing.T) {
-	for _, c := range hostConditions() {
+	for _, c := range preflight.HostConditions() {
 		for _, shell := range []string{"sh", "dash", "bash", "busybox"} {
 			path, err := exec.LookPath(shell)
 			if err != nil {
 				continue
 			}
-			args := []string{"-n", "-c", c.ask}
+			args := []string{"-n", "-c", c.Script}
 			if shell == "busybox" {
 				args = append([]string{"sh"}, args...)
 			}
 			if out, err := exec.Command(path, args...).CombinedOutput(); err != nil {
-				t.Errorf("%s in %s: %v\n%s", c.name, shell, err, out)
+				t.Errorf("%s in %s: %v\n%s", c.Name, shell, err, out)
 			}
 		}
 	}
@@ -179,7 +182,7 @@ func TestConditionScripts(t *testing.T) {
 
 // A chain is reported if it drops forwarded packets and accepts only replies and pings.
 func TestForwarding(t *testing.T) {
-	at := slices.IndexFunc(hostConditions(), func(c hostCondition) bool { return c.name == "forwarding" })
+	at := slices.IndexFunc(preflight.HostConditions(), func(c preflight.HostCondition) bool { return c.Name == "forwarding" })
 	for _, tt := range []struct{ chain, policy, rules, want string }{
 		{"inet filter", "drop", "ct state established,related accept\nmeta l4proto { icmp, ipv6-icmp } accept", "inet filter forward\n"},
 		{"inet filter", "drop", "ct state vmap { established : accept, invalid : drop }", "inet filter forward\n"},
@@ -199,7 +202,7 @@ func TestForwarding(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		sh := exec.Command("sh", "-c", hostConditions()[at].ask)
+		sh := exec.Command("sh", "-c", preflight.HostConditions()[at].Script)
 		sh.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
 		if got, _ := sh.Output(); string(got) != tt.want {
 			t.Errorf("with policy %s and %q in %s: %q", tt.policy, tt.rules, tt.chain, got)
@@ -261,7 +264,7 @@ func TestClocks(t *testing.T) {
 			observed.Hosts[p.Inventory.Hosts[i].Name] = Observation{Skew: skew}
 		}
 		var got []string
-		for _, p := range checkClocks(p.look(), observed, nil) {
+		for _, p := range preflight.CheckClocks(p.index(), observed, nil) {
 			got = append(got, p.Host+": "+p.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -290,9 +293,9 @@ func TestEtcdSpace(t *testing.T) {
 		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 		observed.Cluster.Put(fact.EtcdMembersKey, fact.EtcdMembers{Full: tt.full})
 		facts := fact.NewSet(fact.Host{})
-		facts.Put(fact.Key{Kind: fact.KindFile, Name: etcdConfig}, fact.File{Exists: true, HasContent: tt.config != "", Content: []byte(tt.config)})
+		facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.EtcdConfig}, fact.File{Exists: true, HasContent: tt.config != "", Content: []byte(tt.config)})
 		observed.Hosts["shaolin"] = Observation{Facts: facts}
-		if got := checkEtcdSpace(p.look(), observed); (len(got) > 0) != tt.want {
+		if got := preflight.CheckEtcdSpace(p.index(), observed); (len(got) > 0) != tt.want {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
 	}

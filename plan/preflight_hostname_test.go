@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -30,7 +31,7 @@ func TestCheckHostname(t *testing.T) {
 	} {
 		inv := &inventory.Inventory{Preparation: inventory.Preparation{SetHostname: tt.set}}
 		o := Observation{Facts: fact.NewSet(fact.Host{Hostname: tt.found})}
-		problems := checkHostname(inv, inventory.Host{Name: tt.name, Hostname: tt.hostname}, o)
+		problems := preflight.CheckHostname(inv, inventory.Host{Name: tt.name, Hostname: tt.hostname}, o)
 		if (len(problems) == 0) != tt.fine {
 			t.Errorf("host %q (hostname %q), machine %q: %v", tt.name, tt.hostname, tt.found, problems)
 		}

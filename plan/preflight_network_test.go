@@ -6,6 +6,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -105,7 +108,7 @@ func TestPreflightOfTheWire(t *testing.T) {
 		}
 		o.Facts.Host = tt.host
 		var got []string
-		for _, problem := range preflight(p.look(), Observed{Hosts: map[string]Observation{"huashan": o}}, map[string]error{"shaolin": fact.ErrNotObserved, "wudang": fact.ErrNotObserved, "emei": fact.ErrNotObserved}) {
+		for _, problem := range preflight.CheckHosts(p.index(), Observed{Hosts: map[string]Observation{"huashan": o}}, map[string]error{"shaolin": fact.ErrNotObserved, "wudang": fact.ErrNotObserved, "emei": fact.ErrNotObserved}) {
 			got = append(got, problem.Summary, problem.Hint)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -133,7 +136,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 			"the kernel 6.1.0 has no module veth, which the pods' bridge needs",
 			"the kernel 6.1.0 has no module br_netfilter, which the pods' bridge needs"}},
 		{name: "bridges are not kinstall's", network: inventory.Network{Kind: inventory.NetworkExternal}, modules: map[string]fact.Value{"bridge": {}, "veth": {}}},
-		{name: "nftables", network: routes, mode: proxyNFTables, modules: map[string]fact.Value{"nf_tables": {}}, want: []string{
+		{name: "nftables", network: routes, mode: component.ProxyNFTables, modules: map[string]fact.Value{"nf_tables": {}}, want: []string{
 			`the kernel 6.1.0 has no module nf_tables, which kube_proxy.mode = "nftables" needs`}},
 		{name: "policies", network: inventory.Network{Kind: inventory.NetworkRoutes, Policies: true}, modules: map[string]fact.Value{"ip_set": {}}, want: []string{
 			"the kernel 6.1.0 has no module ip_set, which policies = true in the block network needs"}},
@@ -147,7 +150,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 		}
 		host, _ := inv.Host("huashan")
 		facts := fact.NewSet(fact.Host{Kernel: "6.1.0"})
-		for _, q := range networkQueries(newIndex(inv, nil, nil), host) {
+		for _, q := range preflight.NetworkQueries(model.NewIndex(inv, nil, nil), host) {
 			if q.Kind == fact.KindModule {
 				found, said := tt.modules[q.Name]
 				if !said {
@@ -156,7 +159,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 				facts.Put(q.Key(), found)
 			}
 		}
-		if diff := cmp.Diff(tt.want, summaries(checkKernel(inv, host, Observation{Facts: facts}))); diff != "" {
+		if diff := cmp.Diff(tt.want, summaries(preflight.CheckKernel(inv, host, Observation{Facts: facts}))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", tt.name, diff)
 		}
 	}
@@ -168,7 +171,7 @@ func TestPathPeers(t *testing.T) {
 	inv.Network = routes
 	got := map[string][]string{}
 	for _, h := range inv.Hosts {
-		for _, peer := range pathPeers(newIndex(inv, nil, nil), h) {
+		for _, peer := range preflight.PathPeers(model.NewIndex(inv, nil, nil), h) {
 			got[h.Name] = append(got[h.Name], peer.Name)
 		}
 	}
@@ -179,7 +182,7 @@ func TestPathPeers(t *testing.T) {
 		t.Errorf("peers (-want +got):\n%s", diff)
 	}
 	inv.Network.Kind = inventory.NetworkExternal
-	if peers := pathPeers(newIndex(inv, nil, nil), inv.Hosts[0]); len(peers) > 0 {
+	if peers := preflight.PathPeers(model.NewIndex(inv, nil, nil), inv.Hosts[0]); len(peers) > 0 {
 		t.Errorf("packets of a network that is not kinstall's: %v", peers)
 	}
 }

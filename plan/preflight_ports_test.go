@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -19,7 +21,7 @@ func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 		inv := load(t, "lab")
 		inv.LoadBalancer.Kind = tt.kind
 		host, _ := inv.Host("emei")
-		problems := checkPorts(inv, host, Observation{Facts: fact.NewSet(fact.Host{Listening: map[int]string{8443: tt.process}})})
+		problems := preflight.CheckPorts(inv, host, Observation{Facts: fact.NewSet(fact.Host{Listening: map[int]string{8443: tt.process}})})
 		if len(problems) != 1 || !strings.HasSuffix(problems[0].Hint, tt.hint) || !strings.HasSuffix(problems[0].Summary, "is taken by "+tt.process) {
 			t.Errorf("%s with %s: %v", tt.process, tt.kind, problems)
 		}
@@ -30,8 +32,8 @@ func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 func TestPortOfAnEarlierCluster(t *testing.T) {
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
-	problems := checkPorts(inv, host, Observation{Facts: fact.NewSet(fact.Host{Listening: map[int]string{6443: "kube-apiserver"}})})
-	if len(problems) != 1 || !strings.HasSuffix(problems[0].Hint, "\n"+endCluster) {
+	problems := preflight.CheckPorts(inv, host, Observation{Facts: fact.NewSet(fact.Host{Listening: map[int]string{6443: "kube-apiserver"}})})
+	if len(problems) != 1 || !strings.HasSuffix(problems[0].Hint, "\n"+preflight.StopCluster) {
 		t.Errorf("%+v", problems)
 	}
 }
@@ -61,11 +63,11 @@ func TestNginxSiteInTheWay(t *testing.T) {
 			host, _ := inv.Host("emei")
 			facts := fact.NewSet(fact.Host{Listening: tt.listening})
 			facts.Put(fact.Key{Kind: fact.KindPackage, Name: "nginx"}, fact.Package{Installed: tt.installed})
-			facts.Put(fact.Key{Kind: fact.KindUnit, Name: nginxUnit}, fact.Unit{LoadState: "loaded", ActiveState: tt.active, SubState: "running"})
-			facts.Put(fact.Key{Kind: fact.KindFile, Name: nginxSite}, fact.File{Exists: tt.enabled, Type: "link"})
-			facts.Put(fact.Key{Kind: fact.KindFile, Name: nginxSiteFile}, fact.File{Exists: true, Type: "file", Content: []byte(site), HasContent: true})
-			facts.Put(fact.Key{Kind: fact.KindSysctl, Name: ipv6Parameter}, fact.Value{Exists: tt.ipv6, Value: "0"})
-			problems := checkNginxSite(inv, host, Observation{Facts: facts})
+			facts.Put(fact.Key{Kind: fact.KindUnit, Name: layout.NginxUnit}, fact.Unit{LoadState: "loaded", ActiveState: tt.active, SubState: "running"})
+			facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.NginxSite}, fact.File{Exists: tt.enabled, Type: "link"})
+			facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.NginxSiteFile}, fact.File{Exists: true, Type: "file", Content: []byte(site), HasContent: true})
+			facts.Put(fact.Key{Kind: fact.KindSysctl, Name: preflight.IPv6Parameter}, fact.Value{Exists: tt.ipv6, Value: "0"})
+			problems := preflight.CheckNginxSite(inv, host, Observation{Facts: facts})
 			switch {
 			case tt.want == "" && len(problems) > 0, tt.want != "" && (len(problems) != 1 || !strings.Contains(problems[0].Summary, tt.want)):
 				t.Errorf("%v, not %q", problems, tt.want)

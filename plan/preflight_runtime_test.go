@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -27,7 +28,7 @@ func TestPreflightOfDockerPackages(t *testing.T) {
 		facts := fact.NewSet(fact.Host{OS: tt.os, OSVersion: tt.version})
 		facts.Put(fact.Key{Kind: fact.KindPackage, Name: "docker.io"}, fact.Package{Installed: tt.installed != "", Version: tt.installed})
 		got := ""
-		for _, p := range checkRuntime(inv, host, Observation{Facts: facts}) {
+		for _, p := range preflight.CheckRuntime(inv, host, Observation{Facts: facts}) {
 			got += p.Summary
 		}
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {

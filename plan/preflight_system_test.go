@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -46,7 +47,7 @@ func TestPreflightOfDistributions(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(facts)}
 		p := &Plan{Inventory: inv, Steps: []Step{{Host: "huashan", Resource: resource.Hostname{Name: "huashan"}}}}
 		var got []string
-		for _, problem := range append(append(checkSystem(inv, host, o), checkRuntime(inv, host, o)...), untried(p.look(), Observed{Hosts: map[string]Observation{"huashan": o}}, nil)...) {
+		for _, problem := range append(append(preflight.CheckSystem(inv, host, o), preflight.CheckRuntime(inv, host, o)...), preflight.UntestedDistributions(p.index(), Observed{Hosts: map[string]Observation{"huashan": o}}, nil)...) {
 			got = append(got, problem.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {

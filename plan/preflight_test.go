@@ -8,6 +8,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -45,7 +49,7 @@ func TestPreflightOfNetworks(t *testing.T) {
 		host, _ := inv.Host("huashan")
 		o := Observation{Facts: fact.NewSet(fact.Host{Interface: "ens4", MTU: tt.mtu, Links: map[string]fact.Link{"ens5": {MTU: 1500}}, Networks: tt.networks})}
 		var got []string
-		for _, p := range append(checkLink(newIndex(inv, nil, nil), host, o), checkMTU(inv, host, o)...) {
+		for _, p := range append(preflight.CheckLink(model.NewIndex(inv, nil, nil), host, o), preflight.CheckMTU(inv, host, o)...) {
 			got = append(got, p.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -111,7 +115,7 @@ func TestPreflightOfOpenVSwitch(t *testing.T) {
 		}
 		o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: "/dev/net/tun"}, fact.File{Exists: tt.tun})
 		var got []string
-		for _, p := range checkOpenVSwitch(inv, host, o) {
+		for _, p := range preflight.CheckOpenVSwitch(inv, host, o) {
 			got = append(got, p.Summary+": "+p.Hint)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -152,8 +156,8 @@ func TestPreflightOfDualStack(t *testing.T) {
 		}
 		o := Observation{Facts: fact.NewSet(facts)}
 		var got []string
-		for _, check := range []check{byInventory(checkAddress), byInventory(checkInterface), checkLink, byInventory(checkMTU)} {
-			for _, p := range check(newIndex(inv, nil, nil), host, o) {
+		for _, check := range []preflight.Check{preflight.ByInventory(preflight.CheckAddress), preflight.ByInventory(preflight.CheckInterface), preflight.CheckLink, preflight.ByInventory(preflight.CheckMTU)} {
+			for _, p := range check(model.NewIndex(inv, nil, nil), host, o) {
 				got = append(got, p.Summary)
 			}
 		}
@@ -169,7 +173,7 @@ func TestPreflightOfPorts(t *testing.T) {
 	knows := func(units ...string) fact.State {
 		state := fact.State{Resources: map[string]*fact.Record{"x:y": {}}}
 		for _, unit := range units {
-			state.Resources[string(unitID(unit))] = &fact.Record{}
+			state.Resources[string(layout.UnitID(unit))] = &fact.Record{}
 		}
 		return state
 	}
@@ -187,20 +191,20 @@ func TestPreflightOfPorts(t *testing.T) {
 		{"of a load balancer, before it", "balancer-1", fact.State{}, false, map[int]string{443: "apache2", 8443: ""}, []string{
 			`port 443, which the load balancer's listener "https" needs, is taken by apache2`, "port 8443, which the load balancer needs, is taken by another program"}},
 		{"its own", "master-1", knows(KubeletUnit), false, map[int]string{2379: "etcd", 6443: "kube-apiserver"}, nil},
-		{"a listener that is new", "balancer-1", knows(nginxUnit), false, map[int]string{443: "apache2", 8443: "nginx"}, []string{
+		{"a listener that is new", "balancer-1", knows(layout.NginxUnit), false, map[int]string{443: "apache2", 8443: "nginx"}, []string{
 			`port 443, which the load balancer's listener "https" needs, is taken by apache2`}},
-		{"one that is there", "balancer-1", knows(nginxUnit), false, map[int]string{443: "nginx", 8443: "nginx"}, nil},
-		{"its predecessor's", "balancer-1", knows(haproxyUnit), false, map[int]string{443: "haproxy", 8443: "haproxy"}, nil},
+		{"one that is there", "balancer-1", knows(layout.NginxUnit), false, map[int]string{443: "nginx", 8443: "nginx"}, nil},
+		{"its predecessor's", "balancer-1", knows(layout.HaproxyUnit), false, map[int]string{443: "haproxy", 8443: "haproxy"}, nil},
 		{"of a program of the same name that is somebody else's", "balancer-1", knows(), false, map[int]string{443: "nginx"}, []string{
 			`port 443, which the load balancer's listener "https" needs, is taken by nginx`}},
 		{"its own, whose start was not written down", "balancer-1", knows(), true, map[int]string{443: "nginx", 8443: "nginx"}, nil},
-		{"by nobody knows whom", "balancer-1", knows(nginxUnit), false, map[int]string{443: ""}, nil},
+		{"by nobody knows whom", "balancer-1", knows(layout.NginxUnit), false, map[int]string{443: ""}, nil},
 	} {
 		host, _ := inv.Host(tt.host)
 		facts := fact.NewSet(fact.Host{Listening: tt.listening, State: tt.state})
-		facts.Put(fact.Key{Kind: fact.KindFile, Name: nginxBalancer().files[0].path}, fact.File{Exists: tt.file})
+		facts.Put(fact.Key{Kind: fact.KindFile, Name: component.NginxBalancer().Files[0].Path}, fact.File{Exists: tt.file})
 		var got []string
-		for _, p := range checkPorts(inv, host, Observation{Facts: facts}) {
+		for _, p := range preflight.CheckPorts(inv, host, Observation{Facts: facts}) {
 			got = append(got, p.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -32,8 +33,8 @@ func TestSysctlsOfTheInventoryReplaceMinimums(t *testing.T) {
 		}
 	}
 	const early = "# Written by kinstall. What asks for more in a file read later wins.\nfs.inotify.max_user_instances = 8192\n"
-	if diff := cmp.Diff(early, files[sysctlMinimumFile]); diff != "" {
-		t.Errorf("%s (-want +got):\n%s", sysctlMinimumFile, diff)
+	if diff := cmp.Diff(early, files[layout.SysctlMinimumFile]); diff != "" {
+		t.Errorf("%s (-want +got):\n%s", layout.SysctlMinimumFile, diff)
 	}
 	const late = `# Written by kinstall.
 fs.inotify.max_user_watches = 1048576
@@ -48,7 +49,7 @@ vm.max_map_count = 262144
 vm.overcommit_memory = 1
 vm.panic_on_oom = 0
 `
-	if diff := cmp.Diff(late, files[sysctlFile]); diff != "" {
-		t.Errorf("%s (-want +got):\n%s", sysctlFile, diff)
+	if diff := cmp.Diff(late, files[layout.SysctlFile]); diff != "" {
+		t.Errorf("%s (-want +got):\n%s", layout.SysctlFile, diff)
 	}
 }

@@ -19,6 +19,8 @@ import (
 	kubeletv1 "k8s.io/kubelet/config/v1beta1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -267,19 +269,19 @@ func parse(path string, content []byte) error {
 		return fmt.Errorf("not rendered as meant:\n%s", content)
 	}
 	switch {
-	case path == kubeletConfig:
+	case path == layout.KubeletConfig:
 		return strict[kubeletv1.KubeletConfiguration](content)
-	case path == birdConfig:
+	case path == layout.BirdConfig:
 		return parseBird(content)
-	case path == routesFile:
+	case path == layout.RoutesFile:
 		return lines(content, `^(#.*|[0-9a-f.:]+/[0-9]+ via [0-9a-f.:]+)$`)
-	case path == switchFlows:
+	case path == layout.SwitchFlows:
 		const network = `[0-9.]+/[0-9]+`
 		return lines(content, `^priority=(200,in_port=tunnel0,(ip,nw_dst|arp,arp_tpa)=`+network+` actions=output:pods0`+
 			`|100,in_port=pods0,(ip,nw_dst|arp,arp_tpa)=`+network+` actions=set_field:[0-9.]+->tun_dst,output:tunnel0)$`)
 	case strings.HasPrefix(path, "/etc/modprobe.d/"):
 		return lines(content, `^install [a-z]+ /bin/true$`)
-	case path == flannelConfig:
+	case path == layout.FlannelConfig:
 		var config struct {
 			Network, SubnetMin         string
 			SubnetLen                  int
@@ -294,11 +296,11 @@ func parse(path string, content []byte) error {
 		decoder := json.NewDecoder(bytes.NewReader(content))
 		decoder.DisallowUnknownFields()
 		return decoder.Decode(&config)
-	case strings.HasPrefix(path, apiServerDirectory+"/"):
+	case strings.HasPrefix(path, layout.APIServerDirectory+"/"):
 		return parsePolicy(path, content)
 	case path == "/var/lib/kube-proxy/config.yaml":
 		return strict[kubeproxyv1.KubeProxyConfiguration](content)
-	case path == keepalivedConfig:
+	case path == layout.KeepalivedConfig:
 		return parseKeepalived(content)
 	case strings.HasSuffix(path, "/"+KeepalivedUnit+".d/kinstall.conf"):
 		return lines(content, `^(\[Service\]|ExecStartPre=/[a-z/.]+ interface)$`)
@@ -322,7 +324,7 @@ func parse(path string, content []byte) error {
 		return lines(content, `^(\[Service\]|ExecStart(Pre|Post)=-?\+/[a-z/ -]+ "[a-z/.-]+")$`)
 	case strings.HasSuffix(path, "/ca.crt"):
 		return nil // supplied by the user
-	case path == dockerConfig, strings.HasSuffix(path, "/config.json"):
+	case path == layout.DockerConfig, strings.HasSuffix(path, "/config.json"):
 		var into map[string]any
 		return json.Unmarshal(content, &into)
 	case strings.HasSuffix(path, "/hosts.toml"):
@@ -332,7 +334,7 @@ func parse(path string, content []byte) error {
 			Host   map[string]map[string]any `toml:"host"`
 		}
 		return toml.NewDecoder(bytes.NewReader(content)).DisallowUnknownFields().Decode(&into)
-	case path == namesFile:
+	case path == layout.NamesFile:
 		return lines(content, `^[0-9a-f.:]+ [^ ]+$`)
 	case strings.HasPrefix(path, "/etc/systemd/network"), strings.HasPrefix(path, "/etc/NetworkManager/"), strings.HasSuffix(path, ".timer"), strings.HasSuffix(path, ".socket"):
 		return lines(content, `^(\[[A-Za-z]+\]|[A-Za-z-]+\+?=.+|)$`)
@@ -367,30 +369,30 @@ func parse(path string, content []byte) error {
 // parsePolicy validates one of an API server's policy files.
 func parsePolicy(path string, content []byte) error {
 	switch {
-	case path == auditPolicyFile:
-		return firstProblem(auditProblems(content))
-	case path == auditWebhookFile, isWebhookFile(path):
-		return firstProblem(webhookProblems(content))
-	case path == authenticationFile:
+	case path == layout.AuditPolicyFile:
+		return firstProblem(component.AuditProblems(content))
+	case path == layout.AuditWebhookFile, isWebhookFile(path):
+		return firstProblem(component.WebhookProblems(content))
+	case path == layout.AuthenticationFile:
 		return strict[apiserverv1.AuthenticationConfiguration](content)
-	case path == authorizationFile:
+	case path == layout.AuthorizationFile:
 		return strict[apiserverv1.AuthorizationConfiguration](content)
-	case path == tokenFile:
-		return firstProblem(tokenProblems(content))
-	case path == abacFile:
-		return firstProblem(abacProblems(content))
-	case path == admissionFile:
+	case path == layout.TokenFile:
+		return firstProblem(component.TokenProblems(content))
+	case path == layout.AbacFile:
+		return firstProblem(component.AbacProblems(content))
+	case path == layout.AdmissionFile:
 		return strict[apiserverv1.AdmissionConfiguration](content)
 	}
 	return fmt.Errorf("nobody reads this format back")
 }
 
 // firstProblem returns the first problem as an error, or nil.
-func firstProblem(all []fileProblem) error {
+func firstProblem(all []component.FileProblem) error {
 	if len(all) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s", all[0].text)
+	return fmt.Errorf("%s", all[0].Text)
 }
 
 // lines checks that every line except comments matches a pattern.

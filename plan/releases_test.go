@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -121,7 +122,7 @@ func TestPulledImages(t *testing.T) {
 		"mirror.example/pause@sha256:" + sum:     "mirror.example/pause/sha256-" + sum + ".tar",
 		"mirror.example:1/pause:3@sha256:" + sum: "mirror.example:1/pause/sha256-" + sum + ".tar",
 	} {
-		if got := pulled("image/pause", inventory.ArchitectureAMD64, reference); got.Location != want || got.Image != reference {
+		if got := component.Pulled("image/pause", inventory.ArchitectureAMD64, reference); got.Location != want || got.Image != reference {
 			t.Errorf("%s lies at %s, want %s", reference, got.Location, want)
 		}
 	}

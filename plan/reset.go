@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -20,7 +22,7 @@ type reset struct {
 // to the hosts that were removed from the inventory and to the given hosts, which the plan's
 // inventory must not list either.
 func (p *Plan) Reset(hosts []inventory.Host, how resource.Reset) *Plan {
-	other := p.another()
+	other := p.clone()
 	other.reset = &reset{Reset: how, hosts: hosts}
 	return other
 }
@@ -66,17 +68,17 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 			continue
 		}
 		here := observed.Hosts[name]
-		host, _ := p.look().host(name)
-		if problems := checkOwner(p.Inventory, host, here); len(problems) > 0 {
+		host, _ := p.index().Host(name)
+		if problems := preflight.CheckOwner(p.Inventory, host, here); len(problems) > 0 {
 			delta.Problems = append(delta.Problems, problems...)
 			continue
 		}
-		delta.reorder(func(g *orderGraph) { g.Uninstall(name) })
+		delta.reorder(func(g *order.Graph) { g.Uninstall(name) })
 	}
-	for id := range p.look().shared(observed).Resources {
+	for id := range p.index().ClusterState(observed).Resources {
 		if id := resource.ID(id); id.Kind() == resource.KindHost {
-			if _, stays := p.look().host(id.Name()); !stays {
-				delta.Risks = append(delta.Risks, Problem{id.Name(), "left the inventory, and is not reset with the others", "put its block back first, or leave the machine as it is"})
+			if _, stays := p.index().Host(id.Name()); !stays {
+				delta.Risks = append(delta.Risks, Problem{Host: id.Name(), Summary: "left the inventory, and is not reset with the others", Hint: "put its block back first, or leave the machine as it is"})
 			}
 		}
 	}

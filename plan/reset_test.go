@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -66,7 +67,7 @@ func TestResetComesLast(t *testing.T) {
 				if id.Kind() == resource.KindImage && item.Change.Action != c.images {
 					t.Errorf("%s: %s, want %s", id, item.Change.Action, c.images)
 				}
-				if id.Kind() == resource.KindImage && c.images == resource.Delete && !waits(NewStepID("huashan", unitID(containerdUnit)), id) {
+				if id.Kind() == resource.KindImage && c.images == resource.Delete && !waits(NewStepID("huashan", layout.UnitID(layout.ContainerdUnit)), id) {
 					t.Errorf("containerd stops before it is asked to delete %s", id)
 				}
 			}
@@ -82,7 +83,7 @@ func TestResetKeepsTheQuorum(t *testing.T) {
 		for i, h := range lab.With(inventory.RoleEtcd) {
 			list.Members = append(list.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{peerURL(*h)}, ClientURLs: []string{"x"}, Healthy: h.Name != "emei"})
 			if h.Name != "wudang" {
-				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: logDirectory(lab)}, fact.EtcdData{ClusterID: 1, MemberID: uint64(i + 1)})
+				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(lab)}, fact.EtcdData{ClusterID: 1, MemberID: uint64(i + 1)})
 			}
 		}
 		o.Cluster.Put(fact.EtcdMembersKey, list)

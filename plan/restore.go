@@ -7,6 +7,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -15,7 +17,7 @@ import (
 // Everything else is planned as usual: missing components are installed, and the cluster's
 // objects are compared once etcd is running again.
 func (p *Plan) Restore(s resource.Snapshot) *Plan {
-	other := p.another()
+	other := p.clone()
 	other.restores = &s
 	return other
 }
@@ -25,18 +27,18 @@ func (p *Plan) Restore(s resource.Snapshot) *Plan {
 // own guide uses this value, which covers more than a week at 1500 writes a second.
 const RevisionBump = 1_000_000_000
 
-// mostBumps limits the search for the number of bumps that an interrupted restore used. A cluster
+// maxBumps limits the search for the number of bumps that an interrupted restore used. A cluster
 // that is restored daily for years stays below it.
-const mostBumps = 2000
+const maxBumps = 2000
 
-// restoration computes each member's restore, in inventory order. A new cluster token gives the
+// etcdRestores computes each member's restore, in inventory order. A new cluster token gives the
 // restored cluster an ID that differs from any data on the hosts, so leftover members can't join
 // it. The token is derived from the snapshot, the bump and the hosts' previous cluster ID. An
 // interrupted restore can therefore recognize the members that are already restored, and give the
 // others the same token.
-func (p *Plan) restoration(observed Observed) []resource.EtcdRestore {
+func (p *Plan) etcdRestores(observed Observed) []resource.EtcdRestore {
 	inv := p.Inventory
-	seed := resource.EtcdSnapshot{Snapshot: *p.restores, Members: map[string][]string{}, Directory: inv.Etcd.DataDir, Owner: hardening.EtcdUser, Log: logDirectory(inv)}
+	seed := resource.EtcdSnapshot{Snapshot: *p.restores, Members: map[string][]string{}, Directory: inv.Etcd.DataDir, Owner: hardening.EtcdUser, Log: layout.LogDirectory(inv)}
 	var had []uint64 // each member's current cluster ID, or 0 without data
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		seed.Members[h.Name] = []string{peerURL(*h)}
@@ -56,7 +58,7 @@ func (p *Plan) restoration(observed Observed) []resource.EtcdRestore {
 	}
 	begins := after(slices.Max(had), 1+(max(seen-seed.Snapshot.Revision, 0)+RevisionBump-1)/RevisionBump)
 	for _, cluster := range had {
-		for bumps := range int64(mostBumps) {
+		for bumps := range int64(maxBumps) {
 			if next := after(cluster, bumps+1); slices.Contains(had, next.ClusterID()) { // some members are already restored with this token
 				begins = next
 			}
@@ -71,9 +73,9 @@ func (p *Plan) restoration(observed Observed) []resource.EtcdRestore {
 	return members
 }
 
-// beforeRestoration returns the observed state as it will be when the restore starts: etcd is
+// beforeRestore returns the observed state as it will be when the restore starts: etcd is
 // stopped, and the cluster's current objects are discarded.
-func beforeRestoration(observed Observed, members []resource.EtcdRestore) Observed {
+func beforeRestore(observed Observed, members []resource.EtcdRestore) Observed {
 	hosts := maps.Clone(observed.Hosts)
 	for _, m := range members {
 		if o, ok := hosts[m.Name]; ok && o.Err == nil && !m.Restored(o.Facts) {
@@ -85,18 +87,18 @@ func beforeRestoration(observed Observed, members []resource.EtcdRestore) Observ
 	return observed
 }
 
-// checkRestoration returns the reasons to refuse a restore before etcd stops.
-func (d *Delta) checkRestoration() []Problem {
+// checkRestore returns the reasons to refuse a restore before etcd stops.
+func (d *Delta) checkRestore() []Problem {
 	problems := d.Plan.checkBackup()
-	for _, m := range d.restoration {
+	for _, m := range d.restores {
 		if d.Unreachable[m.Name] != nil {
-			problems = append(problems, Problem{m.Name, "can't be reached, and a restore needs every etcd member",
-				"bring the host back. If it is lost permanently, remove it from the inventory or replace it"})
+			problems = append(problems, Problem{Host: m.Name, Summary: "can't be reached, and a restore needs every etcd member",
+				Hint: "bring the host back. If it is lost permanently, remove it from the inventory or replace it"})
 		}
 	}
 	if d.Upgrade != nil {
-		problems = append(problems, Problem{Cluster, "the inventory specifies other versions than the hosts run, and a restore does not change versions",
-			"set the versions that the hosts run, restore, and then upgrade. If an upgrade was interrupted, finish it first:\nkinstall apply " + shellWord(d.Plan.Inventory.Path)})
+		problems = append(problems, Problem{Host: Cluster, Summary: "the inventory specifies other versions than the hosts run, and a restore does not change versions",
+			Hint: "set the versions that the hosts run, restore, and then upgrade. If an upgrade was interrupted, finish it first:\nkinstall apply " + model.ShellWord(d.Plan.Inventory.Path)})
 	}
 	return problems
 }

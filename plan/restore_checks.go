@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -23,8 +25,8 @@ func (p *Plan) checkBackup() []Problem {
 	}
 	problems := p.checkBackupVersions()
 	if p.backupSharesNoCA() && !p.restores.AllowOtherCluster {
-		problems = append(problems, Problem{Cluster, fmt.Sprintf("the backup is from another cluster: none of its CAs is in %s", p.Inventory.PKI.Dir),
-			"check that the backup and the inventory belong together. If you have rotated all CAs since the backup, or want to replace this cluster's data with that of another cluster, run:\n" +
+		problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("the backup is from another cluster: none of its CAs is in %s", p.Inventory.PKI.Dir),
+			Hint: "check that the backup and the inventory belong together. If you have rotated all CAs since the backup, or want to replace this cluster's data with that of another cluster, run:\n" +
 				p.restoreCommand(p.backupArgument(), "-allow-other-cluster")})
 	}
 	return problems
@@ -32,10 +34,10 @@ func (p *Plan) checkBackup() []Problem {
 
 // restoreCommand formats a restore command for a hint.
 func (p *Plan) restoreCommand(args ...string) string {
-	return strings.Join(append([]string{"kinstall restore", shellWord(p.Inventory.Path)}, args...), " ")
+	return strings.Join(append([]string{"kinstall restore", model.ShellWord(p.Inventory.Path)}, args...), " ")
 }
 
-func (p *Plan) backupArgument() string { return shellWord(cmp.Or(p.restores.Path, "BACKUP")) }
+func (p *Plan) backupArgument() string { return model.ShellWord(cmp.Or(p.restores.Path, "BACKUP")) }
 
 // checkBackupVersions applies the rules of an upgrade to the data: no downgrade of a minor
 // version, and no skipped minor version.
@@ -46,17 +48,17 @@ func (p *Plan) checkBackupVersions() []Problem {
 		{kubernetesName, "cluster", contents.KubernetesVersion, inv.Cluster.Version},
 		{"etcd", "etcd", contents.EtcdVersion, inv.Etcd.Version},
 	} {
-		if asRelease(s.backup) == "" || asRelease(s.wanted) == "" {
+		if model.AsRelease(s.backup) == "" || model.AsRelease(s.wanted) == "" {
 			continue
 		}
 		minor := inventory.MinorOf(s.backup)
 		switch distance := inventory.MinorsBetween(s.backup, s.wanted); {
 		case distance < 0:
-			problems = append(problems, Problem{Cluster, fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s, which may be unable to read it", s.name, minor, s.wanted),
-				fmt.Sprintf("set `version` in the %s block to a release of %s. On new machines, run the restore again. On a running cluster, upgrade first:\nkinstall apply %s", s.block, minor, shellWord(inv.Path))})
+			problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s, which may be unable to read it", s.name, minor, s.wanted),
+				Hint: fmt.Sprintf("set `version` in the %s block to a release of %s. On new machines, run the restore again. On a running cluster, upgrade first:\nkinstall apply %s", s.block, minor, model.ShellWord(inv.Path))})
 		case distance > 1:
-			problems = append(problems, Problem{Cluster, fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s: a restore can't skip a minor version", s.name, minor, s.wanted),
-				fmt.Sprintf("use a newer backup. Or set `version` in the %s block to a release of %s, put new machines into the inventory, and upgrade after this command:\n%s", s.block, minor, p.restoreCommand(p.backupArgument()))})
+			problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s: a restore can't skip a minor version", s.name, minor, s.wanted),
+				Hint: fmt.Sprintf("use a newer backup. Or set `version` in the %s block to a release of %s, put new machines into the inventory, and upgrade after this command:\n%s", s.block, minor, p.restoreCommand(p.backupArgument()))})
 		}
 	}
 	return problems
@@ -94,7 +96,7 @@ func (p *Plan) backupLacksCA() bool {
 
 // caKeys returns the public keys of a CA in pki.dir: two during a rotation.
 func (p *Plan) caKeys(name string) []string {
-	for _, s := range p.look().steps[Operator] {
+	for _, s := range p.index().ByHost[Operator] {
 		if a, ok := s.Resource.(resource.Authority); ok && a.Name == name {
 			return publicKeysIn(a.Certificate)
 		}
@@ -105,7 +107,7 @@ func (p *Plan) caKeys(name string) []string {
 // serviceAccountKey returns the SHA-256 of the public service account key in pki.dir.
 func (p *Plan) serviceAccountKey() string {
 	for i := range p.Steps {
-		if f, ok := p.Steps[i].Resource.(resource.AuthorityFile); ok && f.Path == saPublicFile {
+		if f, ok := p.Steps[i].Resource.(resource.AuthorityFile); ok && f.Path == layout.SaPublicFile {
 			return f.SHA256
 		}
 	}
@@ -131,17 +133,17 @@ func (p *Plan) backupRisks() []Problem {
 	}
 	contents := p.restores.Contents
 	if contents == nil {
-		return []Problem{{Cluster, "the backup's encryption keys, CAs and versions were not checked: its database has an unknown format",
-			"if the cluster does not start, go back with: " + p.restoreCommand("-undo")}}
+		return []Problem{{Host: Cluster, Summary: "the backup's encryption keys, CAs and versions were not checked: its database has an unknown format",
+			Hint: "if the cluster does not start, go back with: " + p.restoreCommand("-undo")}}
 	}
 	var risks []Problem
 	switch {
 	case len(publicKeysIn(contents.CAs[AuthorityKubernetes])) == 0:
-		risks = append(risks, Problem{Cluster, "the backup's CA was not checked: the ConfigMap kube-root-ca.crt is missing or can't be decrypted",
-			"make sure that the backup is from this cluster. If you have rotated the kubernetes CA since, restart all workloads after the restore"})
+		risks = append(risks, Problem{Host: Cluster, Summary: "the backup's CA was not checked: the ConfigMap kube-root-ca.crt is missing or can't be decrypted",
+			Hint: "make sure that the backup is from this cluster. If you have rotated the kubernetes CA since, restart all workloads after the restore"})
 	case p.backupLacksCA():
-		risks = append(risks, Problem{Cluster, "the backup does not have the current kubernetes CA: the hosts keep the current CA, and all workloads are restarted",
-			"recreate pods that have no Deployment, DaemonSet or StatefulSet yourself; they can't reach the API server until then"})
+		risks = append(risks, Problem{Host: Cluster, Summary: "the backup does not have the current kubernetes CA: the hosts keep the current CA, and all workloads are restarted",
+			Hint: "recreate pods that have no Deployment, DaemonSet or StatefulSet yourself; they can't reach the API server until then"})
 	}
 	if n := len(contents.InvalidTokens); n > 0 {
 		const shown = 10
@@ -149,24 +151,24 @@ func (p *Plan) backupRisks() []Problem {
 		if n > shown {
 			names += fmt.Sprintf(" and %d more", n-shown)
 		}
-		risks = append(risks, Problem{Cluster, "the tokens in these Secrets of the backup were signed with another service account key, and stay invalid: " + names,
-			"after the restore, reissue each token and give it to its clients:\n" + `kubectl patch secret -n NAMESPACE NAME -p '{"data":{"token":null}}'`})
+		risks = append(risks, Problem{Host: Cluster, Summary: "the tokens in these Secrets of the backup were signed with another service account key, and stay invalid: " + names,
+			Hint: "after the restore, reissue each token and give it to its clients:\n" + `kubectl patch secret -n NAMESPACE NAME -p '{"data":{"token":null}}'`})
 	} else if key := contents.ServiceAccountKey; key != "" && key != p.serviceAccountKey() {
-		risks = append(risks, Problem{Cluster, "the backup does not have the current service account key: the hosts keep the current key",
-			"pods get new tokens. Tokens that were signed with a retired key stay invalid"})
+		risks = append(risks, Problem{Host: Cluster, Summary: "the backup does not have the current service account key: the hosts keep the current key",
+			Hint: "pods get new tokens. Tokens that were signed with a retired key stay invalid"})
 	}
 	wanted := p.Inventory.Cluster.Version
-	switch version := asRelease(contents.KubernetesVersion); {
+	switch version := model.AsRelease(contents.KubernetesVersion); {
 	case version == "":
-		risks = append(risks, Problem{Cluster, "the backup's Kubernetes version was not checked: it has no nodes and no API server pods",
-			"make sure that it is not the backup of an empty cluster"})
+		risks = append(risks, Problem{Host: Cluster, Summary: "the backup's Kubernetes version was not checked: it has no nodes and no API server pods",
+			Hint: "make sure that it is not the backup of an empty cluster"})
 	case inventory.MinorsBetween(version, wanted) == 1:
-		risks = append(risks, Problem{Cluster, fmt.Sprintf("the backup is from before the upgrade from Kubernetes %s: the cluster stays at %s", version, wanted),
-			"changes that you made to your own objects for the upgrade are lost; repeat them after the restore"})
+		risks = append(risks, Problem{Host: Cluster, Summary: fmt.Sprintf("the backup is from before the upgrade from Kubernetes %s: the cluster stays at %s", version, wanted),
+			Hint: "changes that you made to your own objects for the upgrade are lost; repeat them after the restore"})
 	}
 	if slices.ContainsFunc(contents.Keys.Keys(), resource.StorageKey.KMS) {
-		risks = append(risks, Problem{Cluster, "kinstall can't check whether the KMS plugin can still decrypt the backup",
-			"make sure that the KMS has all key versions that were in use when the backup was taken"})
+		risks = append(risks, Problem{Host: Cluster, Summary: "kinstall can't check whether the KMS plugin can still decrypt the backup",
+			Hint: "make sure that the KMS has all key versions that were in use when the backup was taken"})
 	}
 	return risks
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -61,8 +62,8 @@ func expectChain(t *testing.T, d *Delta, chain ...StepID) {
 }
 
 const (
-	readKeysStep  = "emei/encryption-stage:" + encryptionFile + "/read"
-	finalKeysStep = "emei/encryption:" + encryptionFile
+	readKeysStep  = "emei/encryption-stage:" + layout.EncryptionFile + "/read"
+	finalKeysStep = "emei/encryption:" + layout.EncryptionFile
 	stopEtcdStep  = "shaolin/etcd-restore:/var/lib/etcd"
 	rewriteStep   = "(cluster)/rewrite:secrets"
 )
@@ -203,7 +204,7 @@ func TestRestoreChecksCAsAndVersions(t *testing.T) {
 			expectSaid(t, d.Risks, test.risk)
 			restart := NewStepID(Cluster, resource.WorkloadRestart{}.ID())
 			if test.restarts {
-				expectChain(t, d, NewStepID("master-0", podID(controllerPod)), restart, NewStepID(Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()))
+				expectChain(t, d, NewStepID("master-0", layout.PodID(layout.ControllerPod)), restart, NewStepID(Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()))
 			} else if d.byStep()[restart] != nil {
 				t.Error("workloads are restarted")
 			}

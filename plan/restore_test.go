@@ -10,6 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -29,8 +31,8 @@ func restored(d *Delta, kind resource.Kind) map[string]Item {
 
 // etcdHas gives a host the data of an etcd cluster, as a restore would.
 func etcdHas(o Observed, p *Plan, host string, cluster uint64) {
-	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: logDirectory(p.Inventory)}, fact.EtcdData{MemberID: 1, ClusterID: cluster})
-	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: memberDirectory(p.Inventory)}, fact.File{Exists: cluster != 0, Type: "directory"})
+	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(p.Inventory)}, fact.EtcdData{MemberID: 1, ClusterID: cluster})
+	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.MemberDirectory(p.Inventory)}, fact.File{Exists: cluster != 0, Type: "directory"})
 }
 
 // tellRevision adds the revision that a running etcd reports.
@@ -57,7 +59,7 @@ func TestRestoreALivingCluster(t *testing.T) {
 	if len(d.Problems) > 0 {
 		t.Fatalf("problems: %v", d.Problems)
 	}
-	if slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == groupEtcd }) {
+	if slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == model.GroupEtcd }) {
 		t.Errorf("members take turns: %v", d.Turns)
 	}
 	for _, item := range d.Items { // the API's current answers don't apply after the restore
@@ -165,8 +167,8 @@ func TestRestoredRevisions(t *testing.T) {
 func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
-	w.hosts["master-2"].processes[schedulerPod].running = false
-	w.hosts["master-1"].processes[schedulerPod].unhealthy = true
+	w.hosts["master-2"].processes[layout.SchedulerPod].running = false
+	w.hosts["master-1"].processes[layout.SchedulerPod].unhealthy = true
 	p := compileWith(t, inv, modelAuthority()).Restore(backup)
 	observed := w.observe(p)
 	tellRevision(t, observed)
@@ -188,10 +190,10 @@ func TestRestoreRestartsTheControlPlane(t *testing.T) {
 		}
 	}
 	masters := []string{"master-0", "master-1", "master-2"}
-	if diff := cmp.Diff(map[string][]string{apiServerPod: masters, controllerPod: masters, schedulerPod: masters[:2]}, restarted); diff != "" {
+	if diff := cmp.Diff(map[string][]string{layout.APIServerPod: masters, layout.ControllerPod: masters, layout.SchedulerPod: masters[:2]}, restarted); diff != "" {
 		t.Errorf("restarted (-want +got):\n%s", diff)
 	}
-	stage, at := 0, []string{etcdUnit, apiServerPod, controllerPod + schedulerPod}
+	stage, at := 0, []string{layout.EtcdService, layout.APIServerPod, layout.ControllerPod + layout.SchedulerPod}
 	for _, step := range ordered(t, d) {
 		name := strings.TrimSuffix(path.Base(string(step)), ".yaml")
 		name = strings.TrimPrefix(name, "unit:")

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -29,8 +32,8 @@ func (d *Delta) checkExternalNetwork() {
 	for i := range d.Turns {
 		turn := &d.Turns[i]
 		step := items[turn.Step].Step
-		h, _ := d.Plan.look().host(step.Host)
-		if !h.IsNode() || !slices.Contains([]string{groupMasterRuntimes, groupMasterKubelets, groupWorkerRuntimes, groupWorkerKubelets}, turn.Group) {
+		h, _ := d.Plan.index().Host(step.Host)
+		if !h.IsNode() || !slices.Contains([]string{model.GroupControlPlaneRuntimes, model.GroupControlPlaneKubelets, model.GroupWorkerRuntimes, model.GroupWorkerKubelets}, turn.Group) {
 			continue
 		}
 		r := *step.Rollout // copy, because the plan must not change
@@ -39,11 +42,11 @@ func (d *Delta) checkExternalNetwork() {
 		}
 		if d.expectsReady(*turn, items) {
 			anyChecked = true
-			r.After = append(slices.Clone(r.After), nodeReady(h.Name))
-			if turn.Group == groupWorkerKubelets && d.Upgrade == nil {
+			r.After = append(slices.Clone(r.After), component.NodeReady(h.Name))
+			if turn.Group == model.GroupWorkerKubelets && d.Upgrade == nil {
 				r.Timeout = workerReadyTimeout
 			}
-		} else if !h.Has(inventory.RoleMaster) || livingMaster(d.Observed, h.Name) { // the canary may wait for a new API server
+		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) { // the canary may wait for a new API server
 			unchecked = append(unchecked, turn)
 		}
 		step.Rollout = &r
@@ -55,8 +58,8 @@ func (d *Delta) checkExternalNetwork() {
 	}
 	if len(hosts) > 0 {
 		slices.Sort(hosts)
-		d.Risks = append(d.Risks, Problem{Cluster, fmt.Sprintf("the rolling update does not wait for %s to be Ready: each is not Ready now, or its pod network is being replaced", someHosts(slices.Compact(hosts))),
-			"check these nodes after the apply: kubectl get nodes"})
+		d.Risks = append(d.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("the rolling update does not wait for %s to be Ready: each is not Ready now, or its pod network is being replaced", someHosts(slices.Compact(hosts))),
+			Hint: "check these nodes after the apply: kubectl get nodes"})
 	}
 }
 
@@ -67,7 +70,7 @@ func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
 	switch {
 	case hasOwnCNI(d.Observed.Facts(step.Host)): // this apply removes it
 		return false
-	case step.Resource.ID() != unitID(KubeletUnit):
+	case step.Resource.ID() != layout.UnitID(KubeletUnit):
 		return d.staysReady(step.Host)
 	case node.Ready:
 		return true
@@ -80,9 +83,9 @@ func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
 // readyPeers returns gates for the other control-plane nodes that are Ready and will stay Ready.
 func (d *Delta) readyPeers(host string) []resource.Gate {
 	var gates []resource.Gate
-	for _, other := range byName(d.Plan.Inventory.With(inventory.RoleMaster)) {
+	for _, other := range model.ByName(d.Plan.Inventory.With(inventory.RoleMaster)) {
 		if facts, _ := d.Observed.Learnt(other.Name); other.Name != host && d.staysReady(other.Name) && !hasOwnCNI(facts) {
-			gates = append(gates, nodeReadyGate(other.Name))
+			gates = append(gates, component.NodeReadyGate(other.Name))
 		}
 	}
 	return gates

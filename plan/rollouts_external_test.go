@@ -8,6 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -27,8 +29,8 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 	}
 	const noCNI, silent = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady", "Kubelet stopped posting node status."
 	interrupted := func(w *world) {
-		content := settingsCheck{Delta: &Delta{Plan: settingsPlan(t, kubelets)}}.planned("node", kubeletConfig)
-		w.write("node", kubeletConfig, []byte(content), resource.Ownership{Mode: w.hosts["node"].files[kubeletConfig].Mode})
+		content := settingsCheck{Delta: &Delta{Plan: settingsPlan(t, kubelets)}}.planned("node", layout.KubeletConfig)
+		w.write("node", layout.KubeletConfig, []byte(content), resource.Ownership{Mode: w.hosts["node"].files[layout.KubeletConfig].Mode})
 	}
 	for _, tt := range []struct {
 		settingCase
@@ -51,7 +53,7 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 			for _, turn := range d.Turns {
 				step := d.byStep()[turn.Step].Step
 				text := step.Host
-				if slices.Contains(step.Rollout.After, nodeReady(step.Host)) {
+				if slices.Contains(step.Rollout.After, component.NodeReady(step.Host)) {
 					text += " ready"
 				} else if !slices.ContainsFunc(d.Risks, func(r Problem) bool {
 					return strings.Contains(r.Summary, "does not wait for") && strings.Contains(r.Summary, " "+step.Host+" ")
@@ -78,7 +80,7 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 func TestExternalNetworkInstallationWaitsForNoNode(t *testing.T) {
 	p := settingsPlan(t, edits{`"routes"`, `"external"`})
 	for _, item := range p.Diff(newWorld(t, modelAuthority()).observe(p)).Items {
-		if r := item.Step.Rollout; r != nil && slices.Contains(r.After, nodeReady(item.Step.Host)) {
+		if r := item.Step.Rollout; r != nil && slices.Contains(r.After, component.NodeReady(item.Step.Host)) {
 			t.Errorf("%s waits for its node", item.Step.ID())
 		}
 	}
@@ -93,8 +95,8 @@ func TestRuntimeUpdateDoesNotWaitForAStoppedKubelet(t *testing.T) {
 				o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "node"}, fact.Node{Exists: true, Ready: true})
 			},
 		}.delta(t)
-		for unit, want := range map[string]bool{containerdUnit: false, KubeletUnit: true} {
-			if got := slices.Contains(d.byStep()[NewStepID("node", unitID(unit))].Step.Rollout.After, nodeReady("node")); got != want {
+		for unit, want := range map[string]bool{layout.ContainerdUnit: false, KubeletUnit: true} {
+			if got := slices.Contains(d.byStep()[NewStepID("node", layout.UnitID(unit))].Step.Rollout.After, component.NodeReady("node")); got != want {
 				t.Errorf("network %s: %s waits for the node: %t, want %t", network, unit, got, want)
 			}
 		}

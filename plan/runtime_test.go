@@ -10,6 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -71,7 +73,7 @@ func TestPreflightOfIPVS(t *testing.T) {
 		inv.KubeProxy.Mode = test.mode
 		facts := fact.NewSet(fact.Host{Kernel: "6.1.0"})
 		facts.Put(fact.Key{Kind: fact.KindModule, Name: "ip_vs"}, test.module)
-		if diff := cmp.Diff(test.want, summaries(checkKernel(inv, host, Observation{Facts: facts}))); diff != "" {
+		if diff := cmp.Diff(test.want, summaries(preflight.CheckKernel(inv, host, Observation{Facts: facts}))); diff != "" {
 			t.Errorf("%s, %+v:\n%s", test.mode, test.module, diff)
 		}
 	}
@@ -85,7 +87,7 @@ func TestPreflightOfRuntime(t *testing.T) {
 		"unit:etcd.service":       nil,
 	} {
 		facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{unit: {}}}})
-		if diff := cmp.Diff(want, summaries(checkRuntime(inv, inv.Hosts[0], Observation{Facts: facts}))); diff != "" {
+		if diff := cmp.Diff(want, summaries(preflight.CheckRuntime(inv, inv.Hosts[0], Observation{Facts: facts}))); diff != "" {
 			t.Errorf("%s:\n%s", unit, diff)
 		}
 	}
@@ -111,10 +113,10 @@ func TestPreflightOfDockersSource(t *testing.T) {
 			inv.Runtime.Package = ""
 		}
 		facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{tt.state: {}}}})
-		for _, q := range runtimeQueries(inv, inv.Hosts[0]) {
+		for _, q := range preflight.RuntimeQueries(inv, inv.Hosts[0]) {
 			facts.Put(q.Key(), fact.Package{Installed: slices.Contains(tt.packages, q.Name)})
 		}
-		if diff := cmp.Diff(tt.want, summaries(checkRuntime(inv, inv.Hosts[0], Observation{Facts: facts}))); diff != "" {
+		if diff := cmp.Diff(tt.want, summaries(preflight.CheckRuntime(inv, inv.Hosts[0], Observation{Facts: facts}))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", tt.name, diff)
 		}
 	}
@@ -160,7 +162,7 @@ func TestRegistryCredentials(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if shown := string(must(json.Marshal(change))); change.Text != nil || strings.Contains(shown, "cHVsbGVy") || strings.Contains(shown, "s3cr") {
+		if shown := string(component.Must(json.Marshal(change))); change.Text != nil || strings.Contains(shown, "cHVsbGVy") || strings.Contains(shown, "s3cr") {
 			t.Errorf("%s shows its secret: %s", s.ID(), shown)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -89,7 +91,7 @@ func (s settingChange) refusal(rule inventory.ChangeRule) Problem {
 	if s.text != "" {
 		reason = s.text
 	}
-	return Problem{s.host, fmt.Sprintf("%s can't change: the %s has %s, the inventory has %s; %s", s.setting, owner, settingValue(s.current), settingValue(s.wanted), reason), rule.Remedy}
+	return Problem{Host: s.host, Summary: fmt.Sprintf("%s can't change: the %s has %s, the inventory has %s; %s", s.setting, owner, settingValue(s.current), settingValue(s.wanted), reason), Hint: rule.Remedy}
 }
 
 // causes reports whether a problem is only a consequence of the refused change.
@@ -135,7 +137,7 @@ func settingDisruptions(changes []settingChange) []Disruption {
 		case len(names) > 1:
 			place, text = Cluster, text+" on "+someHosts(names)
 		}
-		disruptions = append(disruptions, Disruption{Problem{place, text + ": " + rule.Effect, rule.Remedy}, change.setting, rule.Impact, names})
+		disruptions = append(disruptions, Disruption{Problem{Host: place, Summary: text + ": " + rule.Effect, Hint: rule.Remedy}, change.setting, rule.Impact, names})
 	}
 	return disruptions
 }
@@ -153,7 +155,7 @@ func someHosts(names []string) string {
 	if len(names) > shown {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 	}
-	return enumerate(names)
+	return model.Enumerate(names)
 }
 
 // settingQueries returns the queries for settings that a host's resources don't reveal.
@@ -163,7 +165,7 @@ func settingQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: checkpointsQuery, Script: checkpointPolicies})
 	}
 	if h.Has(inventory.RoleMaster) { // also if the plan removes the file
-		queries = append(queries, fact.Query{Kind: fact.KindFile, Name: authenticationFile, Content: true})
+		queries = append(queries, fact.Query{Kind: fact.KindFile, Name: layout.AuthenticationFile, Content: true})
 	}
 	return queries
 }
@@ -177,7 +179,7 @@ func (c settingsCheck) clusterInUse() bool {
 				return true
 			}
 		}
-		manifest, _ := c.found(h.Name, manifestPath(apiServerPod))
+		manifest, _ := c.found(h.Name, layout.ManifestPath(layout.APIServerPod))
 		if len(facts.Host.State.Resources) == 0 && strings.Contains(manifest, "kinstall.io/inputs") {
 			return true // the state file is lost, so assume the worst
 		}
@@ -188,7 +190,7 @@ func (c settingsCheck) clusterInUse() bool {
 // inService reports whether a unit on a host has been in real use. The units of an unfinished first
 // installation have not.
 func (c settingsCheck) inService(facts fact.Set, unit string) bool {
-	record, known := facts.Host.State.Record(string(unitID(unit)))
+	record, known := facts.Host.State.Record(string(layout.UnitID(unit)))
 	return known && (c.inUse || !record.Unproven)
 }
 
@@ -202,7 +204,7 @@ func (c settingsCheck) found(host, path string) (content string, ok bool) {
 
 // planned returns the content that the plan has for a file or manifest, "" for none.
 func (c settingsCheck) planned(host, path string) string {
-	for _, s := range c.Plan.look().steps[host] {
+	for _, s := range c.Plan.index().ByHost[host] {
 		switch r := s.Resource.(type) {
 		case resource.File:
 			if r.Path == path {
@@ -221,7 +223,7 @@ func (c settingsCheck) planned(host, path string) string {
 func (c settingsCheck) reachedHosts() []*inventory.Host {
 	var hosts []*inventory.Host
 	for i := range c.inventory.Hosts {
-		if h := &c.inventory.Hosts[i]; c.Plan.look().covers(h.Name) && c.Unreachable[h.Name] == nil {
+		if h := &c.inventory.Hosts[i]; c.Plan.index().Covers(h.Name) && c.Unreachable[h.Name] == nil {
 			hosts = append(hosts, h)
 		}
 	}

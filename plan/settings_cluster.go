@@ -9,11 +9,14 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
 // clusterName detects a renamed cluster: all reachable hosts agree on a name that differs from the
-// inventory's. checkOwner reports individual hosts of another cluster.
+// inventory's. CheckOwner reports individual hosts of another cluster.
 func (c settingsCheck) clusterName() []settingChange {
 	name := ""
 	for i := range c.inventory.Hosts {
@@ -38,7 +41,7 @@ func (c settingsCheck) clusterName() []settingChange {
 func (c settingsCheck) apiServerFlag(name string) []string {
 	var values []string
 	for _, h := range c.inventory.With(inventory.RoleMaster) {
-		manifest, _ := c.found(h.Name, manifestPath(apiServerPod))
+		manifest, _ := c.found(h.Name, layout.ManifestPath(layout.APIServerPod))
 		if value := commandFlag(manifest, name); value != "" {
 			values = append(values, value)
 		}
@@ -86,10 +89,10 @@ func (c settingsCheck) serviceCIDRs() []settingChange {
 // another form was set by hand; apiServerDisruptions reports it.
 func (c settingsCheck) domain() []settingChange {
 	issuers := c.apiServerFlag("service-account-issuer")
-	if !c.inUse || len(issuers) == 0 || slices.Contains(issuers, serviceAccountIssuer(c.inventory)) {
+	if !c.inUse || len(issuers) == 0 || slices.Contains(issuers, component.ServiceAccountIssuer(c.inventory)) {
 		return nil
 	}
-	current, ok := strings.CutPrefix(issuers[0], serviceAccountIssuerPrefix)
+	current, ok := strings.CutPrefix(issuers[0], component.ServiceAccountIssuerPrefix)
 	if !ok {
 		return nil
 	}
@@ -130,7 +133,7 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 	known := false
 	for _, h := range c.inventory.Nodes() {
 		subnets, assigned := c.nodeSubnets(h.Name)
-		row, ok := c.Plan.look().addressRow(h.Name)
+		row, ok := c.Plan.index().AddressRow(h.Name)
 		if !ok || len(subnets) == 0 {
 			continue
 		}
@@ -144,9 +147,9 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 		case current == f.subnet(row):
 		case assigned && current == "":
 			return ofRange("")
-		case assigned && !within(subnet, f.wanted):
+		case assigned && !component.Within(subnet, f.wanted):
 			return ofRange(cmp.Or(c.podRange(subnet), current+" on node "+h.Name))
-		case c.Plan.look().covers(h.Name) && c.Plan.restores == nil: // a restore replaces the Node objects
+		case c.Plan.index().Covers(h.Name) && c.Plan.restores == nil: // a restore replaces the Node objects
 			changes = append(changes, settingChange{setting: f.subnetSetting, host: h.Name, current: current, wanted: f.subnet(row), prepared: !assigned})
 		}
 	}
@@ -168,7 +171,7 @@ func (c settingsCheck) nodeSubnets(host string) (subnets []string, assigned bool
 	if len(node.PodCIDRs) > 0 || !c.inUse {
 		return node.PodCIDRs, true
 	}
-	config, _ := c.found(host, cniConfig)
+	config, _ := c.found(host, layout.CNIConfig)
 	for _, match := range cniSubnet.FindAllStringSubmatch(config, -1) {
 		subnets = append(subnets, match[1])
 	}
@@ -178,7 +181,7 @@ func (c settingsCheck) nodeSubnets(host string) (subnets []string, assigned bool
 // podRange returns the current pod range that contains a subnet, "" if it is unknown.
 func (c settingsCheck) podRange(subnet netip.Prefix) string {
 	for _, r := range c.podRanges() {
-		if within(subnet, r) {
+		if component.Within(subnet, r) {
 			return r.String()
 		}
 	}
@@ -191,7 +194,7 @@ var masqueradedRange = regexp.MustCompile(`POSTROUTING -s (\S+) ! -d \S+ -j MASQ
 // them in its kube-proxy configuration or its firewall rules.
 func (c settingsCheck) podRanges() []netip.Prefix {
 	for _, h := range c.reachedHosts() {
-		config, _ := c.found(h.Name, kubeProxyConfig)
+		config, _ := c.found(h.Name, layout.KubeProxyConfig)
 		texts := strings.Split(nestedValue(decodeYAML(config), "clusterCIDR"), ",")
 		for id := range c.Observed.Facts(h.Name).Host.State.Resources {
 			if match := masqueradedRange.FindStringSubmatch(id); match != nil {
@@ -228,8 +231,8 @@ func etcdDataDirQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query
 		return nil
 	}
 	return []fact.Query{
-		{Kind: fact.KindFile, Name: etcdUnitFile, Content: true},
-		{Kind: fact.KindCondition, Name: sameDataDirQuery, Script: sameDataDir, Args: []string{etcdUnitFile, inv.Etcd.DataDir}},
+		{Kind: fact.KindFile, Name: layout.EtcdUnitFile, Content: true},
+		{Kind: fact.KindCondition, Name: sameDataDirQuery, Script: sameDataDir, Args: []string{layout.EtcdUnitFile, inv.Etcd.DataDir}},
 	}
 }
 
@@ -247,13 +250,13 @@ func (c settingsCheck) etcdDataDirs() []settingChange {
 		if !ok {
 			continue
 		}
-		hasData := exists(facts, memberDirectory(c.inventory))
+		hasData := exists(facts, layout.MemberDirectory(c.inventory))
 		moving = moving || hasData
-		current := cmp.Or(dataDirectoryIn(facts), flagIn(facts, etcdConfig, "ETCD_DATA_DIR"))
-		if current == "" || current == c.inventory.Etcd.DataDir || silent != nil && !c.inService(facts, etcdUnit) {
+		current := cmp.Or(dataDirectoryIn(facts), model.FlagIn(facts, layout.EtcdConfig, "ETCD_DATA_DIR"))
+		if current == "" || current == c.inventory.Etcd.DataDir || silent != nil && !c.inService(facts, layout.EtcdService) {
 			continue
 		}
-		unit, _ := facts.Unit(etcdUnit)
+		unit, _ := facts.Unit(layout.EtcdService)
 		same, _ := facts.Condition(sameDataDirQuery)
 		change := settingChange{setting: "etcd.data_dir", host: h.Name, current: current, wanted: c.inventory.Etcd.DataDir, prepared: hasData && (!unit.Running() || len(same) > 0)}
 		if hasData && !change.prepared {
@@ -262,5 +265,5 @@ func (c settingsCheck) etcdDataDirs() []settingChange {
 		changes = append(changes, change)
 	}
 	// Members move one at a time, with -limit.
-	return slices.DeleteFunc(changes, func(s settingChange) bool { return moving && !c.Plan.look().covers(s.host) })
+	return slices.DeleteFunc(changes, func(s settingChange) bool { return moving && !c.Plan.index().Covers(s.host) })
 }

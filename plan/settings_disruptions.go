@@ -11,6 +11,9 @@ import (
 	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -32,8 +35,8 @@ func (c settingsCheck) clusterDisruptions() []settingChange {
 			changes = append(changes, settingChange{setting: "load_balancer.port", host: Cluster, current: strconv.Itoa(c.oldPort(h.Name)), wanted: strconv.Itoa(c.inventory.LoadBalancer.Port)})
 		}
 		// A limited plan deletes no objects.
-		if _, deployed := c.Observed.Facts(h.Name).Host.State.Record(string(dnsDeployment)); deployed && c.inventory.DNS.Kind != dnsCoreDNS && !c.Plan.limited {
-			changes = append(changes, settingChange{setting: "dns.kind", host: Cluster, current: dnsCoreDNS, wanted: c.inventory.DNS.Kind})
+		if _, deployed := c.Observed.Facts(h.Name).Host.State.Record(string(component.DNSDeployment)); deployed && c.inventory.DNS.Kind != component.DNSCoreDNS && !c.Plan.limited {
+			changes = append(changes, settingChange{setting: "dns.kind", host: Cluster, current: component.DNSCoreDNS, wanted: c.inventory.DNS.Kind})
 		}
 	}
 	return changes
@@ -66,11 +69,11 @@ func (c settingsCheck) hostDisruptions() []settingChange {
 // apiServerDisruptions compares the flags of an API server with the planned ones, so it
 // does not matter whether an attribute, args or an edit on the host has set them.
 func (c settingsCheck) apiServerDisruptions(host string) []settingChange {
-	current, ok := c.found(host, manifestPath(apiServerPod))
+	current, ok := c.found(host, layout.ManifestPath(layout.APIServerPod))
 	if !ok || commandFlag(current, "service-account-issuer") == "" { // a damaged manifest
 		return nil
 	}
-	wanted := c.planned(host, manifestPath(apiServerPod))
+	wanted := c.planned(host, layout.ManifestPath(layout.APIServerPod))
 	var changes []settingChange
 	add := func(setting, from, to string) {
 		if from != to {
@@ -78,9 +81,9 @@ func (c settingsCheck) apiServerDisruptions(host string) []settingChange {
 		}
 	}
 	add("api_server.args.etcd-prefix", cmp.Or(commandFlag(current, "etcd-prefix"), "/registry"), "/registry")
-	add("api_server.args.service-account-issuer", commandFlag(current, "service-account-issuer"), serviceAccountIssuer(c.inventory))
+	add("api_server.args.service-account-issuer", commandFlag(current, "service-account-issuer"), component.ServiceAccountIssuer(c.inventory))
 	audiences := func(manifest string) string {
-		return cmp.Or(commandFlag(manifest, "api-audiences"), serviceAccountIssuer(c.inventory))
+		return cmp.Or(commandFlag(manifest, "api-audiences"), component.ServiceAccountIssuer(c.inventory))
 	}
 	if len(missingFrom(strings.Split(audiences(wanted), ","), strings.Split(audiences(current), ","))) > 0 {
 		add("api_server.args.api-audiences", audiences(current), audiences(wanted))
@@ -98,8 +101,8 @@ func (c settingsCheck) apiServerDisruptions(host string) []settingChange {
 		}
 	}
 	// The tokens are secret, so only the digest of their file is known.
-	tokens, _ := c.Observed.Facts(host).File(tokenFile)
-	if commandFlag(current, "token-auth-file") != "" && tokens.SHA256 != resource.SHA256([]byte(c.planned(host, tokenFile))) {
+	tokens, _ := c.Observed.Facts(host).File(layout.TokenFile)
+	if commandFlag(current, "token-auth-file") != "" && tokens.SHA256 != resource.SHA256([]byte(c.planned(host, layout.TokenFile))) {
 		changes = append(changes, settingChange{setting: "authentication.token_file", host: Cluster, text: "authentication.token_file changes"})
 	}
 	return changes
@@ -133,15 +136,15 @@ func (c settingsCheck) removedSANs(h *inventory.Host) []settingChange {
 		return nil
 	}
 	return []settingChange{{setting: "cluster.cert_sans", host: Cluster,
-		text: fmt.Sprintf("the API server certificate loses %s (see cluster.endpoint, cluster.cert_sans and load_balancer)", enumerate(removed))}}
+		text: fmt.Sprintf("the API server certificate loses %s (see cluster.endpoint, cluster.cert_sans and load_balancer)", model.Enumerate(removed))}}
 }
 
 // oidcDisruptions compares the identity providers in the AuthenticationConfiguration, which
 // comes from oidc blocks or from config_file.
 func (c settingsCheck) oidcDisruptions(host string) []settingChange {
-	content, differs := c.found(host, authenticationFile)
+	content, differs := c.found(host, layout.AuthenticationFile)
 	var current, wanted apiserverv1.AuthenticationConfiguration
-	if !differs || yaml.Unmarshal([]byte(content), &current) != nil || yaml.Unmarshal([]byte(c.planned(host, authenticationFile)), &wanted) != nil {
+	if !differs || yaml.Unmarshal([]byte(content), &current) != nil || yaml.Unmarshal([]byte(c.planned(host, layout.AuthenticationFile)), &wanted) != nil {
 		return nil
 	}
 	var changes []settingChange
@@ -179,12 +182,12 @@ var firstDeletedSnapshot = regexp.MustCompile(`tail -n \+(\d{1,9})`)
 
 // backupRetention finds a lower limit for the snapshots on an etcd member.
 func (c settingsCheck) backupRetention(host string) []settingChange {
-	script, _ := c.found(host, backupScript)
+	script, _ := c.found(host, layout.BackupScript)
 	match := firstDeletedSnapshot.FindStringSubmatch(script)
 	if match == nil {
 		return nil
 	}
-	current := must(strconv.Atoi(match[1])) - 1
+	current := component.Must(strconv.Atoi(match[1])) - 1
 	if current <= c.inventory.Backup.Keep {
 		return nil
 	}

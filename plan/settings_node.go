@@ -10,6 +10,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -80,14 +82,14 @@ func checkpointedPolicy(facts fact.Set, file string) string {
 
 // kubeletChanges accepts a change once the kubelet is stopped and its checkpoint is removed.
 func (c settingsCheck) kubeletChanges(h *inventory.Host, facts fact.Set) []settingChange {
-	const unitFile = unitDirectory + "/" + KubeletUnit
+	const unitFile = layout.UnitDirectory + "/" + KubeletUnit
 	unit, unitDiffers := c.found(h.Name, unitFile)
-	text, configDiffers := c.found(h.Name, kubeletConfig)
+	text, configDiffers := c.found(h.Name, layout.KubeletConfig)
 	// If the file matches the plan, the user's settings are enough to check the checkpoints. A plan
 	// without changes then decodes no file.
 	wantedConfig, currentConfig := h.Kubelet.Settings, h.Kubelet.Settings
 	if configDiffers {
-		wantedConfig, currentConfig = decodeYAML(c.planned(h.Name, kubeletConfig)), decodeYAML(text)
+		wantedConfig, currentConfig = decodeYAML(c.planned(h.Name, layout.KubeletConfig)), decodeYAML(text)
 	}
 	var changes []settingChange
 	for _, s := range immutableKubeletSettings() {
@@ -103,7 +105,7 @@ func (c settingsCheck) kubeletChanges(h *inventory.Host, facts fact.Set) []setti
 		case stored != "", change.current == change.wanted, currentConfig == nil && configDiffers, !c.inService(facts, KubeletUnit):
 			continue
 		default:
-			change.prepared = !runsSteadily(facts, KubeletUnit) || s.field != "" && c.unchangedInInventory(h.Name, facts, kubeletConfig, unitFile)
+			change.prepared = !runsSteadily(facts, KubeletUnit) || s.field != "" && c.unchangedInInventory(h.Name, facts, layout.KubeletConfig, unitFile)
 		}
 		changes = append(changes, change)
 	}
@@ -118,17 +120,17 @@ type runtimeSetting struct {
 
 // runtimeChanges accepts a change of the runtime's storage once the runtime is stopped.
 func (c settingsCheck) runtimeChanges(host string, facts fact.Set) []settingChange {
-	runtime := runtimeOf(c.inventory)
-	file, decode, keys := containerdConfig, decodeTOML, []runtimeSetting{
-		{[]string{"root"}, runtime.data},
+	runtime := component.RuntimeOf(c.inventory)
+	file, decode, keys := layout.ContainerdConfig, decodeTOML, []runtimeSetting{
+		{[]string{"root"}, runtime.Data},
 		{[]string{"state"}, "/run/containerd"},
 		{[]string{"plugins", "io.containerd.cri.v1.images", "snapshotter"}, "overlayfs"},
 	}
-	if runtime.kind == inventory.RuntimeDocker {
-		file, decode, keys = dockerConfig, decodeYAML, []runtimeSetting{{[]string{"data-root"}, runtime.data}, {[]string{"storage-driver"}, "overlay2"}}
+	if runtime.Kind == inventory.RuntimeDocker {
+		file, decode, keys = layout.DockerConfig, decodeYAML, []runtimeSetting{{[]string{"data-root"}, runtime.Data}, {[]string{"storage-driver"}, "overlay2"}}
 	}
 	text, differs := c.found(host, file)
-	if !differs || !c.inService(facts, runtime.unit) {
+	if !differs || !c.inService(facts, runtime.Unit) {
 		return nil
 	}
 	current, wanted := decode(text), decode(c.planned(host, file))
@@ -138,7 +140,7 @@ func (c settingsCheck) runtimeChanges(host string, facts fact.Set) []settingChan
 		if current != nil && value(current) != value(wanted) {
 			changes = append(changes, settingChange{
 				setting: "runtime.settings." + key.path[len(key.path)-1], host: host, current: value(current), wanted: value(wanted),
-				prepared: !runsSteadily(facts, runtime.unit) || c.unchangedInInventory(host, facts, file),
+				prepared: !runsSteadily(facts, runtime.Unit) || c.unchangedInInventory(host, facts, file),
 			})
 		}
 	}
@@ -181,9 +183,9 @@ func (c settingsCheck) nodeDisruptions(h *inventory.Host, facts fact.Set) []sett
 		}
 	}
 	// Control-plane nodes, and nodes with a load balancer of their own, don't use the endpoint.
-	kubeconfig, _ := c.found(h.Name, kubeletKubeconfig)
+	kubeconfig, _ := c.found(h.Name, layout.KubeletKubeconfig)
 	if match := kubeconfigServer.FindStringSubmatch(kubeconfig); match != nil && !h.Has(inventory.RoleMaster) && !strings.HasPrefix(match[1], inventory.LocalAddress+":") {
-		if _, wasMaster := facts.Host.State.Record(string(podID(apiServerPod))); !wasMaster {
+		if _, wasMaster := facts.Host.State.Record(string(layout.PodID(layout.APIServerPod))); !wasMaster {
 			add("cluster.endpoint", Cluster, match[1], c.inventory.Cluster.Endpoint.String())
 		}
 	}
@@ -194,10 +196,10 @@ func (c settingsCheck) nodeDisruptions(h *inventory.Host, facts fact.Set) []sett
 		}
 		changes = append(changes, settingChange{setting: "network.kind", host: h.Name, text: text})
 	}
-	_, proxied := facts.Host.State.Record(string(unitID(kubeProxyUnit)))
-	if config, differs := c.found(h.Name, kubeProxyConfig); differs {
+	_, proxied := facts.Host.State.Record(string(layout.UnitID(layout.KubeProxyUnit)))
+	if config, differs := c.found(h.Name, layout.KubeProxyConfig); differs {
 		add("kube_proxy.mode", h.Name, cmp.Or(nestedValue(decodeYAML(config), "mode"), c.inventory.KubeProxy.Mode), c.inventory.KubeProxy.Mode)
-	} else if proxied && c.inventory.KubeProxy.Mode == proxyNone {
+	} else if proxied && c.inventory.KubeProxy.Mode == component.ProxyNone {
 		changes = append(changes, settingChange{setting: "kube_proxy.mode", host: h.Name, text: "kube_proxy.mode changes to \"none\""})
 	}
 	node, _ := c.api.Node(h.Name)
@@ -213,6 +215,6 @@ var kubeconfigServer = regexp.MustCompile(`server: "?https://([^"\s]+)`)
 
 // hasOwnCNI reports whether kinstall has installed its CNI configuration on a host.
 func hasOwnCNI(facts fact.Set) bool {
-	_, ok := facts.Host.State.Record(string(resource.File{Path: cniConfig}.ID()))
+	_, ok := facts.Host.State.Record(string(resource.File{Path: layout.CNIConfig}.ID()))
 	return ok
 }

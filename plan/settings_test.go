@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -57,7 +60,7 @@ func settingsPlan(t *testing.T, e edits) *Plan {
 		t.Fatalf("%v\n%s", diags, text)
 	}
 	files := operatorFiles(inv)
-	if tokens := staticTokens(inv); tokens != "" {
+	if tokens := component.StaticTokens(inv); tokens != "" {
 		files[tokens] = []byte("0123456789abcdef0123456789abcdef,anna,1\n")
 	}
 	p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, modelAuthority(), files)
@@ -114,9 +117,9 @@ func defaultServiceCIDR(ranges ...string) func(Observed) {
 
 // beforeAPIServer simulates a first installation that ended before the API server ran.
 func beforeAPIServer(w *world) {
-	stopped("cp", apiServerPod)(w)
+	stopped("cp", layout.APIServerPod)(w)
 	for _, h := range w.hosts {
-		maps.DeleteFunc(h.state.Resources, func(id string, _ *fact.Record) bool { return ofCluster(resource.ID(id)) })
+		maps.DeleteFunc(h.state.Resources, func(id string, _ *fact.Record) bool { return model.IsClusterWide(resource.ID(id)) })
 		for _, record := range h.state.Resources {
 			record.Unproven = true
 		}
@@ -139,7 +142,7 @@ func clusterSettingCases() []settingCase {
 	dataDir := edits{"#top", `etcd { data_dir = "/srv/etcd" }`}
 	copied := func(w *world) { w.put("cp", "/srv/etcd/member", fact.File{Exists: true, Type: "directory"}) }
 	deleteNodes := func(w *world) { clear(w.nodes) }
-	apiDown := stopped("cp", apiServerPod)
+	apiDown := stopped("cp", layout.APIServerPod)
 	return []settingCase{
 		{setting: "cluster.name", after: edits{`"model"`, `"other"`}, refused: `the cluster has "model", the inventory has "other"`},
 
@@ -179,16 +182,16 @@ func clusterSettingCases() []settingCase {
 
 		{setting: "etcd.data_dir", after: dataDir, refused: `the host has "/var/lib/etcd", the inventory has "/srv/etcd"`},
 		{setting: "etcd.data_dir", name: "limited", after: dataDir, limit: []string{"node"}, refused: `"/var/lib/etcd"`},
-		{setting: "etcd.data_dir", name: "etcd stopped", after: dataDir, hosts: stopped("cp", etcdUnit), refused: `"/var/lib/etcd"`},
+		{setting: "etcd.data_dir", name: "etcd stopped", after: dataDir, hosts: stopped("cp", layout.EtcdService), refused: `"/var/lib/etcd"`},
 		{setting: "etcd.data_dir", name: "copied while running", after: dataDir, hosts: copied, refused: "outdated"},
 		{setting: "etcd.data_dir", name: "moved", after: dataDir, named: `to "/srv/etcd"`, hosts: func(w *world) {
-			stopped("cp", etcdUnit)(w)
+			stopped("cp", layout.EtcdService)(w)
 			copied(w)
 		}},
 		{setting: "etcd.data_dir", name: "linked", after: dataDir, hosts: copied, named: `to "/srv/etcd"`, observe: func(o Observed) {
 			o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: sameDataDirQuery}, []string{"same"})
 		}},
-		{setting: "api_server.args.etcd-prefix", hosts: editedByHand("cp", manifestPath(apiServerPod), `"--allow-privileged=true"`, "--etcd-prefix=/old"), refused: `has "/old", the inventory has "/registry"`},
+		{setting: "api_server.args.etcd-prefix", hosts: editedByHand("cp", layout.ManifestPath(layout.APIServerPod), `"--allow-privileged=true"`, "--etcd-prefix=/old"), refused: `has "/old", the inventory has "/registry"`},
 	}
 }
 
@@ -207,7 +210,7 @@ func nodeSettingCases() []settingCase {
 		{setting: "runtime.cgroup_driver", name: "in a pool's kubelet settings", refused: driverRefused,
 			after: edits{"#top", "pool \"p\" {\nkubelet {\nsettings = { cgroupDriver = \"cgroupfs\" }\n}\n}", "#node", `pool = "p"`}},
 		{setting: "runtime.cgroup_driver", name: "one stopped node at a time", after: edits{"#runtime", `cgroup_driver = "cgroupfs"`}, limit: []string{"node"}, hosts: kubeletStopped, named: `to "cgroupfs"`},
-		{setting: "runtime.cgroup_driver", name: "undoing an edit on the host", hosts: editedByHand("node", kubeletConfig, "systemd", "cgroupfs"), named: `to "systemd"`},
+		{setting: "runtime.cgroup_driver", name: "undoing an edit on the host", hosts: editedByHand("node", layout.KubeletConfig, "systemd", "cgroupfs"), named: `to "systemd"`},
 		{setting: "runtime.cgroup_driver", name: "unfinished installation", after: cgroupfs, hosts: beforeAPIServer},
 		{setting: "kubelet.settings.cgroupRoot", after: kubelet(`settings = { cgroupRoot = "/pods" }`), refused: `the inventory has "/pods"`},
 		{setting: "kubelet.settings.cgroupsPerQOS", after: kubelet(`args = { "cgroups-per-qos" = false }`), refused: `has "true", the inventory has "false"`},
@@ -221,11 +224,11 @@ func nodeSettingCases() []settingCase {
 		}},
 		{setting: "kubelet.settings.cpuManagerPolicy", name: "checkpoint removed", after: static, hosts: kubeletStopped, named: `to "static"`},
 		{setting: "kubelet.settings.memoryManagerPolicy", after: kubelet(`settings = { memoryManagerPolicy = "Static" }`), refused: `has "None", the inventory has "Static"`},
-		{setting: "kubelet.args.root-dir", hosts: editedByHand("node", unitDirectory+"/"+KubeletUnit, "bin/kubelet", "bin/kubelet --root-dir=/data/kubelet"), refused: `the host has "/data/kubelet"`},
+		{setting: "kubelet.args.root-dir", hosts: editedByHand("node", layout.UnitDirectory+"/"+KubeletUnit, "bin/kubelet", "bin/kubelet --root-dir=/data/kubelet"), refused: `the host has "/data/kubelet"`},
 		{setting: "kubelet.settings", after: kubelet(`settings = { maxPods = 50 }`)},
 		{setting: "runtime.settings.root", after: runtime(`root = "/data/containerd"`), refused: `has "/var/lib/containerd", the inventory has "/data/containerd"`},
 		{setting: "runtime.settings.root", name: "default spelled out", after: runtime(`root = "/var/lib/containerd"`)},
-		{setting: "runtime.settings.root", name: "runtime stopped", after: runtime(`root = "/data/containerd"`), hosts: stopped("node", KubeletUnit, containerdUnit), named: `to "/data/containerd"`},
+		{setting: "runtime.settings.root", name: "runtime stopped", after: runtime(`root = "/data/containerd"`), hosts: stopped("node", KubeletUnit, layout.ContainerdUnit), named: `to "/data/containerd"`},
 		{setting: "runtime.settings.state", after: runtime(`state = "/run/other"`), refused: `"/run/other"`},
 		{setting: "runtime.settings.snapshotter", after: runtime(`plugins = { "io.containerd.cri.v1.images" = { snapshotter = "native" } }`), refused: `has "overlayfs"`},
 		{setting: "runtime.settings.data-root", before: docker, after: slices.Concat(docker, runtime(`"data-root" = "/data/docker"`)), refused: `has "/var/lib/docker"`},
@@ -249,7 +252,7 @@ func disruptionCases() []settingCase {
 		{setting: "load_balancer.hosts", after: balancer(onCP), named: `cluster.endpoint changes from "10.88.0.10:6443" to "10.88.0.10:8443"`},
 		{setting: "load_balancer.port", before: balancer(onCP), after: balancer(onCP + "\nport = 9443"), named: `load_balancer.port changes from "8443" to "9443"`},
 		{setting: "load_balancer.vip", before: balancer(onBoth + `vip = "10.88.0.98"`), after: balancer(onBoth + `vip = "10.88.0.99"`), named: "certificate loses 10.88.0.98"},
-		{setting: "api_server.args.service-account-issuer", hosts: editedByHand("cp", manifestPath(apiServerPod), "kubernetes.default.svc.cluster.local", "id.example.com"), named: `from "https://id.example.com"`},
+		{setting: "api_server.args.service-account-issuer", hosts: editedByHand("cp", layout.ManifestPath(layout.APIServerPod), "kubernetes.default.svc.cluster.local", "id.example.com"), named: `from "https://id.example.com"`},
 		{setting: "api_server.args.api-audiences", after: top(`api_server { args = { "api-audiences" = "vault" } }`), named: `to "vault"`},
 		{setting: "api_server.args.api-audiences", name: "added", after: top(`api_server { args = { "api-audiences" = "vault,https://kubernetes.default.svc.cluster.local" } }`)},
 		{setting: "authentication.oidc.issuer_url", before: login, named: `issuer_url is no longer "https://id.example.com"`},

@@ -7,6 +7,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -54,7 +56,7 @@ func (w *world) lists(host string) bool {
 }
 
 func (w *world) memberRuns(m simMember) bool {
-	return !w.host(m.host).down && w.host(m.host).member == m.id && w.runs(m.host, etcdUnit)
+	return !w.host(m.host).down && w.host(m.host).member == m.id && w.runs(m.host, layout.EtcdService)
 }
 
 // voters counts the running voters and all voters, except the member with the ID without.
@@ -81,11 +83,11 @@ func (w *world) quorum() bool {
 func (w *world) joins(host string) bool {
 	h := w.host(host)
 	if h.member == 0 {
-		file := h.files[bootstrapFile]
+		file := h.files[layout.BootstrapFile]
 		facts := fact.NewSet(fact.Host{})
-		facts.Put(fact.Key{Kind: fact.KindFile, Name: bootstrapFile}, file)
-		initial := flagIn(facts, bootstrapFile, "ETCD_INITIAL_CLUSTER")
-		switch state := flagIn(facts, bootstrapFile, "ETCD_INITIAL_CLUSTER_STATE"); {
+		facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.BootstrapFile}, file)
+		initial := model.FlagIn(facts, layout.BootstrapFile, "ETCD_INITIAL_CLUSTER")
+		switch state := model.FlagIn(facts, layout.BootstrapFile, "ETCD_INITIAL_CLUSTER_STATE"); {
 		case state == "existing" && initial != w.etcd.initial():
 			return false
 		case state == "new" && len(w.etcd.members) == 0:
@@ -148,7 +150,7 @@ func (w *world) wipe(host string) {
 	h := w.host(host)
 	h.member = 0
 	delete(h.files, memberPath)
-	if p := h.processes[etcdUnit]; p != nil {
+	if p := h.processes[layout.EtcdService]; p != nil {
 		p.running, p.starting, p.unhealthy = false, false, false
 	}
 }
@@ -253,7 +255,7 @@ func (w *world) holdsEtcd(inv *inventory.Inventory, c resource.Check) bool {
 	case !w.quorum():
 		return false
 	case c.Host != "":
-		return w.lists(c.Host) && w.runs(c.Host, etcdUnit)
+		return w.lists(c.Host) && w.runs(c.Host, layout.EtcdService)
 	}
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		if !votes(h.Name) {

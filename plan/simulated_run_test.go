@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/rollout"
@@ -69,8 +70,10 @@ type simNode struct {
 	before  map[resource.Process]string // processes before the change; nil accepts any process
 }
 
-func (n *simNode) item() Item   { return n.Items[len(n.Items)-1] }
+func (n *simNode) item() Item { return n.Items[len(n.Items)-1] }
+
 func (n *simNode) name() string { return string(n.item().Step.ID()) }
+
 func (n *simNode) host() string { return n.item().Step.Host }
 
 func newSimRun(t *rapid.T, w *world, delta *Delta) *simRun {
@@ -335,7 +338,7 @@ func (r *simRun) plain(n *simNode) {
 			}
 		}
 		r.adopt(item.Step, record)
-		if describe(item.Step.Resource.ID()).RecordAtOnce {
+		if model.Describe(item.Step.Resource.ID()).RecordAtOnce {
 			err = r.flush(n.host())
 		}
 		end(err)

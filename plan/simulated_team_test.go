@@ -17,6 +17,7 @@ import (
 
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/pki"
@@ -190,7 +191,7 @@ func (m *team) backup(*workstation) {
 	files := m.w.host("master-0").files
 	m.backups = append(m.backups, resource.SnapshotContents{
 		Keys: resource.Keyring{inventory.ResourceSecrets: slices.Clone(m.stored)},
-		CAs:  map[string][]byte{AuthorityKubernetes: files[caFile].Content, AuthorityFrontProxy: files[frontProxyCAFile].Content},
+		CAs:  map[string][]byte{AuthorityKubernetes: files[layout.CAFile].Content, AuthorityFrontProxy: files[layout.FrontProxyCAFile].Content},
 	})
 }
 
@@ -244,10 +245,10 @@ func (m *team) recover(d *workstation) {
 // ring returns the keys with which an API server reads Secrets. It writes with the first.
 func (m *team) ring(host string) []resource.StorageKey {
 	files := m.w.host(host).files
-	if !bytes.Contains(files[manifestPath(apiServerPod)].Content, []byte(encryptionFlag)) {
+	if !bytes.Contains(files[layout.ManifestPath(layout.APIServerPod)].Content, []byte(layout.EncryptionFlag)) {
 		return []resource.StorageKey{resource.InTheClear()}
 	}
-	ring, err := resource.ParseKeyring(strings.Split(string(files[encryptionFile].Content), "\n")[1])
+	ring, err := resource.ParseKeyring(strings.Split(string(files[layout.EncryptionFile].Content), "\n")[1])
 	m.must(err)
 	return ring.Of(inventory.ResourceSecrets)
 }
@@ -274,7 +275,7 @@ func (m *team) checkKeysInUse() {
 		for name, path := range trustFiles {
 			now[name] = append(now[name], keyset.Trusted(h.files[path].Content)...)
 		}
-		for _, path := range []string{caKeyFile, saKeyFile} {
+		for _, path := range []string{layout.CAKeyFile, layout.SaKeyFile} {
 			if file := h.files[path]; file.Exists {
 				now[path] = append(now[path], file.SHA256)
 			}
@@ -370,7 +371,7 @@ func (m *team) carryOut(host string, item Item) (fact.Record, bool) {
 		if r.Was.Kind() != resource.KindEncryptionConfig {
 			return record, false
 		}
-		delete(w.host(host).files, encryptionFile)
+		delete(w.host(host).files, layout.EncryptionFile)
 	default:
 		return record, false
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -162,9 +164,9 @@ func (w *world) start(host, name string, pod bool, reads []string) {
 			if v := versionIn(name, path, file.Content); v != "" {
 				p.version = v
 			}
-			for _, b := range balancerKinds {
-				if b.unit == name && b.listens != nil && b.listens.Match(file.Content) {
-					p.port = b.portIn(file.Content)
+			for _, b := range component.BalancerKinds {
+				if b.Unit == name && b.Listens != nil && b.Listens.Match(file.Content) {
+					p.port = b.PortIn(file.Content)
 				}
 			}
 			if bytes.Contains(file.Content, []byte(badLevel)) {
@@ -175,7 +177,7 @@ func (w *world) start(host, name string, pod bool, reads []string) {
 	if p.only != nil && !h.has(p.only, p.loaded) {
 		p.starting = false
 	}
-	if name == etcdUnit && p.starting {
+	if name == layout.EtcdService && p.starting {
 		p.starting = w.joins(host)
 	}
 	p.unhealthy = !p.starting
@@ -200,10 +202,10 @@ const versionMark = "version v"
 // other file.
 func versionIn(process, path string, content []byte) string {
 	switch {
-	case process == KubeletUnit && path == "/usr/local/bin/kubelet", process == kubeProxyUnit && path == "/usr/local/bin/kube-proxy":
+	case process == KubeletUnit && path == "/usr/local/bin/kubelet", process == layout.KubeProxyUnit && path == "/usr/local/bin/kube-proxy":
 		_, version, _ := bytes.Cut(content, []byte(versionMark))
 		return string(version)
-	case path == manifestPath(process):
+	case path == layout.ManifestPath(process):
 		if found := imageVersion.FindSubmatch(content); found != nil {
 			return string(found[1])
 		}
@@ -260,7 +262,7 @@ func (w *world) up(inv *inventory.Inventory, role, process string) (up, all int)
 }
 
 func (w *world) api(inv *inventory.Inventory) bool {
-	up, _ := w.up(inv, inventory.RoleMaster, apiServerPod)
+	up, _ := w.up(inv, inventory.RoleMaster, layout.APIServerPod)
 	return up > 0 && w.quorum()
 }
 
@@ -276,7 +278,7 @@ func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 		return w.holds(inv, g.Check)
 	}
 	return w.quorum() && !slices.ContainsFunc(inv.With(inventory.RoleEtcd), func(h *inventory.Host) bool {
-		return !slices.Contains(g.Without, h.Name) && !w.runs(h.Name, etcdUnit)
+		return !slices.Contains(g.Without, h.Name) && !w.runs(h.Name, layout.EtcdService)
 	})
 }
 
@@ -293,13 +295,13 @@ func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 		}
 		return true
 	case resource.CheckAPIServer:
-		return w.runs(c.Host, apiServerPod) && w.quorum()
+		return w.runs(c.Host, layout.APIServerPod) && w.quorum()
 	case resource.CheckHealthz:
 		u, err := url.Parse(c.URL)
 		if err != nil {
 			w.tb.Fatal(err)
 		}
-		process := map[string]string{"10257": controllerPod, "10259": schedulerPod, "10256": "kube-proxy.service"}[u.Port()]
+		process := map[string]string{"10257": layout.ControllerPod, "10259": layout.SchedulerPod, "10256": "kube-proxy.service"}[u.Port()]
 		if process == "" {
 			w.tb.Fatalf("nobody is known to answer at %s", c.URL)
 		}
@@ -312,15 +314,15 @@ func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 		if !w.api(inv) {
 			return false
 		}
-		balancer, ok := balancerOf(inv)
+		balancer, ok := component.BalancerOf(inv)
 		if !ok {
 			return true
 		}
 		if c.Host != "" {
-			at := w.host(c.Host).processes[balancer.unit]
-			return w.runs(c.Host, balancer.unit) && (at.port == inv.LoadBalancer.Port || at.port == c.OldPort)
+			at := w.host(c.Host).processes[balancer.Unit]
+			return w.runs(c.Host, balancer.Unit) && (at.port == inv.LoadBalancer.Port || at.port == c.OldPort)
 		}
-		return slices.ContainsFunc(inv.LoadBalancer.Hosts, func(host string) bool { return w.runs(host, balancer.unit) })
+		return slices.ContainsFunc(inv.LoadBalancer.Hosts, func(host string) bool { return w.runs(host, balancer.Unit) })
 	case resource.CheckNode:
 		return w.api(inv) && w.ready(c.Host)
 	}
@@ -592,7 +594,7 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 		if r.Docker != nil {
 			h.docker0 = r.Docker.Bridge
 		}
-		if r.Name == etcdUnit && h.member == 0 && !strings.Contains(r.BeforeStart, etcdPermit) {
+		if r.Name == layout.EtcdService && h.member == 0 && !strings.Contains(r.BeforeStart, layout.EtcdPermit) {
 			panic("the guard on " + host + " refuses to start etcd")
 		}
 		if change.Action != resource.Update {
@@ -637,7 +639,7 @@ func (w *world) remove(host string, o resource.Orphan) {
 		if o.Was == EtcdUnit && w.lists(host) {
 			panic("etcd on " + host + " is stopped while it is listed")
 		}
-		if o.Was == unitID(KubeletUnit) && w.registered[host] && !w.nodes[host].Unschedulable {
+		if o.Was == layout.UnitID(KubeletUnit) && w.registered[host] && !w.nodes[host].Unschedulable {
 			w.tb.Errorf("the kubelet on %s stops, and its node was not drained", host)
 		}
 		delete(h.processes, o.Was.Name())

@@ -15,6 +15,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/rollout"
@@ -394,9 +396,9 @@ func (w *world) upset(t *rapid.T, etcd, wipe bool) {
 	if rapid.IntRange(0, 3).Draw(t, "one that does not take it") == 0 {
 		h := w.hosts[rapid.SampledFrom(hosts).Draw(t, "host")]
 		name := rapid.SampledFrom(slices.Sorted(maps.Keys(h.processes))).Draw(t, "process")
-		if p := h.processes[name]; name != etcdUnit || etcd {
+		if p := h.processes[name]; name != layout.EtcdService || etcd {
 			p.only = p.loaded
-			wipe = wipe && name != etcdUnit
+			wipe = wipe && name != layout.EtcdService
 		}
 	}
 	if _, all := w.voters(0); all > 2 && wipe && rapid.IntRange(0, 4).Draw(t, "one without data") == 0 {
@@ -440,7 +442,7 @@ func (w *world) dark() bool {
 func (r *simRun) skew() {
 	oldest, newest, oldestAt := "", "", ""
 	for _, h := range r.inv.With(inventory.RoleMaster) {
-		p := r.w.host(h.Name).processes[apiServerPod]
+		p := r.w.host(h.Name).processes[layout.APIServerPod]
 		if p == nil {
 			continue
 		}
@@ -461,7 +463,7 @@ func (r *simRun) skew() {
 		for _, of := range []struct {
 			process string
 			behind  int
-		}{{controllerPod, 1}, {schedulerPod, 1}, {KubeletUnit, 3}, {kubeProxyUnit, 3}} {
+		}{{layout.ControllerPod, 1}, {layout.SchedulerPod, 1}, {KubeletUnit, 3}, {layout.KubeProxyUnit, 3}} {
 			p := r.w.host(host).processes[of.process]
 			if p == nil {
 				continue
@@ -535,7 +537,7 @@ func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 func (w *world) wellAsBefore(t *rapid.T) {
 	for _, name := range slices.Sorted(maps.Keys(w.hosts)) {
 		for _, process := range slices.Sorted(maps.Keys(w.hosts[name].processes)) {
-			gone := process == etcdUnit && w.etcd.find(func(m simMember) bool { return m.host == name }) < 0
+			gone := process == layout.EtcdService && w.etcd.find(func(m simMember) bool { return m.host == name }) < 0
 			if !gone && !w.runs(name, process) {
 				t.Fatalf("%s on %s does not run", process, name)
 			}
@@ -547,11 +549,11 @@ func (w *world) wellAsBefore(t *rapid.T) {
 func (r *simRun) mayTake(n *simNode) {
 	host := n.host()
 	for _, of := range []struct{ step, process, role, group string }{
-		{"unit:" + etcdUnit, etcdUnit, inventory.RoleEtcd, groupEtcd},
-		{"staticpod:" + ManifestDirectory + "/" + apiServerPod + ".yaml", apiServerPod, inventory.RoleMaster, groupAPIServers},
+		{"unit:" + layout.EtcdService, layout.EtcdService, inventory.RoleEtcd, model.GroupEtcd},
+		{"staticpod:" + ManifestDirectory + "/" + layout.APIServerPod + ".yaml", layout.APIServerPod, inventory.RoleMaster, model.GroupAPIServers},
 	} {
 		id := string(n.item().Step.Resource.ID())
-		if kubelet := r.w.host(host).processes[KubeletUnit]; of.process == apiServerPod && id == string(unitID(KubeletUnit)) &&
+		if kubelet := r.w.host(host).processes[KubeletUnit]; of.process == layout.APIServerPod && id == string(layout.UnitID(KubeletUnit)) &&
 			kubelet != nil && inventory.MinorsBetween(kubelet.version, r.inv.Cluster.Version) != 0 {
 			id = of.step // the kubelet upgrade also restarts the pods
 		}
@@ -559,7 +561,7 @@ func (r *simRun) mayTake(n *simNode) {
 			continue
 		}
 		up, all := r.w.up(r.inv, of.role, of.process)
-		if of.process == etcdUnit {
+		if of.process == layout.EtcdService {
 			up, all = r.w.voters(0)
 		}
 		if all > 1 && up < all {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -40,7 +41,7 @@ func TestUserSteps(t *testing.T) {
 	}
 	var found []string
 	for _, s := range p.Steps {
-		if s.Block != blockStep {
+		if s.Block != model.BlockStep {
 			continue
 		}
 		line := string(s.ID())

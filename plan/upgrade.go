@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -53,26 +55,11 @@ func (u *Upgrade) Title() string {
 	return word + " of " + strings.Join(all, ", ")
 }
 
-// software is a component and the version that the inventory sets for it.
-type software struct {
-	program
-	wanted string
-}
-
-// otherSoftware returns the upgradable components other than Kubernetes.
-func otherSoftware(inv *inventory.Inventory) []software {
-	all := []software{{program{name: "etcd", plural: "members of etcd", found: ofArtifact(releaseEtcd)}, inv.Etcd.Version}}
-	if inv.Runtime.Kind == inventory.RuntimeContainerd {
-		all = append(all, software{program{name: "containerd", plural: "containerds", found: ofArtifact(releaseContainerd)}, inv.Runtime.Version})
-	}
-	return all
-}
-
 // upgraded compares the observed versions with the target. ok is false if all hosts have the target
 // version.
-func upgraded(name string, found []finding, wanted string) (u Upgraded, ok bool) {
+func upgraded(name string, found []model.HostVersion, wanted string) (u Upgraded, ok bool) {
 	u = Upgraded{Name: name, To: wanted}
-	for _, version := range distinct(found) {
+	for _, version := range model.DistinctVersions(found) {
 		if version == wanted {
 			u.Begun = true
 		} else {
@@ -89,10 +76,10 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 	}
 	u := &Upgrade{}
 	target := p.Inventory.Cluster.Version
-	elsewhere := func(f finding) bool { return !p.look().covers(f.host) }
-	var found []finding
-	for _, program := range kubernetesPrograms() {
-		found = append(found, slices.DeleteFunc(p.look().findings(o, program), elsewhere)...)
+	elsewhere := func(f model.HostVersion) bool { return !p.index().Covers(f.Host) }
+	var found []model.HostVersion
+	for _, program := range model.KubernetesComponents() {
+		found = append(found, slices.DeleteFunc(p.index().Versions(o, program), elsewhere)...)
 	}
 	if s, ok := upgraded(kubernetesName, found, target); ok {
 		u.Software = append(u.Software, s)
@@ -100,13 +87,13 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 		if inventory.CompareVersions(s.From[len(s.From)-1], target) > 0 && !u.minor {
 			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: Kubernetes goes back from %s to %s, and loses what was mended in between", s.From[len(s.From)-1], target))
 		}
-		if len(checkSkew(p.look(), o)) == 0 {
-			u.Risks = append(u.Risks, p.skewMended(o)...)
+		if len(preflight.CheckSkew(p.index(), o)) == 0 {
+			u.Risks = append(u.Risks, p.skewFixed(o)...)
 			u.Risks = append(u.Risks, p.deprecated(o)...)
 		}
 	}
-	for _, other := range otherSoftware(p.Inventory) {
-		s, ok := upgraded(other.name, slices.DeleteFunc(p.look().findings(o, other.program), elsewhere), other.wanted)
+	for _, other := range model.OtherSoftware(p.Inventory) {
+		s, ok := upgraded(other.Name, slices.DeleteFunc(p.index().Versions(o, other.Versioned), elsewhere), other.Wanted)
 		if !ok {
 			continue
 		}
@@ -124,20 +111,20 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 // kubernetes reports whether the version of Kubernetes changes.
 func (u *Upgrade) kubernetes() bool { return u != nil && u.Software[0].Name == kubernetesName }
 
-// skewMended warns about components that already have the target version and are newer than an API
+// skewFixed warns about components that already have the target version and are newer than an API
 // server. The upgrade fixes that skew, because it starts with the API servers.
-func (p *Plan) skewMended(o Observed) []string {
-	servers := p.look().findings(o, serverProgram())
+func (p *Plan) skewFixed(o Observed) []string {
+	servers := p.index().Versions(o, model.APIServerVersion())
 	if len(servers) == 0 {
 		return nil
 	}
-	oldest := slices.MinFunc(servers, func(a, b finding) int { return inventory.CompareVersions(a.version, b.version) })
+	oldest := slices.MinFunc(servers, func(a, b model.HostVersion) int { return inventory.CompareVersions(a.Version, b.Version) })
 	var risks []string
-	for _, program := range kubernetesPrograms()[1:] {
-		for _, group := range byVersion(p.look().findings(o, program)) {
-			if inventory.MinorsBetween(oldest.version, group.version) > 0 && inventory.MinorsBetween(group.version, p.Inventory.Cluster.Version) == 0 {
+	for _, program := range model.KubernetesComponents()[1:] {
+		for _, group := range model.ByVersion(p.index().Versions(o, program)) {
+			if inventory.MinorsBetween(oldest.Version, group.Version) > 0 && inventory.MinorsBetween(group.Version, p.Inventory.Cluster.Version) == 0 {
 				risks = append(risks, fmt.Sprintf("version skew: %s, newer than the API server of %s, which is %s; the API servers come first and mend that",
-					group.state(program), oldest.host, oldest.version))
+					group.State(program), oldest.Host, oldest.Version))
 			}
 		}
 	}
@@ -151,11 +138,11 @@ func (p *Plan) LaterQueries(o Observed) []fact.Query {
 		return nil
 	}
 	var queries []fact.Query
-	for _, f := range p.look().findings(o, serverProgram()) {
-		queries = append(queries, fact.Query{Kind: fact.KindDeprecated, Name: f.host})
+	for _, f := range p.index().Versions(o, model.APIServerVersion()) {
+		queries = append(queries, fact.Query{Kind: fact.KindDeprecated, Name: f.Host})
 	}
 	for _, host := range p.Hosts() {
-		if p.look().evacuates(o, host) {
+		if p.index().DrainsForUpgrade(o, host) {
 			queries = append(queries, fact.Query{Kind: fact.KindNode, Name: host, Pods: true})
 		}
 	}
@@ -167,76 +154,27 @@ func (p *Plan) LaterQueries(o Observed) []fact.Query {
 func (p *Plan) deprecated(o Observed) []string {
 	minor := inventory.MinorOf(p.Inventory.Cluster.Version)
 	asked := map[string][]string{} // for each warning, the hosts whose API server reported it
-	for _, f := range p.look().findings(o, serverProgram()) {
-		found, err := o.Cluster.Deprecated(f.host)
+	for _, f := range p.index().Versions(o, model.APIServerVersion()) {
+		found, err := o.Cluster.Deprecated(f.Host)
 		if err != nil {
 			continue // not queried, because the minor version does not change
 		}
 		if found.Err != "" {
 			text := fmt.Sprintf("deprecated APIs: whether somebody uses what %s lacks is not known: %s", minor, found.Err)
-			asked[text] = append(asked[text], f.host)
+			asked[text] = append(asked[text], f.Host)
 		}
 		for _, api := range found.APIs {
-			if releaseForm.MatchString(api.Removed+".0") && inventory.CompareVersions(api.Removed, minor) <= 0 {
+			if model.ReleaseForm.MatchString(api.Removed+".0") && inventory.CompareVersions(api.Removed, minor) <= 0 {
 				text := fmt.Sprintf("deprecated API: %s is in use, and %s lacks it; its clients have to change first", api, minor)
-				asked[text] = append(asked[text], f.host)
+				asked[text] = append(asked[text], f.Host)
 			}
 		}
 	}
 	var risks []string
 	for _, text := range slices.Sorted(maps.Keys(asked)) {
-		risks = append(risks, fmt.Sprintf("%s (API server of %s)", text, enumerate(asked[text])))
+		risks = append(risks, fmt.Sprintf("%s (API server of %s)", text, model.Enumerate(asked[text])))
 	}
 	return risks
-}
-
-// versionGroup is a set of hosts that run the same version of a component.
-type versionGroup struct {
-	version string
-	names   []string
-}
-
-func (g versionGroup) hosts() string { return enumerate(g.names) }
-
-// state returns a text such as "the kubelet of shaolin is 1.35.4" or "the kubelets of shaolin and
-// wudang are 1.35.4".
-func (g versionGroup) state(of program) string {
-	if len(g.names) == 1 {
-		return fmt.Sprintf("the %s of %s is %s", of.name, g.names[0], g.version)
-	}
-	return fmt.Sprintf("the %s of %s are %s", of.plural, g.hosts(), g.version)
-}
-
-// place returns the host that a problem of the group is reported for, or Cluster.
-func (g versionGroup) place() string {
-	if len(g.names) == 1 {
-		return g.names[0]
-	}
-	return Cluster
-}
-
-// enumerate joins names as "a", "a and b", or "a, b and c".
-func enumerate(names []string) string {
-	last := len(names) - 1
-	if last < 1 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:last], ", ") + " and " + names[last]
-}
-
-// byVersion groups one component's findings by version, oldest first.
-func byVersion(found []finding) []versionGroup {
-	var groups []versionGroup
-	for _, f := range found {
-		i := slices.IndexFunc(groups, func(g versionGroup) bool { return g.version == f.version })
-		if i < 0 {
-			i = len(groups)
-			groups = append(groups, versionGroup{version: f.version})
-		}
-		groups[i].names = append(groups[i].names, f.host)
-	}
-	slices.SortStableFunc(groups, func(a, b versionGroup) int { return inventory.CompareVersions(a.version, b.version) })
-	return groups
 }
 
 // check reports version changes that are not allowed, and problems that must be fixed before an
@@ -245,17 +183,17 @@ func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	if u == nil {
 		return nil
 	}
-	problems := checkEtcdVersions(p.look(), o)
+	problems := preflight.CheckEtcdVersions(p.index(), o)
 	if !u.kubernetes() {
 		return problems
 	}
-	skew := checkSkew(p.look(), o)
+	skew := preflight.CheckSkew(p.index(), o)
 	problems = append(problems, skew...)
 	if len(skew) > 0 {
 		return problems // a different version must be applied first
 	}
 	if u.minor {
-		problems = append(problems, checkLeftOut(p.look(), o)...)
+		problems = append(problems, preflight.CheckLeftOut(p.index(), o)...)
 	}
-	return slices.Concat(problems, checkRunningKubelets(p.look(), o), checkEtcdQuorum(o), checkUpgradeDisk(p.look(), o))
+	return slices.Concat(problems, preflight.CheckRunningKubelets(p.index(), o), preflight.CheckEtcdQuorum(o), preflight.CheckUpgradeDisk(p.index(), o))
 }

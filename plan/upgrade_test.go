@@ -10,6 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -116,30 +118,30 @@ func TestUpgradeEdges(t *testing.T) {
 				}
 			}
 			pod := func(h *inventory.Host, name string) StepID {
-				return NewStepID(h.Name, resource.StaticPod{Path: manifestPath(name)}.ID())
+				return NewStepID(h.Name, resource.StaticPod{Path: layout.ManifestPath(name)}.ID())
 			}
-			kubelet := func(h *inventory.Host) StepID { return NewStepID(h.Name, unitID(KubeletUnit)) }
+			kubelet := func(h *inventory.Host) StepID { return NewStepID(h.Name, layout.UnitID(KubeletUnit)) }
 			masters := inv.With(inventory.RoleMaster)
 			for _, server := range masters {
 				for _, item := range delta.Items {
 					if _, image := item.Step.Resource.(resource.Image); image && item.Change.Changes() {
-						before(item.Step.ID(), pod(server, apiServerPod))
+						before(item.Step.ID(), pod(server, layout.APIServerPod))
 					}
 				}
 				for _, h := range masters {
-					before(pod(server, apiServerPod), pod(h, controllerPod))
-					before(pod(server, apiServerPod), pod(h, schedulerPod))
-					before(pod(server, apiServerPod), kubelet(h))
-					before(pod(server, controllerPod), kubelet(h))
-					before(pod(server, schedulerPod), kubelet(h))
+					before(pod(server, layout.APIServerPod), pod(h, layout.ControllerPod))
+					before(pod(server, layout.APIServerPod), pod(h, layout.SchedulerPod))
+					before(pod(server, layout.APIServerPod), kubelet(h))
+					before(pod(server, layout.ControllerPod), kubelet(h))
+					before(pod(server, layout.SchedulerPod), kubelet(h))
 				}
 				for _, h := range inv.Nodes() {
 					if !h.Has(inventory.RoleMaster) {
 						before(kubelet(server), kubelet(h))
 					}
-					if onProxied(inv, *h) {
-						before(pod(server, apiServerPod), NewStepID(h.Name, unitID(kubeProxyUnit)))
-						before(kubelet(h), NewStepID(h.Name, unitID(kubeProxyUnit)))
+					if component.OnProxied(inv, *h) {
+						before(pod(server, layout.APIServerPod), NewStepID(h.Name, layout.UnitID(layout.KubeProxyUnit)))
+						before(kubelet(h), NewStepID(h.Name, layout.UnitID(layout.KubeProxyUnit)))
 					}
 				}
 			}
@@ -206,25 +208,25 @@ func TestUpgradeProblems(t *testing.T) {
 	etcd := func(version string) func(*world) {
 		return func(w *world) {
 			for _, h := range w.hosts {
-				if record, ok := h.state.Record(string(resource.NewID(resource.KindArtifact, releaseEtcd))); ok {
+				if record, ok := h.state.Record(string(resource.NewID(resource.KindArtifact, layout.ReleaseEtcd))); ok {
 					record.Version = version
-					h.state.Resources[string(resource.NewID(resource.KindArtifact, releaseEtcd))] = &record
+					h.state.Resources[string(resource.NewID(resource.KindArtifact, layout.ReleaseEtcd))] = &record
 				}
 			}
 		}
 	}
 	manifest := func(host, pod, version string) func(*world) {
 		return func(w *world) {
-			file := w.host(host).files[manifestPath(pod)]
+			file := w.host(host).files[layout.ManifestPath(pod)]
 			file.Content = imageVersion.ReplaceAll(file.Content, []byte(`image: "registry.k8s.io/x:v`+version+`"`))
 			file.SHA256 = resource.SHA256(file.Content)
-			w.host(host).files[manifestPath(pod)] = file
+			w.host(host).files[layout.ManifestPath(pod)] = file
 		}
 	}
 	manifests := func(version string, hosts ...string) func(*world) {
 		return func(w *world) {
 			for _, host := range hosts {
-				for _, pod := range []string{apiServerPod, controllerPod, schedulerPod} {
+				for _, pod := range []string{layout.APIServerPod, layout.ControllerPod, layout.SchedulerPod} {
 					manifest(host, pod, version)(w)
 				}
 			}
@@ -244,10 +246,10 @@ func TestUpgradeProblems(t *testing.T) {
 		{name: "two minors skipped", from: upgradable(33, 6), to: upgradable(36, 3)},
 		{name: "a minor skipped that is not known", from: upgradable(33, 6), to: upgradable(34, 4), found: manifests("1.31.9", "master-0", "master-1", "master-2")},
 		{name: "a minor back", from: upgradable(36, 3), to: upgradable(35, 4)},
-		{name: "a minor back, where one API server came further", from: upgradable(35, 4), to: upgradable(35, 5), found: manifest("master-0", apiServerPod, "1.36.3")},
-		{name: "an upgrade that was interrupted", from: upgradable(35, 4), to: upgradable(36, 3), found: manifest("master-0", apiServerPod, "1.36.3")},
-		{name: "API servers too far apart", from: upgradable(36, 3), to: upgradable(36, 3), found: manifest("master-2", apiServerPod, "1.34.2")},
-		{name: "a controller manager left behind", from: upgradable(35, 4), to: upgradable(36, 3), found: manifest("master-2", controllerPod, "1.34.2")},
+		{name: "a minor back, where one API server came further", from: upgradable(35, 4), to: upgradable(35, 5), found: manifest("master-0", layout.APIServerPod, "1.36.3")},
+		{name: "an upgrade that was interrupted", from: upgradable(35, 4), to: upgradable(36, 3), found: manifest("master-0", layout.APIServerPod, "1.36.3")},
+		{name: "API servers too far apart", from: upgradable(36, 3), to: upgradable(36, 3), found: manifest("master-2", layout.APIServerPod, "1.34.2")},
+		{name: "a controller manager left behind", from: upgradable(35, 4), to: upgradable(36, 3), found: manifest("master-2", layout.ControllerPod, "1.34.2")},
 		{name: "a kubelet that is newer than the API servers", from: upgradable(35, 4), to: upgradable(36, 3), found: kubelet("worker-1", "1.36.3")},
 		{name: "a kubelet that is newer than the API servers will be", from: upgradable(35, 4), to: upgradable(35, 5), found: kubelet("worker-1", "1.36.3")},
 		{name: "a kubelet that is too old", from: upgradable(35, 4), to: upgradable(36, 3), found: kubelet("worker-1", "1.32.1")},
@@ -325,9 +327,9 @@ func TestUpgradeTakenBack(t *testing.T) {
 		file    string
 		is      []string // components that are upgraded before the failure
 	}{
-		{apiServerPod, manifestPath(apiServerPod), nil},
-		{controllerPod, manifestPath(controllerPod), []string{apiServerPod}},
-		{KubeletUnit, "/usr/local/bin/kubelet", []string{apiServerPod, controllerPod, schedulerPod}},
+		{layout.APIServerPod, layout.ManifestPath(layout.APIServerPod), nil},
+		{layout.ControllerPod, layout.ManifestPath(layout.ControllerPod), []string{layout.APIServerPod}},
+		{KubeletUnit, "/usr/local/bin/kubelet", []string{layout.APIServerPod, layout.ControllerPod, layout.SchedulerPod}},
 	} {
 		t.Run(c.process, func(t *testing.T) {
 			w := living(t, loadDraft(t, upgradable(35, 4)))
@@ -353,7 +355,7 @@ func TestUpgradeTakenBack(t *testing.T) {
 					want = "1.36.3"
 				}
 				// These two are in one group, so their order is not defined.
-				if c.process == controllerPod && process == schedulerPod {
+				if c.process == layout.ControllerPod && process == layout.SchedulerPod {
 					continue
 				}
 				if now[at] != want {
@@ -410,7 +412,7 @@ func TestMinorsSideBySide(t *testing.T) {
 					continue
 				}
 				if s.Host != Operator { // the lock file lists the downloads
-					text = strings.ReplaceAll(text, "apiVersion: "+authenticationVersion(inv.Cluster.Version)+"\nkind: Auth", "apiVersion: VERSION\nkind: Auth")
+					text = strings.ReplaceAll(text, "apiVersion: "+component.AuthenticationVersion(inv.Cluster.Version)+"\nkind: Auth", "apiVersion: VERSION\nkind: Auth")
 					found[s.ID()] = strings.ReplaceAll(text, inv.Cluster.Version, "VERSION")
 				}
 			}
@@ -431,7 +433,7 @@ func TestUpgradeOfKubelets(t *testing.T) {
 		delta := p.Diff(w.observe(p))
 		fmt.Fprintf(&got, "# %s\n", delta.Upgrade.Title())
 		for _, item := range delta.Items {
-			if item.Step.Resource.ID() != unitID(KubeletUnit) || item.Step.Host != "master-0" && item.Step.Host != "worker-0" {
+			if item.Step.Resource.ID() != layout.UnitID(KubeletUnit) || item.Step.Host != "master-0" && item.Step.Host != "worker-0" {
 				continue
 			}
 			r := item.Step.Rollout
@@ -453,7 +455,7 @@ func TestUpgradeOfKubelets(t *testing.T) {
 func TestUpgradeMendsBalancers(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
-	unit, pod := NewStepID("master-0", unitID(nginxUnit)), resource.StaticPod{Path: manifestPath(apiServerPod)}.ID()
+	unit, pod := NewStepID("master-0", layout.UnitID(layout.NginxUnit)), resource.StaticPod{Path: layout.ManifestPath(layout.APIServerPod)}.ID()
 	var upstream resource.File
 	for _, s := range p.Steps {
 		if s.Rollout != nil && s.Resource.ID() == pod && s.Host == "master-1" {

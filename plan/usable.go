@@ -8,70 +8,11 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
-
-const (
-	// networkCheck names the DaemonSet whose pods test the pod network, and the headless Service
-	// that lists their addresses.
-	networkCheck = "network-check"
-	// checkPods selects those pods in a fact.KindPods query.
-	checkPods = "kube-system/" + networkCheck
-	// DNSPods selects the cluster DNS pods in a fact.KindPods query.
-	DNSPods = "kube-system/kube-dns"
-	// apiIndex is the offset of the API's address in the Service network.
-	apiIndex = 1
-)
-
-var dnsDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}.ID()
-
-var usableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
-
-// usable adds the network check pods and a gate that waits until they work. The gate runs after
-// every step that is needed to start pods, carry their traffic or resolve names.
-func (c *compiler) usable() {
-	inv := c.inventory
-	var after []StepID
-	for i := range c.steps {
-		s := &c.steps[i]
-		switch r := s.Resource.(type) {
-		case resource.Gate:
-			if r.Kind != resource.CheckNode {
-				continue
-			}
-		case resource.Unit:
-			if s.Block == blockEtcd || s.Block == blockLoadBalancer {
-				continue
-			}
-		case resource.Node:
-		default:
-			if s.Block != blockDNS && !carriesPods(s.Resource.ID()) {
-				continue
-			}
-		}
-		after = append(after, s.ID())
-	}
-	for _, o := range c.objects("objects/network-check.yaml") {
-		if o.kind() == "DaemonSet" {
-			o.set(c.reference(releasePause), "spec", "template", "spec", "containers", 0, "image")
-		}
-		after = append(after, c.add(Cluster, o.resource(), c.served()))
-	}
-	c.add(Cluster, resource.Gate{
-		Check: resource.Check{Kind: resource.CheckUsable, Text: "pods start on every node, reach each other and resolve names"},
-		Asks:  UsableQueries(inv),
-	}, after)
-}
-
-// UsableQueries returns the API queries that show whether pods work.
-func UsableQueries(inv *inventory.Inventory) []fact.Query {
-	queries := []fact.Query{{Kind: fact.KindPods, Name: checkPods}}
-	if inv.DNS.Kind == dnsCoreDNS {
-		queries = append(queries, fact.Query{Kind: fact.KindPods, Name: DNSPods})
-	}
-	return queries
-}
 
 // PodViewQueries returns the queries that test connectivity from a pod on a host. peers are
 // addresses of pods on other hosts.
@@ -79,20 +20,20 @@ func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...stri
 	if !host.IsNode() {
 		return nil
 	}
-	api, _ := nthAddress(inv.Cluster.ServiceCIDR, apiIndex)
+	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
 	dns := "-"
-	if inv.DNS.Kind == dnsCoreDNS {
-		address, _ := nthAddress(inv.Cluster.ServiceCIDR, dnsIndex) // Compile has checked the size
+	if inv.DNS.Kind == component.DNSCoreDNS {
+		address, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // Compile has checked the size
 		dns = address.String()
 	}
-	name := networkCheck + ".kube-system.svc." + strings.TrimSuffix(inv.Cluster.Domain, ".")
-	return []fact.Query{{Kind: fact.KindPodView, Name: checkPods, Args: append([]string{api.String(), dns, name}, peers...)}}
+	name := component.NetworkCheck + ".kube-system.svc." + strings.TrimSuffix(inv.Cluster.Domain, ".")
+	return []fact.Query{{Kind: fact.KindPodView, Name: component.CheckPods, Args: append([]string{api.String(), dns, name}, peers...)}}
 }
 
 // PodPeer returns the address that a host's check pod must reach: that of the pod on the next Ready
 // node by name, so that all pods form a ring. It returns "" if there is no other pod.
 func PodPeer(cluster fact.Set, host string) string {
-	pods, _ := cluster.Pods(checkPods)
+	pods, _ := cluster.Pods(component.CheckPods)
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p fact.ClusterPod) bool {
 		node, err := cluster.Node(p.Node)
 		return p.Address == "" || p.Node == host || err != nil || !node.Ready
@@ -132,7 +73,7 @@ func (u Unusable) String() string {
 // node.
 func (p *Plan) Unusable(o Observed) []Unusable {
 	inv := p.Inventory
-	pods, err := o.Cluster.Pods(checkPods)
+	pods, err := o.Cluster.Pods(component.CheckPods)
 	if err != nil {
 		return nil // no API server answered
 	}
@@ -144,10 +85,10 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		nodeOf[pod.Address] = pod.Node
 	}
 	var all []Unusable
-	served, complete := inv.KubeProxy.Mode != proxyNone, true
+	served, complete := inv.KubeProxy.Mode != component.ProxyNone, true
 	views := map[string]fact.PodView{}
 	for host, observation := range o.Hosts {
-		if view, err := observation.Facts.PodView(checkPods); observation.Err == nil && err == nil {
+		if view, err := observation.Facts.PodView(component.CheckPods); observation.Err == nil && err == nil {
 			views[host] = view
 			served = served || view.API == fact.Answers
 		}
@@ -182,7 +123,7 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		case trouble != "":
 			say(fact.Hint(trouble), "%s", trouble)
 		case pod.Name == "":
-			say("", "no pod is started there: %s has none on it", checkPods)
+			say("", "no pod is started there: %s has none on it", component.CheckPods)
 		case pod.Address == "" && pod.Trouble == "":
 			say("", "pods don't start there: %s waits for its sandbox", pod.Name)
 		case pod.Address == "":
@@ -207,7 +148,7 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 				break
 			}
 		}
-		all = append(all, Unusable{NewStepID(Cluster, dnsDeployment), text, hint})
+		all = append(all, Unusable{NewStepID(Cluster, component.DNSDeployment), text, hint})
 	}
 	return all
 }
@@ -229,7 +170,7 @@ func (d *Delta) verifyUnusable() {
 		return
 	}
 	items := d.byStep()
-	check := items[NewStepID(Cluster, resource.Object{APIVersion: "apps/v1", Kind: "DaemonSet", Namespace: "kube-system", Name: networkCheck}.ID())]
+	check := items[NewStepID(Cluster, resource.Object{APIVersion: "apps/v1", Kind: "DaemonSet", Namespace: "kube-system", Name: component.NetworkCheck}.ID())]
 	for _, u := range unusable {
 		item := items[u.Step]
 		if item == nil || item.Change.Action != resource.NoOp || check != nil && check.Change.Action == resource.Create && u.Step.Kind() == resource.KindNode {
@@ -256,7 +197,7 @@ func (d *Delta) registerAgain() {
 		if items == nil { // the index is large, so build it only when needed
 			items = d.byStep()
 		}
-		unit := items[NewStepID(node.Name, unitID(KubeletUnit))]
+		unit := items[NewStepID(node.Name, layout.UnitID(KubeletUnit))]
 		if unit == nil || unit.Change.Action != resource.NoOp && unit.Change.Action != resource.Verify {
 			continue
 		}

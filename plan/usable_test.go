@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -19,12 +21,12 @@ func seenCluster(p *Plan) Observed {
 	var check []fact.ClusterPod
 	for i, h := range p.Inventory.Nodes() {
 		facts := fact.NewSet(fact.Host{})
-		facts.Put(fact.Key{Kind: fact.KindPodView, Name: checkPods}, fact.PodView{API: fact.Answers, DNS: fact.Answers})
+		facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{API: fact.Answers, DNS: fact.Answers})
 		o.Hosts[h.Name] = Observation{Facts: facts}
 		o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: h.Name}, fact.Node{Exists: true, Ready: true})
 		check = append(check, fact.ClusterPod{Name: "network-check-" + h.Name, Node: h.Name, Address: "10.244.0." + string(rune('1'+i)), Ready: true})
 	}
-	o.Cluster.Put(fact.Key{Kind: fact.KindPods, Name: checkPods}, check)
+	o.Cluster.Put(fact.Key{Kind: fact.KindPods, Name: component.CheckPods}, check)
 	o.Cluster.Put(fact.Key{Kind: fact.KindPods, Name: DNSPods}, []fact.ClusterPod{{Name: "coredns-1", Node: p.Inventory.Nodes()[0].Name, Address: "10.244.0.9", Ready: true}})
 	return o
 }
@@ -34,14 +36,16 @@ func TestUnusable(t *testing.T) {
 	nodes := p.Inventory.Nodes()
 	first, second := nodes[0].Name, nodes[1].Name
 	view := func(v fact.PodView) func(Observed) {
-		return func(o Observed) { o.Hosts[first].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: checkPods}, v) }
+		return func(o Observed) {
+			o.Hosts[first].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, v)
+		}
 	}
 	node := func(n fact.Node) func(Observed) {
 		return func(o Observed) { o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: first}, n) }
 	}
 	pod := func(change func(*fact.ClusterPod)) func(Observed) {
 		return func(o Observed) {
-			pods, _ := o.Cluster.Pods(checkPods)
+			pods, _ := o.Cluster.Pods(component.CheckPods)
 			for i := range pods {
 				if pods[i].Node == first {
 					change(&pods[i])
@@ -60,7 +64,7 @@ func TestUnusable(t *testing.T) {
 		}
 	}
 	external := func(inv *inventory.Inventory) { inv.Network.Kind = inventory.NetworkExternal }
-	own := func(inv *inventory.Inventory) { external(inv); inv.KubeProxy.Mode = proxyNone }
+	own := func(inv *inventory.Inventory) { external(inv); inv.KubeProxy.Mode = component.ProxyNone }
 	for _, tt := range []struct {
 		name      string
 		inventory func(*inventory.Inventory)
@@ -88,7 +92,7 @@ func TestUnusable(t *testing.T) {
 		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there don't reach the API at its service address", hint: "drops their packets"},
 		{name: "no service addresses yet", inventory: own, found: func(o Observed) {
 			for _, h := range nodes {
-				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: checkPods}, fact.PodView{API: fact.Silent, DNS: fact.Silent})
+				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{API: fact.Silent, DNS: fact.Silent})
 			}
 			dns()(o)
 		}},
@@ -107,7 +111,7 @@ func TestUnusable(t *testing.T) {
 			if tt.inventory != nil {
 				tt.inventory(&inv)
 			}
-			p := p.another()
+			p := p.clone()
 			p.Inventory = &inv
 			o := seenCluster(p)
 			tt.found(o)
@@ -134,17 +138,17 @@ func TestUnusableInAPlan(t *testing.T) {
 	name := p.Inventory.Nodes()[0].Name
 	o := seenCluster(p)
 	o.Cluster.Put(fact.Key{Kind: fact.KindPods, Name: DNSPods}, []fact.ClusterPod{})
-	pods, _ := o.Cluster.Pods(checkPods)
+	pods, _ := o.Cluster.Pods(component.CheckPods)
 	pods[0].Address = ""
 	d := &Delta{Plan: p, Observed: o}
 	for i := range p.Steps {
 		if p.Steps[i].Host == Cluster {
-			d.Items = append(d.Items, Item{&p.Steps[i], &resource.Change{Action: resource.NoOp}})
+			d.Items = append(d.Items, Item{Step: &p.Steps[i], Change: &resource.Change{Action: resource.NoOp}})
 		}
 	}
 	d.verifyUnusable()
-	d.awaitChanges()
-	runtime := NewStepID(name, unitID("containerd.service"))
+	d.activateGates()
+	runtime := NewStepID(name, layout.UnitID("containerd.service"))
 	if gate := d.byStep()[NewStepID(Cluster, resource.NewID(resource.KindGate, string(resource.CheckUsable)))]; !slices.Contains(gate.Step.After, runtime) {
 		t.Errorf("the gate does not wait for %s", runtime)
 	}

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -26,12 +28,12 @@ func TestVersionsFound(t *testing.T) {
 	node := func(n fact.Node) func(Observed) {
 		return func(o Observed) { o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "emei"}, n) }
 	}
-	server := serverProgram()
-	kubelet := kubernetesPrograms()[3]
-	proxy := kubernetesPrograms()[4]
+	server := model.APIServerVersion()
+	kubelet := model.KubernetesComponents()[3]
+	proxy := model.KubernetesComponents()[4]
 	for _, c := range []struct {
 		name  string
-		of    program
+		of    model.Versioned
 		found []func(Observed)
 		want  string
 	}{
@@ -48,18 +50,18 @@ func TestVersionsFound(t *testing.T) {
 		{"no answer of the API", kubelet, []func(Observed){installed("kubelet", "1.36.3")}, "1.36.3"},
 		{"installed by a kinstall that did not write it down", kubelet, []func(Observed){installed("kubelet", "")}, ""},
 		{"a kube-proxy", proxy, []func(Observed){installed("kube-proxy", "1.36.3")}, "1.36.3"},
-		{"an etcd", program{found: ofArtifact(releaseEtcd)}, []func(Observed){installed("etcd", "3.6.8")}, "3.6.8"},
-		{"a containerd", program{found: ofArtifact(releaseContainerd)}, []func(Observed){installed("containerd", "2.4.2")}, "2.4.2"},
+		{"an etcd", model.Versioned{Found: model.OfArtifact(layout.ReleaseEtcd)}, []func(Observed){installed("etcd", "3.6.8")}, "3.6.8"},
+		{"a containerd", model.Versioned{Found: model.OfArtifact(layout.ReleaseContainerd)}, []func(Observed){installed("containerd", "2.4.2")}, "2.4.2"},
 	} {
 		facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
 		o := Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}, Cluster: fact.NewSet(fact.Host{})}
 		for _, put := range c.found {
 			put(o)
 		}
-		if got := c.of.found(o, "emei"); got != c.want {
+		if got := c.of.Found(o, "emei"); got != c.want {
 			t.Errorf("%s: %q, not %q", c.name, got, c.want)
 		}
-		if got := c.of.found(o, "shaolin"); got != "" {
+		if got := c.of.Found(o, "shaolin"); got != "" {
 			t.Errorf("%s: %q of a host that was not asked", c.name, got)
 		}
 	}

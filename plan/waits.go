@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -27,7 +28,7 @@ func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]ma
 
 // rules attributes a step's remaining edges to the first rule that added them, either directly or
 // through an unchanged step.
-func (w *waits) rules(i int, added []Edges) map[StepID]*Rule {
+func (w *waits) rules(i int, added []order.Edges) map[StepID]*Rule {
 	found := map[StepID]*Rule{}
 	for _, edges := range added {
 		for _, id := range edges.Before {

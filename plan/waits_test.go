@@ -86,7 +86,7 @@ func waitsOf(steps ...string) map[StepID][]StepID {
 			host, r := id(before)
 			step.After = append(step.After, NewStepID(host, r.ID()))
 		}
-		d.Items = append(d.Items, Item{step, &resource.Change{Action: action}})
+		d.Items = append(d.Items, Item{Step: step, Change: &resource.Change{Action: action}})
 	}
 	return d.Waits()
 }

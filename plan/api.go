@@ -1,0 +1,292 @@
+package plan
+
+import (
+	"net/netip"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/plan/rollout"
+)
+
+// This file exports the names that the packages below plan/internal define.
+
+// Rule is a reason why one step waits for another.
+type Rule = order.Rule
+
+// ChecksumFormat is the format of a checksum file.
+type ChecksumFormat = component.ChecksumFormat
+
+// Checksum is the official file that lists a release's SHA-256.
+type Checksum = component.Checksum
+
+// Release is one file that kinstall downloads: software or an image archive.
+type Release = component.Release
+
+// Departure is a host that is being removed from the cluster.
+type Departure = model.Departure
+
+// Observation is what was learnt of one host.
+type Observation = model.Observation
+
+// Observed is what was learnt of all hosts and of the cluster's API.
+type Observed = model.Observed
+
+// Item is a step and what it would change. Both are the item's own: their fields may
+// be set. What these point to (lists, a Rollout) is the plan's, and is replaced as a whole.
+type Item = model.Item
+
+// Problem is something that must be mended before anything may be applied.
+type Problem = model.Problem
+
+// StepID names a step: HOST/RESOURCE-ID.
+type StepID = model.StepID
+
+// Step is one resource on one host, and what must be done before it.
+type Step = model.Step
+
+// AddressRow is one host's line of the address plan.
+type AddressRow = model.AddressRow
+
+// Authorities is what compiling needs to know of the operator's pki
+// directory. An authority that does not exist yet has no bytes.
+type Authorities = component.Authorities
+
+// SSHLogin describes the login to a host, and the sshd restrictions that kinstall found by testing.
+type SSHLogin = model.SSHLogin
+
+// SSHSetting is an effective sshd setting and the place where it is set.
+type SSHSetting = model.SSHSetting
+
+// Rollout describes, as plain data, the rolling update of a service on a running cluster. The
+// members of a group change one after another. Package rollout makes the decisions.
+type Rollout = model.Rollout
+
+// Drain holds a balancer's normal configuration and the one without the member that is being
+// updated.
+type Drain = model.Drain
+
+// EtcdClient is the common name in kinstall's own etcd client certificate.
+const EtcdClient = component.EtcdClient
+
+// APIServerCertificate is the path of an API server's serving certificate.
+const APIServerCertificate = layout.APIServerCertificate
+
+// ManifestDirectory is where the kubelet finds its static pods.
+const ManifestDirectory = layout.ManifestDirectory
+
+// Prerequisite is the reason for an edge that no rule added: a component declared it.
+const Prerequisite = order.Prerequisite
+
+// BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
+const BackupUnit = layout.BackupUnit
+
+// EtcdUnit is what the states of etcd's members call their unit.
+const EtcdUnit = layout.EtcdUnit
+
+// EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
+// unit, so adding it restarts nothing.
+const EtcdGuardDropIn = layout.EtcdGuardDropIn
+
+// KubeletUnit is documented in package layout.
+const KubeletUnit = layout.KubeletUnit
+
+// DNSPods is documented in package component.
+const DNSPods = component.DNSPods
+
+// KeepalivedUnit is documented in package layout.
+const KeepalivedUnit = layout.KeepalivedUnit
+
+// The cluster's CAs and its service account signing key, as named in the pki directory.
+const (
+	AuthorityKubernetes     = layout.AuthorityKubernetes
+	AuthorityEtcd           = layout.AuthorityEtcd
+	AuthorityFrontProxy     = layout.AuthorityFrontProxy
+	AuthorityServiceAccount = layout.AuthorityServiceAccount
+)
+
+// Ports that kinstall's components listen on.
+const (
+	APIServerPort  = layout.APIServerPort
+	EtcdClientPort = layout.EtcdClientPort
+	EtcdPeerPort   = layout.EtcdPeerPort
+)
+
+// The formats of official checksum files.
+const (
+	ChecksumBare = component.ChecksumBare
+	ChecksumList = component.ChecksumList
+)
+
+// These drop-ins take effect at the unit's next start. Adding them restarts nothing.
+const (
+	DirectDropIn = layout.DirectDropIn
+	ProxyDropIn  = layout.ProxyDropIn
+)
+
+// Names that stand where a host's name does. Parentheses can't occur in a host's name.
+const (
+	Operator = model.Operator
+	Cluster  = model.Cluster
+)
+
+// The systemd units of the container runtimes.
+const (
+	DockerUnit = layout.DockerUnit
+)
+
+// Rendered is the name of an add-on's chart among OperatorFiles. It is not a path, because two
+// add-ons may have the same chart. Compile uses only the first line of its content, to record
+// in the history whether the chart has changed.
+func Rendered(a *inventory.Addon) string {
+	return component.Rendered(a)
+}
+
+// ManifestsOf returns an add-on's manifests, and Rendered if it has a chart.
+func ManifestsOf(a *inventory.Addon) []string {
+	return component.ManifestsOf(a)
+}
+
+// ReleaseOf returns the Helm release of an add-on that has a chart.
+func ReleaseOf(a *inventory.Addon) resource.Release {
+	return component.ReleaseOf(a)
+}
+
+// AddonOf returns the add-on that a step's resource belongs to, or "".
+func AddonOf(r resource.Resource) string {
+	return component.AddonOf(r)
+}
+
+// PulledImages returns the images of add-ons that nodes have to pull from a registry. contents
+// holds the manifests and the rendered charts, by their names in ManifestsOf.
+func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string {
+	return component.PulledImages(inv, contents)
+}
+
+// ProposeLock returns the desired lock file for an inventory. It keeps the existing entries that
+// the inventory still needs and adds the missing ones. digests maps a release's location to its hex
+// SHA-256 from a checksum file. A digest that the inventory pins overrides both.
+//
+// If subnets can't be allocated, the existing ones are kept, and Compile reports the error.
+func ProposeLock(inv *inventory.Inventory, lock inventory.Lock, digests map[string]string) inventory.Lock {
+	return component.ProposeLock(inv, lock, digests)
+}
+
+// AllocateSubnets assigns a pod subnet to every host that runs containers. A host gets the subnet
+// that the inventory sets, or else the one in the lock file, or else the lowest free one, in order
+// of host names. The order of host blocks does not matter, and adding or removing a host never
+// changes another host's subnet.
+//
+// A subnet in the lock file that is outside the pod network is ignored. It is an error if two
+// subnets overlap, if a subnet in the inventory is outside the pod network, or if there are too few
+// subnets.
+func AllocateSubnets(inv *inventory.Inventory, lock inventory.Lock) (map[string]netip.Prefix, error) {
+	return component.AllocateSubnets(inv, lock)
+}
+
+// AllocateSubnetsV6 is AllocateSubnets for the IPv6 pod network. It returns nil unless the cluster
+// is dual-stack.
+func AllocateSubnetsV6(inv *inventory.Inventory, lock inventory.Lock) (map[string]netip.Prefix, error) {
+	return component.AllocateSubnetsV6(inv, lock)
+}
+
+// AuthorityNames returns the names of all CAs that a cluster may have, and of the service account
+// signing key.
+func AuthorityNames() []string {
+	return layout.AuthorityNames()
+}
+
+// Reached describes how an inventory's pods reach the pods on other hosts, or returns "" if that is
+// unknown.
+func Reached(inv *inventory.Inventory) string {
+	return model.Reached(inv)
+}
+
+// LearntRouteMetric returns the metric of the routes that a network's daemon installs to the other
+// hosts' subnets. ok is false if the network has no such daemon.
+func LearntRouteMetric(inv *inventory.Inventory) (metric int, ok bool) {
+	return model.LearntRouteMetric(inv)
+}
+
+// NewAuthority returns the specification of a new CA or service account signing key.
+func NewAuthority(inv *inventory.Inventory, name string) resource.Authority {
+	return component.NewAuthority(inv, name)
+}
+
+// OperatorFiles lists the files of the operator's machine whose content
+// belongs into the plan, by absolute path, each once. Some hold secrets. For each
+// add-on with a chart there is Rendered, which is no file.
+func OperatorFiles(inv *inventory.Inventory) []string {
+	return component.OperatorFiles(inv)
+}
+
+// PolicyFiles lists those of OperatorFiles that API servers are started with, and
+// whether they hold secrets.
+func PolicyFiles(inv *inventory.Inventory) map[string]bool {
+	return component.PolicyFiles(inv)
+}
+
+// CheckPolicies reads files of the operator's machine as the API servers that would
+// be started with them do, and says all that is wrong with them, with file and
+// line. contents holds PolicyFiles, by path; one that is not there is not judged.
+func CheckPolicies(inv *inventory.Inventory, contents map[string][]byte) hcl.Diagnostics {
+	return component.CheckPolicies(inv, contents)
+}
+
+// EtcdQuota returns the inventory's limit on etcd's database size, in bytes.
+func EtcdQuota(inv *inventory.Inventory) int64 {
+	return preflight.EtcdQuota(inv)
+}
+
+// PortsForwarded returns the ports of a host that kinstall reaches through SSH forwarding.
+func PortsForwarded(h inventory.Host) []int {
+	return preflight.PortsForwarded(h)
+}
+
+// Releases returns every artifact and image archive that an inventory needs, in a fixed order. The
+// locations are those that the projects publish: https://kubernetes.io/releases/download/ and the
+// release pages on GitHub.
+func Releases(inv *inventory.Inventory) []Release {
+	return component.Releases(inv)
+}
+
+// Groups returns an inventory's rolling update groups. Once a group's first member has passed its
+// health check, the group changes one member at a time. For components on workers, the rollout
+// block sets that number.
+func Groups(inv *inventory.Inventory) []rollout.Group {
+	return component.Groups(inv)
+}
+
+// GroupTitle returns a group's title in a plan.
+func GroupTitle(name string) string {
+	return component.GroupTitle(name)
+}
+
+// ProgramTitle returns the name of the component that a group's members run. After a failure, no
+// instance of that component is changed, in any group.
+func ProgramTitle(name string) string {
+	return component.ProgramTitle(name)
+}
+
+// ControlPlane are the hosts whose states remember what belongs to no single host:
+// the masters, and without Kubernetes the members of etcd.
+func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
+	return model.ControlPlane(inv)
+}
+
+// NewStepID joins a host and a resource.
+func NewStepID(host string, id resource.ID) StepID {
+	return model.NewStepID(host, id)
+}
+
+// UsableQueries returns the API queries that show whether pods work.
+func UsableQueries(inv *inventory.Inventory) []fact.Query {
+	return component.UsableQueries(inv)
+}

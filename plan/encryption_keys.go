@@ -1,0 +1,162 @@
+package plan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/keyring"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// encryptionQueries returns the queries for the encryption keys of a control-plane node's API
+// server. They are needed even if the inventory no longer enables encryption.
+func encryptionQueries(h inventory.Host) []fact.Query {
+	if !h.Has(inventory.RoleMaster) {
+		return nil
+	}
+	return resource.EncryptionConfig{Path: layout.EncryptionFile}.Queries()
+}
+
+// StoredQueries ask which keys the objects in etcd are encrypted with. Every plan needs the
+// answer: after etcd's data was replaced, the API servers may be unable to read it.
+func (p *Plan) StoredQueries(observed Observed) []fact.Query {
+	holders, _ := p.keyholders(observed)
+	unknown := func(string) (fact.Stored, bool) { return fact.Stored{}, false }
+	members, err := observed.Cluster.EtcdMembers()
+	serving := err == nil && members.Quorum
+	if p.restores != nil || len(holders) == 0 || !serving && len(keyring.Plan(holders, p.keyring, unknown)) == 0 {
+		return nil
+	}
+	var queries []fact.Query
+	for _, name := range encryptableResources {
+		queries = append(queries, fact.Query{Kind: fact.KindStored, Name: name})
+	}
+	return queries
+}
+
+// keyholders returns the encryption keys of each reachable control-plane node, and any problems
+// with their configuration files.
+func (p *Plan) keyholders(observed Observed) (holders []keyring.Holder, problems []Problem) {
+	for _, h := range p.Inventory.With(inventory.RoleMaster) {
+		o, ok := observed.Hosts[h.Name]
+		if !ok || o.Err != nil {
+			continue
+		}
+		ring, exists, seen, err := resource.FoundKeyring(o.Facts, layout.EncryptionFile)
+		if err != nil && !errors.Is(err, fact.ErrNotObserved) {
+			problems = append(problems, Problem{Host: h.Name, Summary: err.Error(), Hint: ""})
+		}
+		holder := keyring.Holder{Host: h.Name, Ring: ring, Exists: exists, Seen: seen}
+		if manifest, err := o.Facts.File(layout.ManifestPath(layout.APIServerPod)); err == nil && manifest.Exists {
+			holder.Living = true
+			holder.Runs = bytes.Contains(manifest.Content, []byte("--"+layout.EncryptionFlag+"="))
+		}
+		if holder.Living && !holder.Runs && len(p.keyring) == 0 {
+			holder.Ring, holder.Exists = nil, false
+		}
+		holders = append(holders, holder)
+	}
+	return holders, problems
+}
+
+// keyChanges computes the changes to the API servers' encryption keys, or the problems that block
+// those changes.
+func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
+	if !p.Inventory.Kubernetes() {
+		return nil, nil
+	}
+	holders, problems := p.keyholders(observed)
+	stored := func(name string) (fact.Stored, bool) {
+		found, err := observed.Cluster.Stored(name)
+		return found, err == nil
+	}
+	inUse, unreadable := p.storedKeys(holders, observed)
+	changes := keyring.PlanReading(holders, p.keyring, inUse, stored)
+	if len(problems) == 0 {
+		problems = p.lostKeys(holders, changes)
+	}
+	if len(problems) == 0 { // otherwise the key files are at fault, not the data
+		problems = unreadable
+	}
+	if len(changes) > 0 {
+		problems = slices.Concat(problems, duplicateKMSProblems(changes), p.withoutKeys())
+	}
+	if len(problems) > 0 {
+		return nil, problems
+	}
+	return changes, nil
+}
+
+// lostKeys reports keys that API servers use but that are missing from the pki directory, or differ
+// there. A different key with the same name would make the encrypted data unreadable.
+func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Problem {
+	var problems []Problem
+	var all []resource.StorageKey
+	user := map[resource.StorageKey]string{} // a host that uses the key; the map key includes the fingerprint
+	missing := len(holders) > 0
+	for _, h := range holders {
+		missing = missing && h.Runs && !h.Exists
+		for _, key := range h.Ring.Keys() {
+			if user[key] == "" {
+				all, user[key] = append(all, key), h.Host
+			}
+		}
+	}
+	if missing {
+		return []Problem{{Host: Cluster, Summary: layout.EncryptionFile + ", with the keys that API servers encrypt with, is gone from every master",
+			Hint: "put it back from a backup, before an API server starts anew"}}
+	}
+	for _, key := range all {
+		if !key.Secret() || len(changes) == 0 && !slices.ContainsFunc(p.keyring.Keys(), key.Is) {
+			continue
+		}
+		file, exists := p.keys[key.Name]
+		name := component.EncryptionKeyName(p.Inventory, key.Name)
+		given := slices.Contains(p.keyring.Keys(), key) // the user supplied the key, and the apply will store it
+		switch {
+		case !exists && given:
+		case !exists:
+			problems = append(problems, Problem{Host: Operator, Summary: fmt.Sprintf("%s is not there, and the API server of %s has the %s", name, user[key], key),
+				Hint: fmt.Sprintf("put it back from a backup; or write into it, readable by you alone, what stands as `secret` of %s in %s on %s", key.Name, layout.EncryptionFile, user[key])})
+		case file.Fingerprint != key.Fingerprint:
+			problems = append(problems, Problem{Host: Operator, Summary: fmt.Sprintf("%s is another key than the %s that the API server of %s has", name, key, user[key]),
+				Hint: "put the former file back, and give the new key a name of its own (encryption.key)"})
+		}
+	}
+	return problems
+}
+
+// duplicateKMSProblems reports a KMS plugin that would appear in different key lists, which API servers
+// reject.
+func duplicateKMSProblems(changes []keyring.Change) []Problem {
+	for _, c := range changes {
+		for _, key := range c.After.Keys() {
+			lists := map[string]bool{}
+			for _, name := range c.After.Resources() {
+				if key.Endpoint != "" && slices.ContainsFunc(c.After[name], key.Is) {
+					lists[c.After.Words(name)] = true
+				}
+			}
+			if len(lists) > 1 {
+				return []Problem{{Host: Cluster, Summary: fmt.Sprintf("the resources that the %s encrypts can't be changed one by one: it may stand in one list of keys only", key),
+					Hint: "switch to the secretbox provider and apply; then switch back to the plugin with all resources. Removing the encryption block instead would store them as plaintext in between"}}
+			}
+		}
+	}
+	return nil
+}
+
+// withoutKeys reports API servers that -limit excludes from a key change.
+func (p *Plan) withoutKeys() []Problem {
+	var problems []Problem
+	for _, host := range p.Elsewhere(inventory.RoleMaster) {
+		problems = append(problems, Problem{Host: host, Summary: "its API server has to have the keys of all others, which change, and -limit leaves the host out", Hint: "add it to -limit, or plan without"})
+	}
+	return problems
+}

@@ -1,0 +1,87 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/membership"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/templates"
+)
+
+var bootstrapID = resource.NewID(resource.KindFile, layout.BootstrapFile)
+
+// adjustForMembership adjusts a step, and the facts that it is compared with, for the planned etcd membership
+// changes. These affect the bootstrap file and the etcd unit.
+func (d *Delta) adjustForMembership(step Step, facts fact.Set) (Step, fact.Set) {
+	switch step.Resource.ID() {
+	case bootstrapID:
+		return d.bootstrap(step, facts)
+	case EtcdUnit:
+		if model.MemberChange(d.members, membership.ClearData, step.Host) != nil {
+			return step, withoutEtcd(facts)
+		}
+	}
+	return step, facts
+}
+
+// withoutEtcd returns a host's facts as they will be once its etcd is stopped.
+func withoutEtcd(facts fact.Set) fact.Set {
+	unit, err := facts.Unit(layout.EtcdService)
+	if err != nil || unit.LoadState == "not-found" {
+		return facts
+	}
+	return facts.With(fact.Key{Kind: fact.KindUnit, Name: layout.EtcdService}, fact.Unit{LoadState: unit.LoadState, ActiveState: "inactive", UnitFileState: unit.UnitFileState})
+}
+
+// bootstrap returns the step for a host's BootstrapFile. A joining host gets the member list as it
+// will be when its etcd starts, because etcd rejects a list that differs. A host that has data
+// never reads the file again, so its file is left unchanged.
+func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
+	file, ok := step.Resource.(resource.File)
+	found, err := facts.File(layout.BootstrapFile)
+	if !ok || err != nil || d.Plan.restores != nil { // a restore bootstraps all members again
+		return step, facts
+	}
+	content := []byte(nil)
+	if joins := model.MemberChange(d.members, membership.StartMember, step.Host); joins != nil {
+		content = templates.New().Render(layout.BootstrapFile[1:], component.BootstrapFlags(d.Plan.Inventory, initialCluster(joins.List), "existing"))
+		if found.SHA256 == file.Digest() { // the content was not fetched because the digest matched
+			found.Content, found.HasContent = []byte(file.Content), true
+		} else if found.SHA256 == resource.SHA256(content) {
+			found.Content, found.HasContent = nil, false
+		}
+	} else if found.HasContent && !LacksData(d.Plan.Inventory, facts) {
+		content = found.Content
+		found.Content, found.HasContent = nil, false
+	}
+	if content == nil {
+		return step, facts
+	}
+	file.Content, file.SHA256 = string(content), ""
+	step.Resource = file
+	return step, facts.With(fact.Key{Kind: fact.KindFile, Name: layout.BootstrapFile}, found)
+}
+
+// initialCluster formats a member list for --initial-cluster, sorted by name.
+func initialCluster(list resource.EtcdList) string {
+	var all []string
+	for _, e := range list {
+		name := e.String()
+		for _, url := range e.PeerURLs {
+			all = append(all, name+"="+url)
+		}
+	}
+	slices.Sort(all)
+	return strings.Join(all, ",")
+}
+
+// MovesInEtcd reports whether a host's member is joining or leaving etcd. Such a member may be
+// absent from the list, a learner or a voter.
+func (d *Delta) MovesInEtcd(host string) bool {
+	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Host == host && c.Host != "" })
+}

@@ -1,0 +1,328 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/membership"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// memberQueries returns the queries that show whether a host is, or ever was, an etcd member.
+func memberQueries(p *Plan, host inventory.Host) []fact.Query {
+	inv := p.Inventory
+	if !p.index().HasEtcd {
+		return nil
+	}
+	queries := []fact.Query{{Kind: fact.KindFile, Name: layout.MemberDirectory(inv)}, {Kind: fact.KindUnit, Name: layout.EtcdService}}
+	if host.Has(inventory.RoleEtcd) {
+		queries = append(queries, fact.Query{Kind: fact.KindFile, Name: layout.BootstrapFile, Content: true}, fact.Query{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)})
+		queries = append(queries, etcdDataQueries(inv, host)...)
+	}
+	return queries
+}
+
+// ElsewhereQueries returns the queries for a host that a limited plan excludes. The answers are
+// needed to check etcd's member list and the component versions (see Observed.Elsewhere).
+func (p *Plan) ElsewhereQueries(host string) []fact.Query {
+	h, _ := p.Inventory.Host(host)
+	if p.reset != nil {
+		return fact.Merge(memberQueries(p, h), model.VersionQueries(h), etcdDataDirQueries(p.Inventory, h), p.elsewherePKIQueries(h), p.reset.Queries())
+	}
+	return fact.Merge(memberQueries(p, h), model.VersionQueries(h), etcdDataDirQueries(p.Inventory, h), p.elsewherePKIQueries(h), historyQueries(p, h))
+}
+
+// ElsewhereAsked returns the excluded hosts that are queried anyway, in inventory order: etcd
+// members and control-plane nodes.
+func (p *Plan) ElsewhereAsked() []string {
+	return slices.DeleteFunc(p.Elsewhere(""), func(name string) bool {
+		h, _ := p.Inventory.Host(name)
+		return !h.Has(inventory.RoleEtcd) && !h.Has(inventory.RoleMaster)
+	})
+}
+
+// Elsewhere returns the hosts with a role that a limited plan excludes, in inventory order. The
+// role "" matches all hosts.
+func (p *Plan) Elsewhere(role string) []string {
+	var names []string
+	for _, h := range p.Inventory.Hosts {
+		if p.limited && !p.index().Covers(h.Name) && (role == "" || h.Has(role)) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+// WasMember reports whether a host may still be an etcd member that kinstall installed: the state
+// file lists the unit, and the data exists or the unit is active.
+func WasMember(inv *inventory.Inventory, facts fact.Set) bool {
+	if facts.Host.State.Resources[EtcdUnit] == nil {
+		return false
+	}
+	unit, err := facts.Unit(layout.EtcdService)
+	return exists(facts, layout.MemberDirectory(inv)) || err == nil && unit.ActiveState == "active"
+}
+
+// LacksData reports whether a host is known to have no etcd data.
+func LacksData(inv *inventory.Inventory, facts fact.Set) bool {
+	data, err := facts.File(layout.MemberDirectory(inv))
+	return err == nil && !data.Exists
+}
+
+// memberChanges computes the changes that make etcd's member list match the inventory, or the
+// problems that block them.
+//
+// If etcd answers, its own list is authoritative. If it does not, etcd does not exist yet, its
+// first start was interrupted, or it is down. Then only the hosts' facts are checked, and no
+// membership change is planned.
+func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) {
+	if len(p.Inventory.With(inventory.RoleEtcd)) == 0 {
+		return nil, nil
+	}
+	if problems := p.movedMembers(observed); len(problems) > 0 {
+		return nil, problems
+	}
+	found, err := observed.Cluster.EtcdMembers()
+	if err != nil {
+		return nil, guessMembers(p, observed)
+	}
+	memberHosts := memberHostsIn(p, observed, found)
+	if problems := earlierCluster(memberHosts, found); len(problems) > 0 {
+		return nil, problems
+	}
+	changes, refused := membership.Plan(memberHosts, found, component.Etcdctl(p.Inventory))
+	var problems []Problem
+	for _, r := range refused {
+		r.Host = cmp.Or(r.Host, Cluster)
+		problems = append(problems, Problem(r))
+	}
+	problems = append(problems, p.withoutServers(changes, found)...)
+	if len(problems) > 0 {
+		return nil, problems
+	}
+	return changes, nil
+}
+
+// earlierCluster reports hosts whose etcd answered but belongs to a different cluster than the
+// largest group of members. This happens if a machine had leftover etcd data when the installation
+// began. A restored cluster always counts as the current one, however many machines come back with
+// data from before the restore.
+func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Problem {
+	answering := found.ClusterID
+	hosts := map[uint64][]string{}
+	most := answering
+	for _, s := range memberHosts {
+		if id := s.Whose.ClusterID; s.Wanted && s.Whose.Known() {
+			hosts[id] = append(hosts[id], s.Host)
+			if len(hosts[id]) > len(hosts[most]) {
+				most = id
+			}
+		}
+	}
+	if most == answering || answering == 0 || found.Revision > RevisionBump {
+		return nil
+	}
+	var problems []Problem
+	for _, s := range memberHosts {
+		if s.Whose.ClusterID == answering {
+			problems = append(problems, Problem{Host: s.Host, Summary: fmt.Sprintf("its etcd goes on with the data of an earlier cluster; %s have begun another one together", model.Enumerate(hosts[most])),
+				Hint: fmt.Sprintf("first check which cluster has your objects. If this one does, keep it with `kinstall restore FILE -from %s`. Otherwise move its data aside on the host, which takes the earlier cluster's objects out of service, and apply again:\n%s", s.Host, membership.MoveAside(s.Directory))})
+		}
+	}
+	return problems
+}
+
+// memberHostsIn returns the inventory's current and future etcd members, followed by the hosts that
+// are being removed.
+func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []membership.Host {
+	inv := p.Inventory
+	leftOut := p.Elsewhere("")
+	var memberHosts []membership.Host
+	for _, h := range inv.Hosts {
+		member := h.Has(inventory.RoleEtcd)
+		if !member && !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool {
+			return slices.Contains(m.PeerURLs, peerURL(h)) || m.Name == h.Name
+		}) {
+			continue // unrelated to etcd, and there may be many such workers
+		}
+		s := membership.Host{Host: h.Name, PeerURL: peerURL(h), Wanted: member, Directory: layout.MemberDirectory(inv)}
+		o, inPlan := observed.Hosts[h.Name]
+		s.Planned = inPlan && o.Err == nil
+		s.LeftOut = slices.Contains(leftOut, h.Name)
+		if facts, ok := observed.Learnt(h.Name); ok {
+			s.Data = !LacksData(inv, facts)
+			if whose, err := facts.EtcdData(layout.LogDirectory(inv)); err == nil && !whose.Damaged {
+				s.Whose, s.Told = whose, true
+			}
+			unit, err := facts.Unit(layout.EtcdService)
+			s.Runs = err == nil && unit.LoadState != "not-found" && !slices.Contains([]string{"", "inactive", "failed"}, unit.ActiveState)
+			if dir := cmp.Or(dataDirectoryIn(facts), model.FlagIn(facts, layout.EtcdConfig, "ETCD_DATA_DIR")); dir != "" && dir != inv.Etcd.DataDir {
+				s.Elsewhere = dir
+			}
+		}
+		memberHosts = append(memberHosts, s)
+	}
+	for _, l := range p.Departures(observed) {
+		facts, asked := observed.Learnt(l.Name)
+		memberHosts = append(memberHosts, membership.Host{
+			Host: l.Name, PeerURL: "https://" + net.JoinHostPort(l.Address, strconv.Itoa(EtcdPeerPort)), Directory: layout.MemberDirectory(inv),
+			Planned: asked, Data: asked && !LacksData(inv, facts),
+		})
+	}
+	return memberHosts
+}
+
+// withoutServers reports API servers that -limit excludes although their list of etcd members has
+// to change.
+func (p *Plan) withoutServers(changes []membership.Change, found fact.EtcdMembers) []Problem {
+	if !slices.ContainsFunc(changes, func(c membership.Change) bool {
+		replaced := slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { return slices.Equal(m.PeerURLs, c.Entry.PeerURLs) })
+		return c.Late || c.Action == membership.AddLearner && !replaced
+	}) {
+		return nil
+	}
+	var problems []Problem
+	for _, host := range p.Elsewhere(inventory.RoleMaster) {
+		problems = append(problems, Problem{Host: host, Summary: "its API server is to learn of the change of etcd's members, and -limit leaves the host out", Hint: "add it to -limit, or plan without"})
+	}
+	return problems
+}
+
+func peerURL(h inventory.Host) string {
+	return "https://" + component.HostPort(h.Address, EtcdPeerPort)
+}
+
+// guessMembers checks the hosts' facts when etcd does not answer. It must let an interrupted
+// installation resume, in which some members already have data and wait for others that have none.
+func guessMembers(p *Plan, observed Observed) []Problem {
+	inv := p.Inventory
+	lived := false // etcd has run before: a host has recorded cluster-wide resources
+	for _, h := range inv.Hosts {
+		facts, _ := observed.Learnt(h.Name)
+		for id := range facts.Host.State.Resources {
+			lived = lived || model.IsClusterWide(resource.ID(id))
+		}
+	}
+	begun := map[string]bool{}
+	for _, h := range inv.With(inventory.RoleEtcd) {
+		begun[h.Name+"="+peerURL(*h)] = true
+	}
+	said := map[string]bool{}
+	problems := checkNewEtcdCluster(p, observed, begun)
+	for _, h := range inv.Hosts {
+		facts, ok := observed.Learnt(h.Name)
+		if !ok {
+			continue
+		}
+		_, inPlan := observed.Hosts[h.Name]
+		switch {
+		case !h.Has(inventory.RoleEtcd):
+			if WasMember(inv, facts) {
+				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has the data of a member of etcd in %s and not the role `etcd`; whether it is one still can't be asked, because etcd does not answer", inv.Etcd.DataDir),
+					Hint: "give the host the role `etcd` again, and start etcd. Only if it was already removed from etcd, move its data aside on the host; if it is still a member, etcd loses a vote and possibly its latest data:\n" + membership.MoveAside(layout.MemberDirectory(inv))})
+			}
+		case LacksData(inv, facts):
+			if lived && inPlan && !hasHeldData(facts) { // missingEtcdData reports hosts that lost their data
+				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has no data of etcd (%s is not there), though the cluster has lived, and etcd does not answer", layout.MemberDirectory(inv)),
+					Hint: "start the members that have their data. If the role `etcd` is new on this host, remove it until etcd answers. If `data_dir` was changed, change it back. If no member has data, restore a backup (`kinstall restore`); everything written since that backup is lost"})
+			}
+		case len(facts.Host.State.Resources) == 0 && exists(facts, layout.MemberDirectory(inv)) && !exists(facts, layout.BootstrapFile):
+			problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has the data of an earlier etcd in %s, with which the new cluster would begin", layout.MemberDirectory(inv)),
+				Hint: "check that this is the right machine, and that the earlier cluster is no longer in use: it loses this member. Then move the data aside on the host:\n" + membership.MoveAside(layout.MemberDirectory(inv))})
+		default:
+			other := initialClusterOf(facts, begun)
+			if other != "" && !said[other] {
+				said[other] = true
+				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("its etcd was begun with the members %s, the inventory says %s; etcd does not answer", other, membersOf(begun)),
+					Hint: fmt.Sprintf("revert the hosts' roles and addresses, and start etcd. If the other members are lost, keep this member's data with `%s`. Only if the first installation was interrupted, move the data aside on each member; the cluster then starts without any objects:\n%s",
+						p.restoreCommand("-from", h.Name), membership.MoveAside(layout.MemberDirectory(inv)))})
+			}
+		}
+	}
+	return problems
+}
+
+func exists(facts fact.Set, path string) bool {
+	found, err := facts.File(path)
+	return err == nil && found.Exists
+}
+
+// checkNewEtcdCluster reports hosts that would bootstrap a new etcd cluster while an unreachable host may
+// hold the existing one. A cluster may exist if kinstall has configured any host before. There is
+// no risk if a member has data and was bootstrapped with the same members, because the hosts that
+// start next join that cluster.
+func checkNewEtcdCluster(p *Plan, observed Observed, begun map[string]bool) []Problem {
+	var founders, silent []string
+	atWork := false
+	for _, h := range p.Inventory.Hosts {
+		facts, ok := observed.Learnt(h.Name)
+		member := h.Has(inventory.RoleEtcd)
+		switch _, inPlan := observed.Hosts[h.Name]; {
+		case !ok && (member || h.Has(inventory.RoleMaster)):
+			silent = append(silent, h.Name)
+		case ok && member && !LacksData(p.Inventory, facts) && initialClusterOf(facts, begun) == "":
+			return nil
+		case ok && member && inPlan:
+			founders = append(founders, h.Name)
+		}
+		atWork = atWork || ok && len(facts.Host.State.Resources) > 0
+	}
+	for _, l := range p.Departures(observed) {
+		if _, asked := observed.Learnt(l.Name); !asked {
+			silent = append(silent, l.Name)
+		}
+	}
+	if !atWork || len(founders) == 0 || len(silent) == 0 {
+		return nil
+	}
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("etcd does not answer, and %s can't be asked: if its data is there, %s would found another etcd beside it", model.Enumerate(silent), model.Enumerate(founders)),
+		Hint: fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", model.Enumerate(silent))}}
+}
+
+// initialClusterOf returns the members ("NAME=URL") that a host's etcd was bootstrapped with, if they
+// differ from wanted. It returns "" if they match or are unknown.
+func initialClusterOf(facts fact.Set, wanted map[string]bool) string {
+	members := model.FlagIn(facts, layout.BootstrapFile, "ETCD_INITIAL_CLUSTER")
+	if members == "" {
+		return ""
+	}
+	found := map[string]bool{}
+	for _, member := range strings.Split(members, ",") {
+		found[member] = true
+	}
+	if !maps.Equal(found, wanted) {
+		return membersOf(found)
+	}
+	return ""
+}
+
+var dataDirectoryFlag = regexp.MustCompile(`(?m)^ExecStart=.* "--data-dir=([^"]*)"$`)
+
+// dataDirectoryIn returns the data directory in a host's etcd unit file. It returns "" if that is
+// unknown, or if an earlier kinstall version set the directory in etcd.env.
+func dataDirectoryIn(facts fact.Set) string {
+	found, err := facts.File(layout.EtcdUnitFile)
+	if err != nil {
+		return ""
+	}
+	if match := dataDirectoryFlag.FindSubmatch(found.Content); match != nil {
+		return string(match[1])
+	}
+	return ""
+}
+
+func membersOf(set map[string]bool) string {
+	members := slices.Sorted(maps.Keys(set))
+	return strings.Join(members, ", ")
+}

@@ -1,0 +1,116 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// renumbered loads a draft in which some hosts have new addresses.
+func renumbered(t *testing.T, d draft, hosts ...string) *inventory.Inventory {
+	inv := loadDraft(t, d)
+	for i, h := range inv.Hosts {
+		if slices.Contains(hosts, h.Name) {
+			inv.Hosts[i].Address = netip.MustParseAddr(fmt.Sprint("10.88.0.", 100+i))
+		}
+	}
+	return inv
+}
+
+func TestMovedMembers(t *testing.T) {
+	three := draft{masters: 3, workers: 1, runtime: "containerd", network: `"routes" {}`, kubernetes: 2, etcd: 7, balancers: 3}
+	one := three
+	one.masters, one.balancers = 1, 1
+	const all = "master-0,master-1,master-2"
+	for _, test := range []struct {
+		name        string
+		cluster     draft
+		moved, from string
+	}{
+		{"the only one", one, "master-0", "master-0"},
+		{"all, with the worker", three, all + ",worker-0", all},
+		{"two of three", three, "master-0,master-2", all},
+		{"one of three", three, "master-1", ""},
+		{"only the worker", one, "worker-0", ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			w := living(t, loadDraft(t, test.cluster))
+			p := compileWith(t, renumbered(t, test.cluster, strings.Split(test.moved, ",")...), modelAuthority())
+			answering, silent := w.observe(p), w.observe(p)
+			silent.Cluster = fact.NewSet(fact.Host{})
+			for _, observed := range []Observed{answering, silent} {
+				if test.from == "" {
+					expectSaid(t, p.movedMembers(observed), "")
+					continue
+				}
+				problems := p.Diff(observed).Problems
+				if len(problems) != 1 || !strings.HasSuffix(problems[0].Hint, "\nkinstall restore /inventories/model.hcl -from "+test.from) {
+					t.Errorf("problems: %v", problems)
+				}
+				d := p.Restore(backup).Diff(observed)
+				expectSaid(t, d.Problems, "")
+				expectNoWaitForPeers(t, d)
+			}
+		})
+	}
+}
+
+// With etcd on other hosts, an apply moves the control plane.
+func TestMovedAPIServers(t *testing.T) {
+	cluster := draft{masters: 3, workers: 1, runtime: "containerd", network: `"routes" {}`, kubernetes: 2, etcd: 7, balancers: 3, members: []string{"worker-0"}}
+	w := living(t, loadDraft(t, cluster))
+	p := compileWith(t, renumbered(t, cluster, "master-0", "master-1", "master-2"), modelAuthority())
+	d := p.Diff(w.observe(p))
+	expectSaid(t, d.Problems, "")
+	expectNoWaitForPeers(t, d)
+
+	p = compileWith(t, renumbered(t, cluster, "master-0"), modelAuthority())
+	if d := p.Diff(w.observe(p)); !slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == model.GroupBalancers }) {
+		t.Errorf("no rolling update of the load balancers, although two API servers work: %v", d.Turns)
+	}
+}
+
+func TestMemberHintsDeleteNothing(t *testing.T) {
+	const three = "shaolin wudang emei"
+	for _, s := range []etcdStory{
+		{roles: "shaolin", data: three, state: three, lived: three, begun: three},
+		{roles: three, data: three, foreign: "emei", list: "shaolin! wudang!"},
+	} {
+		p, observed := s.observe(t)
+		problems := p.Diff(observed).Problems
+		if len(problems) == 0 {
+			t.Fatal("no problems")
+		}
+		for _, problem := range problems {
+			advice, command, _ := strings.Cut(problem.Hint, "\n")
+			if command != "systemctl stop etcd; mv -T --backup=numbered /var/lib/etcd/member /var/lib/etcd/member.old" || !strings.Contains(advice, "loses") && !strings.Contains(advice, "without any objects") {
+				t.Errorf("%s: %s", problem.Summary, problem.Hint)
+			}
+		}
+	}
+}
+
+func expectNoWaitForPeers(t *testing.T, d *Delta) {
+	t.Helper()
+	items := d.byStep()
+	for _, turn := range d.Turns {
+		if before := items[turn.Step].Step.Rollout.Before; len(before) > 0 {
+			t.Errorf("%s waits until %s", turn.Step, before[0].Text)
+		}
+	}
+	for item, pod := range changesOfType[resource.StaticPod](d) {
+		if pod.WithKubelet != (pod.Name == layout.APIServerPod) {
+			t.Errorf("%s is replaced with its kubelet: %t", item.Step.ID(), pod.WithKubelet)
+		}
+	}
+	ordered(t, d)
+	keepsPhases(t, d, d.Graph())
+}

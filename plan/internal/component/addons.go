@@ -1,0 +1,168 @@
+package component
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Rendered is the name of an add-on's chart among OperatorFiles. It is not a path, because two
+// add-ons may have the same chart. Compile uses only the first line of its content, to record
+// in the history whether the chart has changed.
+func Rendered(a *inventory.Addon) string { return a.Chart + " of " + a.Name }
+
+// ManifestsOf returns an add-on's manifests, and Rendered if it has a chart.
+func ManifestsOf(a *inventory.Addon) []string {
+	if a.Chart == "" {
+		return a.Manifests
+	}
+	return append(slices.Clone(a.Manifests), Rendered(a))
+}
+
+// ReleaseOf returns the Helm release of an add-on that has a chart.
+func ReleaseOf(a *inventory.Addon) resource.Release {
+	return resource.Release{Namespace: cmp.Or(a.Namespace, "default"), Name: a.Name, Place: fmt.Sprintf("%s:%d", a.Block.Filename, a.Block.Start.Line)}
+}
+
+// addonFiles returns the manifests and charts of all add-ons.
+func addonFiles(inv *inventory.Inventory) []policyFile {
+	var files []policyFile
+	for _, a := range inv.Addons {
+		for _, path := range ManifestsOf(a) {
+			files = append(files, policyFile{
+				path: path, role: fmt.Sprintf("a manifest of the add-on %q", a.Name), summary: "Manifest not usable",
+				secret: true, // some hold Secrets
+				problems: func(content []byte) (problems []FileProblem) {
+					if path != Rendered(a) {
+						_, problems = ManifestObjects(content)
+					}
+					return problems
+				},
+			})
+		}
+	}
+	return files
+}
+
+// ObjectIdentity is an object as the API server resolves it: the API version does not matter, and
+// an empty namespace is "default".
+type ObjectIdentity struct{ group, kind, namespace, name string }
+
+func Identify(o resource.Object, clusterScoped bool) ObjectIdentity {
+	id := ObjectIdentity{o.Group(), o.Kind, cmp.Or(o.Namespace, "default"), o.Name}
+	if clusterScoped || resource.ClusterScoped(id.group, id.kind) {
+		id.namespace = ""
+	}
+	return id
+}
+
+// builtinNamespaces come with Kubernetes.
+var builtinNamespaces = []string{"default", "kube-system", "kube-public", "kube-node-lease"}
+
+// addons adds the steps of the addon blocks.
+func (c *Compiler) addons() {
+	owned := map[ObjectIdentity]resource.Object{}
+	for _, s := range c.Steps {
+		if o, ok := s.Resource.(resource.Object); ok {
+			owned[Identify(o, false)] = o
+		}
+	}
+	for _, a := range c.Inventory.Addons {
+		before := c.served()
+		for _, name := range a.After {
+			before = append(before, model.IDOf(model.Cluster, AddonGate(name, nil))...)
+		}
+		for _, h := range c.Inventory.Nodes() {
+			for _, reference := range a.Images {
+				before = append(before, model.IDOf(h.Name, resource.Image{Reference: reference})...)
+			}
+		}
+		objects := c.manifestObjectsOf(a, owned)
+		var release []resource.Resource
+		if a.Chart != "" {
+			release = append(release, ReleaseOf(a))
+		}
+		if a.Chart != "" && !slices.Contains(builtinNamespaces, ReleaseOf(a).Namespace) {
+			namespace := object{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": a.Namespace}}.resource()
+			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // the chart may have it, too
+			if other, ok := owned[Identify(namespace, false)]; !ok {
+				owned[Identify(namespace, false)], objects = namespace, append(objects, namespace)
+			} else if other.Owner != a.Name {
+				before = append(before, model.IDOf(model.Cluster, other)...)
+			}
+		}
+		slices.SortStableFunc(objects, func(a, b resource.Object) int { return kindPriority(a) - kindPriority(b) })
+		c.addon(a.Name, objects, before, release...)
+	}
+}
+
+// manifestObjectsOf returns the objects of an add-on's manifests, and adds them to owned.
+func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentity]resource.Object) []resource.Object {
+	var objects []resource.Object
+	for _, path := range a.Manifests {
+		found, _ := ManifestObjects(c.operatorFile(path)) // checked
+		for _, o := range found {
+			r := o.resource()
+			r.Addon, r.Owner, r.Place = true, a.Name, fmt.Sprintf("%s:%d", path, o.line)
+			r.SelfDeleting = r.Kind == "Job" && o.at("spec", "ttlSecondsAfterFinished") != nil
+			switch other, twice := owned[Identify(r, false)]; {
+			case !twice:
+				owned[Identify(r, false)], objects = r, append(objects, r)
+			case !other.Addon || other.Digest() != r.Digest(): // several add-ons may need the same namespace
+				c.fail("Object applied twice", "%s:%d, a manifest of the add-on %q, has %s %s, which another manifest or kinstall itself defines differently.", path, o.line, a.Name, r.Kind, r.Name)
+			}
+		}
+	}
+	return objects
+}
+
+// kindPriority puts the kinds first that other objects need.
+func kindPriority(o resource.Object) int {
+	switch o.Kind {
+	case "Namespace":
+		return 0
+	case "CustomResourceDefinition":
+		return 1
+	}
+	return 2
+}
+
+// addon adds the objects of an add-on one after the other, then its release if it has one, and
+// a gate that waits for its pods whenever one of these changes.
+func (c *Compiler) addon(name string, objects []resource.Object, before []model.StepID, release ...resource.Resource) {
+	var workloads []fact.Query
+	var steps []model.StepID
+	for _, r := range objects {
+		before = []model.StepID{c.Add(model.Cluster, r, before)}
+		steps = append(steps, before...)
+		if r.Workload() {
+			workloads = append(workloads, fact.Query{Kind: fact.KindWorkload, Name: r.ID().Name()})
+		}
+	}
+	for _, r := range release {
+		before = []model.StepID{c.Add(model.Cluster, r, before)}
+	}
+	c.Add(model.Cluster, AddonGate(name, workloads), before, steps)
+}
+
+func AddonGate(name string, workloads []fact.Query) resource.Gate {
+	return resource.Gate{Check: resource.Check{Kind: resource.CheckAddon, Addon: name, Text: "the pods of " + name + " are ready"}, Asks: workloads}
+}
+
+// AddonOf returns the add-on that a step's resource belongs to, or "".
+func AddonOf(r resource.Resource) string {
+	switch r := r.(type) {
+	case resource.Object:
+		return r.Owner
+	case resource.Release:
+		return r.Name
+	case resource.Gate:
+		return r.Addon
+	}
+	return ""
+}

@@ -1,0 +1,96 @@
+package component
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+
+	"sigs.k8s.io/yaml"
+)
+
+// manifestObject is an object of a file, and the line at which its document begins.
+type manifestObject struct {
+	object
+	line int
+}
+
+// ManifestObjects reads a file of YAML or JSON documents.
+func ManifestObjects(content []byte) (objects []manifestObject, problems []FileProblem) {
+	var document []byte
+	begin, number := 0, 0 // the document's first line with content, and the current line
+	end := func() {
+		found, wrong := objectsOf(document)
+		for _, o := range found {
+			objects = append(objects, manifestObject{o, begin})
+		}
+		for _, p := range wrong {
+			if p.Line == 0 {
+				p.Line = begin
+			}
+			problems = append(problems, p)
+		}
+	}
+	for line := range bytes.Lines(content) {
+		if bytes.HasPrefix(line, []byte("---")) {
+			end()
+			document, begin = bytes.Repeat([]byte("\n"), number), 0 // so that problems have the file's lines
+		}
+		number++
+		if text := bytes.TrimSpace(line); begin == 0 && len(text) > 0 && text[0] != '#' && !bytes.HasPrefix(line, []byte("---")) {
+			begin = number
+		}
+		document = append(document, line...)
+	}
+	end()
+	if len(objects) == 0 && len(problems) == 0 {
+		problems = []FileProblem{{Text: "there is no object in it"}}
+	}
+	return objects, problems
+}
+
+// objectsOf returns a document's object, the items of a list, or nothing.
+func objectsOf(document []byte) ([]object, []FileProblem) {
+	var o object
+	text, err := yaml.YAMLToJSONStrict(document)
+	switch {
+	case err != nil:
+		return nil, yamlProblems(err)
+	case json.Unmarshal(text, &o) != nil:
+		return nil, []FileProblem{{Text: "it is no object"}}
+	case len(o) == 0: // nothing but comments
+		return nil, nil
+	}
+	items, list := o["items"].([]any)
+	if !list || o.kind() != "List" {
+		if problem := o.unusable(); problem != "" {
+			return nil, []FileProblem{{Text: problem}}
+		}
+		return []object{o}, o.mistyped(document, "")
+	}
+	var objects []object
+	var problems []FileProblem
+	for i, item := range items {
+		element, _ := item.(map[string]any)
+		if problem := object(element).unusable(); problem != "" {
+			return nil, []FileProblem{{Text: fmt.Sprintf("items[%d]: %s", i, problem)}}
+		}
+		objects = append(objects, element)
+		problems = append(problems, object(element).mistyped(document, fmt.Sprintf("items[%d].", i))...)
+	}
+	return objects, problems
+}
+
+// unusable returns why an object can't be applied repeatedly, or "".
+func (o object) unusable() string {
+	switch {
+	case o.text("apiVersion") == "":
+		return "it has no apiVersion"
+	case o.kind() == "":
+		return "it has no kind"
+	case o.text("metadata", "generateName") != "":
+		return "metadata.generateName would make another object each time: give it a name"
+	case o.text("metadata", "name") == "":
+		return "it has no metadata.name"
+	}
+	return ""
+}

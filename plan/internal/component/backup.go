@@ -1,0 +1,37 @@
+package component
+
+import (
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// OnBackedUp reports whether a host is an etcd member that stores snapshots.
+func OnBackedUp(inv *inventory.Inventory, h inventory.Host) bool {
+	return h.Has(inventory.RoleEtcd) && inv.Backup.Enabled
+}
+
+// backup adds the timer with which an etcd member takes snapshots while it is the leader. Starting
+// the timer takes the first snapshot, so the timer waits until etcd is healthy.
+func (c *Compiler) backup(h inventory.Host) {
+	if !OnBackedUp(c.Inventory, h) {
+		return
+	}
+	b := c.Inventory.Backup
+	c.directory(h.Name, b.Directory, 0o700)
+	script := c.script(h.Name, layout.BackupScript, BackupSettings(c.Inventory))
+	every := map[string]any{"Every": int64(b.Every.Seconds())}
+	inputs := []resource.Input{c.unitFile(h.Name, layout.BackupService, every), c.unitFile(h.Name, layout.BackupTimer, every)}
+	c.Add(h.Name, resource.Unit{Name: layout.BackupTimer, Inputs: inputs},
+		model.InputSteps(h.Name, inputs), model.IDOf(h.Name, script), model.IDOf(h.Name, resource.Directory{Path: b.Directory}),
+		c.credentialSteps(h, layout.EtcdCAFile, layout.EtcdBackupCert), model.IDOf(model.Cluster, c.etcdGate()))
+}
+
+// BackupSettings are the values for the template of BackupScript.
+func BackupSettings(inv *inventory.Inventory) map[string]any {
+	return map[string]any{
+		"Directory": inv.Backup.Directory, "First": inv.Backup.Keep + 1, "After": inv.Backup.After,
+		"Port": layout.EtcdClientPort, "Authority": layout.EtcdCAFile, "Certificate": layout.EtcdBackupCert, "Key": layout.KeyFile(layout.EtcdBackupCert),
+	}
+}

@@ -1,0 +1,405 @@
+package component
+
+import (
+	"container/heap"
+	"fmt"
+	"net"
+	"net/netip"
+	"path"
+	"strconv"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/templates"
+)
+
+// state is the desired state of a cluster.
+type state struct {
+	Steps        []model.Step // each after its dependencies
+	Addresses    []model.AddressRow
+	Fingerprints map[string]string // the inventory's settings as the history records them
+	Keyring      resource.Keyring  // the final encryption keys
+	PKI          *resource.PKICopy // describes the pki directory; nil if there is nothing to check
+}
+
+// Compile runs all components. Its arguments and diagnostics are those of plan.Compile.
+func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, authorities Authorities, files map[string][]byte) (*state, hcl.Diagnostics) {
+	c := &Compiler{
+		Builder:   NewBuilder(inv, lock, authorities),
+		Templates: templates.New(),
+		merges:    map[string][]byte{},
+		releases:  map[string]Release{},
+		drained:   map[string][]model.Drain{},
+		modes:     map[string]uint32{},
+		files:     files,
+	}
+	c.check()
+	c.resolveDigestsAndSubnets()
+	if c.diags.HasErrors() {
+		return nil, c.diags
+	}
+	c.names, c.userImages, c.requests = c.hostsBlock(), ownImages(inv), c.certificateRequests()
+	c.namesCopy = copyOf(c.names)
+	c.containerHosts = model.ByName(inv.ContainerHosts())
+	if inv.Network.Kind == inventory.NetworkRoutes {
+		c.routes = c.routeTable()
+		c.routesCopy = NewFile(layout.RoutesFile, c.Templates.Render(layout.RoutesFile[1:], map[string]any{"Routes": c.routes.Routes}))
+	}
+	c.block = model.BlockPKI
+	c.localSteps(before)
+	for _, component := range []struct {
+		block string
+		add   func(inventory.Host)
+	}{
+		{model.BlockPreparation, c.prepare}, {model.BlockPKI, c.certificates}, {model.BlockRuntime, c.runtime}, {model.BlockNetwork, c.network}, {model.BlockEtcd, c.etcd}, {model.BlockBackup, c.backup},
+		{model.BlockLoadBalancer, c.loadBalancer}, {model.BlockCluster, c.controlPlane}, {model.BlockKubelet, c.kubelet}, {model.BlockKubeProxy, c.kubeProxy},
+	} {
+		c.block = component.block
+		for _, h := range inv.Hosts {
+			component.add(h)
+		}
+	}
+	c.block = model.BlockCluster
+	c.gates()
+	c.hostRecords()
+	if inv.Kubernetes() {
+		c.rbac()
+	}
+	c.block = model.BlockNetwork
+	c.flannelStore(c.etcdAccess())
+	if inv.Kubernetes() {
+		c.block = model.BlockDNS
+		c.dns()
+		c.block = model.BlockCluster
+		c.usable()
+		c.block = model.BlockNetwork
+		c.policyObjects()
+		c.block = model.BlockAddon
+		c.addons()
+	}
+	c.block = model.BlockStep
+	c.userSteps()
+	if c.diags.HasErrors() {
+		return nil, c.diags
+	}
+	return &state{Steps: TopologicalSort(c.Steps), Addresses: c.Addresses(), Fingerprints: c.fingerprints(), Keyring: c.keyring(), PKI: c.pki}, c.diags
+}
+
+// Compiler is a builder with what all components share.
+type Compiler struct {
+	Builder
+	Templates      *templates.Set
+	merges         map[string][]byte        // see merged
+	releases       map[string]Release       // by PinName
+	Subnets        map[string]netip.Prefix  // by host
+	subnetsV6      map[string]netip.Prefix  // by host; none but with dual-stack
+	files          map[string][]byte        // of the operator's machine, by path
+	modes          map[string]uint32        // of files, by path
+	names          resource.Block           // of /etc/hosts, the same on every host
+	namesCopy      resource.File            // of them
+	userImages     []Release                // images that the user names
+	requests       []resource.Object        // see certificateRequests
+	drained        map[string][]model.Drain // by the host of the API server that is sent nothing new
+	containerHosts []*inventory.Host        // with containers, by name
+	pki            *resource.PKICopy        // see Plan.pki
+	trusted        []string                 // by firewalld, the same on every host
+	// With static routes between hosts only, the same on every host.
+	routes     *resource.RouteTable
+	routesCopy resource.File
+	diags      hcl.Diagnostics
+}
+
+func (c *Compiler) fail(summary, detail string, args ...any) {
+	c.diags = append(c.diags, &hcl.Diagnostic{Severity: hcl.DiagError, Summary: summary, Detail: fmt.Sprintf(detail, args...)})
+}
+
+func (c *Compiler) warn(summary, detail string, args ...any) {
+	c.diags = append(c.diags, &hcl.Diagnostic{Severity: hcl.DiagWarning, Summary: summary, Detail: fmt.Sprintf(detail, args...)})
+}
+
+// check reports what an inventory may say and this compiler can't do.
+func (c *Compiler) check() {
+	inv := c.Inventory
+	for _, path := range OperatorFiles(inv) {
+		if _, ok := c.files[path]; !ok {
+			c.fail("File not readable", "%s, which the inventory names, was not read.", path)
+		}
+	}
+	c.diags = append(c.diags, CheckPolicies(inv, c.files)...)
+	c.checkAtRest()
+	if _, ok := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex); !ok {
+		c.fail("Service network too small", "cluster.service_cidr is %s; the name service needs its address number %d.", inv.Cluster.ServiceCIDR, DNSIndex)
+	}
+	if _, ok := NthAddress(inv.Cluster.ServiceCIDRv6, DNSIndex); !ok && inv.DualStack() {
+		c.fail("Service network too small", "cluster.service_cidr_v6 is %s; the name service needs its address number %d.", inv.Cluster.ServiceCIDRv6, DNSIndex)
+	}
+}
+
+// resolveDigestsAndSubnets finds a digest for every release and a subnet for every node.
+func (c *Compiler) resolveDigestsAndSubnets() {
+	images := map[string]Release{}
+	for _, r := range Releases(c.Inventory) {
+		own, twice := images[r.Image]
+		if !twice {
+			own, twice = c.releases[r.Name]
+		}
+		if twice && r.IsImage() && r.Architecture == "" {
+			c.fail("Image named twice", "artifacts.images has an archive for %q, which kinstall imports itself; put that archive into a mirror (artifacts.source) at %s.", r.Image, own.Location)
+			continue
+		}
+		images[r.Image] = r
+		c.releases[r.PinName()] = r
+		if c.digest(r) == "" {
+			what := r.Name + " " + r.Version
+			if r.Version == "" {
+				what = r.Image
+			}
+			c.fail("Unknown digest", "Nothing says what SHA-256 %s (%s) must have; pin it in artifacts.sha256 as %q.", what, r.Location, r.PinName())
+		}
+	}
+	var err error
+	if c.Subnets, err = AllocateSubnets(c.Inventory, c.lock); err == nil {
+		c.subnetsV6, err = AllocateSubnetsV6(c.Inventory, c.lock)
+	}
+	if err != nil {
+		c.fail("Pod subnets can't be allocated", "%s.", err)
+	}
+	if FlannelIn(c.Inventory, inventory.StoreEtcd) {
+		c.checkFlannelSubnets("pod_subnet_size", c.Inventory.Cluster.PodSubnetSize, c.Subnets)
+		c.checkFlannelSubnets("pod_subnet_size_v6", c.Inventory.Cluster.PodSubnetSizeV6, c.subnetsV6)
+	}
+}
+
+// checkFlannelSubnets finds subnets that the lock file remembers from before
+// the size was changed.
+func (c *Compiler) checkFlannelSubnets(attribute string, size int, subnets map[string]netip.Prefix) {
+	for _, h := range c.Inventory.ContainerHosts() {
+		if subnet, ok := subnets[h.Name]; ok && subnet.Bits() != size {
+			c.fail("Pod subnets of different sizes", "Host %q has the pod subnet %s; flannel in etcd wants them all of %d bits (cluster.%s).", h.Name, subnet, size, attribute)
+		}
+	}
+}
+
+// digest of a release: what the inventory pins, else what the lock file does.
+func (c *Compiler) digest(r Release) string {
+	if sum := c.Inventory.Artifacts.SHA256[r.PinName()]; sum != "" {
+		return sum
+	}
+	return c.lock.Artifacts[r.Location]
+}
+
+// Addresses is the address plan in inventory order.
+func (c *Compiler) Addresses() []model.AddressRow {
+	var rows []model.AddressRow
+	for _, h := range c.Inventory.Hosts {
+		row := model.AddressRow{Host: h.Name, Address: h.Address.String()}
+		if subnet, ok := c.Subnets[h.Name]; ok {
+			row.PodSubnet = subnet.String()
+			if c.Inventory.Network.Bridged() {
+				row.Bridge = bridgeAddress(subnet).Addr().String()
+				row.Routes = len(c.Subnets) - 1 + max(len(c.subnetsV6)-1, 0)
+			}
+		}
+		if h.AddressV6.IsValid() {
+			row.AddressV6 = h.AddressV6.String()
+		}
+		if subnet, ok := c.subnetsV6[h.Name]; ok {
+			row.PodSubnetV6 = subnet.String()
+			if c.Inventory.Network.Bridged() {
+				row.BridgeV6 = bridgeAddress(subnet).Addr().String()
+			}
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// file adds the file at a path, rendered from the template of the same name.
+func (c *Compiler) file(host, path string, data any, after ...[]model.StepID) resource.File {
+	return c.content(host, path, c.Templates.Render(path[1:], data), after...)
+}
+
+func (c *Compiler) content(host, path string, content []byte, after ...[]model.StepID) resource.File {
+	return c.shared(host, NewFile(path, content), after...)
+}
+
+// shared adds a file that may be that of all hosts: one with a line for each of them is
+// made once.
+func (c *Compiler) shared(host string, f resource.File, after ...[]model.StepID) resource.File {
+	f.Mode = c.mode(f.Path)
+	return c.place(host, f, after...)
+}
+
+// place adds a file after the directory that it lies in.
+func (c *Compiler) place(host string, f resource.File, after ...[]model.StepID) resource.File {
+	c.Add(host, f, append(after, c.parents(host, f.Path))...)
+	return f
+}
+
+func NewFile(path string, content []byte) resource.File {
+	return resource.File{Path: path, Content: string(content), SHA256: resource.SHA256(content)}
+}
+
+// script adds a file as file does, to be run.
+func (c *Compiler) script(host, path string, data any, after ...[]model.StepID) resource.File {
+	f := NewFile(path, c.Templates.Render(path[1:], data))
+	f.Mode = 0o755
+	return c.place(host, f, after...)
+}
+
+// validatedFile adds a file as file does, which the program that reads it is asked about
+// before it is written.
+func (c *Compiler) validatedFile(host, path string, test resource.ConfigTest, data any, after ...[]model.StepID) resource.File {
+	f := NewFile(path, c.Templates.Render(path[1:], data))
+	f.Test = test
+	for family, other := range distribution.Paths(path) {
+		if f.Elsewhere == nil {
+			f.Elsewhere = map[string]resource.File{}
+		}
+		there := NewFile(other, c.Templates.Render(other[1:], data))
+		there.Test = test
+		f.Elsewhere[family] = there
+	}
+	return c.place(host, f, after...)
+}
+
+// mode is what the table of hardening says of a file; 0 for the kind's default.
+func (c *Compiler) mode(path string) uint32 {
+	mode, known := c.modes[path]
+	if !known {
+		mode = hardening.Mode(path, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
+		c.modes[path] = mode
+	}
+	return mode
+}
+
+// hardeningFlags are what the table of hardening sets of a program.
+func (c *Compiler) hardeningFlags(program string) map[string]string {
+	return hardening.Flags(program, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
+}
+
+// directory adds a directory; it may be added by several components. It does not wait for the
+// one above it, which is made with it: all of a host's directories take one script.
+func (c *Compiler) directory(host, path string, mode uint32, after ...[]model.StepID) {
+	c.Add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
+}
+
+// parents returns the step that makes the nearest managed directory above a path.
+func (c *Compiler) parents(host, of string) []model.StepID {
+	for dir := path.Dir(of); dir != "/" && dir != "."; dir = path.Dir(dir) {
+		id := model.NewStepID(host, resource.Directory{Path: dir}.ID())
+		if _, ok := c.places[id]; ok {
+			return []model.StepID{id}
+		}
+	}
+	return nil
+}
+
+// release is that for a host's architecture.
+func (c *Compiler) release(h inventory.Host, name string) Release {
+	if r, ok := c.releases[Release{Name: name, Architecture: h.Arch()}.PinName()]; ok {
+		return r
+	}
+	return c.releases[name] // an archive of the user's
+}
+
+func (c *Compiler) artifact(h inventory.Host, name string, after ...[]model.StepID) resource.Artifact {
+	host, r := h.Name, c.release(h, name)
+	a := resource.Artifact{Name: r.Name, Version: r.Version, Location: r.Location, SHA256: c.digest(r), Members: r.Members}
+	// An external network may install its own build of the CNI plugins, as Calico does.
+	a.Replaceable = r.Name == layout.ReleaseCNI && c.Inventory.Network.Kind == inventory.NetworkExternal
+	for _, m := range r.Members {
+		after = append(after, c.parents(host, m.To))
+	}
+	c.Add(host, a, after...)
+	return a
+}
+
+func (c *Compiler) packages(host string, names ...string) []model.StepID {
+	var ids []model.StepID
+	for _, name := range names {
+		ids = append(ids, c.Add(host, resource.Package{Name: name}))
+	}
+	return ids
+}
+
+// unitFile adds a unit's file. Its template is the whole file unless data say more.
+func (c *Compiler) unitFile(host, name string, data any) resource.File {
+	return c.file(host, layout.UnitDirectory+"/"+name, data)
+}
+
+// dropIn adds a drop-in of a unit. Its template lies beside those of units.
+func (c *Compiler) dropIn(host, unit, name, template string, data any, after ...[]model.StepID) resource.File {
+	return c.content(host, layout.UnitDirectory+"/"+unit+".d/"+name, c.Templates.Render(layout.UnitDirectory[1:]+"/"+template, data), after...)
+}
+
+func HostPort(address netip.Addr, port int) string {
+	return net.JoinHostPort(address.String(), strconv.Itoa(port))
+}
+
+// TopologicalSort sorts steps so that each stands after those it depends on, and
+// otherwise as they were added. A cycle, or an edge to a step that does not
+// exist, is a bug.
+func TopologicalSort(steps []model.Step) []model.Step {
+	places := make(map[model.StepID]int, len(steps))
+	for i, s := range steps {
+		places[s.ID()] = i
+	}
+	followers, waiting := make([][]int, len(steps)), make([]int, len(steps))
+	ready := indexHeap{}
+	for i, s := range steps {
+		for _, id := range s.After {
+			before, ok := places[id]
+			if !ok {
+				panic(fmt.Sprintf("plan: %s waits for %s, which does not exist", s.ID(), id))
+			}
+			followers[before] = append(followers[before], i)
+		}
+		if waiting[i] = len(s.After); waiting[i] == 0 {
+			ready = append(ready, i) // sorted, so it is a heap
+		}
+	}
+	ordered := make([]model.Step, 0, len(steps))
+	for len(ready) > 0 {
+		i := heap.Pop(&ready).(int)
+		ordered = append(ordered, steps[i])
+		for _, j := range followers[i] {
+			if waiting[j]--; waiting[j] == 0 {
+				heap.Push(&ready, j)
+			}
+		}
+	}
+	if len(ordered) < len(steps) {
+		for i, s := range steps {
+			if waiting[i] > 0 {
+				panic(fmt.Sprintf("plan: %s waits for itself", s.ID()))
+			}
+		}
+	}
+	return ordered
+}
+
+type indexHeap []int
+
+func (h indexHeap) Len() int { return len(h) }
+
+func (h indexHeap) Less(i, j int) bool { return h[i] < h[j] }
+
+func (h indexHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+
+// Push implements heap.Interface.
+func (h *indexHeap) Push(x any) { *h = append(*h, x.(int)) }
+
+// Pop implements heap.Interface.
+func (h *indexHeap) Pop() any {
+	old := *h
+	last := old[len(old)-1]
+	*h = old[:len(old)-1]
+	return last
+}

@@ -1,0 +1,148 @@
+package component
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// dockerReloadable lists the daemon.json settings that dockerd reloads on SIGHUP
+// (https://docs.docker.com/reference/cli/dockerd/#configuration-reload-behavior).
+// dockerNetworkSettings lists the settings from which dockerd creates docker0. A change to a
+// setting in neither list restarts the daemon, which leaves containers running.
+func dockerReloadable() []string {
+	return []string{
+		"authorization-plugins", "debug", "default-runtime", "features", "insecure-registries", "labels", "live-restore",
+		"max-concurrent-downloads", "max-concurrent-uploads", "registry-mirrors", "runtimes", "shutdown-timeout",
+	}
+}
+
+func dockerNetworkSettings() []string {
+	return []string{
+		"bip", "bridge", "default-gateway", "default-gateway-v6", "fixed-cidr-v6", "icc", "ip", "ip-masq", "ip6tables", "iptables",
+		"ipv6", "mtu", "userland-proxy",
+	}
+}
+
+// docker adds Docker Engine, from the distribution's package or from Docker's own release.
+//
+// On hosts without Kubernetes, docker0 gets the host's pod subnet and its first address. Nodes have
+// no docker0, because pods get their addresses from CNI. Docker must not masquerade: kinstall's own
+// rules masquerade traffic that leaves the pod network, and exempt traffic between hosts.
+//
+// The configuration is written before the package is installed, because installing it starts the
+// daemon. docker0 therefore only ever has the planned address.
+func (c *Compiler) docker(h inventory.Host) model.StepID {
+	inv := c.Inventory
+	rt := h.Runtime
+	own := map[string]any{
+		"exec-opts":    []any{"native.cgroupdriver=" + rt.CgroupDriver},
+		"ip-masq":      inv.Network.Kind == inventory.NetworkExternal,
+		"live-restore": rt.LiveRestore,
+		"mtu":          inv.Network.PodMTU(),
+	}
+	switch driver, chosen := rt.Settings["log-driver"]; {
+	case !chosen:
+		own["log-driver"] = "json-file"
+		fallthrough
+	case driver == "json-file", driver == "local":
+		// Other log drivers reject these options.
+		own["log-opts"] = map[string]any{"max-size": rt.LogMaxSize, "max-file": strconv.Itoa(rt.LogMaxFile)}
+	}
+	bridge := "" // docker0's address and prefix length, if kinstall sets them
+	if subnet, ok := c.Subnets[h.Name]; ok && !h.IsNode() && subnet.Addr().Is4() {
+		bridge = bridgeAddress(subnet).String()
+	}
+	switch {
+	case h.IsNode():
+		own["bridge"] = "none"
+	case bridge != "":
+		own["bip"] = bridge
+	}
+	if hub := rt.Registry(inventory.DockerHub); hub != nil && len(hub.Mirrors) > 0 {
+		own["registry-mirrors"] = hub.Mirrors
+	}
+	settings := inventory.Merged(own, rt.Settings)
+	config := c.content(h.Name, layout.DockerConfig, formatJSON(settings))
+	for _, registry := range rt.Registries {
+		if registry.CAFile != "" {
+			// No restart is needed: the daemon reads this file at every pull.
+			c.content(h.Name, "/etc/docker/certs.d/"+registry.Name+"/ca.crt", c.operatorFile(registry.CAFile))
+		}
+	}
+	inputs := append([]resource.Input{config}, c.proxy(h, layout.DockerUnit)...)
+	before := [][]model.StepID{model.InputSteps(h.Name, inputs)}
+	for _, m := range c.modules(h) {
+		before = append(before, model.IDOf(h.Name, resource.Module{Name: m}))
+	}
+	before = append(before, c.sysctlSteps(h))
+	var after [][]model.StepID
+	if rt.Version != "" {
+		after = before
+		inputs = append(inputs, c.artifact(h, layout.ReleaseDocker), c.unitFile(h.Name, layout.DockerUnit, nil))
+	} else {
+		pkg := resource.Package{Name: rt.Package}
+		c.Add(h.Name, pkg, before...)
+		inputs = append(inputs, pkg)
+	}
+
+	network := resource.NewID("part", layout.DockerConfig+"#network")
+	unit := c.addService(h.Name,
+		resource.Unit{
+			Name:   layout.DockerUnit,
+			Inputs: inputs,
+			Parts: map[resource.ID]string{
+				network: partDigest(settings, func(key string) bool { return slices.Contains(dockerNetworkSettings(), key) }),
+				resource.NewID("part", layout.DockerConfig+"#restart"): partDigest(settings, func(key string) bool {
+					return !slices.Contains(dockerReloadable(), key)
+				}),
+			},
+			ReloadOn: []resource.ID{config.ID()},
+			Docker:   &resource.Docker{Bridge: bridge, Network: network},
+		},
+		c.runtimeRollout(h, layout.DockerUnit, resource.Check{Kind: resource.CheckDocker, Host: h.Name, Text: "Docker answers"}), append(after, model.InputSteps(h.Name, inputs))...)
+	if h.IsNode() {
+		c.criDockerd(h, unit)
+	} else {
+		c.registryCredentials(h, "/root/.docker/config.json")
+	}
+	return unit
+}
+
+// criDockerd adds cri-dockerd, the CRI adapter between the kubelet and Docker.
+func (c *Compiler) criDockerd(h inventory.Host, docker model.StepID) {
+	socketFile := c.unitFile(h.Name, layout.CRIDockerdSocketUnit, map[string]any{"Socket": layout.CRIDockerdSocket})
+	socketInputs := []resource.Input{socketFile}
+	socket := c.addService(h.Name, resource.Unit{Name: layout.CRIDockerdSocketUnit, Inputs: socketInputs}, c.runtimeRollout(h, layout.CRIDockerdSocketUnit), model.InputSteps(h.Name, socketInputs))
+	inputs := []resource.Input{
+		c.artifact(h, layout.ReleaseCRIDockerd),
+		c.unitFile(h.Name, layout.CRIDockerdUnit, map[string]any{"SandboxImage": h.Runtime.SandboxImage}),
+	}
+	cni := c.artifact(h, layout.ReleaseCNI)
+	after := [][]model.StepID{model.InputSteps(h.Name, inputs), {docker, socket}, model.IDOf(h.Name, cni)}
+	if OnBridgedCNI(c.Inventory, h) {
+		after = append(after, model.IDOf(h.Name, resource.Directory{Path: "/etc/cni/net.d"}))
+	}
+	c.addService(h.Name, resource.Unit{Name: layout.CRIDockerdUnit, Inputs: inputs}, c.runtimeRollout(h, layout.CRIDockerdUnit), after...)
+}
+
+// formatJSON returns settings as sorted, indented JSON, the usual format of daemon.json.
+func formatJSON(settings map[string]any) []byte {
+	return append(Must(json.MarshalIndent(settings, "", "  ")), '\n')
+}
+
+// partDigest returns a digest of the settings whose keys match has.
+func partDigest(settings map[string]any, has func(key string) bool) string {
+	part := map[string]any{}
+	for key, value := range settings {
+		if has(key) {
+			part[key] = value
+		}
+	}
+	return resource.SHA256(formatJSON(part))
+}

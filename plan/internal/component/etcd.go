@@ -1,0 +1,181 @@
+package component
+
+import (
+	"fmt"
+	"net"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/hardening"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// etcd adds a member as a systemd service.
+//
+// Its flags stand in two files. etcd.env holds what matters at every start and
+// is an input of the unit. bootstrap.env holds what is read at the very first
+// start only (initial-cluster and the like) and is none: of a host that is a
+// member it is left as it is whoever joins or leaves (see Delta.bootstrap).
+func (c *Compiler) etcd(h inventory.Host) {
+	if !h.Has(inventory.RoleEtcd) {
+		return
+	}
+	inv := c.Inventory
+	credentials := c.credentials(h, layout.EtcdCAFile, layout.EtcdServerCert, layout.EtcdPeerCert)
+	own := map[string]string{
+		"name":                        h.Name,
+		"listen-client-urls":          "https://" + HostPort(h.Address, layout.EtcdClientPort) + fmt.Sprintf(",https://127.0.0.1:%d", layout.EtcdClientPort),
+		"advertise-client-urls":       "https://" + HostPort(h.Address, layout.EtcdClientPort),
+		"listen-peer-urls":            "https://" + HostPort(h.Address, layout.EtcdPeerPort),
+		"initial-advertise-peer-urls": "https://" + HostPort(h.Address, layout.EtcdPeerPort),
+		"listen-metrics-urls":         EtcdMetricsURLs(inv, h),
+		"client-cert-auth":            "true",
+		"trusted-ca-file":             layout.EtcdCAFile,
+		"cert-file":                   etcdCredential(layout.EtcdServerCert),
+		"key-file":                    etcdCredential(layout.KeyFile(layout.EtcdServerCert)),
+		"peer-client-cert-auth":       "true",
+		"peer-trusted-ca-file":        layout.EtcdCAFile,
+		"peer-cert-file":              etcdCredential(layout.EtcdPeerCert),
+		"peer-key-file":               etcdCredential(layout.KeyFile(layout.EtcdPeerCert)),
+	}
+	first := c.file(h.Name, layout.BootstrapFile, BootstrapFlags(inv, c.etcdCluster(), "new"))
+	inputs := append([]resource.Input{
+		c.artifact(h, layout.ReleaseEtcd),
+		c.file(h.Name, layout.EtcdConfig, map[string]any{"Flags": settings(own, etcdVersionFlags(inv.Etcd.Version), inv.Etcd.Args)}),
+		c.unitFile(h.Name, layout.EtcdService, map[string]any{
+			"DataDir": inv.Etcd.DataDir, "User": hardening.EtcdUser,
+			"Credentials": []string{layout.EtcdServerCert, layout.KeyFile(layout.EtcdServerCert), layout.EtcdPeerCert, layout.KeyFile(layout.EtcdPeerCert)},
+		}),
+	}, credentials...)
+	// Last: the time between a member's stop and its start is the time that it takes.
+	inputs = append(inputs, etcdDirectory(inv))
+	c.addService(h.Name, resource.Unit{Name: layout.EtcdService, Inputs: inputs, NoBlock: true}, c.etcdRollout(h),
+		model.InputSteps(h.Name, inputs), model.IDOf(h.Name, first), model.IDOf(h.Name, c.names), c.etcdGuard(h),
+		c.credentialSteps(h, layout.EtcdHealthCert))
+}
+
+// etcdDirectory is a member's data: of a user of its own, as the member is.
+func etcdDirectory(inv *inventory.Inventory) resource.Directory {
+	const user = hardening.EtcdUser
+	return resource.Directory{
+		Path: inv.Etcd.DataDir, Ownership: resource.Ownership{Mode: 0o700, Owner: user, Group: user},
+		Like: "/var/lib/etcd", Unit: layout.EtcdService, Inner: []string{layout.MemberDirectory(inv), layout.LogDirectory(inv), layout.MemberDirectory(inv) + "/snap"},
+	}
+}
+
+// etcdCredential is where etcd has a certificate or key: keys belong to root, and systemd
+// hands the unit copies that its user can read (systemd.exec(5), LoadCredential=). These
+// stay as they are until etcd is restarted: it reads certificates anew for each
+// connection, and a new one would not fit the key that it has.
+func etcdCredential(file string) string {
+	return "/run/credentials/" + layout.EtcdService + "/" + path.Base(file)
+}
+
+// BootstrapFlags are what a member is started with at the very first time: with
+// the state "new" the members found an etcd of their own, with "existing" it
+// joins one whose list is exactly this ("NAME=URL,…").
+func BootstrapFlags(inv *inventory.Inventory, cluster, state string) map[string]any {
+	return map[string]any{"Flags": settings(map[string]string{
+		"initial-cluster":       cluster,
+		"initial-cluster-state": state,
+		"initial-cluster-token": inv.Cluster.Name,
+	})}
+}
+
+// credentialSteps are files of the PKI that must be there, though no program
+// is restarted for them.
+func (c *Compiler) credentialSteps(h inventory.Host, paths ...string) []model.StepID {
+	return model.InputSteps(h.Name, c.credentials(h, paths...))
+}
+
+// etcdVersionFlags is what differs between etcd's minors: the checks kubeadm
+// turns on, too, by the names they have. 3.6 took flags out of the
+// experimental and made feature gates of some
+// (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/).
+func etcdVersionFlags(version string) map[string]string {
+	if strings.HasPrefix(version, "3.5.") {
+		return map[string]string{
+			"experimental-initial-corrupt-check":          "true",
+			"experimental-watch-progress-notify-interval": "5s",
+		}
+	}
+	return map[string]string{
+		"feature-gates":                  "InitialCorruptCheck=true",
+		"watch-progress-notify-interval": "5s",
+	}
+}
+
+// etcdCluster is every member by name, sorted: "emei=https://10.0.0.3:2380,…".
+func (c *Compiler) etcdCluster() string {
+	var all []string
+	for _, m := range c.Inventory.With(inventory.RoleEtcd) {
+		all = append(all, m.Name+"=https://"+HostPort(m.Address, layout.EtcdPeerPort))
+	}
+	slices.Sort(all)
+	return strings.Join(all, ",")
+}
+
+// etcdServers is what API servers dial: all members, sorted. Their client
+// spreads requests over them.
+func (c *Compiler) etcdServers() string {
+	var all []string
+	for _, m := range c.Inventory.With(inventory.RoleEtcd) {
+		all = append(all, "https://"+HostPort(m.Address, layout.EtcdClientPort))
+	}
+	slices.Sort(all)
+	return strings.Join(all, ",")
+}
+
+// etcdGate waits for the members to serve together.
+func (c *Compiler) etcdGate() resource.Gate {
+	members := len(c.Inventory.With(inventory.RoleEtcd))
+	text := fmt.Sprintf("%d members healthy, one leader", members)
+	if members == 1 {
+		text = "the member is healthy"
+	}
+	return resource.Gate{Check: resource.Check{Kind: resource.CheckEtcd, Text: text}, Watches: c.etcdMembers("")}
+}
+
+// etcdMembers are the processes of all members but the one on a host, "" for all.
+func (c *Compiler) etcdMembers(without string) []resource.Process {
+	var members []resource.Process
+	for _, h := range c.Inventory.With(inventory.RoleEtcd) {
+		if h.Name != without {
+			members = append(members, resource.Process{Host: h.Name, Unit: layout.EtcdService})
+		}
+	}
+	sortWatches(members)
+	return members
+}
+
+// loopback is the host's own address of the same family.
+func loopback(h inventory.Host) string {
+	if h.Address.Is4() || h.Address.Is4In6() {
+		return "127.0.0.1"
+	}
+	return net.IPv6loopback.String()
+}
+
+// etcdGuard adds the guard to a member and returns the step that installs it.
+func (c *Compiler) etcdGuard(h inventory.Host) []model.StepID {
+	script := c.script(h.Name, layout.EtcdGuardScript, map[string]any{"Log": layout.LogDirectory(c.Inventory), "Permit": layout.EtcdPermit})
+	return model.IDOf(h.Name, c.dropIn(h.Name, layout.EtcdService, layout.EtcdGuardDropIn, "etcd-guard.conf", map[string]any{"Script": layout.EtcdGuardScript, "Permit": layout.EtcdPermit}, model.IDOf(h.Name, script)))
+}
+
+// Etcdctl returns an etcdctl command line for a member's host, with credentials that may change the
+// member list. If etcd's access control is enabled and no member is a control-plane node, the user
+// must first issue the certificate; see docs/concepts/security.md.
+func Etcdctl(inv *inventory.Inventory) string {
+	certificate := layout.EtcdHealthCert
+	if inv.Etcd.Access == inventory.EtcdAccessRoles {
+		certificate = inventory.EtcdUserRoot + ".crt"
+		if slices.ContainsFunc(inv.With(inventory.RoleMaster), func(h *inventory.Host) bool { return h.Has(inventory.RoleEtcd) }) {
+			certificate = layout.APIServerEtcdCert
+		}
+	}
+	return "etcdctl --cacert " + layout.EtcdCAFile + " --cert " + certificate + " --key " + layout.KeyFile(certificate)
+}

@@ -1,0 +1,71 @@
+package component
+
+import (
+	"net"
+	"net/netip"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// kube-proxy's modes that need more than others.
+const (
+	ProxyNone     = "none"
+	ProxyNFTables = "nftables"
+	ProxyIPVS     = "ipvs"
+)
+
+// proxyHealthz is where a kube-proxy says whether it is well; "" where its
+// user has it say so nowhere.
+// https://kubernetes.io/docs/reference/config-api/kube-proxy-config.v1alpha1/
+func proxyHealthz(inv *inventory.Inventory) string {
+	address := "127.0.0.1:10256"
+	if own, ok := inv.KubeProxy.Settings["healthzBindAddress"].(string); ok {
+		host, port, err := net.SplitHostPort(own)
+		switch bound, parseErr := netip.ParseAddr(host); {
+		case err != nil:
+			return ""
+		case parseErr == nil && !bound.IsUnspecified():
+			address = own
+		default:
+			address = net.JoinHostPort("127.0.0.1", port)
+		}
+	}
+	return "http://" + address + "/livez"
+}
+
+// kubeProxy adds kube-proxy as a systemd service of a node. The API server's own
+// bootstrap lets its user do what it must (the ClusterRoleBinding
+// system:node-proxier). It starts when its node is known to the API, which it would
+// otherwise wait for in ever longer intervals.
+func (c *Compiler) kubeProxy(h inventory.Host) {
+	if !OnProxied(c.Inventory, h) {
+		return
+	}
+	inv := c.Inventory
+	const kubeconfig = "/var/lib/kube-proxy/kubeconfig.conf"
+	config := c.Templates.Render(layout.KubeProxyConfig[1:], map[string]any{
+		"Kubeconfig": kubeconfig,
+		"Metrics":    KubeProxyMetricsAddress(inv, h),
+		"Mode":       inv.KubeProxy.Mode,
+		"Node":       h.Name,
+		"PodCIDR":    strings.Join(c.podNetworks(), ","),
+	})
+	inputs := append([]resource.Input{
+		c.artifact(h, layout.ReleaseKubeProxy),
+		c.content(h.Name, layout.KubeProxyConfig, c.merged(config, inv.KubeProxy.Settings, c.withFeatureGates)),
+		c.kubeconfig(h, kubeconfig, c.server(h), userKubeProxy, layout.KubeProxyCert),
+		c.unitFile(h.Name, layout.KubeProxyUnit, nil),
+	}, c.credentials(h, layout.CAFile, layout.KubeProxyCert)...)
+	after := [][]model.StepID{model.InputSteps(h.Name, inputs), model.IDOf(h.Name, c.names), model.IDOf(model.Cluster, resource.Node{Name: h.Name})}
+	for _, name := range c.nodePackages() {
+		after = append(after, model.IDOf(h.Name, resource.Package{Name: name}))
+	}
+	for _, name := range c.modules(h) {
+		after = append(after, model.IDOf(h.Name, resource.Module{Name: name}))
+	}
+	c.addService(h.Name, resource.Unit{Name: layout.KubeProxyUnit, Inputs: inputs}, proxyRollout(h.Name, layout.KubeProxyUnit, proxyHealthz(inv)), after...)
+}

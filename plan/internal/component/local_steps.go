@@ -1,0 +1,87 @@
+package component
+
+import (
+	"maps"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// authoritiesOf returns the names of the CAs and signing keys that an inventory's cluster needs.
+func authoritiesOf(inv *inventory.Inventory) []string {
+	switch {
+	case inv.Kubernetes():
+		return layout.AuthorityNames()
+	case len(inv.With(inventory.RoleEtcd)) > 0:
+		return []string{layout.AuthorityEtcd}
+	}
+	return nil
+}
+
+// NewAuthority returns the specification of a new CA or service account signing key.
+func NewAuthority(inv *inventory.Inventory, name string) resource.Authority {
+	pki := inv.PKI
+	return resource.Authority{
+		Name: name,
+		// The service account signing key has no common name.
+		CommonName: map[string]string{layout.AuthorityKubernetes: "kubernetes", layout.AuthorityEtcd: "etcd-ca", layout.AuthorityFrontProxy: "front-proxy-ca"}[name],
+		Subject: resource.Subject{
+			Organization: pki.Organization, OrganizationalUnit: pki.OrganizationalUnit, Country: pki.Country, Province: pki.Province, Locality: pki.Locality,
+		},
+		Key:      resource.KeyAlgorithm(pki.KeyAlgorithm),
+		Validity: inv.Cluster.CAValidity,
+	}
+}
+
+// localSteps adds the files on the local machine: the CAs, the keys and the lock file.
+func (c *Compiler) localSteps(before []byte) {
+	for _, name := range authoritiesOf(c.Inventory) {
+		c.keepsKey(name)
+		a := NewAuthority(c.Inventory, name)
+		a.Exists = c.authorities.Exists(name)
+		a.Certificate = c.authorities.Certificate(name) // nil for the service account signing key
+		a.Remote = c.Inventory.PKI.SignerOf(name) != nil
+		a.Encrypt = c.Inventory.PKI.Encryption != nil
+		a.Encrypted = c.authorities.Encrypted(name)
+		a.Stage = c.authorities.Stage(name)
+		c.Add(model.Operator, a)
+	}
+	for _, s := range c.Inventory.Steps {
+		if name := secretOf(s); s.Secret != "" {
+			c.Add(model.Operator, resource.Authority{Name: name, Shared: true, Exists: c.authorities.Exists(name), Encrypt: c.Inventory.PKI.Encryption != nil, Encrypted: c.authorities.Encrypted(name)})
+		}
+	}
+	if c.Inventory.Kubernetes() && !c.signsRequests() {
+		c.warn("Nobody signs requests in the cluster", "The key of the authority %q is with the signer at %s: the controller manager can't sign CertificateSigningRequests. kinstall's own certificates don't need it; what requests certificates of the cluster's API does.", layout.AuthorityKubernetes, c.Inventory.PKI.SignerOf(layout.AuthorityKubernetes).Place)
+	}
+	c.encryptionKeys()
+	lock := c.lock
+	lock.Subnets = c.Subnets
+	// Don't copy digests that the inventory pins to the lock file. A wrong digest would remain
+	// there after the inventory is corrected.
+	lock.Artifacts = maps.Clone(lock.Artifacts)
+	for _, r := range Releases(c.Inventory) {
+		if c.Inventory.Artifacts.SHA256[r.PinName()] != "" {
+			delete(lock.Artifacts, r.Location)
+		}
+	}
+	after := inventory.FormatLock(lock)
+	c.Add(model.Operator, resource.LockFile{Path: inventory.LockPath(c.Inventory.Path), Before: before, After: after})
+	c.pkiCopies(after)
+}
+
+// keepsKey warns if an existing CA's key does not use the inventory's algorithm. The key is kept,
+// because a new key would be a new CA and invalidate all certificates that the old one signed. If
+// the inventory sets no algorithm, any key is accepted.
+func (c *Compiler) keepsKey(authority string) {
+	wanted := resource.KeyAlgorithm(c.Inventory.PKI.KeyAlgorithm)
+	cert, err := resource.ParseCertificate(c.authorities.Certificate(authority))
+	if err != nil || wanted.Or() == resource.KeyDefault || c.Inventory.PKI.SignerOf(authority) != nil {
+		return
+	}
+	if found := resource.AlgorithmOf(cert.PublicKey); found != wanted {
+		c.warn("Authority keeps its key", "pki.key_algorithm is %q; the authority %q exists, with a key of %s, and keeps it: another one would cut off everything that it signed. Certificates get keys of the new kind.", wanted, authority, found)
+	}
+}

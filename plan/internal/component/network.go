@@ -1,0 +1,153 @@
+package component
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// network adds a node's part of the pod network: the CNI configuration with the node's subnet, the
+// firewall rules, and the transport between the nodes' bridges. It adds nothing for an external
+// network.
+//
+// Each route and rule is a resource that takes effect immediately. At boot, a unit runs a script
+// that sets the same routes and rules. That script is idempotent.
+func (c *Compiler) network(h inventory.Host) {
+	if !OnBridged(c.Inventory, h) {
+		return
+	}
+	n := c.Inventory.Network
+	if OnCNI(c.Inventory, h) {
+		subnetV6 := ""
+		if c.Inventory.DualStack() {
+			subnetV6 = c.subnetsV6[h.Name].String()
+		}
+		config := c.file(h.Name, layout.CNIConfig, map[string]any{"MTU": n.MTU, "Subnet": c.Subnets[h.Name].String(), "SubnetV6": subnetV6})
+		c.Add(h.Name, resource.PodMTU{Bridge: layout.PodBridge, MTU: n.PodMTU()}, model.IDOf(h.Name, config))
+	}
+
+	var live []model.StepID
+	tools := append(model.IDOf(h.Name, resource.Package{Name: "iptables"}), model.IDOf(h.Name, resource.Package{Name: "iproute2"})...)
+	addressV6 := ""
+	if c.Inventory.DualStack() {
+		addressV6 = h.AddressV6.String()
+	}
+	var own []string // the host's addresses, which identify its own entries in the route table
+	if h.RunsContainers() && n.Kind == inventory.NetworkRoutes && len(c.containerHosts) > 1 {
+		own = append(own, h.Address.String())
+		if addressV6 != "" {
+			own = append(own, addressV6)
+		}
+		live = append(live, c.addStep(model.Step{Host: h.Name, Resource: resource.StaticRoutes{Table: c.routes, Own: own}, Successor: true}, tools))
+	}
+	rules := append(c.firewallRules(h), c.tunnelRules()...)
+	for _, r := range rules {
+		live = append(live, c.Add(h.Name, r, tools, model.IDOf(h.Name, resource.FirewalldZone{}))) // changing the zone makes firewalld remove these rules
+	}
+	bridge := ""
+	if OnOpenVSwitch(c.Inventory, h) {
+		bridge = switchedBridge(c.Inventory, h)
+	}
+	// Write the boot script only after the live routes and rules have proved not to cut off the
+	// host.
+	script := c.script(h.Name, layout.NetworkScript, map[string]any{
+		"AddressV6": addressV6, "Metric": resource.RouteMetric, "Rules": rules, "Routes": layout.RoutesFile, "Own": own, "PortMappings": OnCNI(c.Inventory, h), "Proxied": OnProxied(c.Inventory, h),
+		"Bridge": bridge, "Network": c.Inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.Inventory),
+	}, live)
+	inputs := []resource.Input{script, c.unitFile(h.Name, layout.NetworkUnit, nil)}
+	needs := live
+	if len(own) > 0 {
+		// The unit reads the table, but the table is not an input. The routes are already set, and
+		// adding or removing a node would otherwise start a rolling update of all hosts.
+		table := c.shared(h.Name, c.routesCopy, live)
+		needs = slices.Concat(live, model.IDOf(h.Name, table))
+	}
+	c.addStep(model.Step{
+		Host: h.Name, Resource: resource.Unit{Name: layout.NetworkUnit, Inputs: inputs}, Rollout: networkRollout(h.Name, layout.NetworkUnit),
+		Repeats: n.Kind == inventory.NetworkRoutes && !c.Inventory.DualStack(),
+	}, model.InputSteps(h.Name, inputs), needs)
+	if _, theirs := c.Inventory.Preparation.Sysctls[ForwardingV6]; c.Inventory.DualStack() && !theirs {
+		c.Add(h.Name, resource.Sysctl{Key: ForwardingV6, Value: "1"}, model.IDOf(h.Name, resource.Unit{Name: layout.NetworkUnit}), model.IDOf(h.Name, resource.Package{Name: "procps"}))
+	}
+
+	if add := networkComponents()[n.Kind]; add != nil {
+		add(c, h)
+	}
+	if n.Policies && h.IsNode() {
+		c.Add(h.Name, resource.PolicyRules{})
+	}
+}
+
+// ForwardingV6 enables IPv6 forwarding. It is not set in /etc/sysctl.d, because enabling it makes
+// the kernel drop default routes from router advertisements, unless the interface is configured to
+// accept them anyway. Once the network is up, the boot script configures the interface and then
+// enables forwarding.
+const ForwardingV6 = "net.ipv6.conf.all.forwarding"
+
+// podNetworks returns the pod CIDRs of all IP families, IPv4 first.
+func (c *Compiler) podNetworks() []string {
+	networks := []string{c.Inventory.Cluster.PodCIDR.String()}
+	if c.Inventory.DualStack() {
+		networks = append(networks, c.Inventory.Cluster.PodCIDRv6.String())
+	}
+	return networks
+}
+
+// bridgeAddress returns the address of a pod subnet's bridge: the first usable address, with the
+// subnet's prefix length.
+func bridgeAddress(subnet netip.Prefix) netip.Prefix {
+	return netip.PrefixFrom(subnet.Addr().Next(), subnet.Bits())
+}
+
+// routeTable returns the routes to the pod subnets of all hosts.
+func (c *Compiler) routeTable() *resource.RouteTable {
+	var routes []resource.Route
+	for _, n := range c.containerHosts {
+		routes = append(routes, resource.Route{Destination: c.Subnets[n.Name].String(), Via: n.Address.String()})
+		if subnet, ok := c.subnetsV6[n.Name]; ok {
+			routes = append(routes, resource.Route{Destination: subnet.String(), Via: n.AddressV6.String()})
+		}
+	}
+	return resource.NewRouteTable(routes)
+}
+
+// firewallRules let pod traffic through a FORWARD chain whose policy is DROP, and masquerade
+// traffic that leaves the pod network. The bridge plugin's ipMasq would also masquerade traffic
+// between pods on different nodes, and so hide the source address.
+//
+// Docker inserts its own chains before all other rules. It evaluates DOCKER-USER first and reserves
+// that chain for users (https://docs.docker.com/engine/network/packet-filtering-firewalls/).
+// Without Kubernetes, only containers reach each other directly. Other clients use published ports,
+// as usual with Docker.
+func (c *Compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
+	chain := RuntimeOf(c.Inventory).Forward
+	var rules []resource.FirewallRule
+	for _, pods := range c.podNetworks() {
+		if chain == dockerUserChain && !h.IsNode() {
+			rules = append(rules, resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-s", pods, "-d", pods, "-j", "ACCEPT"}})
+		} else {
+			rules = append(rules,
+				resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-s", pods, "-j", "ACCEPT"}},
+				resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-d", pods, "-j", "ACCEPT"}})
+		}
+		rules = append(rules, resource.FirewallRule{Table: "nat", Chain: "POSTROUTING", Rule: []string{"-s", pods, "!", "-d", pods, "-j", "MASQUERADE"}})
+	}
+	return rules
+}
+
+// dockerUserChain is the iptables chain that Docker reserves for its users.
+const dockerUserChain = "DOCKER-USER"
+
+// networkComponents returns, by kind of network, the function that adds a host's resources beyond
+// the bridge, rules and routes.
+func networkComponents() map[string]func(*Compiler, inventory.Host) {
+	return map[string]func(*Compiler, inventory.Host){
+		inventory.NetworkFlannel:     (*Compiler).flannel,
+		inventory.NetworkBird:        (*Compiler).bird,
+		inventory.NetworkOpenVSwitch: (*Compiler).openVSwitch,
+	}
+}

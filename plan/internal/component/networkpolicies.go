@@ -1,0 +1,36 @@
+package component
+
+import (
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// policyAddon is not a valid name for an addon block, so it can't collide with one.
+const policyAddon = "kube-system/kube-router"
+
+// policyObjects adds kube-router, which enforces network policies, as an add-on. Its name is not
+// valid for a user's add-on, so it can't collide with one.
+func (c *Compiler) policyObjects() {
+	inv := c.Inventory
+	if !inv.Network.Policies {
+		return
+	}
+	var images []model.StepID
+	for _, h := range inv.Nodes() {
+		images = append(images, model.IDOf(h.Name, c.image(*h, layout.ReleaseKubeRouter))...)
+	}
+	var objects []resource.Object
+	for _, o := range c.objects("objects/kube-router.yaml") {
+		if o.kind() == "DaemonSet" {
+			place := []any{"spec", "template", "spec", "containers", 0, "args"}
+			args, _ := o.at(place...).([]any)
+			o.set(append(args, "--service-cluster-ip-range="+inv.Cluster.ServiceCIDR.String()), place...)
+			c.onHosts(o, layout.ReleaseKubeRouter)
+		}
+		r := o.resource()
+		r.Addon, r.Owner = true, policyAddon
+		objects = append(objects, r)
+	}
+	c.addon(policyAddon, objects, append(images, c.served()...))
+}

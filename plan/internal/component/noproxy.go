@@ -1,0 +1,28 @@
+package component
+
+import (
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// noProxyDropIn adds DirectDropIn to each cluster component on a host.
+func (c *Compiler) noProxyDropIn(h inventory.Host) []model.StepID {
+	var added []model.StepID
+	for _, program := range []struct {
+		unit string
+		on   Condition
+	}{
+		{layout.EtcdService, OnEtcd},
+		{layout.KubeletUnit, OnNodes},
+		{layout.KubeProxyUnit, OnProxied},
+		{layout.FlannelUnit, OnFlannelEtcd},
+		{layout.CRIDockerdUnit, func(inv *inventory.Inventory, h inventory.Host) bool { return h.IsNode() && OnDocker(inv, h) }},
+	} {
+		if program.on(c.Inventory, h) {
+			f := c.dropIn(h.Name, program.unit, layout.DirectDropIn, "direct.conf", nil)
+			added = append(added, model.IDOf(h.Name, f)...)
+		}
+	}
+	return added
+}

@@ -1,0 +1,61 @@
+package component
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// copyOf returns the file from which a host restores its /etc/hosts block.
+func copyOf(names resource.Block) resource.File {
+	begin, end := names.Markers()
+	return NewFile(layout.NamesFile, []byte(begin+"\n"+names.Content+end+"\n"))
+}
+
+// repair adds a timer that restores the /etc/hosts entries, routes and firewall rules that other
+// programs remove. cloud-init rewrites /etc/hosts at each boot, systemd-networkd removes foreign
+// routes, and a firewall reload flushes all rules.
+func (c *Compiler) repair(h inventory.Host) {
+	script := c.script(h.Name, layout.RepairScript, nil)
+	inputs := []resource.Input{c.unitFile(h.Name, layout.RepairService, nil), c.unitFile(h.Name, layout.RepairTimer, nil)}
+	c.Add(h.Name, resource.Unit{Name: layout.RepairTimer, Inputs: inputs}, model.InputSteps(h.Name, inputs), model.IDOf(h.Name, script), model.IDOf(h.Name, c.names))
+}
+
+// leaveAlone configures systemd-networkd and NetworkManager not to manage the pod network. They
+// read the files at their next start, which is also when they would interfere. The files have no
+// effect on a host without these programs.
+func (c *Compiler) leaveAlone(h inventory.Host) {
+	c.file(h.Name, "/etc/systemd/networkd.conf.d/kinstall.conf", nil)
+	names := podInterfaces(c.Inventory, h)
+	if len(names) == 0 {
+		return
+	}
+	c.file(h.Name, "/etc/systemd/network/05-kinstall.network", map[string]any{"Interfaces": strings.Join(names, " ")})
+	c.file(h.Name, "/etc/NetworkManager/conf.d/kinstall.conf", map[string]any{"Interfaces": "interface-name:" + strings.Join(names, ";interface-name:")})
+}
+
+// podInterfaces returns the names, or name patterns, of the interfaces that kinstall, CNI plugins
+// and the network's daemon create on a host.
+func podInterfaces(inv *inventory.Inventory, h inventory.Host) []string {
+	if !OnBridged(inv, h) {
+		return nil
+	}
+	names := []string{layout.PodBridge, "veth*"}
+	if OnDocker(inv, h) {
+		names = append(names, resource.DockerBridge)
+	}
+	switch n := inv.Network; {
+	case n.Kind == inventory.NetworkFlannel && n.Backend == inventory.FlannelVXLAN:
+		names = append(names, layout.FlannelLink, layout.FlannelLinkV6)
+	case InUserspace(inv):
+		names = append(names, layout.PodSwitch, layout.PodPort, layout.PodCable, layout.UnderlaySwitch, n.Interface)
+	case n.Kind == inventory.NetworkOpenVSwitch:
+		names = append(names, layout.PodSwitch, layout.PodPort, layout.PodCable)
+	}
+	slices.Sort(names)
+	return names
+}

@@ -1,0 +1,116 @@
+package component
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// OnVirtualAddress matches hosts that can hold the virtual IP.
+func OnVirtualAddress(inv *inventory.Inventory, h inventory.Host) bool {
+	return inv.VirtualAddress().IsValid() && inv.Balances(h.Name)
+}
+
+// virtualAddress adds keepalived, which moves the virtual IP to another load balancer host when its
+// holder fails.
+//
+// VRRP advertisements are sent by unicast to the other hosts, and accepted only from them. The
+// password, which only VRRP version 2 has, separates two clusters that accidentally have the same
+// router ID. It does not protect against eavesdropping. IPv6 requires version 3.
+func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
+	if !OnVirtualAddress(c.Inventory, h) {
+		return
+	}
+	lb := c.Inventory.LoadBalancer
+	packages := c.packages(h.Name, "keepalived", "iproute2")
+	var peers []string
+	for _, other := range c.balancers() {
+		if other.Name != h.Name {
+			peers = append(peers, other.Address.String())
+		}
+	}
+	slices.Sort(peers)
+
+	script := c.script(h.Name, layout.KeepalivedScript, map[string]any{
+		"Own": h.Address.String(), "RunDirectory": layout.RunDirectory, "InterfaceFile": layout.KeepalivedInterface,
+		"Connect": fmt.Sprintf(": </dev/tcp/127.0.0.1/%d", lb.Port),
+	})
+	dropIn := c.dropIn(h.Name, layout.KeepalivedUnit, "kinstall.conf", "keepalived.conf", map[string]any{"Script": layout.KeepalivedScript})
+
+	c.directory(h.Name, "/etc/keepalived", 0o755, packages)
+	data := map[string]any{
+		"Host": h.Name, "Version": 3, "Script": layout.KeepalivedScript, "InterfaceFile": layout.KeepalivedInterface, "PasswordFile": "",
+		"RouterID": lb.RouterID, "Priority": priority(lb, h.Name), "Own": h.Address.String(), "Peers": peers, "Address": lb.VirtualAddress.String(),
+	}
+	inputs := []resource.Input{resource.Package{Name: "keepalived"}, script, dropIn}
+	before := [][]model.StepID{packages, model.IDOf(h.Name, script)}
+	reload := []resource.ID{script.ID()}
+	if lb.VirtualAddress.Is4() {
+		data["Version"], data["PasswordFile"] = 2, layout.KeepalivedAuth
+		password := resource.AuthorityFile{
+			Authority: layout.AuthorityServiceAccount, Part: resource.PartVRRPPassword, Path: layout.KeepalivedAuth,
+			SHA256: c.authorities.SHA256(layout.AuthorityServiceAccount, resource.PartVRRPPassword),
+		}
+		c.Add(h.Name, password, model.IDOf(model.Operator, resource.Authority{Name: layout.AuthorityServiceAccount}), c.parents(h.Name, password.Path))
+		before = append(before, model.IDOf(h.Name, password))
+		inputs, reload = append(inputs, password), append(reload, password.ID())
+	}
+	config := NewFile(layout.KeepalivedConfig, c.Templates.Render(layout.KeepalivedConfig[1:], data))
+	config.Test, config.Packages = resource.KeepalivedTest, []string{"keepalived"} // RHEL's package ships a sample file
+	c.place(h.Name, config, before...)
+	inputs, reload = append(inputs, config), append(reload, config.ID())
+	c.addService(h.Name, resource.Unit{Name: layout.KeepalivedUnit, Inputs: inputs, ReloadOn: reload, Allowed: resource.Allowed{Booleans: []string{"keepalived_connect_any"}}},
+		c.virtualAddressRollout(h), model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Unit{Name: b.Unit}))
+}
+
+// balancers returns the load balancer's hosts, in the order of its block.
+func (c *Compiler) balancers() []inventory.Host {
+	var hosts []inventory.Host
+	if c.Inventory.LoadBalancer == nil {
+		return nil
+	}
+	for _, name := range c.Inventory.LoadBalancer.Hosts {
+		if h, ok := c.Inventory.Host(name); ok {
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
+}
+
+// priority returns a host's VRRP priority. Hosts that are listed earlier get a higher one, so the
+// list decides who holds the address first and who takes over.
+func priority(lb *inventory.LoadBalancer, host string) int {
+	const highest, step = 250, 10
+	return highest - step*slices.Index(lb.Hosts, host)
+}
+
+// virtualAddressRollout changes a host only while another host could take over the virtual IP.
+func (c *Compiler) virtualAddressRollout(h inventory.Host) model.Rollout {
+	vip := c.Inventory.VirtualAddress()
+	return model.Rollout{
+		Group:  model.GroupVirtualIP,
+		Before: []resource.Gate{{Check: resource.Check{Kind: resource.CheckVirtualAddressWithout, Host: h.Name, Text: fmt.Sprintf("another host can have %s", vip)}}},
+		After:  []resource.Check{unitRuns(h.Name, layout.KeepalivedUnit), {Kind: resource.CheckVirtualAddress, Host: h.Name, Text: fmt.Sprintf("/readyz at %s", vip)}},
+	}
+}
+
+// virtualAddressGate adds a final check that only one host holds the virtual IP. Two hosts may hold
+// it temporarily, for example until all have loaded a new router ID.
+func (c *Compiler) virtualAddressGate() {
+	vip := c.Inventory.VirtualAddress()
+	if !vip.IsValid() {
+		return
+	}
+	gate := resource.Gate{Check: resource.Check{Kind: resource.CheckVirtualAddress, Text: fmt.Sprintf("one host has %s", vip)}}
+	var after [][]model.StepID
+	for _, h := range c.balancers() {
+		gate.Watches = append(gate.Watches, resource.Process{Host: h.Name, Unit: layout.KeepalivedUnit})
+		after = append(after, model.IDOf(h.Name, resource.Unit{Name: layout.KeepalivedUnit}))
+	}
+	sortWatches(gate.Watches)
+	c.Add(model.Cluster, gate, after...)
+}

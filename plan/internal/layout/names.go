@@ -1,0 +1,68 @@
+package layout
+
+import (
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// The cluster's CAs and its service account signing key, as named in the pki directory.
+const (
+	AuthorityKubernetes     = "kubernetes"
+	AuthorityEtcd           = "etcd"
+	AuthorityFrontProxy     = "front-proxy"
+	AuthorityServiceAccount = "service-account"
+)
+
+// AuthorityNames returns the names of all CAs that a cluster may have, and of the service account
+// signing key.
+func AuthorityNames() []string {
+	return []string{AuthorityKubernetes, AuthorityEtcd, AuthorityFrontProxy, AuthorityServiceAccount}
+}
+
+// Ports that kinstall's components listen on.
+const (
+	APIServerPort  = inventory.APIPort
+	EtcdClientPort = 2379
+	EtcdPeerPort   = 2380
+	KubeletPort    = 10250
+	// Default ports of the health endpoints. Users can override them.
+	ControllerPort = 10257
+	SchedulerPort  = 10259
+)
+
+// APIServerCertificate is the path of an API server's serving certificate.
+const APIServerCertificate = "/etc/kubernetes/pki/apiserver.crt"
+
+// ManifestDirectory is where the kubelet finds its static pods.
+const ManifestDirectory = "/etc/kubernetes/manifests"
+
+// EtcdMetricsPort serves metrics and health checks; see EtcdMetricsURLs.
+const EtcdMetricsPort = 2381
+
+const KubeProxyMetricsPort = 10249
+
+// PingPackage provides ping, which the connectivity checks between hosts use.
+const PingPackage = "iputils-ping"
+
+// The names of releases.
+const (
+	ReleaseKubelet           = "kubelet"
+	ReleaseKubeProxy         = "kube-proxy"
+	ReleaseEtcd              = "etcd"
+	ReleaseContainerd        = "containerd"
+	ReleaseRunc              = "runc"
+	ReleaseDocker            = "docker"
+	ReleaseCRIDockerd        = "cri-dockerd"
+	ReleaseCNI               = "cni-plugins"
+	ReleaseAPIServer         = "image/kube-apiserver"
+	ReleaseControllerManager = "image/kube-controller-manager"
+	ReleaseScheduler         = "image/kube-scheduler"
+	ReleasePause             = "image/pause"
+	ReleaseCoreDNS           = "image/coredns"
+	ReleaseFlannel           = "flannel"
+	ReleaseFlannelImage      = "image/flannel"
+	ReleaseKubeRouter        = "image/kube-router"
+)
+
+// EtcdGateID is the ID of the gate that checks the whole etcd cluster.
+const EtcdGateID resource.ID = "gate:etcd"

@@ -1,0 +1,189 @@
+package layout
+
+import (
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+const (
+	// EncryptionDirectory is mounted as a whole because API servers reload the file. A mount of the
+	// file alone would keep showing the old content.
+	EncryptionDirectory = "/etc/kubernetes/encryption"
+	EncryptionFile      = EncryptionDirectory + "/config.yaml"
+	EncryptionFlag      = "encryption-provider-config"
+)
+
+const (
+	BackupScript  = "/usr/local/lib/kinstall/backup.sh"
+	BackupService = BackupUnit + ".service"
+	BackupTimer   = BackupUnit + ".timer"
+)
+
+// BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
+const BackupUnit = "kinstall-backup"
+
+// Certificate paths on hosts. They follow kubeadm's layout.
+const (
+	PKIDir = "/etc/kubernetes/pki"
+
+	CAFile           = PKIDir + "/ca.crt"
+	CAKeyFile        = PKIDir + "/ca.key"
+	ClientCAFile     = PKIDir + "/client-ca.crt"  // only with an intermediate CA, see clientCA
+	SigningCAFile    = PKIDir + "/signing-ca.crt" // only during a CA rotation, see signingCA
+	FrontProxyCAFile = PKIDir + "/front-proxy-ca.crt"
+	SaKeyFile        = PKIDir + "/sa.key"
+	SaPublicFile     = PKIDir + "/sa.pub"
+	EtcdCAFile       = PKIDir + "/etcd/ca.crt"
+
+	EtcdServerCert    = PKIDir + "/etcd/server.crt"
+	EtcdPeerCert      = PKIDir + "/etcd/peer.crt"
+	EtcdHealthCert    = PKIDir + "/etcd/healthcheck-client.crt"
+	EtcdBackupCert    = PKIDir + "/etcd/backup-client.crt"
+	APIServerEtcdCert = PKIDir + "/apiserver-etcd-client.crt"
+	APIServerNodeCert = PKIDir + "/apiserver-kubelet-client.crt"
+	FrontProxyCert    = PKIDir + "/front-proxy-client.crt"
+	ControllerCert    = PKIDir + "/controller-manager.crt"
+	SchedulerCert     = PKIDir + "/scheduler.crt"
+	KubeProxyCert     = PKIDir + "/kube-proxy.crt"
+	KubeletCert       = "/var/lib/kubelet/pki/kubelet.crt"
+	KubeletClientCert = "/var/lib/kubelet/pki/kubelet-client.crt"
+	// KubeletClientPair holds the client certificate and key of a kubelet that renews its own
+	// certificate.
+	KubeletClientPair = "/var/lib/kubelet/pki/kubelet-client-current.pem"
+	// KubeletServingPair holds the serving certificate and key of such a kubelet.
+	KubeletServingPair = "/var/lib/kubelet/pki/kubelet-server-current.pem"
+)
+
+// KeyFile returns the path of a certificate's private key: NAME.key for NAME.crt, and otherwise the
+// certificate file itself.
+func KeyFile(certificate string) string {
+	if name, beside := strings.CutSuffix(certificate, ".crt"); beside {
+		return name + ".key"
+	}
+	return certificate
+}
+
+// UnitDirectory holds the units that kinstall writes.
+const UnitDirectory = "/etc/systemd/system"
+
+// These drop-ins take effect at the unit's next start. Adding them restarts nothing.
+const (
+	// DirectDropIn disables host-wide proxy settings for cluster components, which connect to each
+	// other directly by IP address.
+	DirectDropIn = "kinstall-direct.conf"
+	// ProxyDropIn sorts last, so the inventory's proxy overrides host-wide settings.
+	ProxyDropIn = "zz-kinstall-proxy.conf"
+)
+
+const (
+	DockerConfig = "/etc/docker/daemon.json"
+
+	CRIDockerdUnit       = "cri-dockerd.service"
+	CRIDockerdSocketUnit = "cri-dockerd.socket"
+	CRIDockerdSocket     = "/run/cri-dockerd.sock"
+)
+
+// EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
+// unit, so adding it restarts nothing.
+const EtcdGuardDropIn = "kinstall-guard.conf"
+
+const (
+	EtcdGuardScript = "/usr/local/lib/kinstall/etcd-guard.sh"
+	// EtcdPermit allows a start without data. A successful start or a reboot removes it.
+	EtcdPermit = "/run/kinstall-etcd-bootstrap"
+)
+
+const (
+	// FlannelPrefix is flannel's default key prefix in etcd.
+	FlannelPrefix = "/coreos.com/network/"
+
+	FlannelConfig     = "/etc/flannel/net-conf.json"
+	FlannelSubnetFile = "/run/flannel/subnet.env"
+	FlannelEtcdCert   = PKIDir + "/etcd/flannel.crt"
+	FlannelUnit       = "flanneld.service"
+	// FlannelLink and FlannelLinkV6 are the VXLAN interfaces for IPv4 and IPv6. They remain after
+	// flannel stops.
+	FlannelLink   = "flannel.1"
+	FlannelLinkV6 = "flannel-v6.1"
+	// FlannelOverhead is the number of bytes that flannel subtracts from the configured MTU, for
+	// both IPv4 and IPv6.
+	FlannelOverhead = 50
+	// FlannelAddressV6 is the node annotation that tells flannel the node's public IPv6 address.
+	// The pod's environment provides only the node's first address.
+	FlannelAddressV6 = "flannel.alpha.coreos.com/node-public-ipv6"
+
+	FlannelDaemonSet resource.ID = "object:apps/v1/DaemonSet/kube-system/flannel"
+	FlannelConfigMap resource.ID = "object:v1/ConfigMap/kube-system/flannel"
+)
+
+// BootstrapFile holds the settings that an etcd member reads only at its first start.
+const BootstrapFile = "/etc/etcd/bootstrap.env"
+
+// EtcdConfig holds the settings that an etcd member reads at every start.
+const EtcdConfig = "/etc/etcd/etcd.env"
+
+// MemberDirectory returns the directory that etcd creates at its first start. A host that has it
+// is, or was, a member.
+func MemberDirectory(inv *inventory.Inventory) string { return inv.Etcd.DataDir + "/member" }
+
+// LogDirectory returns the directory of a member's write-ahead log.
+func LogDirectory(inv *inventory.Inventory) string { return MemberDirectory(inv) + "/wal" }
+
+const EtcdUnitFile = UnitDirectory + "/" + EtcdService
+
+// CNIConfig is the CNI configuration with which the runtime attaches pods to the bridge.
+const CNIConfig = "/etc/cni/net.d/10-kinstall.conflist"
+
+const (
+	// NetworkScript sets routes and firewall rules at boot. It reads the routes from RoutesFile,
+	// which is the same on every host.
+	NetworkScript = "/usr/local/lib/kinstall/network.sh"
+	RoutesFile    = "/etc/kinstall/routes"
+)
+
+// Paths of the API server's policy files on control-plane nodes. Each is mounted into the pod.
+const (
+	APIServerDirectory = "/etc/kubernetes/apiserver"
+	AuditPolicyFile    = APIServerDirectory + "/audit-policy.yaml"
+	AuditWebhookFile   = APIServerDirectory + "/audit-webhook.kubeconfig"
+	AuthenticationFile = APIServerDirectory + "/authentication.yaml"
+	AuthorizationFile  = APIServerDirectory + "/authorization.yaml"
+	TokenFile          = APIServerDirectory + "/tokens.csv"
+	AbacFile           = APIServerDirectory + "/abac-policies.jsonl"
+	AdmissionFile      = APIServerDirectory + "/admission.yaml"
+)
+
+// NginxSite is the symlink that enables the default site of Debian's package, and NginxSiteFile is
+// its target. The site listens on port 80 of IPv4 and IPv6. If it can't, nginx does not start.
+const (
+	NginxSite     = "/etc/nginx/sites-enabled/default"
+	NginxSiteFile = "/etc/nginx/sites-available/default"
+)
+
+const (
+	// SysctlFile sets kernel parameters at boot.
+	SysctlFile = "/etc/sysctl.d/99-kinstall.conf"
+	// SysctlMinimumFile raises limits at boot. It is read before other files, so that a file with a
+	// higher limit overrides it.
+	SysctlMinimumFile = "/etc/sysctl.d/05-kinstall.conf"
+)
+
+const (
+	// NamesFile holds a copy of kinstall's /etc/hosts block, in case another program overwrites
+	// /etc/hosts.
+	NamesFile = "/etc/kinstall/hosts"
+
+	RepairScript  = "/usr/local/lib/kinstall/repair.sh"
+	RepairService = "kinstall-repair.service"
+	RepairTimer   = "kinstall-repair.timer"
+)
+
+const ContainerdConfig = "/etc/containerd/config.toml"
+
+// ProxyInput is the proxy drop-in whose change restarts the runtime.
+const ProxyInput = "kinstall-proxy.conf"
+
+// ManifestPath returns the path of a static pod's manifest.
+func ManifestPath(pod string) string { return ManifestDirectory + "/" + pod + ".yaml" }

@@ -1,0 +1,107 @@
+package layout
+
+import (
+	"path"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+const (
+	BirdConfig = "/etc/kinstall/bird.conf"
+	BirdUnit   = "bird.service"
+	BirdMetric = 32 // BIRD's default metric for the routes that it installs
+)
+
+const (
+	APIServerPod  = "kube-apiserver"
+	ControllerPod = "kube-controller-manager"
+	SchedulerPod  = "kube-scheduler"
+
+	ControllerConfig = "/etc/kubernetes/controller-manager.conf"
+	SchedulerConfig  = "/etc/kubernetes/scheduler.conf"
+)
+
+// EtcdUnit is what the states of etcd's members call their unit.
+const EtcdUnit = "unit:" + EtcdService
+
+const EtcdService = "etcd.service"
+
+const (
+	HaproxyUnit = "haproxy.service"
+	LocalUnit   = "kinstall-balancer.service"
+)
+
+const (
+	// KubeletUnit is the kubelet's systemd unit.
+	KubeletUnit       = "kubelet.service"
+	KubeletConfig     = "/var/lib/kubelet/config.yaml"
+	KubeletKubeconfig = "/etc/kubernetes/kubelet.conf"
+)
+
+const (
+	KubeProxyUnit   = "kube-proxy.service"
+	KubeProxyConfig = "/var/lib/kube-proxy/config.yaml"
+)
+
+const NetworkUnit = "kinstall-network.service"
+
+func UnitID(name string) resource.ID { return resource.NewID(resource.KindUnit, name) }
+
+const NginxUnit = "nginx.service"
+
+const (
+	SwitchUnit    = "kinstall-openvswitch.service"
+	SwitchScript  = "/usr/local/lib/kinstall/openvswitch.sh"
+	SwitchFlows   = "/etc/kinstall/openvswitch.flows"
+	SwitchNoKmod  = "/etc/modprobe.d/kinstall-openvswitch.conf"
+	SwitchPackage = "openvswitch-switch"
+
+	// PodSwitch is the switch that sends pod traffic into and out of the tunnels. A veth pair
+	// connects it to the pods' Linux bridge: PodPort is the end in the switch, and PodCable is the
+	// end in the bridge.
+	PodSwitch  = "br0"
+	TunnelPort = "tunnel0"
+	PodPort    = "pods0"
+	PodCable   = "ovs0"
+	// UnderlaySwitch holds the interface and address that tunnels use with the userspace datapath.
+	UnderlaySwitch = "br-underlay"
+
+	// PodBridge is the Linux bridge that the CNI plugin attaches pods to.
+	PodBridge = "cni0"
+
+	TunDevice = "/dev/net/tun"
+)
+
+// The systemd units of the container runtimes.
+const (
+	ContainerdUnit = "containerd.service"
+	// DockerUnit is the unit of Docker's daemon.
+	DockerUnit = "docker.service"
+)
+
+// UnitOfDropIn returns the unit that a drop-in file belongs to, or "" for any other resource.
+func UnitOfDropIn(id resource.ID) resource.ID {
+	unit, ok := strings.CutSuffix(path.Dir(id.Name()), ".d")
+	if !ok || id.Kind() != resource.KindFile || path.Dir(unit) != UnitDirectory {
+		return ""
+	}
+	return UnitID(path.Base(unit))
+}
+
+// PodID is the ID of a static pod.
+func PodID(pod string) resource.ID { return resource.StaticPod{Path: ManifestPath(pod)}.ID() }
+
+const (
+	// KeepalivedUnit moves the virtual IP between the load balancer's hosts.
+	KeepalivedUnit = "keepalived.service"
+
+	KeepalivedConfig = "/etc/keepalived/keepalived.conf"
+	// KeepalivedAuth holds the password line of the configuration. Only root may read it.
+	KeepalivedAuth   = "/etc/keepalived/kinstall-password.conf"
+	KeepalivedScript = "/usr/local/lib/kinstall/keepalived.sh"
+	// KeepalivedInterface is generated on the host each time keepalived starts, so that it survives
+	// a renamed interface.
+	KeepalivedInterface = RunDirectory + "/keepalived-interface.conf"
+	RunDirectory        = "/run/kinstall"
+)

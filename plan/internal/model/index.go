@@ -1,0 +1,140 @@
+package model
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Index is a read-only view of a plan, with lookups by host. It is built once for each plan,
+// because scanning all steps or hosts for each host would take quadratic time.
+type Index struct {
+	Inventory *inventory.Inventory
+	Steps     []Step
+	Addresses []AddressRow
+
+	HostNames    []string           // hosts that have steps, in inventory order
+	ByHost       map[string][]*Step // by host
+	Positions    map[string]int     // position in the inventory, by host name
+	HasEtcd      bool               // some host has the etcd role
+	Containers   []*inventory.Host  // hosts that run containers, sorted by name
+	ControlPlane []*inventory.Host
+	Subnets      map[string]AddressRow // by pod subnet
+
+	mu      sync.Mutex
+	outside map[netip.Prefix][]*inventory.Host // cache of OutsideOf
+}
+
+// NewIndex indexes a plan's steps, which must not change afterwards.
+func NewIndex(inv *inventory.Inventory, steps []Step, addresses []AddressRow) *Index {
+	x := &Index{
+		Inventory: inv, Steps: steps, Addresses: addresses,
+		ByHost: map[string][]*Step{}, Positions: map[string]int{}, Containers: ByName(inv.ContainerHosts()), ControlPlane: inv.With(inventory.RoleMaster),
+		Subnets: map[string]AddressRow{}, outside: map[netip.Prefix][]*inventory.Host{},
+	}
+	for i := range steps {
+		host := steps[i].Host
+		x.ByHost[host] = append(x.ByHost[host], &steps[i])
+	}
+	for i := range inv.Hosts {
+		name := inv.Hosts[i].Name
+		x.Positions[name] = i
+		x.HasEtcd = x.HasEtcd || inv.Hosts[i].Has(inventory.RoleEtcd)
+		if len(x.ByHost[name]) > 0 {
+			x.HostNames = append(x.HostNames, name)
+		}
+	}
+	for _, row := range addresses {
+		x.Subnets[row.PodSubnet] = row
+	}
+	return x
+}
+
+// Hosts returns the names of the hosts that have steps, in inventory order.
+func (p *Index) Hosts() []string { return slices.Clone(p.HostNames) }
+
+// ByName sorts hosts by name, in place.
+func ByName(hosts []*inventory.Host) []*inventory.Host {
+	slices.SortFunc(hosts, func(a, b *inventory.Host) int { return strings.Compare(a.Name, b.Name) })
+	return hosts
+}
+
+// Host returns the inventory's host with this name.
+func (p *Index) Host(name string) (inventory.Host, bool) {
+	i, ok := p.Positions[name]
+	if !ok {
+		return inventory.Host{}, false
+	}
+	return p.Inventory.Hosts[i], true
+}
+
+// Covers reports whether the plan has steps for a host.
+func (p *Index) Covers(host string) bool { return len(p.ByHost[host]) > 0 }
+
+// Has reports whether the plan has a step for a resource on a host.
+func (p *Index) Has(host string, id resource.ID) bool {
+	return id != "" && slices.ContainsFunc(p.ByHost[host], func(s *Step) bool { return s.Resource.ID() == id })
+}
+
+// AddressRow returns a host's row of the address plan, which has one row per host.
+func (p *Index) AddressRow(host string) (AddressRow, bool) {
+	i, ok := p.Positions[host]
+	if !ok || i >= len(p.Addresses) {
+		return AddressRow{}, false
+	}
+	return p.Addresses[i], true
+}
+
+// OutsideOf returns the hosts that run containers and whose address of the same IP family is
+// outside a network. The result is cached: hosts on one link share a network, so there are few
+// distinct arguments.
+func (p *Index) OutsideOf(network netip.Prefix) []*inventory.Host {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	found, known := p.outside[network]
+	if !known {
+		for _, h := range p.Inventory.ContainerHosts() {
+			if !network.Contains(AddressLike(h, network.Addr())) {
+				found = append(found, h)
+			}
+		}
+		p.outside[network] = found
+	}
+	return found
+}
+
+// AddressLike returns the host's address in the same IP family as other.
+func AddressLike(h *inventory.Host, other netip.Addr) netip.Addr {
+	if h.Address.IsValid() && h.Address.Is4() == other.Is4() {
+		return h.Address
+	}
+	return h.AddressV6
+}
+
+// ClusterState merges the cluster-wide records from the state files of all hosts.
+func (p *Index) ClusterState(observed Observed) fact.State {
+	shared := fact.State{Resources: map[string]*fact.Record{}}
+	for _, host := range p.Hosts() {
+		for id, record := range observed.Hosts[host].Facts.Host.State.Resources {
+			if RecordedOnControlPlane(resource.ID(id)) {
+				shared.Resources[id] = record
+			}
+		}
+	}
+	return shared
+}
+
+// DrainsForUpgrade reports whether a node is drained before its kubelet changes, as Kubernetes requires
+// for a minor upgrade. The only node of a cluster is not drained, because its pods can't move. A
+// NotReady node is not drained, because nothing there would terminate the pods.
+func (p *Index) DrainsForUpgrade(o Observed, host string) bool {
+	version := KubeletVersion(o, host)
+	node, err := o.Cluster.Node(host)
+	return version != "" && p.Inventory.Rollout.Drain && inventory.MinorsBetween(version, p.Inventory.Cluster.Version) != 0 &&
+		len(p.Inventory.Nodes()) > 1 && err == nil && node.Ready
+}

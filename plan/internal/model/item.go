@@ -1,0 +1,231 @@
+package model
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/membership"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Control-plane nodes record every host that kinstall has configured, so a host that was removed
+// from the inventory is still known. Its removal is planned like any other change:
+//
+//   1. Its node is cordoned and drained. Until then, other hosts keep the routes, peers and
+//      flows to its pods.
+//   2. It is removed from the other hosts' load balancers, API servers and /etc/hosts.
+//   3. Its services and containers are stopped and its files are deleted. Data is kept.
+//   4. The Node object and the host's record are deleted.
+//
+// kinstall does not contact a permanently lost host (Plan.Forget), so only step 4 applies.
+
+// Departure is a host that is being removed from the cluster.
+type Departure struct {
+	Name string
+	fact.HostRecord
+	Forgotten bool // permanently lost, so kinstall does not contact it
+	// Block is set for a host that is reset while the user's inventory still lists it.
+	Block   *inventory.Host
+	Unknown bool // no control-plane node has a record of it
+}
+
+func IsLeaving(leaving []Departure, host string) bool {
+	return slices.ContainsFunc(leaving, func(l Departure) bool { return l.Name == host })
+}
+
+// Item is a step and what it would change. Both are the item's own: their fields may
+// be set. What these point to (lists, a Rollout) is the plan's, and is replaced as a whole.
+type Item struct {
+	Step   *Step
+	Change *resource.Change
+}
+
+// Problem is something that must be mended before anything may be applied.
+type Problem struct {
+	Host    string `json:"host"`
+	Summary string `json:"summary"`
+	Hint    string `json:"hint,omitempty"`
+}
+
+// Orphans returns deletions for what a state remembers and the plan no longer
+// has, programs first. When each may go is decided later.
+func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
+	var ids []string
+	for id := range state.Resources {
+		if gone(resource.ID(id)) {
+			ids = append(ids, id)
+		}
+	}
+	sort.Slice(ids, func(i, j int) bool {
+		a, b := Describe(resource.ID(ids[i])).Program(), Describe(resource.ID(ids[j])).Program()
+		if a != b {
+			return a
+		}
+		return ids[i] < ids[j]
+	})
+	var items []Item
+	for _, id := range ids {
+		orphan := resource.Orphan{Was: resource.ID(id), Record: *state.Resources[id]}
+		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff looks at nothing and can't fail
+		items = append(items, Item{&Step{Host: host, Resource: orphan}, &change})
+	}
+	return items
+}
+
+// MemberChange returns the planned membership change with this action and host, or nil.
+func MemberChange(changes []membership.Change, action membership.Action, host string) *membership.Change {
+	for i := range changes {
+		if c := &changes[i]; c.Action == action && c.Host == host {
+			return c
+		}
+	}
+	return nil
+}
+
+// RemovesLate reports whether a removal is of a healthy member, which keeps running until then.
+func RemovesLate(changes []membership.Change, r resource.EtcdRemoval) bool {
+	return slices.ContainsFunc(changes, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
+}
+
+func RemovesOldCA(r resource.Resource) bool {
+	authority, ok := r.(resource.Authority)
+	return ok && authority.Stage == resource.StageForget
+}
+
+// StepsOf names the steps of those items that are so.
+func StepsOf(items []Item, are func(Item) bool) []StepID {
+	var ids []StepID
+	for _, item := range items {
+		if are(item) {
+			ids = append(ids, item.Step.ID())
+		}
+	}
+	return ids
+}
+
+// APIServerGates are the steps that wait for API servers to serve.
+func APIServerGates(items []Item) []StepID {
+	return StepsOf(items, func(item Item) bool {
+		gate, is := item.Step.Resource.(resource.Gate)
+		return is && gate.Kind == resource.CheckAPIServer
+	})
+}
+
+// Originals returns the files and settings that a resource takes over on its host. Other resources
+// either have a remover that knows the previous state, or can't have existed before.
+func Originals(item *Item, facts fact.Set) []fact.Original {
+	var all []fact.Original
+	add := func(kind fact.OriginalKind, names ...string) {
+		for _, name := range names {
+			all = append(all, fact.Original{Kind: kind, Name: name})
+		}
+	}
+	switch r := item.Step.Resource.(type) {
+	case resource.File:
+		add(fact.OriginalFile, r.On(facts).Path)
+	case resource.AuthorityFile:
+		add(fact.OriginalFile, r.Path)
+	case resource.Certificate:
+		add(fact.OriginalFile, r.Path, r.KeyPath)
+	case resource.StaticPod:
+		add(fact.OriginalFile, r.Path)
+	case resource.EncryptionConfig:
+		add(fact.OriginalFile, r.Path)
+	case resource.PKICopy:
+		add(fact.OriginalFile, resource.PKICopyKeyPath)
+	case resource.Artifact:
+		for _, m := range r.Members {
+			add(fact.OriginalFile, m.To)
+		}
+	case resource.Directory:
+		add(fact.OriginalDirectory, r.Path)
+		if r.Unit != "" {
+			add(fact.OriginalUser, r.Own().Owner)
+			add(fact.OriginalGroup, r.Own().Group)
+		}
+	case resource.Unit:
+		add(fact.OriginalUnit, append(slices.Clone(r.Idle), r.Name)...)
+	case resource.Sysctl:
+		add(fact.OriginalSysctl, r.Key)
+	case resource.Package:
+		add(fact.OriginalPackage, r.Names(facts)...)
+	case resource.Hostname:
+		add(fact.OriginalFile, "/etc/hostname")
+		add(fact.OriginalHostname, "hostname")
+	case resource.SwapOff:
+		add(fact.OriginalSwap, "swap")
+		add(fact.OriginalUnit, item.Change.Removes...)
+	}
+	return all
+}
+
+// CreatedByDaemons returns the directories, links and units that packages, runtimes, kubelets and CNI
+// plugins create themselves. It excludes a Docker that the user installs beside the cluster.
+func CreatedByDaemons(docker bool) []fact.Original {
+	directories := []string{
+		"/var/lib/containerd", "/var/lib/cni", "/var/log/pods", "/var/log/containers", "/var/log/kubernetes",
+		"/opt/containerd", "/usr/libexec/kubernetes", "/run/containerd", "/run/flannel",
+	}
+	links := []string{layout.PodBridge, layout.FlannelLink, layout.FlannelLinkV6, "kube-ipvs0"}
+	units := []string{layout.ContainerdUnit}
+	if docker {
+		directories = append(directories, "/var/lib/docker", "/var/lib/cri-dockerd", "/run/docker")
+		links, units = append(links, resource.DockerBridge), append(units, "docker.socket")
+	}
+	var all []fact.Original
+	for _, made := range []struct {
+		kind  fact.OriginalKind
+		names []string
+	}{{fact.OriginalDirectory, directories}, {fact.OriginalLink, links}, {fact.OriginalUnit, units}} {
+		for _, name := range made.names {
+			all = append(all, fact.Original{Kind: made.kind, Name: name})
+		}
+	}
+	return all
+}
+
+func IsPKICopy(item Item) bool {
+	_, ok := item.Step.Resource.(resource.PKICopy)
+	return ok
+}
+
+// ItemsByID indexes items by their step's ID.
+func ItemsByID(items []Item) map[StepID]*Item {
+	byID := make(map[StepID]*Item, len(items))
+	for i := range items {
+		byID[items[i].Step.ID()] = &items[i]
+	}
+	return byID
+}
+
+// DropIns returns the orphaned drop-ins of each remaining unit. systemd reads a drop-in as long as
+// it exists, so it is removed during its unit's turn or before the unit starts.
+func DropIns(items []Item) map[StepID][]StepID {
+	found := map[StepID][]StepID{}
+	isOrphan := func(item Item) bool {
+		_, ok := item.Step.Resource.(resource.Orphan)
+		return ok
+	}
+	if !slices.ContainsFunc(items, isOrphan) {
+		return found
+	}
+	units := map[StepID]bool{}
+	for i := range items {
+		if _, ok := items[i].Step.Resource.(resource.Unit); ok {
+			units[items[i].Step.ID()] = true
+		}
+	}
+	for _, item := range items {
+		orphan, ok := item.Step.Resource.(resource.Orphan)
+		if !ok {
+			continue
+		}
+		if owner := NewStepID(item.Step.Host, layout.UnitOfDropIn(orphan.Was)); units[owner] {
+			found[owner] = append(found[owner], item.Step.ID())
+		}
+	}
+	return found
+}

@@ -1,0 +1,79 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// NetworkKind describes how one kind of pod network differs from the others, apart from its
+// inventory attributes.
+type NetworkKind struct {
+	Kind string
+	// programs are the daemons that carry pod traffic between hosts, for every store and mode.
+	// Their leftovers are recognized by resource kind (resource.Descriptor.CarriesPods).
+	programs []resource.ID
+	// EachHost are the resource kinds that change when nodes are added or removed, including kinds
+	// from other kinstall versions. Such a change is not a switch of networks.
+	EachHost []resource.Kind
+	// learnt is true if the daemon installs a route to each other host's subnet. metric is the
+	// metric of those routes.
+	learnt bool
+	metric int
+	// reached describes how hosts reach each other's pods, by backend, mode or tunnel type. The key
+	// is "" if the kind has no such option.
+	reached map[string]string
+	// Withdraws is true if the network's routes disappear as soon as it is removed.
+	Withdraws bool
+}
+
+// NetworkKinds describes each of inventory.NetworkKinds.
+func NetworkKinds() []NetworkKind {
+	return []NetworkKind{
+		{Kind: inventory.NetworkRoutes, reached: map[string]string{"": "a static route on each host to each other host's subnet"}, EachHost: []resource.Kind{resource.KindStaticRoutes, resource.KindRoute}, Withdraws: true},
+		{Kind: inventory.NetworkFlannel, reached: map[string]string{inventory.FlannelVXLAN: "VXLAN between the hosts, by flannel", inventory.FlannelHostGW: "routes between the hosts, by flannel"}, programs: []resource.ID{layout.UnitID(layout.FlannelUnit), layout.FlannelDaemonSet}, learnt: true},
+		{Kind: inventory.NetworkBird, reached: map[string]string{inventory.BirdOSPF: "routes that hosts learn from each other by OSPF, with bird", inventory.BirdBGP: "routes that hosts learn from each other by BGP, with bird"}, programs: []resource.ID{layout.UnitID(layout.BirdUnit)}, learnt: true, metric: layout.BirdMetric, Withdraws: true},
+		{Kind: inventory.NetworkOpenVSwitch, reached: map[string]string{inventory.TunnelVXLAN: "VXLAN tunnels between Open vSwitch bridges", inventory.TunnelGRE: "GRE tunnels between Open vSwitch bridges"}, programs: []resource.ID{layout.UnitID(layout.SwitchUnit)}},
+		{Kind: inventory.NetworkExternal, reached: map[string]string{"": "a network that is not kinstall's"}},
+	}
+}
+
+func NetworkOf(inv *inventory.Inventory) NetworkKind {
+	for _, n := range NetworkKinds() {
+		if n.Kind == inv.Network.Kind {
+			return n
+		}
+	}
+	return NetworkKind{}
+}
+
+// Reached describes how an inventory's pods reach the pods on other hosts, or returns "" if that is
+// unknown.
+func Reached(inv *inventory.Inventory) string {
+	n := inv.Network
+	return NetworkOf(inv).reached[cmp.Or(n.Backend, n.Mode, n.Tunnel)]
+}
+
+// Carries reports whether a resource carries the network's traffic: its daemon or one of its per-host
+// resources.
+func (n NetworkKind) Carries(id resource.ID) bool {
+	return slices.Contains(n.programs, id) || slices.Contains(n.EachHost, id.Kind())
+}
+
+// CarriesPods reports whether a resource carries pod traffic between hosts, either by its kind or
+// as a network's daemon. A network's other leftovers (files, certificates, images) are removed
+// after these resources.
+func CarriesPods(id resource.ID) bool {
+	kind := Describe(id)
+	return kind.CarriesPods || kind.Program() && slices.ContainsFunc(NetworkKinds(), func(n NetworkKind) bool { return slices.Contains(n.programs, id) })
+}
+
+// LearntRouteMetric returns the metric of the routes that a network's daemon installs to the other
+// hosts' subnets. ok is false if the network has no such daemon.
+func LearntRouteMetric(inv *inventory.Inventory) (metric int, ok bool) {
+	n := NetworkOf(inv)
+	return n.metric, n.learnt
+}

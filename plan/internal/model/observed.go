@@ -1,0 +1,135 @@
+package model
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Observation is what was learnt of one host.
+type Observation struct {
+	Facts fact.Set
+	// Skew is how far the host's clock is ahead of the operator's, give or
+	// take the round trip.
+	Skew time.Duration
+	// HostKey is the fingerprint of the SSH host key that it showed
+	// ("SHA256:…"), of a certificate that of the key in it.
+	HostKey string
+	SSH     SSHLogin
+	Err     error // why nothing was learnt; the rest is then empty
+}
+
+// Observed is what was learnt of all hosts and of the cluster's API.
+type Observed struct {
+	Hosts map[string]Observation
+	// Elsewhere holds hosts that a limited plan leaves out, as far as they were
+	// asked: for what concerns the cluster as a whole.
+	Elsewhere map[string]Observation
+	// Leaving holds the hosts that leave the inventory (Plan.Departures), but for
+	// those that are gone for good.
+	Leaving map[string]Observation
+	// Cluster holds the answers of the API server; ClusterErr says why there
+	// are none. No answers and no error means there is no API server yet.
+	Cluster    fact.Set
+	ClusterErr error
+}
+
+// Facts are what was learnt of a host, nothing of one that could not be asked.
+func (o Observed) Facts(host string) fact.Set {
+	switch host {
+	case Operator:
+		return fact.NewSet(fact.Host{})
+	case Cluster:
+		return o.Cluster
+	}
+	if leaving, ok := o.Leaving[host]; ok {
+		return leaving.Facts
+	}
+	return o.Hosts[host].Facts
+}
+
+// Learnt returns the observed facts of a host that is in the plan, excluded from it, or being
+// removed. ok is false if the host was not reached.
+func (o Observed) Learnt(host string) (facts fact.Set, ok bool) {
+	observation, ok := o.Hosts[host]
+	if !ok {
+		observation, ok = o.Elsewhere[host]
+	}
+	if !ok {
+		observation, ok = o.Leaving[host]
+	}
+	return observation.Facts, ok && observation.Err == nil
+}
+
+// FlagIn returns the value of an etcd variable in an environment file on the host. It returns "" if
+// the variable is not set or the file already matches the plan.
+func FlagIn(facts fact.Set, file, name string) string {
+	found, err := facts.File(file)
+	if err != nil || !found.HasContent { // the content is not fetched if the file matches the plan
+		return ""
+	}
+	for line := range strings.Lines(string(found.Content)) {
+		if value, ok := strings.CutPrefix(strings.TrimSuffix(line, "\n"), name+"="); ok {
+			return strings.Trim(value, `"`)
+		}
+	}
+	return ""
+}
+
+// SSHLogin describes the login to a host, and the sshd restrictions that kinstall found by testing.
+type SSHLogin struct {
+	Address, User string
+	// Closed are the host's own addresses to which sshd refuses to forward connections.
+	Closed []string
+	// Sessions is the number of sessions that sshd allows per connection, and SessionsNeeded the
+	// number that kinstall needs. Both are 0 if sshd allows enough.
+	Sessions, SessionsNeeded int
+	// Settings are the sshd settings that cause the restrictions. It is empty if they are unknown.
+	Settings []SSHSetting
+}
+
+// SSHSetting is an effective sshd setting and the place where it is set.
+type SSHSetting struct {
+	Name, Value string
+	Path        string // "" if no file sets it
+	Line        int
+}
+
+// Forbids reports whether the setting blocks kinstall. needed is the required number of sessions.
+func (s SSHSetting) Forbids(needed int) bool {
+	value := strings.ToLower(s.Value)
+	switch s.Name {
+	case "AllowTcpForwarding":
+		return value == "no" || value == "remote"
+	case "DisableForwarding":
+		return value == "yes"
+	case "PermitOpen":
+		return value != "any"
+	case "MaxSessions":
+		n, err := strconv.Atoi(value)
+		return err == nil && n < needed
+	}
+	return false
+}
+
+// ControlPlaneRuns reports whether a control-plane node has a running kubelet and an API server of a
+// known version.
+func ControlPlaneRuns(o Observed, host string) bool {
+	unit, err := o.Facts(host).Unit(layout.KubeletUnit)
+	return err == nil && unit.Running() && APIServerVersion().Found(o, host) != ""
+}
+
+// ClusterRuns reports whether an API server is running and has ever passed its health check.
+func ClusterRuns(inv *inventory.Inventory, observed Observed) bool {
+	server := resource.StaticPod{Name: layout.APIServerPod, Path: layout.ManifestPath(layout.APIServerPod)}
+	return slices.ContainsFunc(inv.With(inventory.RoleMaster), func(h *inventory.Host) bool {
+		facts := observed.Facts(h.Name)
+		return IsRunning(server, facts) && WasHealthy(server, facts)
+	})
+}

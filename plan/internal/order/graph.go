@@ -1,0 +1,105 @@
+package order
+
+import (
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/keyring"
+	"github.com/kinstall/kinstall/plan/membership"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Graph is the part of a delta that the ordering rules read and extend.
+type Graph struct {
+	Plan        *model.Index
+	Observed    model.Observed
+	Unreachable map[string]error
+	Leaving     []model.Departure
+	Members     []membership.Change    // planned changes of etcd's member list
+	Keys        []keyring.Change       // planned changes of the encryption keys
+	Keyring     resource.Keyring       // the final encryption keys
+	Restores    []resource.EtcdRestore // one for each etcd member that is restored
+	Reset       *resource.Reset        // how removed hosts are reset; nil if their data is kept
+
+	Upgrading, Restoring, Uninstalling bool
+	BackupLacksCA                      bool // the restored backup does not trust the current CA
+
+	// The rules add to these fields.
+	Items    []model.Item
+	Problems []model.Problem
+	Edges    map[model.StepID][]Edges // the edges that rules added, by the waiting step
+
+	networkOrphans, orphans []model.Item // see Arrange
+	rule                    *Rule        // the running rule
+	pending                 Dependencies // edges that are not yet in Step.After
+}
+
+// Edges are the steps that one rule makes a step wait for. Before is shared and must not be
+// modified.
+type Edges struct {
+	Rule   *Rule
+	Before []model.StepID
+}
+
+// Dependencies maps steps to the steps that they wait for.
+type Dependencies map[model.StepID][]model.StepID
+
+// dependencies returns the committed edges.
+func (g *Graph) dependencies() Dependencies {
+	deps := make(Dependencies, len(g.Items))
+	for _, item := range g.Items {
+		deps[item.Step.ID()] = item.Step.After
+	}
+	return deps
+}
+
+// wait makes a step wait for other steps. The edges reach Step.After at the next commit.
+func (g *Graph) wait(id model.StepID, before ...model.StepID) {
+	if len(before) == 0 {
+		return
+	}
+	if g.pending == nil {
+		g.pending = Dependencies{}
+	}
+	g.pending[id] = append(g.pending[id], before...)
+	g.record(id, before)
+}
+
+// follow makes each of the later steps wait for all the earlier ones.
+func (g *Graph) follow(later, earlier []model.StepID) {
+	for _, id := range later {
+		g.wait(id, earlier...)
+	}
+}
+
+// insert appends new items, and attributes their edges to the running rule.
+func (g *Graph) insert(items []model.Item) {
+	for _, item := range items {
+		g.record(item.Step.ID(), item.Step.After)
+	}
+	g.Items = append(g.Items, items...)
+}
+
+// record attributes edges to the running rule.
+func (g *Graph) record(id model.StepID, before []model.StepID) {
+	if g.Edges == nil {
+		g.Edges = map[model.StepID][]Edges{}
+	}
+	g.Edges[id] = append(g.Edges[id], Edges{g.rule, before})
+}
+
+// commit moves the pending edges into Step.After. Only a rule that needs the complete graph calls
+// it: the other rules rely on Step.After holding just the components' edges.
+func (g *Graph) commit() { g.commitTo(g.Items) }
+
+func (g *Graph) commitTo(items []model.Item) {
+	if len(g.pending) == 0 {
+		return
+	}
+	for _, item := range items {
+		if more := g.pending[item.Step.ID()]; len(more) > 0 {
+			item.Step.After = model.SortIDs(slices.Concat(item.Step.After, more))
+		}
+	}
+	g.pending = nil
+}

@@ -1,0 +1,201 @@
+package order
+
+import (
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/keyring"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// keyOrder inserts the stages of an encryption key change into the delta.
+type keyOrder struct {
+	graph   *Graph
+	items   map[model.StepID]*model.Item
+	steps   []model.Item
+	last    []model.StepID // dependencies of the next stage's step
+	pods    []model.StepID // API servers that start or restart
+	reads   []model.StepID
+	crossed bool // the edges to the API servers have been added
+}
+
+// changeKeys adds the steps that add and remove the API servers' encryption keys, and orders them:
+//
+//   - API servers change one at a time, and stored objects are rewritten between stages.
+//   - An API server that starts or restarts gets its file first.
+//   - The first API server to write with a new key waits for all restarting API servers,
+//     because each of them must be able to read that key.
+//   - If the inventory disables encryption, API servers restart without the file only when
+//     nothing needs it any more.
+func (g *Graph) changeKeys() {
+	k := keyOrder{graph: g, items: map[model.StepID]*model.Item{}}
+	var finals []*model.Item
+	server, directory := layout.PodID(layout.APIServerPod), resource.Directory{Path: layout.EncryptionDirectory}.ID()
+	for i := range g.Items {
+		item := &g.Items[i]
+		switch id := item.Step.Resource.ID(); {
+		case id.Kind() == resource.KindEncryptionConfig:
+			if item.Change.Changes() {
+				finals = append(finals, item)
+			}
+		case id == server && item.Change.Changes():
+			k.pods = append(k.pods, item.Step.ID())
+		case id != server && id != directory:
+			continue
+		}
+		k.items[item.Step.ID()] = item
+	}
+	for _, c := range g.Keys {
+		k.add(c)
+	}
+	if len(g.Keys) > 0 && len(g.Keyring) == 0 {
+		for _, pod := range k.pods {
+			g.wait(pod, k.last...)
+		}
+	}
+	for _, item := range finals {
+		k.finish(item)
+	}
+	g.insert(k.steps)
+}
+
+// add adds the step for one key change. The step for a host's final configuration already exists,
+// so add only updates it.
+func (k *keyOrder) add(c keyring.Change) {
+	wanted := len(k.graph.Keyring) > 0
+	if c.Stage != keyring.StageRead && wanted && !k.crossed {
+		k.crossed = true
+		k.last = slices.Concat(k.last, k.reads, k.pods, model.APIServerGates(k.graph.Items))
+	}
+	restoring := k.graph.Restoring
+	if c.Stage != keyring.StageRead && restoring {
+		k.last = append(k.last, model.NewStepID(model.Cluster, layout.EtcdGateID)) // rewrite the objects from the restored backup
+	}
+	switch c.Stage {
+	case keyring.StageRewrite:
+		key := k.graph.Keyring.Of(c.Resource)[0]
+		found, err := k.graph.Observed.Cluster.Stored(c.Resource)
+		k.put(model.Cluster, resource.Rewrite{Resource: c.Resource, Key: key, Found: keyring.DescribeStored(found, err == nil)})
+	case keyring.StageDrop:
+		item := k.items[model.NewStepID(c.Host, resource.EncryptionConfig{Path: layout.EncryptionFile}.ID())]
+		if item == nil {
+			return
+		}
+		config, _ := item.Step.Resource.(resource.EncryptionConfig)
+		config.Before, config.Read = c.Before, true
+		item.Step.Resource = config
+		item.Change.Fields = config.Keyring.Changes(c.Before)
+		if !item.Change.Changes() { // the file is right now, but an earlier stage adds keys
+			item.Change.Action = resource.Update
+			item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "no object needs the other keys any more"}}
+		}
+		k.graph.wait(item.Step.ID(), k.last...)
+		k.last = []model.StepID{item.Step.ID()}
+	default:
+		id := model.NewStepID(c.Host, resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: layout.EncryptionFile}, Stage: string(c.Stage)}.ID())
+		k.put(c.Host, resource.EncryptionStage{
+			EncryptionConfig: resource.EncryptionConfig{Path: layout.EncryptionFile, Keyring: c.After, Before: c.Before, Read: k.reloads(c)},
+			Stage:            string(c.Stage), Reason: reasonOf(c),
+		})
+		if c.Stage == keyring.StageRead && wanted {
+			k.reads = append(k.reads, id)
+			k.graph.wait(model.ServerStep(c.Host), id)
+		}
+		if c.Stage == keyring.StageRead {
+			for _, m := range k.graph.Restores { // etcd stops only when the backup's keys are in place
+				k.graph.wait(model.NewStepID(m.Name, m.ID()), id)
+			}
+		}
+	}
+}
+
+// reloads reports whether an API server reloads the file in this stage without a restart.
+func (k *keyOrder) reloads(c keyring.Change) bool {
+	if c.Stage == keyring.StageRead && k.graph.Restoring {
+		return false // the API server may be down until etcd is restored
+	}
+	if c.Stage != keyring.StageRead || len(k.graph.Keyring) == 0 {
+		return true
+	}
+	item := k.items[model.ServerStep(c.Host)]
+	return item != nil && !isWritten(item.Change.Action)
+}
+
+// isWritten reports whether an action writes a file.
+func isWritten(a resource.Action) bool {
+	return slices.Contains([]resource.Action{resource.Create, resource.Update, resource.Replace, resource.Deferred}, a)
+}
+
+func reasonOf(c keyring.Change) resource.Reason {
+	switch {
+	case c.Before != nil && c.Before.Equal(c.After):
+		return resource.Reason{Cause: resource.Unknown, Text: "the API server was not seen to have read it as it is"}
+	case c.ForStored:
+		return resource.Reason{Cause: resource.Follows, Text: "stored objects can't be read without these keys"}
+	case c.Stage == keyring.StageWrite:
+		return resource.Reason{Cause: resource.Follows, Text: "every API server can read it by then"}
+	}
+	return resource.Reason{Cause: resource.Intent, Text: "before any API server writes with another key, all can read it"}
+}
+
+// put appends a step that waits for the previous one.
+func (k *keyOrder) put(host string, r resource.Resource) {
+	step := model.Step{Host: host, Resource: r, After: slices.Clone(k.last)}
+	directory := model.NewStepID(host, resource.Directory{Path: layout.EncryptionDirectory}.ID())
+	if k.items[directory] != nil {
+		step.After = append(step.After, directory)
+	}
+	step.After = model.SortedIDs(step.After)
+	change, err := r.Diff(k.graph.Observed.Facts(host))
+	if err != nil {
+		k.graph.Problems = append(k.graph.Problems, model.Problem{Host: host, Summary: err.Error(), Hint: ""})
+		return
+	}
+	k.steps = append(k.steps, model.Item{Step: &step, Change: &change})
+	k.last = []model.StepID{step.ID()}
+}
+
+// finish orders the step that writes the final configuration. It runs after all stages if there are
+// any. Otherwise it runs before its API server starts or, without a restart, on one API server at a
+// time.
+func (k *keyOrder) finish(item *model.Item) {
+	config, ok := item.Step.Resource.(resource.EncryptionConfig)
+	if !ok || config.Read { // already ordered by add
+		return
+	}
+	if len(k.graph.Keys) > 0 {
+		config.Read = true
+		item.Step.Resource = config
+		k.graph.wait(item.Step.ID(), k.last...)
+		return
+	}
+	server := k.items[model.ServerStep(item.Step.Host)]
+	if server == nil || isWritten(server.Change.Action) {
+		k.graph.wait(model.ServerStep(item.Step.Host), item.Step.ID())
+		return
+	}
+	config.Read = true
+	item.Step.Resource = config
+	k.graph.wait(item.Step.ID(), k.last...)
+	k.last = []model.StepID{item.Step.ID()}
+}
+
+// copyKeysFirst makes steps that write key material wait until every reachable
+// control-plane node has a copy of it. A key that is in use can then always be recovered,
+// even if the apply is killed and its directory is lost.
+func (g *Graph) copyKeysFirst() {
+	copies := model.StepsOf(g.Items, func(item model.Item) bool {
+		return model.IsPKICopy(item) && item.Step.Resource.(resource.PKICopy).ChangesKeys()
+	})
+	if len(copies) == 0 {
+		return
+	}
+	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+		switch item.Step.Resource.(type) {
+		case resource.AuthorityFile, resource.Certificate, resource.EncryptionConfig, resource.EncryptionStage:
+			return item.Change.Changes()
+		}
+		return false
+	}), copies)
+}

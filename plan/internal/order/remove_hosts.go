@@ -1,0 +1,227 @@
+package order
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// removeHosts adds the steps that remove hosts from the cluster.
+func (g *Graph) removeHosts() {
+	if len(g.Leaving) == 0 {
+		return
+	}
+	var elsewhere, remade []model.StepID
+	for i := range g.Items {
+		item := &g.Items[i]
+		switch kind := model.Describe(item.Step.Resource.ID()); {
+		case item.Change.Changes() && kind.Remade && kind.Scope == resource.ScopeCluster:
+			remade = append(remade, item.Step.ID())
+		case item.Change.Changes() || item.Change.Action == resource.Wait:
+			elsewhere = append(elsewhere, item.Step.ID())
+		}
+	}
+	elsewhere = g.independent(elsewhere, remade)
+	for _, l := range g.Leaving {
+		stopped := g.removeHost(l, elsewhere)
+		for _, id := range remade { // the host's daemons would recreate the resource while they run
+			g.wait(id, stopped...)
+		}
+	}
+}
+
+// independent returns the steps in some that don't depend, even indirectly, on any step in others.
+// A service's inputs are written during its rolling update, so they inherit the service's
+// dependencies.
+func (g *Graph) independent(some, others []model.StepID) []model.StepID {
+	if len(others) == 0 {
+		return some
+	}
+	next := map[model.StepID][]model.StepID{} // reverse edges: the steps that wait for each step
+	for i := range g.Items {
+		id := g.Items[i].Step.ID()
+		for _, before := range slices.Concat(g.Items[i].Step.After, g.pending[id]) {
+			next[before] = append(next[before], id)
+		}
+		if g.Items[i].Step.Rollout != nil && g.Items[i].Change.Changes() {
+			next[id] = append(next[id], model.InputSteps(g.Items[i].Step.Host, resource.InputsOf(g.Items[i].Step.Resource))...)
+		}
+	}
+	waits := map[model.StepID]bool{}
+	var visit func(model.StepID)
+	visit = func(id model.StepID) {
+		for _, waiting := range next[id] {
+			if !waits[waiting] {
+				waits[waiting] = true
+				visit(waiting)
+			}
+		}
+	}
+	for _, id := range others {
+		visit(id)
+	}
+	return slices.DeleteFunc(slices.Clone(some), func(id model.StepID) bool { return waits[id] })
+}
+
+// removeHost adds the removal of one host, in the order described at the top of departures.go.
+// elsewhere are the steps on other hosts that must finish before the host stops. It returns the
+// steps after which nothing runs on the host.
+func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped []model.StepID) {
+	here, asked := g.Observed.Leaving[l.Name]
+	if !l.Forgotten && (!asked || here.Err != nil) {
+		return nil // the host stays recorded, and checkDepartures reports it
+	}
+	var last []model.StepID // steps that must finish before the host's record is deleted
+	node, err := g.Observed.Cluster.Node(l.Name)
+	if err != nil {
+		node = fact.Node{} // checkDepartures reports the error
+	}
+	if drain := (resource.Drain{Node: l.Name}); node.Exists && !l.Forgotten {
+		change, _ := drain.Diff(g.Observed.Cluster) // can't fail: the node was observed
+		drained := g.add(model.Cluster, drain, change, nil)
+		for i := range g.Items {
+			if item := &g.Items[i]; item.Change.Changes() && g.LeadsToPods(*item.Step) {
+				g.wait(item.Step.ID(), drained)
+			}
+		}
+		elsewhere = append(slices.Clone(elsewhere), drained)
+	}
+	if !l.Forgotten {
+		last, stopped = g.clearHost(l.Name, here.Facts, elsewhere)
+	}
+	if node.Exists {
+		orphan := resource.Orphan{Was: resource.NewID(resource.KindNode, l.Name)}
+		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff reads no facts and can't fail
+		last = append(last, g.add(model.Cluster, orphan, change, slices.Concat(last, elsewhere)))
+	}
+	if l.Unknown {
+		return stopped
+	}
+	text := "left the inventory; data on it stay"
+	switch {
+	case l.Forgotten:
+		text = "gone for good; nothing is changed on it"
+	case g.Reset != nil:
+		text = "left the cluster; it is as before kinstall"
+	}
+	g.add(model.Cluster, resource.Orphan{Was: resource.Host{Name: l.Name}.ID()},
+		resource.Change{Action: resource.Delete, Reasons: []resource.Reason{{Cause: resource.Intent, Text: text}}}, slices.Concat(last, elsewhere))
+	return stopped
+}
+
+// Uninstall adds the steps that remove everything from a host.
+func (g *Graph) Uninstall(host string) {
+	g.rule = ruleNamed("remove-hosts")
+	first := len(g.Items)
+	g.clearHost(host, g.Observed.Hosts[host].Facts, nil)
+	g.commitTo(g.Items[first:])
+}
+
+// clearHost adds the deletion of every resource in a host's state file. It stops the kubelet, then the
+// kubelet's containers, then the other services, and then deletes the rest. A reset also restores
+// the host's original files and settings. clear returns all these steps, and the steps after which
+// no service runs.
+func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (all, stopped []model.StepID) {
+	state, runtime := facts.Host.State, component.RuntimeKind{}
+	for _, r := range component.RuntimeKinds() {
+		if state.Resources[string(layout.UnitID(r.Unit))] != nil {
+			runtime = r
+		}
+	}
+	first, rest := before, []model.Item(nil)
+	step := func(r resource.Resource, change resource.Change, after []model.StepID) []model.StepID {
+		id := g.add(host, r, change, after)
+		all = append(all, id)
+		return []model.StepID{id}
+	}
+	for _, item := range model.Orphans(host, state, func(id resource.ID) bool { return !model.RecordedOnControlPlane(id) }) {
+		if g.Reset != nil && item.Change.Changes() {
+			item.Change.Reasons = []resource.Reason{{Cause: resource.Intent, Text: "the host is reset"}}
+		}
+		if item.Step.Resource.ID() == layout.UnitID(layout.KubeletUnit) {
+			first = step(item.Step.Resource, *item.Change, first)
+		} else {
+			rest = append(rest, item)
+		}
+	}
+	containers := resource.Containers{Runtime: runtime.Unit, Removed: g.Reset != nil}
+	containers.All = containers.Removed && installedRuntime(facts, runtime)
+	if runtime.Unit != "" && (state.Resources[string(layout.UnitID(layout.KubeletUnit))] != nil || containers.All) {
+		change, _ := containers.Diff(fact.Set{}) // reads no facts and can't fail
+		first = step(containers, change, first)
+	}
+	isImage := func(item model.Item) bool { return item.Step.Resource.ID().Kind() == resource.KindImage }
+	if containers.Removed && !containers.All && runtime.Unit != "" { // remove images while the runtime still runs
+		for _, item := range rest {
+			if isImage(item) {
+				first = append(slices.Clone(first), step(item.Step.Resource, *item.Change, first)...)
+			}
+		}
+		rest = slices.DeleteFunc(rest, isImage)
+	}
+	var programs []model.StepID
+	for _, item := range rest {
+		if model.Describe(item.Step.Resource.ID()).Program() {
+			after := first
+			if g.PhaseOf(item.Step) != phaseDepartures { // keepalived, see virtualIPMovesOnce
+				after = nil
+			}
+			programs = append(programs, step(item.Step.Resource, *item.Change, after)...)
+		}
+	}
+	stopped = programs
+	if len(stopped) == 0 {
+		stopped = first
+	}
+	for _, item := range rest {
+		if isImage(item) { // the runtime is stopped by then, so its images stay
+			item.Change = &resource.Change{Action: resource.NoOp}
+		}
+		if !model.Describe(item.Step.Resource.ID()).Program() {
+			step(item.Step.Resource, *item.Change, stopped)
+		}
+	}
+	return append(all, g.restoreOriginals(host, facts, all)...), stopped
+}
+
+// LeadsToPods reports whether a step configures the routes or tunnels to other hosts' pods.
+func (g *Graph) LeadsToPods(s model.Step) bool {
+	return !model.IsLeaving(g.Leaving, s.Host) && (s.Successor || model.CarriesPods(s.Resource.ID()) || s.Rollout != nil && s.Rollout.Group == model.GroupNetworks)
+}
+
+// restoreOriginals adds the last step on a host that is reset, which restores the original files
+// and settings after everything else is removed. It returns nil if there is nothing to restore.
+func (g *Graph) restoreOriginals(host string, facts fact.Set, after []model.StepID) []model.StepID {
+	if g.Reset == nil {
+		return nil
+	}
+	change, err := g.Reset.Diff(facts)
+	if err != nil {
+		g.Problems = append(g.Problems, model.Problem{Host: host, Summary: fmt.Sprintf("what was there before kinstall is not known: %v", err), Hint: "look at " + fact.OriginalsPath + " on the host"})
+		return nil
+	}
+	if !change.Changes() {
+		return nil
+	}
+	return []model.StepID{g.add(host, *g.Reset, change, after)}
+}
+
+// installedRuntime reports whether kinstall installed a host's runtime, so that all its containers
+// and images may be removed.
+func installedRuntime(facts fact.Set, runtime component.RuntimeKind) bool {
+	list, err := facts.File(fact.OriginalsPath)
+	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.Data && o.Absent() })
+}
+
+// add appends a step that waits for the steps in after, and returns its ID.
+func (g *Graph) add(host string, r resource.Resource, change resource.Change, after []model.StepID) model.StepID {
+	step := &model.Step{Host: host, Resource: r}
+	g.Items = append(g.Items, model.Item{Step: step, Change: &change})
+	g.wait(step.ID(), after...)
+	return step.ID()
+}

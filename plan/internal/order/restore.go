@@ -1,0 +1,125 @@
+package order
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// crashLoop is how long a container must run before the kubelet resets its restart backoff.
+const crashLoop = 10 * time.Minute
+
+// restore adds the steps that restore the snapshot on all members. No member stops before all
+// have the data ready, and none starts before all have stopped.
+func (g *Graph) restore() {
+	if len(g.Restores) == 0 {
+		return
+	}
+	var items []model.Item
+	var ready, stopped []model.StepID
+	add := func(host string, res resource.Resource, awaits []model.StepID) model.StepID {
+		step := &model.Step{Host: host, Resource: res, After: model.SortedIDs(awaits)}
+		change, err := res.Diff(g.Observed.Facts(host))
+		if err != nil {
+			g.Problems = append(g.Problems, model.Problem{Host: host, Summary: err.Error(), Hint: ""})
+		}
+		items = append(items, model.Item{Step: step, Change: &change})
+		return step.ID()
+	}
+	units := map[string]*model.Item{}
+	for i := range g.Items {
+		if item := &g.Items[i]; item.Step.Resource.ID() == layout.EtcdUnit {
+			item.Step.Rollout = nil // the members start together, as in a first installation
+			units[item.Step.Host] = item
+		}
+	}
+	for _, m := range g.Restores {
+		if unit := units[m.Name]; unit != nil {
+			ready = append(ready, add(m.Name, m.EtcdSnapshot, unit.Step.After))
+		}
+	}
+	for _, m := range g.Restores {
+		if units[m.Name] != nil {
+			stopped = append(stopped, add(m.Name, m, ready))
+		}
+	}
+	for _, m := range g.Restores {
+		if unit := units[m.Name]; unit != nil {
+			g.wait(unit.Step.ID(), stopped...)
+			if unit.Change.Changes() { // the restore stops the unit, whatever its state is now
+				unit.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "starts with the backup's data"}}
+			}
+		}
+	}
+	for i := range g.Items {
+		if item := &g.Items[i]; item.Step.Host == model.Cluster && item.Change.Action == resource.Deferred {
+			item.Change.Reasons = []resource.Reason{{Cause: resource.Unknown, Text: "the cluster will have what the backup has"}}
+		}
+	}
+	g.restartControlPlane(g.Restores[0].Now != "")
+	g.insert(slices.Concat(items, g.lostNodes(), g.restartWorkloads()))
+}
+
+// restartControlPlane restarts the control plane so that it drops its cached objects. All earlier
+// revisions are marked as compacted, so every client relists by itself. But a restored object has
+// its old resourceVersion, and some components keep the highest version that they have seen: API
+// servers for quotas (quotaAccessor.checkCache in the Kubernetes source), controller managers for
+// volumes and claims (storeObjectUpdate), and schedulers for the same objects (AssumeCache).
+// Kubelets and kube-proxy compare no versions.
+func (g *Graph) restartControlPlane(served bool) {
+	for _, item := range g.Items {
+		pod, ok := item.Step.Resource.(resource.StaticPod)
+		if !ok || item.Change.Action != resource.NoOp {
+			continue // the pod restarts anyway
+		}
+		found, err := g.Observed.Facts(item.Step.Host).Pod(pod.Name)
+		if err != nil || !found.Running || !served && found.Attempt > 0 && found.Age < crashLoop {
+			continue // a pod that crash-loops without etcd has nothing cached
+		}
+		item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(found.PID)
+		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: it has newer versions of objects in memory than etcd will have, and would go by them"}}
+	}
+}
+
+// lostNodes deletes the Node objects of hosts that the inventory no longer lists. Otherwise
+// Kubernetes would wait minutes for those machines before it reschedules their pods, which may
+// include CoreDNS.
+func (g *Graph) lostNodes() []model.Item {
+	serves := model.APIServerGates(g.Items)
+	var gone []string
+	for id := range g.Plan.ClusterState(g.Observed).Resources {
+		name := resource.ID(id).Name()
+		if _, stays := g.Plan.Inventory.Host(name); resource.ID(id).Kind() == resource.KindHost && !stays {
+			gone = append(gone, name)
+		}
+	}
+	slices.Sort(gone)
+	var items []model.Item
+	for _, name := range gone {
+		items = append(items, model.Item{
+			Step:   &model.Step{Host: model.Cluster, Resource: resource.Orphan{Was: resource.NewID(resource.KindNode, name)}, After: serves},
+			Change: &resource.Change{Action: resource.Delete, Reasons: []resource.Reason{{Cause: resource.Intent, Text: "its host is not in the inventory"}}},
+		})
+	}
+	return items
+}
+
+// restartWorkloads returns the step that restarts workloads. Their pods would otherwise keep the
+// backup's CA bundle, which they mount before the controller manager publishes the current one.
+func (g *Graph) restartWorkloads() []model.Item {
+	if !g.BackupLacksCA {
+		return nil
+	}
+	controllers := model.StepsOf(g.Items, func(item model.Item) bool { return item.Step.Resource.ID() == layout.PodID(layout.ControllerPod) })
+	step := &model.Step{Host: model.Cluster, Resource: resource.WorkloadRestart{}, After: model.SortedIDs(slices.Concat(model.APIServerGates(g.Items), controllers))}
+	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+		gate, ok := item.Step.Resource.(resource.Gate)
+		return ok && (gate.Kind == resource.CheckUsable || gate.Kind == resource.CheckAddon)
+	}), []model.StepID{step.ID()})
+	change, _ := step.Resource.Diff(g.Observed.Cluster) // never fails
+	return []model.Item{{Step: step, Change: &change}}
+}

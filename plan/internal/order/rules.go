@@ -1,0 +1,67 @@
+package order
+
+import (
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+)
+
+// Rule is a reason why one step waits for another.
+type Rule struct {
+	Name   string // identifies the rule in JSON output
+	Reason string // one sentence for users, which explain, graph and the docs print
+
+	apply func(*Graph) // nil if Arrange does not run the rule
+}
+
+// Prerequisite is the reason for an edge that no rule added: a component declared it.
+const Prerequisite = "a step waits for its prerequisites"
+
+// Rules returns the ordering rules in the order in which they run. A rule sees the steps that
+// earlier rules have added.
+func Rules() []Rule {
+	return []Rule{
+		{"switch-network", "a new pod network replaces the old one host by host, with a connectivity check after each host", (*Graph).switchNetwork},
+		{"etcd-members", "etcd members are added and removed one at a time", (*Graph).changeMembers},
+		{"restore", "a restore copies the backup to all etcd members, stops them all, and then restarts the cluster", (*Graph).restore},
+		{"encryption-keys", "every API server must be able to decrypt what any other one writes", (*Graph).changeKeys},
+		{"delete-last", "a resource is deleted only after its replacement is healthy and no service uses it", (*Graph).deleteLast},
+		{"remove-balancers", "a load balancer is removed only after all its clients have been updated", (*Graph).balancersLast},
+		{"network-keys", "the old pod network's keys are deleted before etcd is removed", (*Graph).networkKeysFirst},
+		{"prepare-upgrade", "an upgrade changes etcd, then the runtimes, and imports all images before it changes an API server", (*Graph).prepareUpgrade},
+		{"upgrade-balancers", "load balancers must be able to drain an API server during its upgrade", (*Graph).upgradeBalancers},
+		{"version-skew", "no component may be newer than an API server, so an upgrade changes API servers, controllers, control-plane kubelets and worker kubelets in that order", (*Graph).upgradeInOrder},
+		{"upgrade-proxies", "kube-proxy is upgraded after its kubelet and all API servers", (*Graph).upgradeProxies},
+		{"add-virtual-ip", "clients switch to a virtual IP only after it is up and in every API server's certificate", (*Graph).virtualIPFirst},
+		{"step-after", "a step block waits for the phase that its `after` names", (*Graph).stepsAfterPhases},
+		{"step-commands", "a step block's command runs on one host at a time", (*Graph).commandsOneAtATime},
+		{"step-units", "a step block's unit starts on its new hosts before it stops on the old ones", (*Graph).startedBeforeStopped},
+		{"remove-hosts", "a removed host is drained and dropped by the other hosts before its services stop and its files are deleted", (*Graph).removeHosts},
+		{"move-virtual-ip", "keepalived changes in an order that moves the virtual IP at most once", (*Graph).virtualIPMovesOnce},
+		{"kubelet-signers", "in a CA rotation, kubelets request certificates only after all controller managers have the new key", (*Graph).signersFirst},
+		{"remove-drop-ins", "an obsolete drop-in is removed before its unit restarts", (*Graph).dropInsFirst},
+		{"copy-keys", "no host uses a key before the control-plane nodes have a copy of it", (*Graph).copyKeysFirst},
+		{"forget-ca", "an old CA is deleted only after no host uses it", (*Graph).removeOldCALast},
+		{"step-before", "the phase that a step block's `before` names waits for that step block", (*Graph).stepsBeforePhases},
+		// AddSnapshot applies this rule, once it is known which changes are postponed.
+		{"snapshot-first", "a snapshot of etcd is taken before an upgrade, a rotation or a change of members", nil},
+	}
+}
+
+func ruleNamed(name string) *Rule {
+	rules := Rules()
+	return &rules[slices.IndexFunc(rules, func(r Rule) bool { return r.Name == name })]
+}
+
+// Arrange adds the deletions to the graph and runs all rules. networkOrphans are the deletions of
+// resources that carry pod traffic, and orphans are the others.
+func (g *Graph) Arrange(networkOrphans, orphans []model.Item) {
+	g.networkOrphans, g.orphans = networkOrphans, orphans
+	for _, rule := range Rules() {
+		if rule.apply != nil {
+			g.rule = &rule
+			rule.apply(g)
+		}
+	}
+	g.commit()
+}

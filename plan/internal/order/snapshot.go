@@ -1,0 +1,31 @@
+package order
+
+import (
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// AddSnapshot inserts a snapshot of etcd, and makes risky changes wait for it. The snapshot's own
+// dependencies don't wait.
+func (g *Graph) AddSnapshot(snapshot model.Item) {
+	g.rule = ruleNamed("snapshot-first")
+	prerequisites := g.dependencies().Reachable(snapshot.Step.After)
+	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+		return item.Change.Changes() && waitsForBackup(item.Step) && !prerequisites[item.Step.ID()]
+	}), []model.StepID{snapshot.Step.ID()})
+	g.commit()
+	g.Items = slices.Insert(g.Items, 0, snapshot)
+}
+
+// waitsForBackup reports whether a step changes running services, keys or etcd's members.
+func waitsForBackup(s *model.Step) bool {
+	switch s.Resource.(type) {
+	case resource.AuthorityFile, resource.Certificate, resource.RotatedCertificate,
+		resource.EncryptionConfig, resource.EncryptionStage, resource.Rewrite,
+		resource.EtcdData, resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
+		return true
+	}
+	return s.Rollout != nil
+}

@@ -1,0 +1,91 @@
+package preflight
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// CheckCAExpiry reports CAs that have expired or expire soon. Renewing leaf certificates does
+// not help, because they can't outlive their CA. rotating names the CA that the plan rotates, if any.
+func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []model.Problem {
+	now, ok := LocalTime(p, observed)
+	if !ok {
+		return nil
+	}
+	var problems []model.Problem
+	for _, s := range p.Steps {
+		a, isAuthority := s.Resource.(resource.Authority)
+		if !isAuthority {
+			continue
+		}
+		end, ends := a.Ends()
+		left := end.Sub(now)
+		if !ends || left >= p.Inventory.Cluster.CertRenewBefore || left > 0 && a.Name == rotating {
+			continue
+		}
+		when := fmt.Sprintf("ends on %s, in %d days", end.UTC().Format(time.DateOnly), int(left/(24*time.Hour)))
+		if left <= 0 {
+			when = fmt.Sprintf("ended on %s, %d days ago", end.UTC().Format(time.DateOnly), int(-left/(24*time.Hour)))
+		}
+		hint := fmt.Sprintf("give it a new certificate for the same key, in %s, and keep a copy of the old one: what it signed stays valid, and apply brings the new one to the hosts\n"+
+			"openssl x509 -in %[2]s-ca.crt -signkey %[4]s -days %[3]d -out %[2]s-ca.new && mv %[2]s-ca.new %[2]s-ca.crt",
+			p.Inventory.PKI.Dir, a.Name, int(a.Validity/(24*time.Hour)), KeyToSignWith(p.Inventory, a))
+		if left > 0 {
+			hint = fmt.Sprintf("`kinstall rotate %s %s` replaces it by a new one while the cluster goes on", p.Inventory.Path, a.Name)
+		}
+		if a.Remote || !a.SelfSigned() {
+			hint = fmt.Sprintf("have it certified anew for the same key, and put that certificate in the place of the old one in %s/%s-ca.crt: what it signed stays valid, and apply brings the new one to the hosts", p.Inventory.PKI.Dir, a.Name)
+		}
+		problems = append(problems, model.Problem{Host: model.Operator,
+			Summary: fmt.Sprintf("the authority %q %s, and with it what it signed: %s", a.Name, when, strings.Join(signedBy(p, a.Name), ", ")),
+			Hint:    hint})
+	}
+	return problems
+}
+
+// KeyToSignWith returns a shell word for a CA's key, for use in the pki directory: the file name,
+// or a process substitution that decrypts it with age.
+func KeyToSignWith(inv *inventory.Inventory, a resource.Authority) string {
+	file := a.Name + "-ca.key"
+	if !a.Encrypted {
+		return file
+	}
+	identity := "identity.age" // protected by the passphrase
+	if e := inv.PKI.Encryption; e != nil && e.IdentityFile != "" {
+		identity = e.IdentityFile
+	}
+	return fmt.Sprintf("<(age --decrypt -i %s %s)", model.ShellWord(identity), file)
+}
+
+// LocalTime derives the local machine's time from a host's clock and its skew.
+func LocalTime(p *model.Index, o model.Observed) (time.Time, bool) {
+	for _, name := range p.Hosts() {
+		if found, ok := o.Hosts[name]; ok && found.Err == nil && !found.Facts.Host.Time.IsZero() {
+			return found.Facts.Host.Time.Add(-found.Skew), true
+		}
+	}
+	return time.Time{}, false
+}
+
+// signedBy returns the sorted names of the host certificates that a CA signs.
+func signedBy(p *model.Index, authority string) []string {
+	var names []string
+	for _, row := range component.CertificateTable() {
+		for _, h := range p.Inventory.Hosts {
+			if row.Authority == authority && row.On(p.Inventory, h) {
+				names = append(names, strings.TrimPrefix(strings.TrimPrefix(row.Path, layout.PKIDir+"/"), path.Dir(layout.KubeletCert)+"/"))
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

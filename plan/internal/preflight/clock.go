@@ -1,0 +1,39 @@
+package preflight
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+)
+
+// CheckClocks reports hosts whose clock is skewed. If all hosts have about the same skew, it
+// reports the local machine's clock instead.
+func CheckClocks(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
+	limit := p.Inventory.Preparation.MaxClockSkew
+	if limit <= 0 {
+		return nil
+	}
+	var problems []model.Problem
+	var least, most time.Duration
+	asked := 0
+	for _, name := range p.Hosts() {
+		if _, ok := p.Host(name); !ok || unreachable[name] != nil {
+			continue
+		}
+		skew := observed.Hosts[name].Skew
+		if asked++; asked == 1 {
+			least, most = skew, skew
+		}
+		least, most = min(least, skew), max(most, skew)
+		if skew.Abs() > limit {
+			problems = append(problems, model.Problem{Host: name, Summary: fmt.Sprintf("its clock is off by %s (allowed: %s)", skew.Abs().Round(10*time.Millisecond), limit),
+				Hint: "synchronise it (timedatectl set-ntp true); certificates and etcd leases depend on it"})
+		}
+	}
+	if asked > 1 && len(problems) == asked && most-least <= limit {
+		return []model.Problem{{Host: model.Operator, Summary: fmt.Sprintf("the clock of this machine is off by %s: those of all %d hosts agree on another time", most.Abs().Round(10*time.Millisecond), asked),
+			Hint: "synchronise this machine; it dates the certificates that it signs"}}
+	}
+	return problems
+}

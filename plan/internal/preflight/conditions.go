@@ -1,0 +1,70 @@
+package preflight
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// HostCondition is a preflight check that runs a script on the host. It detects a state, typical of
+// previously used machines, in which a cluster would fail or cause damage.
+type HostCondition struct {
+	Name string
+	// State and remedy are the text for docs/reference/preflight.md: when the check fails, and how
+	// to fix it.
+	State, Remedy string
+	on            component.Condition // nil: all hosts
+	// Script is a script for the host's sh, which may use the functions of provision/probe/probe.sh.
+	// It must only read, set its variables before using them, and print nothing if the check
+	// passes. A script that begins with beforeInstall costs nothing on an installed host.
+	Script string
+	args   func(*model.Index, inventory.Host) []string // arguments of the script
+	// evaluate turns the script's output into problems. It is nil if the check needs the output of
+	// several hosts.
+	evaluate func(p *model.Index, host inventory.Host, lines []string, facts fact.Host) []model.Problem
+	// risk makes the result a warning, which does not block the apply.
+	risk bool
+}
+
+// beforeInstall exits a script on hosts that kinstall has already configured.
+const beforeInstall = "installed && exit\n"
+
+// HostConditions returns all conditions in display order.
+func HostConditions() []HostCondition {
+	return append(slices.Concat(leftovers(), overrides(), diskConditions(), dnsConditions()), Connectivity(), UFW(), serviceRoute())
+}
+
+// ConditionQueries returns the queries that run the conditions' scripts on a host.
+func ConditionQueries(p *model.Index, host inventory.Host) []fact.Query {
+	var queries []fact.Query
+	for _, c := range HostConditions() {
+		if c.on != nil && !c.on(p.Inventory, host) {
+			continue
+		}
+		q := fact.Query{Kind: fact.KindCondition, Name: c.Name, Script: c.Script}
+		if c.args != nil {
+			if q.Args = c.args(p, host); len(q.Args) == 0 {
+				continue
+			}
+		}
+		queries = append(queries, q)
+	}
+	return queries
+}
+
+// CheckConditions returns a host's blocking problems or, if risk is true, its warnings.
+func CheckConditions(p *model.Index, host inventory.Host, o model.Observation, risk bool) []model.Problem {
+	var problems []model.Problem
+	for _, c := range HostConditions() {
+		lines, err := o.Facts.Condition(c.Name)
+		if c.evaluate == nil || c.risk != risk || errors.Is(err, fact.ErrNotObserved) || len(lines) == 0 {
+			continue
+		}
+		problems = append(problems, c.evaluate(p, host, lines, o.Facts.Host)...)
+	}
+	return problems
+}

@@ -1,0 +1,283 @@
+package preflight
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// portNeed is a port that must be reachable on some hosts from other hosts.
+type portNeed struct {
+	what     string
+	port     func(*inventory.Inventory) int
+	at, from component.Condition
+}
+
+func always(port int) func(*inventory.Inventory) int {
+	return func(*inventory.Inventory) int { return port }
+}
+
+// portNeeds lists the ports that cluster components connect to on other hosts.
+var portNeeds = append([]portNeed{
+	{"etcd", always(layout.EtcdPeerPort), component.OnEtcd, component.OnEtcd},
+	{"etcd", always(layout.EtcdClientPort), component.OnEtcd, component.AnyOf(component.OnControlPlane, component.OnFlannelEtcd)},
+	{"the API server", always(layout.APIServerPort), component.OnControlPlane, dialsAPIServers},
+	{"the load balancer", func(inv *inventory.Inventory) int { return inv.LoadBalancer.Port }, onSharedBalancer, component.OnNodes},
+	{"the kubelet", always(layout.KubeletPort), component.OnNodes, component.OnControlPlane},
+}, metricsPortNeeds()...)
+
+// dialsAPIServers matches hosts that connect directly to API servers: the load balancers or,
+// without one, all nodes.
+func dialsAPIServers(inv *inventory.Inventory, h inventory.Host) bool {
+	b, ok := component.BalancerOf(inv)
+	return ok && b.On(inv, h) || !ok && h.IsNode()
+}
+
+// onSharedBalancer matches hosts with a load balancer that other hosts connect to.
+func onSharedBalancer(inv *inventory.Inventory, h inventory.Host) bool {
+	b, ok := component.BalancerOf(inv)
+	return ok && !b.Local && b.On(inv, h)
+}
+
+// maxProbedPorts limits how many other hosts a host probes for each port. It probes the next hosts in
+// the inventory. A sample is enough, because hosts behind one firewall fail together.
+const maxProbedPorts = 32
+
+// RemotePort is a port of another host.
+type RemotePort struct {
+	Host inventory.Host
+	Port int
+	what string
+}
+
+func (d RemotePort) Word() string { return d.Host.Address.String() + "," + strconv.Itoa(d.Port) }
+
+// RemotePorts returns the ports on other hosts that a host must be able to reach.
+func RemotePorts(p *model.Index, from inventory.Host) []RemotePort {
+	inv := p.Inventory
+	own := p.Positions[from.Name]
+	var ports []RemotePort
+	for _, need := range portNeeds {
+		if !need.from(inv, from) {
+			continue
+		}
+		tried := 0
+		for i := 1; i < len(inv.Hosts) && tried < maxProbedPorts; i++ {
+			if h := inv.Hosts[(own+i)%len(inv.Hosts)]; need.at(inv, h) {
+				ports = append(ports, RemotePort{h, need.port(inv), need.what})
+				tried++
+			}
+		}
+	}
+	return ports
+}
+
+// Connectivity detects ports on other hosts that a firewall blocks. Nothing may be listening yet, so a
+// refused connection also counts as reachable: packets passed in both directions.
+func Connectivity() HostCondition {
+	return HostCondition{
+		Name:   "reach",
+		State:  "a firewall keeps hosts from ports of others that the inventory needs; they are tried from host to host",
+		Remedy: "let the hosts' and the pods' networks in; the plan has the command for ufw; firewalld is told by kinstall itself",
+		Script: `has bash && has timeout || exit
+echo tried
+try() { # SECONDS ADDRESS,PORT...: prints those that answer
+	timeout "$1" bash -c 'shift
+	for at; do
+		(
+			said=$({ : <>"/dev/tcp/${at%,*}/${at#*,}"; } 2>&1) || [[ $said == *refused* ]] && echo "$at"
+		) &
+	done
+	wait' - "$@"
+}
+answered=" $(try 3 "$@" | tr '\n' ' ')"
+for at; do
+	shift
+	case $answered in
+	*" $at "*) echo "$at" ;;
+	*) set -- "$@" "$at" ;;
+	esac
+done
+if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
+		args: func(p *model.Index, host inventory.Host) []string {
+			var words []string
+			for _, d := range RemotePorts(p, host) {
+				words = append(words, d.Word())
+			}
+			return words
+		},
+	}
+}
+
+// UFW lists the traffic that ufw accepts. It prints one line if ufw is enabled, and then a port (or
+// "any") and a source network for each rule.
+func UFW() HostCondition {
+	return HostCondition{
+		Name:   "ufw",
+		State:  "a ufw keeps pods from the API server of its host, though other hosts get through",
+		Remedy: "let the pods' network in; the plan has the command",
+		Script: `grep -qs '^ENABLED=yes' /etc/ufw/ufw.conf || exit
+echo 'in force'
+if grep -qs '^DEFAULT_INPUT_POLICY="*ACCEPT' /etc/default/ufw; then echo 'any 0.0.0.0/0'; fi
+awk '$2 == "tuple" && ($4 == "allow" || $4 == "limit") && $NF ~ /^in/ { print $6, $9 }' /etc/ufw/user.rules`,
+	}
+}
+
+// keepsPods reports whether a host's ufw blocks pods, which connect from their own addresses, from
+// its API server.
+func keepsPods(inv *inventory.Inventory, host inventory.Host, facts fact.Set) bool {
+	lines, err := facts.Condition(UFW().Name)
+	return err == nil && len(lines) > 0 && component.OnControlPlane(inv, host) && !slices.ContainsFunc(lines[1:], func(line string) bool {
+		ports, from, _ := strings.Cut(line, " ")
+		network, err := netip.ParsePrefix(from)
+		pods := inv.Cluster.PodCIDR
+		return err == nil && network.Bits() <= pods.Bits() && network.Contains(pods.Addr()) &&
+			slices.ContainsFunc(strings.Split(ports, ","), func(port string) bool {
+				first, last, isRange := strings.Cut(port, ":")
+				if !isRange {
+					last = first
+				}
+				low, _ := strconv.Atoi(first)
+				high, _ := strconv.Atoi(last)
+				return port == "any" || low <= layout.APIServerPort && layout.APIServerPort <= high
+			})
+	})
+}
+
+// serviceRoute detects hosts that have no route to the Service network, because they have no
+// default route. A packet needs a route before it can be redirected to a Service's pods.
+func serviceRoute() HostCondition {
+	return HostCondition{
+		Name:   "service-route",
+		State:  "there is no default route, and none to the service network: the host's own programs and pods on its network reach no service",
+		Remedy: "add a route for the service network; the plan has the command",
+		on: func(inv *inventory.Inventory, h inventory.Host) bool {
+			return h.IsNode() && inv.KubeProxy.Mode != component.ProxyNone && inv.Cluster.ServiceCIDR.Addr().Is4()
+		},
+		Script: `ip -4 route get "$1" >/dev/null 2>&1 || echo none`,
+		args: func(p *model.Index, _ inventory.Host) []string {
+			return []string{p.Inventory.Cluster.ServiceCIDR.Addr().Next().String()}
+		},
+		evaluate: func(p *model.Index, host inventory.Host, _ []string, facts fact.Host) []model.Problem {
+			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("knows no way to the service network %s: it has no default route", p.Inventory.Cluster.ServiceCIDR),
+				Hint: fmt.Sprintf("add a route, and the same to the host's network configuration, so that it is there after a reboot:\nip route add %s dev %s", p.Inventory.Cluster.ServiceCIDR, facts.Interface)}}
+		},
+	}
+}
+
+// CheckConnectivity reports the hosts whose ports other hosts could not reach.
+func CheckConnectivity(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
+	type closed struct{ ports, from []string }
+	found := map[string]*closed{}
+	tried := map[string]map[string]bool{} // for each host, the hosts that probed it
+	for _, name := range p.Hosts() {
+		host, ok := p.Host(name)
+		lines, err := observed.Hosts[name].Facts.Condition(Connectivity().Name)
+		if !ok || unreachable[name] != nil || err != nil || len(lines) == 0 {
+			continue
+		}
+		for _, d := range RemotePorts(p, host) {
+			if facts, ok := observed.Learnt(d.Host.Name); !ok || facts.Host.Hostname == "" {
+				continue // the target host is down
+			}
+			if tried[d.Host.Name] == nil {
+				tried[d.Host.Name], found[d.Host.Name] = map[string]bool{}, &closed{}
+			}
+			tried[d.Host.Name][name] = true
+			if c := found[d.Host.Name]; !slices.Contains(lines, d.Word()) {
+				c.ports = append(c.ports, fmt.Sprintf("%d (%s)", d.Port, d.what))
+				c.from = append(c.from, name)
+			}
+		}
+	}
+	var problems []model.Problem
+	for _, h := range p.Inventory.Hosts {
+		c := found[h.Name]
+		facts, _ := observed.Learnt(h.Name)
+		if c == nil || len(c.ports) == 0 {
+			if keepsPods(p.Inventory, h, facts) {
+				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("ufw keeps pods from port %d (the API server)", layout.APIServerPort), Hint: openPortHint(p.Inventory, h, facts)})
+			}
+			continue
+		}
+		if opensItself(p, h.Name, observed) {
+			continue
+		}
+		slices.Sort(c.ports)
+		slices.Sort(c.from)
+		c.ports, c.from = slices.Compact(c.ports), slices.Compact(c.from)
+		who := "other hosts don't"
+		if len(c.from) < len(tried[h.Name]) {
+			who = model.Enumerate(c.from) + " can't"
+		}
+		problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("a firewall stands before it: %s get through to port %s", who, model.Enumerate(c.ports)), Hint: openPortHint(p.Inventory, h, facts)})
+	}
+	return problems
+}
+
+// openPortHint returns a hint on opening a host's firewall to the cluster's networks and to clients.
+func openPortHint(inv *inventory.Inventory, host inventory.Host, facts fact.Set) string {
+	var networks []string
+	add := func(network string) {
+		if !slices.Contains(networks, network) {
+			networks = append(networks, network)
+		}
+	}
+	for _, h := range inv.Hosts {
+		at := slices.IndexFunc(facts.Host.Networks, func(text string) bool {
+			n, err := netip.ParsePrefix(text)
+			return err == nil && n.Contains(h.Address)
+		})
+		if at < 0 {
+			add(h.Address.String())
+		} else {
+			add(facts.Host.Networks[at])
+		}
+	}
+	if inv.Kubernetes() {
+		add(inv.Cluster.PodCIDR.String())
+	}
+	if lines, err := facts.Condition(UFW().Name); err == nil && len(lines) > 0 {
+		who, commands := "the cluster's networks in", "for n in "+strings.Join(networks, " ")+"; do ufw allow from $n; done"
+		if ports := component.PublicPorts(inv, host); len(ports) > 0 {
+			who += ", and clients from anywhere to what is for them"
+			for _, port := range ports {
+				commands += fmt.Sprintf("\nufw allow %d/tcp", port)
+			}
+		}
+		return "let " + who + ":\n" + commands
+	}
+	return fmt.Sprintf("let these networks in: %s. `nft list ruleset` shows the host's own rules; in a cloud, look at its security group, too", strings.Join(networks, ", "))
+}
+
+// opensItself reports whether the apply will change a host's firewalld zone to open the required
+// ports.
+func opensItself(p *model.Index, host string, observed model.Observed) bool {
+	for _, s := range p.ByHost[host] {
+		if zone, ok := s.Resource.(resource.FirewalldZone); ok {
+			change, err := zone.Diff(observed.Facts(host))
+			return err == nil && change.Changes()
+		}
+	}
+	return false
+}
+
+// metricsPortNeeds requires that every node reaches the exposed endpoints, because
+// Prometheus can run on any node.
+func metricsPortNeeds() []portNeed {
+	var needs []portNeed
+	for _, e := range component.MetricsEndpoints {
+		scrapes := func(inv *inventory.Inventory, h inventory.Host) bool { return inv.Metrics.Expose && h.IsNode() }
+		needs = append(needs, portNeed{e.Name, always(e.Port), e.On, scrapes})
+	}
+	return needs
+}

@@ -1,0 +1,168 @@
+package preflight
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// kubeletData is where the kubelet keeps pods' volumes and logs.
+const kubeletData = "/var/lib/kubelet"
+
+// diskConditions returns the checks of the file systems that will hold the cluster's data and binaries.
+func diskConditions() []HostCondition {
+	return []HostCondition{
+		{
+			Name:   "pressure",
+			State:  "less room or fewer inodes are free than kubelets want (by default 10 % where pods have their data, 15 % where images lie, 5 % of inodes): the node would evict its pods from its first minute",
+			Remedy: "free some, or set `evictionHard` in the kubelet's settings",
+			on: func(_ *inventory.Inventory, h inventory.Host) bool {
+				return h.IsNode() && h.Kubelet.Settings["evictionHard"] == nil
+			},
+			Script: beforeInstall + nearest + `df -P -k "$@" | tail -n +2; df -P -i "$@" | tail -n +2`,
+			args: func(p *model.Index, _ inventory.Host) []string {
+				return []string{kubeletData, component.RuntimeOf(p.Inventory).Data}
+			},
+			evaluate: judgePressure,
+		},
+		{
+			Name:   "mounts",
+			State:  "a file system for programs or data is mounted read-only, or with `noexec` where programs and containers run from, as hardening guides advise for /var",
+			Remedy: "mount it anew without that option, also in /etc/fstab",
+			Script: beforeInstall + `has findmnt || exit
+for p; do
+	q=$p
+	while [ ! -d "$q" ]; do q=${q%/*}; q=${q:-/}; done
+	echo "$p $(findmnt -n -r -o OPTIONS,TARGET -T "$q" | tail -n 1)"
+done`,
+			args: func(p *model.Index, host inventory.Host) []string {
+				var places []string
+				for _, place := range dataPlaces(p.Inventory, host) {
+					places = append(places, place.path)
+				}
+				return places
+			},
+			evaluate: judgeMounts,
+		},
+		{
+			Name:   "immutable",
+			State:  "a file that the installation changes is protected by `chattr +i`, as hardening guides advise for the lists of users",
+			Remedy: "take the attribute away until kinstall is done",
+			Script: beforeInstall + `lsattr -d /etc /etc/hosts /etc/fstab /etc/passwd /etc/shadow /etc/group /etc/gshadow /usr/local/bin | sed -n 's/^[^ ]*[ia][^ ]* //p'`,
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				return []model.Problem{{
+					Host: host.Name, Summary: fmt.Sprintf("not even root may change %s, which chattr protects", model.Enumerate(lines)),
+					Hint: "take that away, at least until kinstall is done:\nchattr -i -a " + strings.Join(lines, " "),
+				}}
+			},
+		},
+	}
+}
+
+// nearest replaces each script argument with its nearest existing directory.
+const nearest = `for p; do
+	while [ ! -d "$p" ]; do p=${p%/*}; p=${p:-/}; done
+	set -- "$@" "$p"
+	shift
+done
+`
+
+// dataPlace is a directory that kinstall or a cluster component writes to.
+type dataPlace struct {
+	path string
+	runs bool // binaries or containers are executed from it
+}
+
+func dataPlaces(inv *inventory.Inventory, host inventory.Host) []dataPlace {
+	places := []dataPlace{{path: "/usr/local/bin", runs: true}}
+	if component.OnCNI(inv, host) {
+		places = append(places, dataPlace{path: "/opt/cni/bin", runs: true})
+	}
+	if host.RunsContainers() {
+		places = append(places, dataPlace{path: component.RuntimeOf(inv).Data, runs: true})
+	}
+	if host.IsNode() {
+		places = append(places, dataPlace{path: kubeletData})
+	}
+	if host.Has(inventory.RoleEtcd) {
+		places = append(places, dataPlace{path: inv.Etcd.DataDir})
+	}
+	return places
+}
+
+// tableLine matches a line of `df -P`: total, used, available, percentage used and mount point. The
+// device name before them may contain spaces.
+var tableLine = regexp.MustCompile(`\s([0-9]+)\s+[0-9]+\s+([0-9]+)\s+[0-9]+%\s+(/.*)$`)
+
+// judgePressure reads df's output for the kubelet's and the runtime's directory, first in KiB and
+// then in inodes.
+func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+	if len(lines) != 4 {
+		return nil
+	}
+	images := component.RuntimeOf(p.Inventory).Data
+	var found []model.Problem
+	said := map[string]bool{} // mount points already reported
+	for i, check := range []struct {
+		what, of string
+		least    int
+	}{
+		{"room", kubeletData, 10}, {"room", images, 15}, {"inodes", kubeletData, 5}, {"inodes", images, 5},
+	} {
+		match := tableLine.FindStringSubmatch(lines[i])
+		if match == nil {
+			continue // the file system does not report this number
+		}
+		all, err := strconv.ParseFloat(match[1], 64)
+		free, freeErr := strconv.ParseFloat(match[2], 64)
+		if err != nil || freeErr != nil || all == 0 || free/all*100 >= float64(check.least) {
+			continue
+		}
+		if said[match[3]] {
+			continue
+		}
+		said[match[3]] = true
+		found = append(found, model.Problem{
+			Host: host.Name, Summary: fmt.Sprintf("the file system %s, where %s lies, has %.0f %% of its %s free; with less than %d %% the kubelet evicts its pods", match[3], check.of, free/all*100, check.what, check.least),
+			Hint: "free some, or set `evictionHard` in the settings of the kubelet",
+		})
+	}
+	return found
+}
+
+// judgeMounts reads lines of "PLACE OPTIONS MOUNTPOINT".
+func judgeMounts(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+	var found []model.Problem
+	places := dataPlaces(p.Inventory, host)
+	for _, line := range lines {
+		words := strings.Fields(line)
+		i := slices.IndexFunc(places, func(d dataPlace) bool { return d.path == words[0] })
+		if len(words) != 3 || i < 0 {
+			continue
+		}
+		options, mount := strings.Split(words[1], ","), words[2]
+		for _, option := range []struct {
+			name, text, remount string
+			wrong               bool
+		}{
+			{"ro", "is mounted read-only", "rw", true},
+			{"noexec", "is mounted with noexec, so that no program and no container could run from there", "exec", places[i].runs},
+		} {
+			if option.wrong && slices.Contains(options, option.name) {
+				found = append(found, model.Problem{
+					Host: host.Name, Summary: fmt.Sprintf("%s, where %s lies, %s", mount, path.Clean(places[i].path), option.text),
+					Hint: fmt.Sprintf("mount it otherwise, in /etc/fstab, too; or give %s a file system of its own:\nmount -o remount,%s %s", places[i].path, option.remount, mount),
+				})
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,30 @@
+package preflight
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// CheckHostname reports a machine whose hostname differs from the inventory's, because it may be
+// the wrong machine.
+func CheckHostname(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	found := o.Facts.Host.Hostname
+	if inv.Preparation.SetHostname || sameMachine(found, host.MachineName()) {
+		return nil
+	}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("the machine at %s calls itself %q, not %q", cmp.Or(o.SSH.Address, host.Address.String()), found, host.MachineName()),
+		Hint: fmt.Sprintf("check the address; if it is right, say `hostname = %q` in the host block, or have the machine renamed: `set_hostname = true` in the `preparation` block", found)}}
+}
+
+// sameMachine reports whether two hostnames are equal, ignoring case and a domain on one of them.
+// Kubelets register under the host block's name, regardless of the hostname.
+func sameMachine(a, b string) bool {
+	if len(a) > len(b) {
+		a, b = b, a
+	}
+	return a != "" && len(b) >= len(a) && strings.EqualFold(a, b[:len(a)]) && (len(a) == len(b) || b[len(a)] == '.')
+}

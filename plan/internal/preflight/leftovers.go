@@ -1,0 +1,162 @@
+package preflight
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// installers lists other Kubernetes installers, each with a file that identifies it and its
+// uninstall command.
+var installers = []struct{ file, name, remove string }{
+	{"/usr/local/bin/k3s-uninstall.sh", "k3s", "/usr/local/bin/k3s-uninstall.sh"},
+	{"/usr/local/bin/k3s-agent-uninstall.sh", "k3s", "/usr/local/bin/k3s-agent-uninstall.sh"},
+	{"/usr/local/bin/rke2-uninstall.sh", "RKE2", "/usr/local/bin/rke2-uninstall.sh"},
+	{"/usr/bin/rke2-uninstall.sh", "RKE2", "/usr/bin/rke2-uninstall.sh"},
+	{"/etc/systemd/system/k0scontroller.service", "k0s", "k0s stop; k0s reset"},
+	{"/etc/systemd/system/k0sworker.service", "k0s", "k0s stop; k0s reset"},
+	{"/var/snap/microk8s", "MicroK8s", "snap remove --purge microk8s"},
+}
+
+// leftovers returns the checks for leftovers of other installers, networks and clusters.
+func leftovers() []HostCondition {
+	return []HostCondition{
+		{
+			Name:   "installers",
+			State:  "another installer's cluster is there: k3s, RKE2, k0s or MicroK8s",
+			Remedy: "use another machine, or back up that cluster and uninstall it with the command that the plan names; its workloads and data are lost",
+			on:     component.OnContainers,
+			Script: beforeInstall + existing,
+			args: func(*model.Index, inventory.Host) []string {
+				var files []string
+				for _, i := range installers {
+					files = append(files, i.file)
+				}
+				return files
+			},
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				var found []model.Problem
+				for _, i := range installers {
+					for _, line := range lines {
+						if line == i.file {
+							found = append(found, model.Problem{Host: host.Name, Summary: i.name + " is installed, whose programs would fight with the cluster's", Hint: "use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n" + i.remove})
+						}
+					}
+				}
+				return found
+			},
+		},
+		{
+			Name:   "static-pods",
+			State:  "a file in " + layout.ManifestDirectory + " would start a second API server, controller manager, scheduler or etcd: kubeadm's, or a copy (kubelets read files of any name)",
+			Remedy: "move it out of that directory",
+			on:     component.OnControlPlane,
+			Script: `cd ` + layout.ManifestDirectory + ` || exit
+grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|kube-scheduler)["'\'']?[[:blank:]]*$' -- *`,
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				var found []model.Problem
+				for _, name := range lines {
+					switch name {
+					case "kube-apiserver.yaml", "kube-controller-manager.yaml", "kube-scheduler.yaml":
+						continue // kinstall's own manifests, or files that they overwrite
+					}
+					file := layout.ManifestDirectory + "/" + name
+					found = append(found, model.Problem{
+						Host: host.Name, Summary: fmt.Sprintf("the kubelet would start the pod in %s, which is another one of the control plane's", file),
+						Hint: "move it out of that directory:\nmv " + model.ShellWord(file) + " /root/",
+					})
+				}
+				return found
+			},
+		},
+		{
+			Name:   "cni",
+			State:  "another network's configuration in " + path.Dir(layout.CNIConfig) + " comes before kinstall's by its name: the runtime takes the first one, and pods wait for its plugin for ever",
+			Remedy: "give it a name that the runtime does not read",
+			on:     component.OnBridgedCNI,
+			Script: `cd ` + path.Dir(layout.CNIConfig) + ` && for f in *.conf *.conflist *.json; do [ -e "$f" ] && echo "$f"; done`,
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				var found []model.Problem
+				for _, name := range lines {
+					if file := path.Dir(layout.CNIConfig) + "/" + name; file < layout.CNIConfig {
+						found = append(found, model.Problem{
+							Host: host.Name, Summary: fmt.Sprintf("pods would get the network of %s, whose name comes before that of kinstall's own file", file),
+							Hint: "if that network is no more, have the runtime forget it:\nmv " + model.ShellWord(file) + " " + model.ShellWord(file+".old"),
+						})
+					}
+				}
+				return found
+			},
+		},
+		{
+			Name:     "policies",
+			State:    "an earlier kubelet's checkpoint names another CPU or memory policy, with which the new one refuses to start",
+			Remedy:   "set the same policy in `kubelet.settings`, or remove the checkpoint; only the CPU and memory assignments of the old pods are lost",
+			on:       component.OnNodes,
+			Script:   beforeInstall + `grep -s -o -H '"policyName":"[^"]*"' /var/lib/kubelet/cpu_manager_state /var/lib/kubelet/memory_manager_state`,
+			evaluate: judgePolicies,
+		},
+		{
+			Name:   "cilium",
+			State:  "Cilium's programs are in the kernel, and answer for services in the place of kube-proxy",
+			Remedy: "check that no cluster uses them, then remove them and reboot; pods that still use Cilium lose their network",
+			on:     component.OnBridged,
+			Script: beforeInstall + existing,
+			args:   func(*model.Index, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
+			evaluate: func(_ *model.Index, host inventory.Host, _ []string, _ fact.Host) []model.Problem {
+				return []model.Problem{{Host: host.Name, Summary: "Cilium's programs are still in the kernel, and would answer for services", Hint: "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
+			},
+		},
+		{
+			Name:   "docker",
+			State:  "Docker runs here with containers of its own, and shares containerd with the cluster",
+			Remedy: "they go on running; the plan tells how many there are",
+			on:     component.OnContainerd,
+			Script: beforeInstall + `[ -S /run/docker.sock ] && has docker && timeout 10 docker ps -q | grep -c .`,
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("Docker runs %s here: they go on running, and Docker will use the containerd that kinstall installs", containers(lines[0])), Hint: ""}}
+			},
+			risk: true,
+		},
+	}
+}
+
+// existing prints each argument that is an existing path.
+const existing = `for f; do [ -e "$f" ] && echo "$f"; done`
+
+func containers(count string) string {
+	if count == "1" {
+		return "1 container"
+	}
+	return count + " containers"
+}
+
+// judgePolicies compares lines of the form FILE:"policyName":"NAME" with the planned kubelet
+// settings.
+func judgePolicies(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+	var found []model.Problem
+	for _, line := range lines {
+		file, rest, _ := strings.Cut(line, ":")
+		_, was, _ := strings.Cut(rest, ":")
+		setting, wanted := "cpuManagerPolicy", "none"
+		if path.Base(file) == "memory_manager_state" {
+			setting, wanted = "memoryManagerPolicy", "None"
+		}
+		if set, ok := host.Kubelet.Settings[setting].(string); ok {
+			wanted = set
+		}
+		if was = strings.Trim(was, `"`); was != wanted {
+			found = append(found, model.Problem{
+				Host: host.Name, Summary: fmt.Sprintf("an earlier kubelet had the %s %q, with whose checkpoint %s the new one (%q) would not start", setting, was, file, wanted),
+				Hint: fmt.Sprintf("set %s = %q in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:\nrm %s", setting, was, file),
+			})
+		}
+	}
+	return found
+}

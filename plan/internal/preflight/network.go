@@ -1,0 +1,337 @@
+package preflight
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// NetworkQueries returns the queries that only the network preflight checks need.
+func NetworkQueries(p *model.Index, host inventory.Host) []fact.Query {
+	inv := p.Inventory
+	var queries []fact.Query
+	for _, need := range kernelNeeds {
+		if need.on(inv, host) {
+			queries = append(queries, fact.Query{Kind: fact.KindModule, Name: need.module})
+		}
+	}
+	if component.OnVirtualAddress(inv, host) {
+		queries = append(queries, fact.Query{Kind: fact.KindNeighbor, Name: inv.VirtualAddress().String()})
+	}
+	for _, peer := range PathPeers(p, host) {
+		queries = append(queries, fact.Query{Kind: fact.KindPath, Name: peer.Address.String(), Size: packetSize(inv)})
+	}
+	return queries
+}
+
+// kernelNeed is a kernel module, loadable or built in, that a feature of the inventory requires.
+type kernelNeed struct {
+	module string
+	on     component.Condition
+	what   string // the feature that needs the module
+	hint   string
+}
+
+const bootOther = "boot the distribution's own kernel; cloud and container images may have a smaller one"
+
+var kernelNeeds = []kernelNeed{
+	{"overlay", component.OnContainers, "the container runtime", bootOther},
+	{"bridge", component.OnBridged, "the pods' bridge", bootOther},
+	{"veth", component.OnBridged, "the pods' bridge", bootOther},
+	{"br_netfilter", component.OnBridged, "the pods' bridge", bootOther},
+	{"vxlan", onVXLAN, `network "flannel" with backend = "vxlan"`, "set backend = \"host-gw\" if all nodes are on one link, or " + bootOther},
+	{"ip_set", func(inv *inventory.Inventory, h inventory.Host) bool { return inv.Network.Policies && h.IsNode() }, "policies = true in the block network", "leave policies out, or " + bootOther},
+	{"nf_tables", onProxyMode(component.ProxyNFTables), fmt.Sprintf("kube_proxy.mode = %q", component.ProxyNFTables), "set kube_proxy.mode = \"iptables\", or " + bootOther},
+	{"ip_vs", onProxyMode(component.ProxyIPVS), fmt.Sprintf("kube_proxy.mode = %q", component.ProxyIPVS), fmt.Sprintf("set kube_proxy.mode = %q, or boot a kernel with IPVS", component.ProxyNFTables)},
+}
+
+// onProxyMode matches nodes whose kube-proxy runs in the given mode.
+func onProxyMode(mode string) component.Condition {
+	return func(inv *inventory.Inventory, h inventory.Host) bool { return h.IsNode() && inv.KubeProxy.Mode == mode }
+}
+
+// onVXLAN matches hosts whose containers use flannel's VXLAN backend.
+func onVXLAN(inv *inventory.Inventory, h inventory.Host) bool {
+	return h.RunsContainers() && inv.Network.Kind == inventory.NetworkFlannel && inv.Network.Backend == inventory.FlannelVXLAN
+}
+
+// CheckKernel reports missing kernel modules. A host without a module list is assumed to have all
+// of them.
+func CheckKernel(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	var problems []model.Problem
+	kmod := resource.Package{Name: "kmod"}
+	if found, err := o.Facts.Package(kmod.Name); err == nil && !found.Installed &&
+		slices.ContainsFunc(kmod.Names(o.Facts), func(name string) bool { return strings.HasPrefix(name, "kernel-") }) {
+		return nil // the package that will be installed provides the modules
+	}
+	for _, need := range kernelNeeds {
+		if !need.on(inv, host) {
+			continue
+		}
+		found, err := o.Facts.Module(need.module)
+		if err != nil || found.Exists || found.Value != "" {
+			continue
+		}
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("the kernel %s has no module %s, which %s needs", o.Facts.Host.Kernel, need.module, need.what), Hint: need.hint})
+	}
+	return problems
+}
+
+// vxlanPort is the UDP port of flannel's VXLAN, which is the Linux default.
+const vxlanPort = 8472
+
+// checkUDPPorts reports a VXLAN port that is already in use before flannel is installed.
+func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	if !onVXLAN(inv, host) {
+		return nil
+	}
+	if o.Facts.Host.State.Resources[string(resource.Link{Name: layout.FlannelLink}.ID())] != nil {
+		return nil
+	}
+	process, taken := o.Facts.Host.ListeningUDP[vxlanPort]
+	if !taken {
+		return nil
+	}
+	hint := "stop that program, or set backend = \"host-gw\""
+	if process == "" {
+		process = "the kernel, for a tunnel of somebody else's"
+		hint = "`ip -d link show type vxlan` shows it: remove that interface with the network it belongs to, or set backend = \"host-gw\""
+	}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("UDP port %d, which flannel needs, is taken by %s", vxlanPort, process), Hint: hint}}
+}
+
+// CheckLink reports nodes that are reachable only through a router, if the network routes pod
+// traffic directly to the nodes. The router would have no route to the pods.
+func CheckLink(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
+	inv := p.Inventory
+	if !host.RunsContainers() || !inv.Network.Direct() {
+		return nil
+	}
+	var networks []netip.Prefix
+	for _, text := range o.Facts.Host.Networks {
+		if network, err := netip.ParsePrefix(text); err == nil {
+			networks = append(networks, network)
+		}
+	}
+	var beyond []string
+	for _, own := range []netip.Addr{host.Address, host.AddressV6} {
+		var link netip.Prefix // the host's network that most nodes are likely to be on
+		for _, n := range networks {
+			if own.IsValid() && n.Addr().Is4() == own.Is4() && (!link.IsValid() || n.Contains(own)) {
+				link = n
+			}
+		}
+		if !link.IsValid() {
+			continue // not observed, or the host has no network of this IP family
+		}
+		for _, node := range p.OutsideOf(link) {
+			address := model.AddressLike(node, own)
+			if !slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Contains(address) }) {
+				beyond = append(beyond, fmt.Sprintf("%s (%s)", node.Name, address))
+			}
+		}
+	}
+	if len(beyond) == 0 {
+		return nil
+	}
+	more := ""
+	if rest := len(beyond) - 3; rest > 0 {
+		beyond, more = beyond[:3], fmt.Sprintf(" and %d more", rest)
+	}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("reaches %s%s through a router only; its own networks are %s", strings.Join(beyond, ", "), more, strings.Join(o.Facts.Host.Networks, ", ")),
+		Hint: fmt.Sprintf("routers don't know the pods' addresses, so that network %q can't work here; use network \"flannel\" with backend = \"vxlan\"", inv.Network.Kind)}}
+}
+
+// packetSize returns the size of the largest pod packet between hosts, including the network's
+// overhead. An IPv4 packet has at most 65,535 bytes.
+func packetSize(inv *inventory.Inventory) int { return min(inv.Network.PodMTU()+inv.Overhead(), 65535) }
+
+// CheckMTU reports an interface whose MTU is too small for pod packets.
+func CheckMTU(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	n := inv.Network
+	link, found := component.TunnelLink(inv, host, o.Facts.Host)
+	if !host.RunsContainers() || !n.Bridged() || found == 0 || packetSize(inv) <= found {
+		return nil
+	}
+	text := fmt.Sprintf("%s has an MTU of %d, pods have %d", link, found, inv.Network.PodMTU())
+	if inv.Overhead() > 0 {
+		text += fmt.Sprintf(" and the network adds %d bytes", inv.Overhead())
+	}
+	return []model.Problem{{Host: host.Name, Summary: text, Hint: fmt.Sprintf("set `mtu = %d` in the network block", found-inv.Overhead())}}
+}
+
+// PathPeers returns the hosts that a host probes with large packets: the next host by name, so that
+// all hosts form a ring, and the first other control-plane node. Probing all pairs would cost too
+// much, and hosts behind one router fail together. Tunnels with a separate address take another
+// path, which is not checked.
+func PathPeers(p *model.Index, host inventory.Host) []inventory.Host {
+	if !component.OnBridged(p.Inventory, host) || component.OnOpenVSwitch(p.Inventory, host) && host.TunnelAddress.IsValid() {
+		return nil
+	}
+	at, _ := slices.BinarySearchFunc(p.Containers, host.Name, func(h *inventory.Host, name string) int { return strings.Compare(h.Name, name) })
+	candidates := []*inventory.Host{p.Containers[(at+1)%len(p.Containers)]}
+	for _, m := range p.ControlPlane {
+		if m.Name != host.Name {
+			candidates = append(candidates, m)
+			break
+		}
+	}
+	var peers []inventory.Host
+	for _, h := range slices.Compact(candidates) {
+		if h.Name != host.Name && h.Address.Is4() == host.Address.Is4() {
+			peers = append(peers, *h)
+		}
+	}
+	return peers
+}
+
+// checkPath reports paths between hosts that drop large packets. It skips peers that answer no ping
+// at all.
+func checkPath(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
+	inv := p.Inventory
+	size := packetSize(inv)
+	if mtu := o.Facts.Host.MTU; mtu != 0 && mtu < size {
+		return nil // CheckMTU reports this
+	}
+	var problems []model.Problem
+	for _, peer := range PathPeers(p, host) {
+		found, err := o.Facts.Path(peer.Address.String())
+		if err != nil || !found.Answers || found.Fits {
+			continue
+		}
+		text := fmt.Sprintf("packets of %d bytes to %s (%s) are lost on the way", size, peer.Name, peer.Address)
+		hint := "find out what on the way has a smaller MTU (tracepath), and set `mtu` in the network block to what passes"
+		if overhead := inv.Overhead(); overhead > 0 {
+			hint += fmt.Sprintf(" less the network's %d", overhead)
+		}
+		if found.Largest > 0 {
+			text += fmt.Sprintf("; %d pass", found.Largest)
+			hint = fmt.Sprintf("set `mtu = %d` in the network block, or mend the way", found.Largest-inv.Overhead())
+		}
+		problems = append(problems, model.Problem{Host: host.Name, Summary: text, Hint: hint})
+	}
+	return problems
+}
+
+// checkAddresses runs before the first apply. It reports pod and Service addresses that are already
+// used by another interface (a VPN, libvirt, an older cluster) or by a route. A route to a larger,
+// enclosing network is harmless, because the more specific route wins.
+func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
+	if len(o.Facts.Host.State.Resources) > 0 || !host.RunsContainers() {
+		return nil
+	}
+	type network struct {
+		what, attribute string
+		prefix          netip.Prefix
+	}
+	networks := []network{{"the pod network", "cluster.pod_cidr", p.Inventory.Cluster.PodCIDR}}
+	if p.Inventory.Kubernetes() {
+		networks = append(networks, network{"the service network", "cluster.service_cidr", p.Inventory.Cluster.ServiceCIDR})
+	}
+	// Addresses and routes that match the plan are no conflict.
+	bridge := ""
+	if row, ok := p.AddressRow(host.Name); ok {
+		bridge = row.Bridge
+	}
+	var problems []model.Problem
+	devices := map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(o.Facts.Host.Interfaces)) {
+		if name == resource.DockerBridge && component.OnDocker(p.Inventory, host) {
+			devices[name] = true // an existing Docker's docker0 will be recreated
+			continue
+		}
+		for _, text := range o.Facts.Host.Interfaces[name] {
+			address, _, _ := strings.Cut(text, "/")
+			parsed, err := netip.ParseAddr(address)
+			if err != nil {
+				continue
+			}
+			for _, n := range networks {
+				if n.prefix.Contains(parsed) && bridge != address {
+					devices[name] = true
+					problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, which is of %s %s", name, text, n.what, n.prefix),
+						Hint: fmt.Sprintf("choose another %s. Or, if an older cluster left it behind, run `ip link delete %s`; whatever uses the interface loses its connection", n.attribute, name)})
+				}
+			}
+		}
+	}
+	for _, route := range o.Facts.Host.Routes {
+		destination, err := netip.ParsePrefix(route.Destination)
+		if err != nil || devices[route.Device] || destination == p.Inventory.Cluster.ServiceCIDR && route.Via == "" {
+			continue // a host without a default route needs the Service route, see serviceRoute
+		}
+		planned, known := p.Subnets[route.Destination]
+		if known && (planned.Host == host.Name || planned.Address == route.Via) {
+			continue
+		}
+		for _, n := range networks {
+			if n.prefix.Bits() <= destination.Bits() && n.prefix.Contains(destination.Addr()) {
+				way := "dev " + route.Device
+				if route.Via != "" {
+					way = "via " + route.Via + " " + way
+				}
+				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has a route to %s (%s), which is of %s %s", route.Destination, way, n.what, n.prefix),
+					Hint: fmt.Sprintf("choose another %s. Or run `ip route delete %s`; the host then loses its route to that network", n.attribute, route.Destination)})
+			}
+		}
+	}
+	return problems
+}
+
+func checkDuplicate(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	if o.Facts.Host.Duplicate == "" {
+		return nil
+	}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, answers for %s", o.Facts.Host.Duplicate, host.Address),
+		Hint: "give one of the two another address; `ip neigh` on a third one, and the switches, say where it is"}}
+}
+
+// checkOverrides reports files that would override kinstall's kernel parameters, such as
+// forwarding, at the next boot. systemd reads those files after kinstall's.
+func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
+	later := map[string]map[string]fact.SysctlLine{layout.SysctlFile: {}, layout.SysctlMinimumFile: {}}
+	for _, line := range o.Facts.Host.Sysctls {
+		for ours, lines := range later {
+			if path.Base(line.File) > path.Base(ours) {
+				lines[line.Key] = line
+			}
+		}
+	}
+	if len(later[layout.SysctlMinimumFile]) == 0 { // this file is read first, so nothing overrides the other one either
+		return nil
+	}
+	var problems []model.Problem
+	for _, s := range p.ByHost[host.Name] {
+		wanted, ok := s.Resource.(resource.Sysctl)
+		if !ok {
+			continue
+		}
+		file, value := layout.SysctlFile, strings.Join(strings.Fields(wanted.Value), " ")
+		if wanted.AtLeast {
+			file, value = layout.SysctlMinimumFile, "at least "+value
+		}
+		if line, ok := later[file][dotted(wanted.Key)]; ok && !wanted.Allows(line.Value) {
+			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("at boot, %s sets %s = %s, later than kinstall's own %s sets %s", line.File, line.Key, line.Value, file, value),
+				Hint: "remove that line; what is to be otherwise belongs into `sysctls` of the preparation block"})
+		}
+	}
+	return problems
+}
+
+// dotted returns a kernel parameter's name as sysctl(8) prints it.
+func dotted(key string) string {
+	if i := strings.IndexAny(key, "./"); i >= 0 && key[i] == '/' {
+		return strings.NewReplacer("/", ".", ".", "/").Replace(key)
+	}
+	return key
+}

@@ -1,0 +1,159 @@
+package preflight
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// overrides returns the checks for files and rules that would override kinstall's configuration.
+func overrides() []HostCondition {
+	return []HostCondition{
+		{
+			Name:   "drop-ins",
+			State:  "a drop-in replaces the command line of a unit that kinstall writes, as that of the package kubeadm does with the kubelet's",
+			Remedy: "mask it by a link of its name, or rename it; packages stay",
+			Script: `found=
+set -- "$@" service
+for unit; do
+	for dir in /etc /run /usr/local/lib /usr/lib; do
+		for f in "$dir/systemd/system/$unit.d/"*.conf; do [ -e "$f" ] && found="$found$f
+"; done
+	done
+done
+[ -n "$found" ] || exit
+IFS='
+'
+printf '%s\n' $found
+grep -s -H -E '^[[:blank:]]*(ExecStart|Type|User|RootDirectory|RootImage)=' $found`,
+			args:     unitsWritten,
+			evaluate: judgeDropIns,
+		},
+		{
+			Name:   "modules",
+			State:  "a file in modprobe.d keeps a module of the kernel from being loaded at boot, as hardening guides advise for overlay",
+			Remedy: "take the line out",
+			on:     component.OnContainers,
+			Script: `names=
+for m; do names="$names${names:+|}$m"; done
+grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(true|false)" /etc/modprobe.d/*.conf /run/modprobe.d/*.conf /usr/local/lib/modprobe.d/*.conf /usr/lib/modprobe.d/*.conf`,
+			args: func(p *model.Index, host inventory.Host) []string {
+				var names []string
+				for _, s := range p.ByHost[host.Name] {
+					if m, ok := s.Resource.(resource.Module); ok {
+						names = append(names, strings.ReplaceAll(m.Name, "_", "[_-]"))
+					}
+				}
+				return names
+			},
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				var found []model.Problem
+				for _, line := range lines {
+					file, rule, _ := strings.Cut(line, ":")
+					words := strings.Fields(rule)
+					if len(words) < 2 {
+						continue
+					}
+					found = append(found, model.Problem{
+						Host: host.Name, Summary: fmt.Sprintf("%s keeps the kernel module %s, which containers need, from being loaded: %s", file, words[1], strings.Join(words, " ")),
+						Hint: fmt.Sprintf("take that line out of the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*%s[[:blank:]]/d' %s", words[1], model.ShellWord(file)),
+					})
+				}
+				return found
+			},
+		},
+		{
+			Name:   "forwarding",
+			State:  "a firewall of the host's own drops what is forwarded, as templates for nftables.conf do, or rules of iptables-legacy that an earlier Docker left: pods' packets are, and no rule of another table lets them through",
+			Remedy: "let the pod network through; the plan has the command",
+			on:     component.OnBridged,
+			// kinstall's own rules are in the iptables FORWARD chain. A chain that accepts more
+			// than replies and pings may accept pod traffic, so it is not reported. On a running
+			// cluster, the pod checks show whether pods are reachable.
+			Script: beforeInstall + `own=nft
+case $(iptables -V) in *legacy*) own=legacy ;; esac
+nft list chains | while read -r kind a b rest; do
+	case "$kind $a" in
+	table*) table="$a $b" ;;
+	chain*) chain=$a ;;
+	"type filter")
+		case "$own $table $chain/$b $rest" in
+		"nft ip filter FORWARD/"*) ;;
+		*" ip "*"/hook forward "*"policy drop;"* | *" inet "*"/hook forward "*"policy drop;"*)
+			nft list chain $table "$chain" | grep -E 'accept|jump|goto|vmap|queue' | sed -E '/ct state|icmp/{/new|tcp|udp/!d}' | grep -q . || echo "$table $chain"
+			;;
+		esac
+		;;
+	esac
+done
+if [ "$own" = nft ] && grep -qsx filter /proc/net/ip_tables_names; then
+	rules=$(iptables-legacy -S FORWARD) && case $rules in
+	*'-P FORWARD DROP'*) printf '%s\n' "$rules" | grep -e ' -j ' | grep -q -v -E 'ESTABLISHED|icmp|-j (DROP|REJECT)' || echo legacy ;;
+	esac
+fi`,
+			evaluate: func(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				pods := p.Inventory.Cluster.PodCIDR
+				var found []model.Problem
+				for _, line := range lines {
+					what, rule := "the chain "+line+" of its nftables", "nft insert rule "+line+" ip %s "+pods.String()+" accept"
+					from, to := "saddr", "daddr"
+					if line == "legacy" {
+						what, rule = "the chain FORWARD of its iptables-legacy", "iptables-legacy -I FORWARD %s "+pods.String()+" -j ACCEPT"
+						from, to = "-s", "-d"
+					}
+					found = append(found, model.Problem{
+						Host: host.Name, Summary: what + " drops what is forwarded, pods' packets among it",
+						Hint: "let the pod network through, also where that firewall is set at boot:\n" + fmt.Sprintf(rule, from) + " && " + fmt.Sprintf(rule, to),
+					})
+				}
+				return found
+			},
+		},
+	}
+}
+
+// unitsWritten returns the units whose files kinstall writes on a host.
+func unitsWritten(p *model.Index, host inventory.Host) []string {
+	var units []string
+	for _, s := range p.ByHost[host.Name] {
+		if f, ok := s.Resource.(resource.File); ok && path.Dir(f.Path) == layout.UnitDirectory {
+			units = append(units, path.Base(f.Path))
+		}
+	}
+	slices.Sort(units)
+	return units
+}
+
+// judgeDropIns reads the paths of all drop-ins, followed by their overriding lines as PATH:LINE. Of
+// two drop-ins with the same name, systemd reads the one in /etc.
+func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+	var found []model.Problem
+	said := map[string]bool{}
+	for _, line := range lines {
+		file, what, isLine := strings.Cut(line, ":")
+		unit := path.Base(path.Dir(file))
+		mask := layout.UnitDirectory + "/" + unit + "/" + path.Base(file)
+		if !isLine || said[file] || file != mask && slices.Contains(lines, mask) {
+			continue
+		}
+		said[file] = true
+		setting, _, _ := strings.Cut(strings.TrimSpace(what), "=")
+		commands := "mv " + model.ShellWord(file) + " " + model.ShellWord(file+".disabled")
+		if !strings.HasPrefix(file, "/etc/") { // a package upgrade would bring a renamed file back
+			commands = "mkdir -p " + path.Dir(mask) + " && ln -s /dev/null " + model.ShellWord(mask)
+		}
+		found = append(found, model.Problem{
+			Host: host.Name, Summary: fmt.Sprintf("%s replaces %s of kinstall's own %s", file, strings.TrimSpace(setting), strings.TrimSuffix(unit, ".d")),
+			Hint: "have systemd leave it out:\n" + commands + " && systemctl daemon-reload",
+		})
+	}
+	return found
+}

@@ -1,0 +1,161 @@
+package preflight
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Check is one preflight check that a host must pass before it is changed.
+type Check func(p *model.Index, host inventory.Host, o model.Observation) []model.Problem
+
+var checks = []Check{
+	ByInventory(CheckSystem), ByInventory(CheckHostname), ByInventory(CheckSSH), ByInventory(CheckAddress), ByInventory(CheckInterface),
+	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
+	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
+	checkAddresses, checkOverrides, checkPackages,
+}
+
+// ByInventory adapts a check that needs only the inventory.
+func ByInventory(check func(*inventory.Inventory, inventory.Host, model.Observation) []model.Problem) Check {
+	return func(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
+		return check(p.Inventory, host, o)
+	}
+}
+
+// CheckHosts runs the preflight checks on all reachable hosts, in inventory order.
+func CheckHosts(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
+	problems := CheckClocks(p, observed, unreachable)
+	for _, name := range p.Hosts() {
+		host, ok := p.Host(name)
+		if !ok || unreachable[name] != nil {
+			continue
+		}
+		for _, check := range checks {
+			problems = append(problems, check(p, host, observed.Hosts[name])...)
+		}
+		problems = append(problems, CheckConditions(p, host, observed.Hosts[name], false)...)
+		problems = append(problems, CheckVirtualAddress(p.Inventory, host, observed, unreachable)...)
+	}
+	return problems
+}
+
+// HostRisks returns the warnings about reachable hosts, in inventory order.
+func HostRisks(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
+	var risks []model.Problem
+	for _, name := range p.Hosts() {
+		if host, ok := p.Host(name); ok && unreachable[name] == nil {
+			risks = append(risks, CheckConditions(p, host, observed.Hosts[name], true)...)
+		}
+	}
+	return append(risks, UntestedDistributions(p, observed, unreachable)...)
+}
+
+// UntestedDistributions warns once about each distribution that kinstall has not been tested on. It skips hosts
+// that are already installed.
+func UntestedDistributions(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
+	var risks []model.Problem
+	told := map[string]bool{}
+	for _, name := range p.Hosts() {
+		facts := observed.Hosts[name].Facts.Host
+		release, known := distribution.Of(&facts)
+		if unreachable[name] != nil || !known || release.Support != distribution.Untried || facts.OSVersion == "" || len(facts.State.Resources) > 0 || told[facts.OSName] {
+			continue
+		}
+		told[facts.OSName] = true
+		risks = append(risks, model.Problem{Host: name, Summary: fmt.Sprintf("runs %q, which kinstall accepts and has not been tried on", facts.OSName), Hint: "try it on a machine that nobody needs first"})
+	}
+	return risks
+}
+
+func CheckSystem(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	var problems []model.Problem
+	facts := o.Facts.Host
+	switch release, known := distribution.Of(&facts); {
+	case !known:
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which kinstall does not know", facts.OSName), Hint: "use " + distribution.Choice()})
+	case release.Support == distribution.Refused:
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which is too old for kinstall", facts.OSName), Hint: "use " + distribution.Choice()})
+	}
+	switch found := facts.Architecture; {
+	case found == host.Arch():
+	case found == inventory.ArchitectureAMD64 || found == inventory.ArchitectureARM64:
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q, and the inventory says %q", found, host.Arch()), Hint: fmt.Sprintf("write architecture = %q into its block", found)})
+	default:
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q", found), Hint: "only amd64 and arm64 hosts can be installed"})
+	}
+	return problems
+}
+
+// checkPackages reports required packages that a host's distribution does not provide.
+func checkPackages(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
+	release, _ := distribution.Of(&o.Facts.Host)
+	if !release.Installs(distribution.DNF) {
+		return nil
+	}
+	var problems []model.Problem
+	for _, s := range p.ByHost[host.Name] {
+		if pkg, ok := s.Resource.(resource.Package); ok && len(release.Packages(pkg.Name)) == 0 {
+			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("its distribution has no package for %s, which the inventory needs", pkg.Name),
+				Hint: "choose another kind of network, or another distribution for the host"})
+		}
+	}
+	return problems
+}
+
+func CheckAddress(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	addresses := o.Facts.Host.Addresses
+	if !slices.Contains(addresses, host.Address.String()) {
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.Address, strings.Join(addresses, ", ")),
+			Hint: "`address` must be the host's own; another one to log in by is `ssh { address }`"}}
+	}
+	if host.AddressV6.IsValid() && !slices.Contains(addresses, host.AddressV6.String()) {
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.AddressV6, strings.Join(addresses, ", ")),
+			Hint: "`address_v6` must be the host's own, set before kinstall comes; look whether IPv6 is turned off (net.ipv6.conf.all.disable_ipv6)"}}
+	}
+	return nil
+}
+
+// CheckInterface reports a dual-stack host whose two addresses are on different interfaces. flannel
+// requires both on the same one.
+func CheckInterface(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	if !inv.DualStack() || !host.RunsContainers() || inv.Network.Kind != inventory.NetworkFlannel {
+		return nil
+	}
+	holders := o.Facts.Host.Holders
+	first, second := holders[host.Address.String()], holders[host.AddressV6.String()]
+	if first == second || first == "" || second == "" {
+		return nil
+	}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has %s on %s and %s on %s", host.Address, first, host.AddressV6, second),
+		Hint: "flannel wants both addresses on one interface; name another `address_v6`, or use network \"routes\""}}
+}
+
+// diskNeeded is the disk space for binaries and images, plus a margin.
+const diskNeeded = 2 << 30
+
+func checkDisk(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	if len(o.Facts.Host.State.Resources) > 0 {
+		return nil // already installed, and existing files are not downloaded again
+	}
+	for _, path := range []string{"/", "/var/lib"} {
+		if free, known := o.Facts.Host.DiskFree[path]; known && free < diskNeeded {
+			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed", path, free>>20, int64(diskNeeded)>>20), Hint: "free some space, or grow the disk"}}
+		}
+	}
+	return nil
+}
+
+// CheckOwner refuses a host that another cluster's inventory manages.
+func CheckOwner(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	if owner := o.Facts.Host.State.Cluster; owner != "" && owner != inv.Cluster.Name {
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("belongs to the cluster %q", owner), Hint: "remove it from that cluster first; " + fact.StatePath + " on the host says what is installed"}}
+	}
+	return nil
+}

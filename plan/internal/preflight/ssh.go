@@ -1,0 +1,76 @@
+package preflight
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// PortsForwarded returns the ports of a host that kinstall reaches through SSH forwarding.
+func PortsForwarded(h inventory.Host) []int {
+	var ports []int
+	if h.Has(inventory.RoleEtcd) {
+		ports = append(ports, layout.EtcdClientPort)
+	}
+	if h.Has(inventory.RoleMaster) {
+		ports = append(ports, layout.APIServerPort)
+	}
+	return ports
+}
+
+// CheckSSH reports sshd restrictions that would otherwise fail an apply minutes after it starts.
+func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	var problems []model.Problem
+	add := func(what string, names ...string) {
+		var blamed, mends []string
+		for _, s := range o.SSH.Settings {
+			if !slices.Contains(names, s.Name) {
+				continue
+			}
+			blame := s.Name + " " + s.Value
+			if s.Path != "" {
+				blame += fmt.Sprintf(" (%s:%d)", s.Path, s.Line)
+				mends = append(mends, fmt.Sprintf("sed -i '%ds|.*|%s|' %s", s.Line, sshWanted(s, o.SSH.Closed), s.Path))
+			}
+			blamed = append(blamed, blame)
+		}
+		hint := "set `AllowTcpForwarding local` in its /etc/ssh/sshd_config, and look for `restrict` or `no-port-forwarding` in the authorized_keys of " + o.SSH.User
+		if names[0] == "MaxSessions" {
+			hint = "set `MaxSessions 10`, the default, in its /etc/ssh/sshd_config"
+		}
+		if len(mends) > 0 {
+			hint = "on the host, as root:\n" + strings.Join(append(mends, "systemctl reload ssh"), " && ")
+		}
+		if len(blamed) > 0 {
+			what += ": " + strings.Join(blamed, ", ")
+		}
+		problems = append(problems, model.Problem{Host: host.Name, Summary: what, Hint: hint})
+	}
+	if len(o.SSH.Closed) > 0 {
+		add("its sshd forwards no TCP connections, by which kinstall reaches etcd and the API", "AllowTcpForwarding", "DisableForwarding", "PermitOpen")
+	}
+	if o.SSH.SessionsNeeded > 0 {
+		add(fmt.Sprintf("its sshd allows %d sessions on a connection, and kinstall needs %d", o.SSH.Sessions, o.SSH.SessionsNeeded), "MaxSessions")
+	}
+	return problems
+}
+
+// sshWanted returns the sshd_config line that should replace the setting.
+func sshWanted(s model.SSHSetting, closed []string) string {
+	switch s.Name {
+	case "AllowTcpForwarding":
+		return s.Name + " local"
+	case "DisableForwarding":
+		return s.Name + " no"
+	case "PermitOpen":
+		if strings.EqualFold(s.Value, "none") {
+			return s.Name + " " + strings.Join(closed, " ")
+		}
+		return s.Name + " " + s.Value + " " + strings.Join(closed, " ")
+	}
+	return s.Name + " 10"
+}

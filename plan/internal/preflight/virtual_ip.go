@@ -1,0 +1,56 @@
+package preflight
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// CheckVirtualAddress reports a virtual IP that is outside the host's networks, or that an
+// unrelated machine holds. The second check is skipped if a load balancer host may hold the
+// address.
+//
+// A duplicate router ID on the link can't be detected here. It is harmless, because advertisements
+// are sent only to the other hosts and accepted only from them.
+func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed model.Observed, unreachable map[string]error) []model.Problem {
+	if !component.OnVirtualAddress(inv, host) {
+		return nil
+	}
+	vip, facts := inv.VirtualAddress(), observed.Facts(host.Name)
+	var networks []string
+	inside := false
+	for _, text := range facts.Host.Networks {
+		// A single address, such as the virtual IP itself, is not a network.
+		if network, err := netip.ParsePrefix(text); err == nil && !network.IsSingleIP() {
+			networks = append(networks, text)
+			inside = inside || network.Contains(vip)
+		}
+	}
+	if len(networks) > 0 && !inside {
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("load_balancer.vip is %s, which is of none of its networks (%s)", vip, strings.Join(networks, ", ")),
+			Hint: "choose a free address of the network that the load balancer's hosts are on"}}
+	}
+	if slices.ContainsFunc(inv.LoadBalancer.Hosts, func(name string) bool { return unreachable[name] != nil }) {
+		return nil
+	}
+	for _, hosts := range []map[string]model.Observation{observed.Hosts, observed.Leaving} {
+		for name, o := range hosts {
+			shares := slices.Contains(inv.LoadBalancer.Hosts, name) || o.Facts.Host.State.Resources[string(layout.UnitID(layout.KeepalivedUnit))] != nil // is or was a keepalived host
+			if o.Err != nil || shares && slices.Contains(o.Facts.Host.Addresses, vip.String()) {
+				return nil
+			}
+		}
+	}
+	found, err := facts.Neighbor(vip.String())
+	if err != nil || found.MAC == "" {
+		return nil
+	}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, has load_balancer.vip %s", found.MAC, vip),
+		Hint: "choose a free address, or take it from that machine; `ip neigh` and the switches say where it is"}}
+}

@@ -1,0 +1,212 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// trustFiles are the files on hosts that list the trusted keys of each CA and of the
+// service account key pair.
+var trustFiles = map[string]string{
+	AuthorityKubernetes: layout.CAFile, AuthorityEtcd: layout.EtcdCAFile, AuthorityFrontProxy: layout.FrontProxyCAFile, AuthorityServiceAccount: layout.SaPublicFile,
+}
+
+// trustedKeys returns the keys that kinstall has installed on a host for one CA. It
+// returns nil if the host has none, or if someone edited the file: that is drift, and
+// apply repairs it.
+func (p *Plan) trustedKeys(facts fact.Set, name string) []string {
+	path, state := trustFiles[name], facts.Host.State
+	file, err := facts.File(path)
+	record, recorded := state.Record(string(resource.AuthorityFile{Path: path}.ID()))
+	switch {
+	case err != nil, !file.Exists, state.Cluster != p.Inventory.Cluster.Name, recorded && record.Files[path] != file.SHA256:
+		return nil
+	case !file.HasContent: // the probe sends no content for a file that matches the plan
+		return p.pki.Keys[name].Trusted
+	}
+	return keyset.Trusted(file.Content)
+}
+
+// trustedByHosts returns trustedKeys for each of the hosts that has some.
+func (p *Plan) trustedByHosts(observed Observed, hosts []*inventory.Host, name string) [][]string {
+	var all [][]string
+	for _, h := range hosts {
+		if facts, ok := observed.Learnt(h.Name); ok {
+			if trusted := p.trustedKeys(facts, name); len(trusted) > 0 {
+				all = append(all, trusted)
+			}
+		}
+	}
+	return all
+}
+
+// KeyRecord returns the current record of the cluster's keys, and the hosts that have a
+// copy with that record and can decrypt it. The record is zero if no host has one.
+func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []string) {
+	var records []keyset.Record
+	var holders []string // "" where the key is missing
+	controlPlane := ControlPlane(p.Inventory)
+	for _, h := range controlPlane {
+		facts, ok := observed.Learnt(h.Name)
+		if owner := facts.Host.State.Cluster; !ok || owner != "" && owner != p.Inventory.Cluster.Name {
+			continue
+		}
+		if header, decryptable, err := resource.FoundPKICopy(facts); err == nil {
+			records, holders = append(records, header.Record), append(holders, "")
+			if decryptable {
+				holders[len(holders)-1] = h.Name
+			}
+		}
+	}
+	latest := keyset.Latest(records)
+	if latest < 0 {
+		return keyset.Record{}, nil
+	}
+	record = records[latest]
+	for i, host := range holders {
+		if host != "" && records[i].Equal(record) {
+			hosts = append(hosts, host)
+		}
+	}
+	for _, name := range AuthorityNames() {
+		// The files that hosts use take precedence over the record.
+		inUse := slices.Concat(p.trustedByHosts(observed, controlPlane, name)...)
+		if key, ok := record.Keys[name]; ok && len(inUse) > 0 && !slices.Contains(inUse, key.Signer) {
+			record = record.Retire(name, inUse)
+		}
+	}
+	return record, hosts
+}
+
+// CheckPKI compares the pki directory with the cluster. It returns a problem if the
+// directory is missing, outdated or from another cluster. Every other comparison is then
+// meaningless: kinstall can't authenticate, and would plan to replace the cluster's keys.
+func (p *Plan) CheckPKI(observed Observed) *Problem {
+	if p.pki == nil {
+		return nil
+	}
+	record, holders := p.KeyRecord(observed)
+	relations := map[string]keyset.Relation{}
+	for name := range record.Keys {
+		if relation := record.Compare(name, p.pki.Keys[name]); !relation.Usable() && p.pki.Includes(name) {
+			relations[name] = relation
+		}
+	}
+	recoverable := len(holders) > 0
+	known := keyset.Record{Keys: maps.Clone(record.Keys), Retired: record.Retired}
+	for _, name := range AuthorityNames() {
+		if _, recorded := record.Keys[name]; recorded {
+			continue
+		}
+		if relation, inUse := p.compareWithHosts(observed, record, name); len(inUse) > 0 {
+			if known.Keys == nil {
+				known.Keys = keyset.Set{}
+			}
+			known.Keys[name] = keyset.Key{Signer: inUse[0], Trusted: inUse}
+			if !relation.Usable() {
+				relations[name], recoverable = relation, false
+			}
+		}
+	}
+	if len(relations) == 0 {
+		return nil
+	}
+	return p.pkiProblem(relations, known.Foreign(p.pki.Keys), recoverable)
+}
+
+// compareWithHosts compares a key that has no record with the files on the hosts. It also returns
+// the keys that the hosts trust, if any.
+func (p *Plan) compareWithHosts(observed Observed, record keyset.Record, name string) (keyset.Relation, []string) {
+	byHost := p.trustedByHosts(observed, ControlPlane(p.Inventory), name)
+	if len(byHost) == 0 { // the control plane is new or down
+		var all []*inventory.Host
+		for i := range p.Inventory.Hosts {
+			all = append(all, &p.Inventory.Hosts[i])
+		}
+		byHost = p.trustedByHosts(observed, all, name)
+	}
+	local, inUse := p.pki.Keys[name], slices.Concat(byHost...)
+	// Without a record, dropping a trusted key looks the same as undoing a rotation.
+	fits := func(trusted []string) bool {
+		return slices.Contains(trusted, local.Signer) && keyset.Subset(trusted, local.Trusted)
+	}
+	switch {
+	case local.Digest == "":
+		return keyset.Missing, inUse
+	case slices.ContainsFunc(byHost, fits):
+		return keyset.Current, inUse
+	case keyset.Overlap(local.Trusted, inUse), keyset.Overlap(local.Trusted, record.Retired):
+		return keyset.Older, inUse
+	}
+	return keyset.Unrelated, inUse
+}
+
+func (p *Plan) pkiProblem(relations map[string]keyset.Relation, foreign, recoverable bool) *Problem {
+	inv := p.Inventory
+	hint := fmt.Sprintf("`kinstall recover %s` updates it from the copy on the control-plane nodes. It changes no host and deletes no key", model.ShellWord(inv.Path))
+	if !recoverable {
+		hint = "no reachable control-plane node has a current copy of it: an earlier version of kinstall applied last, or the nodes are new.\n" +
+			"Get the directory from whoever applied last, or from a backup: `kinstall restore -unpack DIR BACKUP`"
+	}
+	switch {
+	case len(p.pki.Keys) == 0:
+		return &Problem{Host: Operator, Summary: fmt.Sprintf("%s is missing or empty, but the cluster %q is already installed", inv.PKI.Dir, inv.Cluster.Name), Hint: hint}
+	case foreign:
+		return &Problem{Host: Operator, Summary: fmt.Sprintf("%s belongs to another cluster: the hosts of %q use different CAs", inv.PKI.Dir, inv.Cluster.Name),
+			Hint: "check the hosts' addresses and pki.dir in the inventory. If they are right:\n" + hint}
+	}
+	var differences []string
+	for _, name := range slices.Sorted(maps.Keys(relations)) {
+		differences = append(differences, keyset.Describe(name)+map[keyset.Relation]string{
+			keyset.Missing: " is missing or incomplete", keyset.Older: " has been rotated or renewed since", keyset.Unrelated: " is not the one that the cluster uses",
+		}[relations[name]])
+	}
+	return &Problem{Host: Operator, Summary: fmt.Sprintf("%s is older than the cluster's: %s", inv.PKI.Dir, strings.Join(differences, "; ")), Hint: hint}
+}
+
+// checkKeysInUse runs when the pki directory matches the cluster. It finds hosts of
+// another cluster with the same name, and an inventory that selects a retired key.
+func (d *Delta) checkKeysInUse() []Problem {
+	p := d.Plan
+	var problems []Problem
+	for _, host := range p.Hosts() {
+		for _, name := range []string{AuthorityKubernetes, AuthorityEtcd} {
+			trusted := p.trustedKeys(d.Observed.Hosts[host].Facts, name)
+			if len(trusted) > 0 && !keyset.Overlap(trusted, p.pki.Keys[name].Trusted) && !keyset.Overlap(trusted, d.keyRecord.Retired) {
+				problems = append(problems, Problem{Host: host, Summary: fmt.Sprintf("belongs to another cluster that is also called %q: it trusts a different %s CA", p.Inventory.Cluster.Name, name),
+					Hint: "check its address. To move the machine, first remove it from that cluster with `kinstall reset -host`, which deletes its data"})
+				break
+			}
+		}
+	}
+	return append(problems, d.checkRetiredEncryptionKey()...)
+}
+
+// checkRetiredEncryptionKey refuses to encrypt with a key that a later one has replaced.
+// The key may have been replaced because it was compromised.
+func (d *Delta) checkRetiredEncryptionKey() []Problem {
+	wanted, selected := d.Plan.pki.EncryptionKey, d.keyRecord.Encryption
+	if at := slices.Index(selected, wanted); at < 0 || at == len(selected)-1 {
+		return nil
+	}
+	holders, _ := d.Plan.keyholders(d.Observed)
+	for _, h := range holders {
+		for name := range h.Ring {
+			if h.Ring.Of(name)[0].Name == wanted {
+				return nil // it still encrypts: the rotation is not finished, and may be undone
+			}
+		}
+	}
+	latest := selected[len(selected)-1]
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("encryption.key is %q, a retired key: the cluster has replaced it with %q", wanted, latest),
+		Hint: fmt.Sprintf("this inventory is probably outdated: update it, or set key = %q. To rotate again, choose a name that was never used", latest)}}
+}

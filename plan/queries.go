@@ -1,0 +1,75 @@
+package plan
+
+import (
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Queries returns what must be known of a host (or of Cluster), merged.
+func (p *Plan) Queries(host string) []fact.Query {
+	var queries [][]fact.Query
+	for _, s := range p.index().ByHost[host] {
+		queries = append(queries, s.Resource.Queries())
+	}
+	if h, ok := p.index().Host(host); ok && !p.Dismantles() {
+		queries = append(queries, hostQueries(p, h)...)
+	}
+	asked := fact.Merge(queries...)
+	if host == Cluster && len(asked) > 0 { // else nobody needs the API
+		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p), healthQueries(p.Inventory))
+	}
+	if host != Cluster || !p.limited || len(asked) == 0 {
+		return asked
+	}
+	var nodes []fact.Query // for their kubelets' versions
+	for _, h := range p.Inventory.Nodes() {
+		nodes = append(nodes, fact.Query{Kind: fact.KindNode, Name: h.Name})
+	}
+	return fact.Merge(asked, nodes)
+}
+
+// hostQueries ask what no resource of a host does: what the preflight checks and the plan's
+// own decisions are made by.
+func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
+	return [][]fact.Query{
+		historyQueries(p, h),
+		preflight.NetworkQueries(p.index(), h), preflight.RuntimeQueries(p.Inventory, h), preflight.ConditionQueries(p.index(), h), memberQueries(p, h),
+		settingQueries(p.Inventory, h),
+		encryptionQueries(h), preflight.NginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h), nodeHealthQueries(p.Inventory, h),
+		backupQueries(p.Inventory, h),
+	}
+}
+
+// AddonQueries returns the questions for the API that depend on the hosts' records: one for each
+// release, wanted or not, and one for each object that has left the inventory.
+func (p *Plan) AddonQueries(observed Observed) []fact.Query {
+	var queries []fact.Query
+	shared, wanted := p.index().ClusterState(observed), map[resource.ID]bool{}
+	for _, s := range p.index().ByHost[Cluster] {
+		id := s.Resource.ID()
+		if wanted[id] = true; id.Kind() == resource.KindRelease {
+			record, _ := shared.Record(string(id))
+			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name(), WantSHA256: record.Content})
+		}
+	}
+	for _, item := range model.Orphans(Cluster, shared, func(id resource.ID) bool { return !p.limited && !wanted[id] }) {
+		switch id := item.Step.Resource.ID(); id.Kind() {
+		case resource.KindRelease:
+			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name()})
+		case resource.KindObject:
+			queries = append(queries, fact.Query{Kind: fact.KindLiveObject, Name: id.Name()})
+		}
+	}
+	return queries
+}
+
+// networkPolicyQueries queries the NetworkPolicies if kinstall's network would not enforce them.
+func networkPolicyQueries(p *Plan) []fact.Query {
+	if !p.Inventory.Kubernetes() || !p.Inventory.Network.Bridged() || p.Inventory.Network.Policies || p.Dismantles() {
+		return nil
+	}
+	return []fact.Query{{Kind: fact.KindNetworkPolicies}}
+}

@@ -1,0 +1,182 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Forget returns a plan that treats these hosts as permanently lost. They were removed from the
+// inventory, and kinstall no longer contacts them.
+func (p *Plan) Forget(hosts []string) *Plan {
+	if len(hosts) == 0 {
+		return p
+	}
+	other := p.clone()
+	other.forgotten = slices.Clone(hosts)
+	return other
+}
+
+// Departures returns the hosts that control-plane nodes have recorded and the inventory no longer
+// lists, sorted by name. A limited plan has none. A restore has none either, because no API server
+// could drain the nodes; the next apply removes them.
+func (p *Plan) Departures(observed Observed) []Departure {
+	return p.departures(p.index().ClusterState(observed))
+}
+
+func (p *Plan) departures(shared fact.State) []Departure {
+	if p.limited || p.restores != nil || p.Dismantles() {
+		return nil
+	}
+	var leaving []Departure
+	for id, record := range shared.Resources {
+		id := resource.ID(id)
+		if _, stays := p.index().Host(id.Name()); id.Kind() != resource.KindHost || stays || record.Host == nil {
+			continue
+		}
+		leaving = append(leaving, Departure{Name: id.Name(), HostRecord: *record.Host, Forgotten: slices.Contains(p.forgotten, id.Name())})
+	}
+	leaving = p.reset.named(leaving)
+	slices.SortFunc(leaving, func(a, b Departure) int { return strings.Compare(a.Name, b.Name) })
+	return leaving
+}
+
+// DepartureQueries returns the cluster queries that removing these hosts requires.
+func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
+	var queries []fact.Query
+	for _, l := range leaving {
+		queries = append(queries, resource.Drain{Node: l.Name}.Queries()...)
+	}
+	return queries
+}
+
+// remember returns the record that control-plane nodes keep about a host. It is empty if the host
+// was not observed.
+func (p *Plan) remember(name string, observed Observed) fact.Record {
+	o, ok := observed.Hosts[name]
+	h, _ := p.index().Host(name)
+	if !ok || o.Err != nil {
+		return fact.Record{}
+	}
+	return fact.Record{Host: &fact.HostRecord{
+		Address: h.Address.String(), SSHAddress: h.SSH.Address, Port: h.SSH.Port, User: h.SSH.User, Become: h.SSH.Become,
+		HostKey: cmp.Or(o.HostKey, h.SSH.Fingerprint), Roles: h.Roles,
+	}}
+}
+
+// Hosts returns the names of the delta's hosts: those of the plan in inventory order, then the
+// reachable hosts that are being removed.
+func (d *Delta) Hosts() []string {
+	names := d.Plan.Hosts()
+	for _, l := range d.Leaving {
+		if o, asked := d.Observed.Leaving[l.Name]; asked && o.Err == nil && !l.Forgotten {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}
+
+// checkDepartures reports problems that block the removal of hosts.
+func checkDepartures(p *Plan, observed Observed, leaving []Departure) []Problem {
+	var problems []Problem
+	inv := p.Inventory
+	for _, l := range leaving {
+		forget := fmt.Sprintf("if the machine is gone for good, say so: -forget %s", l.Name)
+		prefix := "left the inventory, "
+		if l.Block != nil {
+			forget = fmt.Sprintf("if the machine is gone for good, remove its block, and apply with -forget %s", l.Name)
+			prefix = "is to leave, "
+		}
+		say := func(hint, format string, args ...any) {
+			problems = append(problems, Problem{Host: l.Name, Summary: prefix + fmt.Sprintf(format, args...), Hint: hint})
+		}
+		o := observed.Leaving[l.Name]
+		if i := slices.IndexFunc(inv.Hosts, func(h inventory.Host) bool {
+			return h.Address.String() == l.Address && h.SSH.Port == l.Port
+		}); i >= 0 && !l.Forgotten {
+			say("a node keeps its name for life: call the host "+l.Name+" again; or take it out of the inventory, apply, and add it under its new name",
+				"and %s is at its address %s: a host can't be renamed", inv.Hosts[i].Name, l.Address)
+			continue
+		}
+		if e := inv.Cluster.Endpoint; e.Host == l.Address || e.Address.IsValid() && e.Address.String() == l.Address {
+			say("let `endpoint` lead to a host that stays, or to a load balancer on one, first",
+				"and cluster.endpoint leads to it (%s): all clients of the API would be cut off", e)
+		}
+		if inv.Kubernetes() {
+			switch node, err := observed.Cluster.Node(l.Name); {
+			case err != nil && (slices.Contains(l.Roles, inventory.RoleMaster) || slices.Contains(l.Roles, inventory.RoleWorker)):
+				say("bring the API back first", "and its node can't be drained: the API server does not answer")
+			case node.Exists && !l.Forgotten:
+				problems = append(problems, preflight.BarePods(l.Name, node.Pods)...)
+				if arriving := arriving(p, observed); inv.Network.Bridged() && len(arriving) > 0 {
+					hint := "one after the other: put the host block back, apply, and remove it then"
+					if l.Block != nil {
+						hint = fmt.Sprintf("remove the block of %s first, if that was reset already; else apply before", strings.Join(arriving, ", "))
+					}
+					say(hint,
+						"while %s would come: where pods are would change on all hosts before its own have gone", strings.Join(arriving, ", "))
+				}
+			}
+		}
+		switch state := o.Facts.Host.State; {
+		case l.Forgotten:
+		case o.Err != nil:
+			say("bring it back, and apply again; or, "+forget, "and can't be reached at %s: %s", net.JoinHostPort(cmp.Or(l.SSHAddress, l.Address), strconv.Itoa(l.Port)), strings.TrimPrefix(o.Err.Error(), l.Name+": "))
+		case state.Cluster != "" && state.Cluster != inv.Cluster.Name:
+			say("forget it here: -forget "+l.Name, "and belongs to the cluster %q by now", state.Cluster)
+		}
+	}
+	return append(problems, checkMasters(p, observed)...)
+}
+
+// arriving returns the sorted names of the nodes that have not joined the cluster yet.
+func arriving(p *Plan, observed Observed) []string {
+	var names []string
+	for _, h := range p.Inventory.Nodes() {
+		if node, err := observed.Cluster.Node(h.Name); err == nil && !node.Exists {
+			names = append(names, h.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// checkMasters reports an inventory in which all control-plane nodes are new while other hosts are
+// nodes of a running cluster. Applying it would create a second cluster.
+func checkMasters(p *Plan, observed Observed) []Problem {
+	if p.limited || !p.Inventory.Kubernetes() {
+		return nil
+	}
+	nodes := map[string]bool{} // hosts on which kinstall has started a kubelet
+	for name, o := range observed.Hosts {
+		if o.Err != nil {
+			if h, _ := p.index().Host(name); h.Has(inventory.RoleMaster) {
+				return nil // the unreachable host may be an existing control-plane node
+			}
+		}
+		if o.Facts.Host.State.Resources[string(layout.UnitID(KubeletUnit))] != nil {
+			nodes[name] = true
+		}
+	}
+	for _, h := range ControlPlane(p.Inventory) {
+		if nodes[h.Name] {
+			return nil
+		}
+	}
+	if len(nodes) == 0 {
+		return nil
+	}
+	names := slices.Sorted(maps.Keys(nodes))
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("all masters of the inventory are new, but %s %s of a cluster that lives: another one would be founded", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
+		Hint: "keep a master that serves until the new ones do: add them, apply, and remove the old ones then. If those are lost for good, install the nodes anew"}}
+}

@@ -1,0 +1,205 @@
+package plan
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// After an unfinished first installation, running services get no rolling update, which would wait
+// for nodes and an API server that don't exist yet. Once one member has passed its health check,
+// the whole group gets a rolling update.
+func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		record *fact.Record // shaolin's runtime record; those of the other hosts are unproven
+		want   int          // number of control-plane runtimes in the rolling update
+	}{
+		{"none is known", nil, 0},
+		{"none was seen", &fact.Record{Inputs: map[string]string{"file:/x": "1"}, Unproven: true}, 0},
+		{"one was seen", &fact.Record{Inputs: map[string]string{"file:/x": "1"}}, 3},
+	} {
+		p := compile(t, load(t, "lab"))
+		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
+		unit := resource.Unit{Name: "containerd.service"}
+		for _, h := range p.Inventory.Hosts {
+			o := bare(p, h)
+			o.Facts.Put(unit.Queries()[0].Key(), fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", Started: "1"})
+			o.Facts.Host.State.Resources = map[string]*fact.Record{}
+			if c.record != nil {
+				record := *c.record
+				record.Unproven = record.Unproven || h.Name != "shaolin"
+				o.Facts.Host.State.Resources[string(unit.ID())] = &record
+			}
+			observed.Hosts[h.Name] = o
+		}
+		n := 0
+		for _, turn := range p.Diff(observed).Turns {
+			if turn.Group == model.GroupControlPlaneRuntimes {
+				n++
+			}
+		}
+		if n != c.want {
+			t.Errorf("%s: %d runtimes take turns, not %d", c.name, n, c.want)
+		}
+	}
+}
+
+// On a host without a running API server, the serving certificate is renewed as an ordinary file.
+// Only the host whose API server is running gets a rolling update for it.
+func TestTurnsOfAServingCertificate(t *testing.T) {
+	p := compile(t, load(t, "lab"))
+	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
+	pod := resource.StaticPod{Name: layout.APIServerPod, Node: "shaolin", Path: ManifestDirectory + "/kube-apiserver.yaml"}
+	certificate := resource.Certificate{Path: APIServerCertificate}
+	for _, h := range p.Inventory.Hosts {
+		o := bare(p, h)
+		o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: APIServerCertificate}, fact.File{Exists: true, Type: "file", HasContent: true, Mode: 0o644, Owner: "root", Group: "root", SHA256: "1", Content: []byte("no certificate")})
+		o.Facts.Host.State.Resources = map[string]*fact.Record{string(certificate.ID()): {Files: map[string]string{APIServerCertificate: "1"}}}
+		if h.Name == "shaolin" {
+			o.Facts.Put(fact.Key{Kind: fact.KindStaticPod, Name: layout.APIServerPod}, fact.Pod{UID: "1", Running: true})
+			o.Facts.Host.State.Resources[string(pod.ID())] = &fact.Record{Inputs: map[string]string{"image:x": "1"}}
+		}
+		observed.Hosts[h.Name] = o
+	}
+	var got []StepID
+	for _, turn := range p.Diff(observed).Turns {
+		if turn.Group == model.GroupAPIServers {
+			got = append(got, turn.Step)
+		}
+	}
+	want := []StepID{NewStepID("shaolin", certificate.ID()), NewStepID("shaolin", pod.ID())}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("turns (-want +got):\n%s", diff)
+	}
+}
+
+// A file that an interrupted run wrote is part of the member's turn, although nothing is left to
+// write. It is recorded if the health check passes, and rolled back if it fails.
+func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
+	inv, a := load(t, "lab"), newAuthority(t)
+	p := compileWith(t, inv, a)
+	observed := installed(t, p, a)
+	config := resource.File{Path: layout.KubeletConfig}
+	state := observed.Hosts["shaolin"].Facts.Host.State
+	record, _ := state.Record(string(config.ID()))
+	record.Files = map[string]string{layout.KubeletConfig: "the one before"}
+	state.Resources[string(config.ID())] = &record
+	unit := resource.Unit{Name: KubeletUnit}
+	started := state.Resources[string(unit.ID())]
+	started.Inputs[string(config.ID())] = "the one before"
+
+	for _, turn := range p.Diff(observed).Turns {
+		if turn.Step != NewStepID("shaolin", unit.ID()) {
+			continue
+		}
+		part := NewStepID("shaolin", config.ID())
+		if diff := cmp.Diff([]StepID{part}, turn.Parts); diff != "" {
+			t.Errorf("parts (-want +got):\n%s", diff)
+		}
+		found, err := observed.Hosts["shaolin"].Facts.File(layout.KubeletConfig)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := []KeptFile{{Step: part, Path: layout.KubeletConfig, Found: found.SHA256, Served: "the one before"}}
+		if diff := cmp.Diff(want, turn.Kept); diff != "" {
+			t.Errorf("kept (-want +got):\n%s", diff)
+		}
+		return
+	}
+	t.Error("the kubelet has no turn")
+}
+
+// A crashed static pod with the last healthy manifest is only checked, because there is nothing to
+// roll back. A manifest that an interrupted run wrote can be rolled back.
+func TestTurnsOfWhatIsOnlyLookedAt(t *testing.T) {
+	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
+	w := living(t, inv)
+	w.hosts["master-2"].processes[layout.SchedulerPod].running = false
+	p := compileWith(t, inv, modelAuthority())
+	pod := resource.StaticPod{Path: "/etc/kubernetes/manifests/kube-scheduler.yaml"}.ID()
+	for served, kept := range map[string]int{"": 0, "the one before": 1} {
+		observed := w.observe(p)
+		if served != "" {
+			state := observed.Hosts["master-2"].Facts.Host.State
+			record, _ := state.Record(string(pod))
+			record.Files = map[string]string{pod.Name(): served}
+			state.Resources[string(pod)] = &record
+		}
+		turns := p.Diff(observed).Turns
+		if len(turns) != 1 || turns[0].Step != NewStepID("master-2", pod) || !turns[0].Unchanged || len(turns[0].Kept) != kept {
+			t.Errorf("served %q: %+v", served, turns)
+		}
+	}
+}
+
+// Saved copies of secrets are deleted as soon as no rollback needs them.
+func TestTurnsKeepSecretsApart(t *testing.T) {
+	for part, want := range map[resource.Part]bool{
+		resource.PartPrivateKey: true, resource.PartVRRPPassword: true,
+		resource.PartCertificate: false, resource.PartBundle: false, resource.PartPublicKey: false,
+	} {
+		var turn Turn
+		file := resource.AuthorityFile{Part: part, Path: "/etc/x"}
+		turn.keep(Item{Step: &Step{Host: "shaolin", Resource: file}, Change: &resource.Change{}}, fact.NewSet(fact.Host{}))
+		if len(turn.Kept) != 1 || turn.Kept[0].Secret != want {
+			t.Errorf("%s: %+v", part, turn.Kept)
+		}
+	}
+}
+
+// A rollback restores the file that was replaced, even if the distribution uses another path.
+func TestTurnsKeepFilesWhereTheyAre(t *testing.T) {
+	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
+	facts.Put(fact.Key{Kind: fact.KindFile, Name: "/etc/there"}, fact.File{Exists: true, Type: "file", SHA256: "1"})
+	file := resource.File{Path: "/etc/here", Elsewhere: map[string]resource.File{"RHEL": {Path: "/etc/there"}}}
+	for _, r := range []resource.Resource{file, resource.Orphan{Was: file.ID(), Record: fact.Record{Files: map[string]string{"/etc/there": "1"}}}} {
+		var turn Turn
+		turn.keep(Item{Step: &Step{Host: "shaolin", Resource: r}, Change: &resource.Change{}}, facts)
+		if len(turn.Kept) != 1 || turn.Kept[0].Path != "/etc/there" || turn.Kept[0].Found != "1" {
+			t.Errorf("%T: %+v", r, turn.Kept)
+		}
+	}
+}
+
+// Members with an expired certificate count as down. They don't wait for healthy peers, because
+// there can't be any.
+func TestTurnsAfterCertificatesEnded(t *testing.T) {
+	p := compile(t, load(t, "lab"))
+	unit := resource.Unit{Name: KubeletUnit}
+	for _, c := range []struct {
+		end  time.Duration // time until the kubelets' certificates expire
+		down bool
+	}{{-time.Hour, true}, {time.Hour, false}} {
+		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
+		for _, h := range p.Inventory.Hosts {
+			o := bare(p, h)
+			ended := endingAt(t, o.Facts.Host.Time.Add(c.end)).certificates[AuthorityEtcd]
+			o.Facts.Put(fact.Key{Kind: fact.KindCertificates, Name: layout.KubeletClientPair}, fact.Certificates{Exists: true, Link: true, PEM: ended})
+			o.Facts.Put(unit.Queries()[0].Key(), fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", Started: "1"})
+			o.Facts.Host.State.Resources = map[string]*fact.Record{string(unit.ID()): {Inputs: map[string]string{"file:/x": "1"}}}
+			observed.Hosts[h.Name] = o
+		}
+		kubelets := 0
+		for _, turn := range p.Diff(observed).Turns {
+			if !slices.ContainsFunc(p.Inventory.Hosts, func(h inventory.Host) bool { return turn.Step == NewStepID(h.Name, unit.ID()) }) {
+				continue
+			}
+			kubelets++
+			if turn.Down != c.down {
+				t.Errorf("certificates end in %s: %s counts as down: %t", c.end, turn.Step, turn.Down)
+			}
+		}
+		if kubelets != len(p.Inventory.Hosts) {
+			t.Errorf("%d kubelets take turns", kubelets)
+		}
+	}
+}

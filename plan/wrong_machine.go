@@ -1,0 +1,106 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// refuseWrongMachines reports machines that were installed as another host of this cluster, as
+// happens when two addresses are swapped. These problems replace all others, which follow from the
+// mix-up and whose hints would rename the machine or delete its data.
+func (d *Delta) refuseWrongMachines() {
+	byHostKey := d.hostsByKey()
+	var problems []Problem
+	check := func(name, address string, o Observation) {
+		other := d.installedAs(name, o, byHostKey)
+		renamed := func(l Departure) bool { return l.Name == other && l.Address == address && !l.Forgotten }
+		if other == "" || len(d.Problems) > 0 && slices.ContainsFunc(d.Leaving, renamed) { // checkDepartures explains a rename
+			return
+		}
+		problems = append(problems, Problem{Host: name, Summary: fmt.Sprintf("the machine at %s was installed as host %q of this cluster", address, other),
+			Hint: fmt.Sprintf("check the addresses of %q and %q in the inventory; they may be swapped. To reuse the machine under a new name, first remove it from the cluster: "+
+				"list it as %[2]q and apply, then apply without that block. This evicts its pods and keeps its data", name, other)})
+	}
+	for _, h := range d.Plan.Inventory.Hosts {
+		if o, ok := d.Observed.Hosts[h.Name]; ok {
+			check(h.Name, h.Address.String(), o)
+		} else if o, ok := d.Observed.Elsewhere[h.Name]; ok {
+			check(h.Name, h.Address.String(), o)
+		}
+	}
+	for _, l := range d.Leaving {
+		if o, ok := d.Observed.Leaving[l.Name]; ok && l.Block != nil { // others are pinned to their SSH host key
+			check(l.Name, l.Block.Address.String(), o)
+		}
+	}
+	if len(problems) > 0 {
+		d.Problems = problems
+	}
+}
+
+// installedAs returns the other host that a machine was installed as. It returns "" for the right
+// machine and for one that is not part of this cluster.
+func (d *Delta) installedAs(name string, o Observation, byHostKey map[string][]string) string {
+	state := o.Facts.Host.State
+	if o.Err != nil || state.Cluster != d.Plan.Inventory.Cluster.Name || len(state.Resources) == 0 {
+		return ""
+	}
+	// Earlier versions did not record the name.
+	found := state.Host
+	if found == "" {
+		found = d.nameInCertificates(name, o)
+	}
+	if names := byHostKey[o.HostKey]; found == "" && len(names) == 1 {
+		found = names[0]
+	}
+	if found == name {
+		return ""
+	}
+	return found
+}
+
+// nameInCertificates returns the host that a machine's etcd or kubelet certificate was issued
+// to, or "". It sees only the certificates that the named host should have.
+func (d *Delta) nameInCertificates(name string, o Observation) string {
+	for _, s := range d.Plan.index().ByHost[name] {
+		if _, issued := o.Facts.Host.State.Record(string(s.Resource.ID())); !issued {
+			continue
+		}
+		var pem []byte
+		switch r := s.Resource.(type) {
+		case resource.Certificate:
+			if r.Path == layout.EtcdPeerCert || r.Path == layout.KubeletCert || r.Path == layout.KubeletClientCert {
+				file, _ := o.Facts.File(r.Path) // without content it is skipped below
+				pem = file.Content
+			}
+		case resource.RotatedCertificate:
+			found, _ := o.Facts.Certificates(r.Wanted.Path)
+			pem = found.PEM
+		}
+		if certificate, err := resource.ParseCertificate(pem); err == nil {
+			return strings.TrimPrefix(certificate.Subject.CommonName, "system:node:")
+		}
+	}
+	return ""
+}
+
+// hostsByKey returns the hosts that control-plane nodes have recorded, by SSH host key.
+func (d *Delta) hostsByKey() map[string][]string {
+	byKey := map[string][]string{}
+	for _, keeper := range ControlPlane(d.Plan.Inventory) {
+		facts, _ := d.Observed.Learnt(keeper.Name)
+		for id, record := range facts.Host.State.Resources {
+			if record == nil || record.Host == nil || record.Host.HostKey == "" {
+				continue
+			}
+			if key, name := record.Host.HostKey, resource.ID(id).Name(); !slices.Contains(byKey[key], name) {
+				byKey[key] = append(byKey[key], name)
+			}
+		}
+	}
+	return byKey
+}
