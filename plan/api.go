@@ -33,30 +33,30 @@ type Release = component.Release
 // Departure is a host that is being removed from the cluster.
 type Departure = model.Departure
 
-// Observation is what was learnt of one host.
+// Observation is the observed state of one host.
 type Observation = model.Observation
 
-// Observed is what was learnt of all hosts and of the cluster's API.
+// Observed is the observed state of all hosts and of the cluster's API.
 type Observed = model.Observed
 
-// Item is a step and what it would change. Both are the item's own: their fields may
-// be set. What these point to (lists, a Rollout) is the plan's, and is replaced as a whole.
+// Item is a step with its change. The fields of both may be set. Their slices and pointers are
+// shared with the plan, and must be replaced instead of modified.
 type Item = model.Item
 
-// Problem is something that must be mended before anything may be applied.
+// Problem is a finding that must be fixed before the plan can be applied.
 type Problem = model.Problem
 
 // StepID names a step: HOST/RESOURCE-ID.
 type StepID = model.StepID
 
-// Step is one resource on one host, and what must be done before it.
+// Step is one resource on one host, with its dependencies.
 type Step = model.Step
 
 // AddressRow is one host's line of the address plan.
 type AddressRow = model.AddressRow
 
-// Authorities is what compiling needs to know of the operator's pki
-// directory. An authority that does not exist yet has no bytes.
+// Authorities gives Compile access to the pki directory. A CA that does not exist yet has no
+// content.
 type Authorities = component.Authorities
 
 // SSHLogin describes the login to a host, and the sshd restrictions that kinstall found by testing.
@@ -88,7 +88,7 @@ const Prerequisite = order.Prerequisite
 // BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
 const BackupUnit = layout.BackupUnit
 
-// EtcdUnit is what the states of etcd's members call their unit.
+// EtcdUnit is the resource ID of etcd's systemd unit.
 const EtcdUnit = layout.EtcdUnit
 
 // EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
@@ -131,7 +131,7 @@ const (
 	ProxyDropIn  = layout.ProxyDropIn
 )
 
-// Names that stand where a host's name does. Parentheses can't occur in a host's name.
+// Pseudo hosts, for steps that run on no host. A host name can't contain parentheses.
 const (
 	Operator = model.Operator
 	Cluster  = model.Cluster
@@ -275,8 +275,8 @@ func ProgramTitle(name string) string {
 	return component.ProgramTitle(name)
 }
 
-// ControlPlane are the hosts whose states remember what belongs to no single host:
-// the masters, and without Kubernetes the members of etcd.
+// ControlPlane returns the hosts that record cluster-wide resources: the control-plane nodes or,
+// without Kubernetes, the etcd members.
 func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
 	return model.ControlPlane(inv)
 }

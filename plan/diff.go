@@ -14,18 +14,18 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Delta is the difference between a plan and what was observed: exactly what
-// apply will do, in a valid order.
+// Delta is the difference between a plan and the observed state. It lists exactly the changes that
+// apply makes, in a valid order.
 type Delta struct {
 	Plan        *Plan
 	Observed    Observed
 	Items       []Item // every step of every reachable host, changed or not
 	Unreachable map[string]error
-	// Later are changes that are not made because of hosts which can't be reached;
-	// none unless the plan goes on without them, see Plan.SkipUnreachable.
+	// Later lists the changes that are postponed because of unreachable hosts. See
+	// Plan.SkipUnreachable.
 	Later    []Postponed
 	Problems []Problem
-	// Risks are states of hosts that should be known before an apply.
+	// Risks are warnings to review before an apply.
 	Risks []Problem
 	// Disruptions are the changes of settings that can do harm. Destructive includes them.
 	Disruptions []Disruption
@@ -35,14 +35,14 @@ type Delta struct {
 	BlockedAddons []string
 	// Upgrade is the change of versions; nil where they stay.
 	Upgrade *Upgrade
-	// Leaving are the hosts that leave the inventory.
+	// Leaving lists the hosts that are being removed.
 	Leaving []Departure
-	// Turns are the changes of members of what serves; see Turn.
+	// Turns are the steps of the rolling updates.
 	Turns []Turn
 
-	restores    []resource.EtcdRestore   // of etcd's members; nil where they go on with what they have
-	members     []membership.Change      // of etcd's list
-	keys        []keyring.Change         // of what API servers encrypt with
+	restores    []resource.EtcdRestore   // one for each etcd member; nil without a restore
+	members     []membership.Change      // changes of etcd's member list
+	keys        []keyring.Change         // changes of the encryption keys
 	objects     map[StepID]fact.Object   // see ObservedObject
 	regenerated []StepID                 // Secrets whose generated values an upgrade replaces
 	edges       map[StepID][]order.Edges // the edges that ordering rules added, by the waiting step
@@ -150,14 +150,14 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 	return network, other
 }
 
-// madeByDaemonSet reports whether a host has something because of a DaemonSet of kinstall's,
-// by what control plane hosts remember.
+// madeByDaemonSet reports whether one of kinstall's DaemonSets created a resource on a host,
+// according to the control-plane nodes' records.
 func madeByDaemonSet(id resource.ID, shared fact.State) bool {
 	_, flannel := shared.Record(string(layout.FlannelDaemonSet))
 	return id.Kind() == resource.KindPolicyRules || flannel && model.CarriesPods(id) && model.Describe(id).Remade
 }
 
-// unreachable are the plan's hosts of which nothing was learnt, with the reasons.
+// unreachable returns the plan's hosts that could not be observed, with the errors.
 func (p *Plan) unreachable(observed Observed) map[string]error {
 	unreachable := map[string]error{}
 	for _, host := range p.Hosts() {
@@ -171,7 +171,7 @@ func (p *Plan) unreachable(observed Observed) map[string]error {
 	return unreachable
 }
 
-// diffSteps compares the steps of all hosts that were reached with what was found there.
+// diffSteps compares the steps of all reachable hosts with their observed state.
 func (d *Delta) diffSteps() {
 	d.Items = make([]Item, 0, len(d.Plan.Steps))
 	for _, step := range d.Plan.Steps {
@@ -208,19 +208,18 @@ func (d *Delta) diffStep(planned Step, found fact.Set) (Item, error) {
 		change.Record = d.Plan.remember(host.Name, d.Observed)
 	}
 	if known, ok := facts.Host.State.Record(string(step.Resource.ID())); ok && known.Equal(change.Record) {
-		change.Record = known // which is there already
+		change.Record = known // share the observed record
 	}
 	return Item{Step: &step, Change: &change}, nil
 }
 
-// activateGates makes gates wait for what changes before them.
+// activateGates turns on each gate that depends on a change.
 func (d *Delta) activateGates() {
 	changed := map[StepID]bool{}
 	for i := range d.Items {
 		item := &d.Items[i]
 		if _, isGate := item.Step.Resource.(resource.Gate); isGate {
-			// etcd is asked before API servers of another version are touched, and all
-			// are when it has begun anew.
+			// An upgrade checks etcd before it changes an API server. A restore runs all gates.
 			if d.Plan.restores != nil || d.Upgrade != nil && item.Step.Resource.ID() == layout.EtcdGateID || slices.ContainsFunc(item.Step.After, func(before StepID) bool { return changed[before] }) {
 				item.Change.Action = resource.Wait
 			}

@@ -147,9 +147,9 @@ func (j *healthJudge) unitUptime(host, name string) time.Duration {
 	return math.MaxInt64
 }
 
-// verifyControllers has the controller manager and the scheduler looked at when the only
-// API server, or the only member of etcd, is started anew: they end when no API server
-// answers for ten seconds, and the kubelet backs off before it starts them again.
+// verifyControllers checks the controller manager and the scheduler when the only API server or the
+// only etcd member restarts. They exit if no API server answers for ten seconds, and the kubelet
+// backs off before it restarts them.
 func (d *Delta) verifyControllers() {
 	inv := d.Plan.Inventory
 	masters := inv.With(inventory.RoleMaster)

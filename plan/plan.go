@@ -1,10 +1,10 @@
-// Package plan says what should be and how it differs from what is: it
-// compiles an inventory into steps and compares them with observed facts.
+// Package plan compiles an inventory into steps, and compares the steps with the observed state.
+// Compile and Plan.Diff are the entry points. The packages below plan/internal hold the components,
+// the preflight checks and the ordering rules.
 //
-// Everything here is pure: no clock, no network, no files, no randomness. The
-// same inventory, lock file and authorities give the same Plan, byte for byte;
-// the same Plan and Observed give the same Delta. What the user is shown is
-// the Delta, and the executor carries out the Delta and nothing else.
+// Everything here is pure: it uses no clock, network, files or randomness. The same inventory, lock
+// file and CAs give the same Plan, and the same Plan and Observed give the same Delta. The user is
+// shown the Delta, and the executor runs exactly that Delta.
 package plan
 
 import (
@@ -15,13 +15,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// GCPercent suits programs that make plans (see runtime/debug.SetGCPercent): most memory
-// that a plan of thousands of hosts takes is in use until it is carried out, and garbage
-// may not take as much again. BenchmarkPlan is run with it.
+// GCPercent is the recommended argument of runtime/debug.SetGCPercent for programs that make plans.
+// A plan for thousands of hosts keeps most of its memory until it is applied, so the default would
+// double the memory use. BenchmarkPlan uses this value.
 const GCPercent = 30
 
-// Plan is what should be, on every host: steps in an order in which each
-// stands after those it depends on.
+// Plan is the desired state of all hosts. Each step is listed after its dependencies.
 type Plan struct {
 	Inventory *inventory.Inventory
 	Steps     []Step
@@ -31,14 +30,14 @@ type Plan struct {
 	// was not compiled.
 	fingerprints map[string]string
 
-	limited   bool               // hosts were left out
-	skips     bool               // those that can't be reached are left for later
-	forgotten []string           // hosts that are gone for good
-	restores  *resource.Snapshot // what etcd is to begin anew with, nil for what it has
-	rotates   string             // the authority that is replaced by a new one, "" for none
-	reset     *reset             // how hosts leave that are to be as before; nil: their data stay
-	// keyring is what API servers encrypt with in the end, keys those that lie beside
-	// the authorities, by name.
+	limited   bool               // Limit excluded some hosts
+	skips     bool               // unreachable hosts are skipped
+	forgotten []string           // permanently lost hosts
+	restores  *resource.Snapshot // the backup to restore, or nil
+	rotates   string             // the CA to rotate, or ""
+	reset     *reset             // how removed hosts are reset; nil if their data is kept
+	// keyring holds the final encryption keys. keys are the key files in the pki directory, by
+	// name.
 	keyring resource.Keyring
 	keys    map[string]resource.EncryptionKeyFile
 	// pki describes the pki directory, for Plan.CheckPKI. It is nil if there is nothing to check.
@@ -59,9 +58,8 @@ func (p *Plan) index() *model.Index {
 	return p.cached
 }
 
-// Limit returns the plan for some hosts only; steps of the operator's machine
-// stay, steps on the cluster's API stay when they are about a host that stays.
-// Edges to steps that are left out are dropped.
+// Limit returns the plan for some hosts only. It keeps the steps on the local machine, and the
+// cluster's steps unless they concern an excluded host. Edges to removed steps are dropped.
 func (p *Plan) Limit(hosts []string) *Plan {
 	if len(hosts) == 0 {
 		return p
@@ -89,7 +87,7 @@ func (p *Plan) Limit(hosts []string) *Plan {
 	return limited
 }
 
-// clone returns a plan like this one, to be changed before it is used.
+// clone returns a shallow copy, which may be modified until it is first used.
 func (p *Plan) clone() *Plan {
 	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys, pki: p.pki}
 }

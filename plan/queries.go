@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Queries returns what must be known of a host (or of Cluster), merged.
+// Queries returns the merged queries for a host, or for Cluster.
 func (p *Plan) Queries(host string) []fact.Query {
 	var queries [][]fact.Query
 	for _, s := range p.index().ByHost[host] {
@@ -31,8 +31,8 @@ func (p *Plan) Queries(host string) []fact.Query {
 	return fact.Merge(asked, nodes)
 }
 
-// hostQueries ask what no resource of a host does: what the preflight checks and the plan's
-// own decisions are made by.
+// hostQueries returns the queries that preflight checks and Diff need beyond those of the host's
+// resources.
 func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	return [][]fact.Query{
 		historyQueries(p, h),

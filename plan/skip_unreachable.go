@@ -11,26 +11,24 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Postponed is a change that is known to be wanted, and not made as long as
-// hosts can't be reached that it depends on or that depend on it.
+// Postponed is a change that is not made because it depends on an unreachable host, or because such
+// a host depends on the current state.
 type Postponed struct {
 	Item   Item
 	Reason string // "huashan may still use it"
 }
 
-// SkipUnreachable returns the plan that goes on without hosts that can't be
-// reached. Its deltas leave them for later, see Delta.Later.
+// SkipUnreachable returns a plan that continues without unreachable hosts. See Delta.Later.
 func (p *Plan) SkipUnreachable() *Plan {
 	other := p.clone()
 	other.skips = true
 	return other
 }
 
-// Blocked reports whether hosts that can't be reached keep the delta from being
-// applied.
+// Blocked reports whether unreachable hosts prevent the delta from being applied.
 func (d *Delta) Blocked() bool { return len(d.Unreachable) > 0 && !d.Plan.skips }
 
-// Skipped names the hosts that are left for later, in inventory order.
+// Skipped returns the unreachable hosts that the apply skips, in inventory order.
 func (d *Delta) Skipped() []string {
 	if !d.Plan.skips {
 		return nil
@@ -38,7 +36,7 @@ func (d *Delta) Skipped() []string {
 	return slices.DeleteFunc(d.Plan.Hosts(), func(host string) bool { return d.Unreachable[host] == nil })
 }
 
-// subjectHost is the host that a step of the cluster is about, "" for none.
+// subjectHost returns the host that a cluster-wide step concerns, or "".
 func subjectHost(r resource.Resource) string {
 	switch r := r.(type) {
 	case resource.Node:
@@ -49,10 +47,9 @@ func subjectHost(r resource.Resource) string {
 	return ""
 }
 
-// postpone leaves hosts that can't be reached for later. What waits for them only
-// so that things come in order goes on without them. What they, or others
-// through them, could be harmed by is taken out of the delta and put into Later,
-// with everything that waits for it.
+// postpone skips the unreachable hosts. Changes that could harm those hosts, or others through
+// them, move to Later together with their dependents. The remaining steps lose their edges to
+// skipped steps.
 func (d *Delta) postpone() {
 	missing := d.Skipped()
 	if len(missing) == 0 {
@@ -73,7 +70,7 @@ func (d *Delta) postpone() {
 		_, isGate := item.Step.Resource.(resource.Gate)
 		switch reason, waits := reasons[id]; {
 		case waits && isGate, isGate && d.Unreachable[subjectHost(item.Step.Resource)] != nil:
-		case waits && item.Change.Action == resource.NoOp: // on the disk, and not seen to work: not done
+		case waits && item.Change.Action == resource.NoOp: // the file is written but unverified, so it must not be recorded
 		case waits:
 			d.Later = append(d.Later, Postponed{item, reason.text})
 		default:
@@ -85,7 +82,7 @@ func (d *Delta) postpone() {
 		}
 	}
 	for i := range items {
-		// What is not in the delta won't happen: nothing that is left waits for it.
+		// Drop the edges to steps that won't run.
 		if after := filterIDs(items[i].Step.After, here); len(after) < len(items[i].Step.After) {
 			items[i].Step.After = after
 		}
@@ -94,8 +91,7 @@ func (d *Delta) postpone() {
 	d.Turns = slices.DeleteFunc(d.Turns, func(t Turn) bool { return !here[t.Step] })
 }
 
-// TooFew are those of the problems which say that too few hosts can be reached to
-// go on without the others.
+// TooFew returns the problems that report too few reachable hosts to continue.
 func (d *Delta) TooFew() []Problem {
 	inv := d.Plan.Inventory
 	switch len(d.Skipped()) {
@@ -140,8 +136,7 @@ func (d *Delta) TooFew() []Problem {
 	return problems
 }
 
-// excludeFromGates has the gates that are about all hosts look at those that can be
-// reached.
+// excludeFromGates restricts cluster-wide gates to the reachable hosts.
 func (d *Delta) excludeFromGates(missing []string) {
 	away := func(host string) bool { return slices.Contains(missing, host) }
 	for i := range d.Items {
@@ -168,11 +163,10 @@ func (d *Delta) excludeFromGates(missing []string) {
 // postponement says why a step must wait.
 type postponement struct {
 	text string
-	root string // the change that it is all about, as people call it
+	root string // the display name of the change that caused the postponement
 }
 
-// directlyPostponed finds the changes that hosts which can't be reached stand in the way
-// of, by themselves.
+// directlyPostponed returns the changes that unreachable hosts block directly.
 func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 	names := strings.Join(missing, ", ")
 	reasons := map[StepID]postponement{}
@@ -187,8 +181,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 			stays[id] = true
 		}
 	}
-	// What leaves a host goes together: a program that others may live by, and
-	// what it works with.
+	// A host's deletions are postponed together if they include a service that other hosts may use.
 	served := map[string]bool{Cluster: true}
 	for _, item := range d.Items {
 		if orphan, ok := item.Step.Resource.(resource.Orphan); ok {
@@ -196,7 +189,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 			served[item.Step.Host] = served[item.Step.Host] || kind.Program() || orphan.Was.Kind() == resource.KindStaticPod || model.CarriesPods(orphan.Was)
 		}
 	}
-	others := map[string]bool{} // authorities that would be other ones
+	others := map[string]bool{} // the CAs that would be replaced
 	items := d.byStep()
 	for _, item := range d.Items {
 		if item.Change.Action == resource.NoOp {
@@ -253,7 +246,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 	return reasons
 }
 
-// unreachableHostOf is a host that a check is about and that can't be reached, "" for none.
+// unreachableHostOf returns an unreachable host that a check needs, or "".
 func (d *Delta) unreachableHostOf(c resource.Check) string {
 	if c.Kind == resource.CheckEtcdWithout {
 		for _, host := range d.Skipped() {
@@ -269,8 +262,7 @@ func (d *Delta) unreachableHostOf(c resource.Check) string {
 	return ""
 }
 
-// balancersLost are the hosts of the load balancers if none of them can be
-// reached.
+// balancersLost returns the load balancers' hosts if all of them are unreachable.
 func (d *Delta) balancersLost() []string {
 	balancer := d.Plan.Inventory.LoadBalancer
 	if balancer == nil || slices.ContainsFunc(balancer.Hosts, func(host string) bool { return d.Unreachable[host] == nil }) {
@@ -279,7 +271,7 @@ func (d *Delta) balancersLost() []string {
 	return balancer.Hosts
 }
 
-// unreachableControlPlaneNode is a master among hosts that can't be reached, "" if there is none.
+// unreachableControlPlaneNode returns an unreachable control-plane node, or "".
 func (d *Delta) unreachableControlPlaneNode() string {
 	for _, host := range d.Skipped() {
 		if h, _ := d.Plan.index().Host(host); h.Has(inventory.RoleMaster) {
@@ -289,8 +281,8 @@ func (d *Delta) unreachableControlPlaneNode() string {
 	return ""
 }
 
-// unupgradedAPIServer is a master that can't be reached, if the item brings another
-// version of what must not be newer than any API server.
+// unupgradedAPIServer returns an unreachable control-plane node if the item upgrades a kubelet or
+// kube-proxy, which must not be newer than any API server. Otherwise it returns "".
 func (d *Delta) unupgradedAPIServer(item Item) string {
 	artifact, ok := item.Step.Resource.(resource.Artifact)
 	if !ok || item.Change.Action == resource.Create || artifact.Name != layout.ReleaseKubelet && artifact.Name != layout.ReleaseKubeProxy {
@@ -299,8 +291,9 @@ func (d *Delta) unupgradedAPIServer(item Item) string {
 	return d.unreachableControlPlaneNode()
 }
 
-// postponeDependents adds what waits for steps that must wait. A turn and its parts are
-// one. A gate does not wait for a change of what is there and works as it is.
+// postponeDependents also postpones every step that depends on a postponed one. A service and the
+// files of its rolling update are postponed together. A gate still runs if only an update of an
+// existing resource is postponed.
 func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 	turns, created := map[StepID]*Turn{}, map[StepID]bool{}
 	for _, item := range d.Items {
@@ -344,8 +337,7 @@ func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 	}
 }
 
-// skipIdleGates has gates wait for nothing that waits for nothing but changes which
-// are not made.
+// skipIdleGates turns off each gate whose dependencies are all unchanged or postponed.
 func (d *Delta) skipIdleGates(reasons map[StepID]postponement) {
 	changes := map[StepID]bool{}
 	for i := range d.Items {

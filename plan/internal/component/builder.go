@@ -15,7 +15,7 @@ type Builder struct {
 	authorities Authorities
 	Steps       []model.Step
 	places      map[model.StepID]int // in steps
-	block       string               // of the steps that are added now
+	block       string               // the inventory block of the steps being added
 	user        *inventory.UserStep  // likewise
 }
 
@@ -23,9 +23,8 @@ func NewBuilder(inv *inventory.Inventory, lock inventory.Lock, authorities Autho
 	return Builder{Inventory: inv, lock: lock, authorities: authorities, places: map[model.StepID]int{}}
 }
 
-// Add appends a step and returns its ID. Adding a resource twice on one host
-// is a bug, unless it is of a kind that several
-// components may ask for: then the edges are joined.
+// Add appends a step and returns its ID. It panics if the host already has the resource, unless the
+// kind is shared between components. The edges are then merged.
 func (b *Builder) Add(host string, r resource.Resource, after ...[]model.StepID) model.StepID {
 	return b.addStep(model.Step{Host: host, Resource: r}, after...)
 }
@@ -46,7 +45,7 @@ func (b *Builder) addStep(step model.Step, after ...[]model.StepID) model.StepID
 	return id
 }
 
-// resource returns what a step brings that was added before, nil if there is none.
+// resource returns the resource of a step that was already added, or nil.
 func (b *Builder) resource(host string, id resource.ID) resource.Resource {
 	if i, ok := b.places[model.NewStepID(host, id)]; ok {
 		return b.Steps[i].Resource
@@ -54,24 +53,22 @@ func (b *Builder) resource(host string, id resource.ID) resource.Resource {
 	return nil
 }
 
-// Authorities is what compiling needs to know of the operator's pki
-// directory. An authority that does not exist yet has no bytes.
+// Authorities gives Compile access to the pki directory. A CA that does not exist yet has no
+// content.
 type Authorities interface {
-	// Certificate returns an authority's certificate in PEM, nil if there is none.
+	// Certificate returns a CA's certificate in PEM, or nil.
 	Certificate(name string) []byte
-	// Chain returns what follows a certificate that the authority signed where it
-	// is served, in PEM: its own and those above it but for the root; nil of a root.
+	// Chain returns the PEM certificates that a server sends after its own: the CA's and those
+	// above it, without the root. It is nil for a root CA.
 	Chain(name string) []byte
 	// SHA256 returns the digest of a part's file, "" if there is none.
 	SHA256(name string, part resource.Part) string
-	// Encrypted reports whether an authority's private key is encrypted in its file.
+	// Encrypted reports whether a CA's private key file is encrypted.
 	Encrypted(name string) bool
-	// Exists reports whether the authority is there.
+	// Exists reports whether the CA exists.
 	Exists(name string) bool
-	// Stage returns what the replacement of an authority by a new one comes to with the
-	// plan, "" for nothing.
+	// Stage returns the stage of a CA rotation that the plan reaches, or "".
 	Stage(name string) resource.Stage
-	// EncryptionKeys returns what is known of the keys that API servers encrypt with,
-	// by name: those in use, and those of before.
+	// EncryptionKeys returns the API servers' current and former encryption keys, by name.
 	EncryptionKeys() map[string]resource.EncryptionKeyFile
 }

@@ -91,7 +91,7 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, autho
 	return &state{Steps: TopologicalSort(c.Steps), Addresses: c.Addresses(), Fingerprints: c.fingerprints(), Keyring: c.keyring(), PKI: c.pki}, c.diags
 }
 
-// Compiler is a builder with what all components share.
+// Compiler is a builder with the data that all components share.
 type Compiler struct {
 	Builder
 	Templates      *templates.Set
@@ -99,13 +99,13 @@ type Compiler struct {
 	releases       map[string]Release       // by PinName
 	Subnets        map[string]netip.Prefix  // by host
 	subnetsV6      map[string]netip.Prefix  // by host; none but with dual-stack
-	files          map[string][]byte        // of the operator's machine, by path
+	files          map[string][]byte        // local files, by path
 	modes          map[string]uint32        // of files, by path
-	names          resource.Block           // of /etc/hosts, the same on every host
+	names          resource.Block           // the block in /etc/hosts, the same on every host
 	namesCopy      resource.File            // of them
 	userImages     []Release                // images that the user names
 	requests       []resource.Object        // see certificateRequests
-	drained        map[string][]model.Drain // by the host of the API server that is sent nothing new
+	drained        map[string][]model.Drain // by the host of the drained API server
 	containerHosts []*inventory.Host        // with containers, by name
 	pki            *resource.PKICopy        // see Plan.pki
 	trusted        []string                 // by firewalld, the same on every host
@@ -123,7 +123,7 @@ func (c *Compiler) warn(summary, detail string, args ...any) {
 	c.diags = append(c.diags, &hcl.Diagnostic{Severity: hcl.DiagWarning, Summary: summary, Detail: fmt.Sprintf(detail, args...)})
 }
 
-// check reports what an inventory may say and this compiler can't do.
+// check reports settings that are valid in an inventory but can't be compiled.
 func (c *Compiler) check() {
 	inv := c.Inventory
 	for _, path := range OperatorFiles(inv) {
@@ -176,8 +176,7 @@ func (c *Compiler) resolveDigestsAndSubnets() {
 	}
 }
 
-// checkFlannelSubnets finds subnets that the lock file remembers from before
-// the size was changed.
+// checkFlannelSubnets rejects subnets that the lock file kept from before the subnet size changed.
 func (c *Compiler) checkFlannelSubnets(attribute string, size int, subnets map[string]netip.Prefix) {
 	for _, h := range c.Inventory.ContainerHosts() {
 		if subnet, ok := subnets[h.Name]; ok && subnet.Bits() != size {
@@ -186,7 +185,7 @@ func (c *Compiler) checkFlannelSubnets(attribute string, size int, subnets map[s
 	}
 }
 
-// digest of a release: what the inventory pins, else what the lock file does.
+// digest returns a release's digest from the inventory, or else from the lock file.
 func (c *Compiler) digest(r Release) string {
 	if sum := c.Inventory.Artifacts.SHA256[r.PinName()]; sum != "" {
 		return sum
@@ -229,14 +228,14 @@ func (c *Compiler) content(host, path string, content []byte, after ...[]model.S
 	return c.shared(host, NewFile(path, content), after...)
 }
 
-// shared adds a file that may be that of all hosts: one with a line for each of them is
-// made once.
+// shared adds a prepared file. A file with a line for each host is rendered once and shared by all
+// hosts.
 func (c *Compiler) shared(host string, f resource.File, after ...[]model.StepID) resource.File {
 	f.Mode = c.mode(f.Path)
 	return c.place(host, f, after...)
 }
 
-// place adds a file after the directory that it lies in.
+// place adds a file that waits for its directory.
 func (c *Compiler) place(host string, f resource.File, after ...[]model.StepID) resource.File {
 	c.Add(host, f, append(after, c.parents(host, f.Path))...)
 	return f
@@ -246,15 +245,14 @@ func NewFile(path string, content []byte) resource.File {
 	return resource.File{Path: path, Content: string(content), SHA256: resource.SHA256(content)}
 }
 
-// script adds a file as file does, to be run.
+// script is like file, but makes the file executable.
 func (c *Compiler) script(host, path string, data any, after ...[]model.StepID) resource.File {
 	f := NewFile(path, c.Templates.Render(path[1:], data))
 	f.Mode = 0o755
 	return c.place(host, f, after...)
 }
 
-// validatedFile adds a file as file does, which the program that reads it is asked about
-// before it is written.
+// validatedFile is like file, but the daemon that reads the file validates it before it is written.
 func (c *Compiler) validatedFile(host, path string, test resource.ConfigTest, data any, after ...[]model.StepID) resource.File {
 	f := NewFile(path, c.Templates.Render(path[1:], data))
 	f.Test = test
@@ -269,7 +267,7 @@ func (c *Compiler) validatedFile(host, path string, test resource.ConfigTest, da
 	return c.place(host, f, after...)
 }
 
-// mode is what the table of hardening says of a file; 0 for the kind's default.
+// mode returns the mode that the hardening rules require for a file, or 0 for the default.
 func (c *Compiler) mode(path string) uint32 {
 	mode, known := c.modes[path]
 	if !known {
@@ -279,13 +277,13 @@ func (c *Compiler) mode(path string) uint32 {
 	return mode
 }
 
-// hardeningFlags are what the table of hardening sets of a program.
+// hardeningFlags returns the flags that the hardening rules set for a component.
 func (c *Compiler) hardeningFlags(program string) map[string]string {
 	return hardening.Flags(program, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
 }
 
-// directory adds a directory; it may be added by several components. It does not wait for the
-// one above it, which is made with it: all of a host's directories take one script.
+// directory adds a directory, which several components may do. The step also creates the parent
+// directories instead of waiting for them, so one script creates all of a host's directories.
 func (c *Compiler) directory(host, path string, mode uint32, after ...[]model.StepID) {
 	c.Add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
 }
@@ -301,7 +299,7 @@ func (c *Compiler) parents(host, of string) []model.StepID {
 	return nil
 }
 
-// release is that for a host's architecture.
+// release returns the named release for a host's architecture.
 func (c *Compiler) release(h inventory.Host, name string) Release {
 	if r, ok := c.releases[Release{Name: name, Architecture: h.Arch()}.PinName()]; ok {
 		return r
@@ -329,12 +327,12 @@ func (c *Compiler) packages(host string, names ...string) []model.StepID {
 	return ids
 }
 
-// unitFile adds a unit's file. Its template is the whole file unless data say more.
+// unitFile adds a systemd unit file, rendered from the template of the same name.
 func (c *Compiler) unitFile(host, name string, data any) resource.File {
 	return c.file(host, layout.UnitDirectory+"/"+name, data)
 }
 
-// dropIn adds a drop-in of a unit. Its template lies beside those of units.
+// dropIn adds a drop-in for a unit. Its template is in the same directory as the units' templates.
 func (c *Compiler) dropIn(host, unit, name, template string, data any, after ...[]model.StepID) resource.File {
 	return c.content(host, layout.UnitDirectory+"/"+unit+".d/"+name, c.Templates.Render(layout.UnitDirectory[1:]+"/"+template, data), after...)
 }
@@ -343,9 +341,8 @@ func HostPort(address netip.Addr, port int) string {
 	return net.JoinHostPort(address.String(), strconv.Itoa(port))
 }
 
-// TopologicalSort sorts steps so that each stands after those it depends on, and
-// otherwise as they were added. A cycle, or an edge to a step that does not
-// exist, is a bug.
+// TopologicalSort sorts each step after its dependencies, and otherwise keeps the order. It panics
+// on a cycle, or on an edge to a missing step.
 func TopologicalSort(steps []model.Step) []model.Step {
 	places := make(map[model.StepID]int, len(steps))
 	for i, s := range steps {

@@ -16,20 +16,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// controlPlane adds the API server, controller manager and scheduler of a
-// master as static pods.
+// controlPlane adds the API server, controller manager and scheduler of a control-plane node as
+// static pods.
 //
-// The API servers' manifests wait for etcd, those of the other two for the API
-// servers: each would otherwise end with an error, and the kubelet wait ever
-// longer before it tries again. They talk to the API server of their own host,
-// as kubeadm has them do: no load balancer's end stops a control plane. They wait
-// for all API servers all the same, because their group asks how the others of
-// their kind are, which are restarted when their API server goes away.
+// API servers wait for etcd, and the other two wait for the API servers. Otherwise they would
+// crash, and the kubelet would back off. As with kubeadm, they connect to their own host's API
+// server, so a load balancer outage does not stop them. They still wait for all API servers,
+// because their rolling update checks their peers, which restart with their own API server.
 //
-// A pod mounts exactly the files it reads, one by one, and is restarted when
-// one of them changes. The API server mounts the PKI's directory, because it
-// reads its certificates anew when they are replaced and needs no restart for
-// them; the gate of its own certificate waits until it serves the new one.
+// A pod mounts each file that it reads, and restarts when one changes. The API server mounts the
+// PKI directory instead, because it reloads its certificates. The gate of its serving certificate
+// waits until it presents the new one.
 func (c *Compiler) controlPlane(h inventory.Host) {
 	if !h.Has(inventory.RoleMaster) {
 		return
@@ -91,18 +88,18 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	})
 }
 
-// staticPod is what the manifests differ in.
+// staticPod holds the values for the static pod template.
 type staticPod struct {
 	name      string
 	release   string
 	args      []setting
-	files     []resource.Input // what it reads when it starts
-	reread    []resource.Input // what it reads anew whenever it changes
+	files     []resource.Input // files that the pod reads at startup
+	reread    []resource.Input // files that the pod reloads when they change
 	alone     []resource.Input // of files, those outside the PKI's directory
-	mounted   []mount          // what it sees beside them
+	mounted   []mount          // additional mounts
 	writes    []string         // directories that it writes to
-	address   string           // where its probes ask
-	anonymous bool             // whether they may ask without credentials
+	address   string           // the address of its probes
+	anonymous bool             // the probes need no credentials
 	rollout   model.Rollout
 	after     []model.StepID
 }
@@ -134,9 +131,9 @@ func (c *Compiler) staticPod(h inventory.Host, p staticPod) {
 		model.InputSteps(h.Name, manifest.Inputs), model.InputSteps(h.Name, p.reread), model.IDOf(h.Name, c.names), c.parents(h.Name, manifest.Path), p.after)
 }
 
-// mounts are the files themselves, keys beside their certificates, and the
-// system's own authorities. A mounted file stays the one it was when another
-// takes its place; what is to be read anew is mounted with its directory.
+// mounts returns the pod's files, the keys of its certificates, and the system's CA bundle. A
+// mounted file keeps its old content when it is replaced, so a reloaded file is mounted through its
+// directory.
 func (p staticPod) mounts() []mount {
 	var all []mount
 	files := p.files
@@ -166,9 +163,9 @@ func (p staticPod) mounts() []mount {
 	return all
 }
 
-// apiServerArgs are an API server's flags, as kubeadm sets them but for the
-// kubelets' serving certificates, which are verified. Bootstrap tokens count only
-// where kubelets join with them.
+// apiServerArgs returns an API server's flags. They match kubeadm's, except that the kubelets'
+// serving certificates are verified, and that bootstrap tokens are enabled only if kubelets join
+// with them.
 func (c *Compiler) apiServerArgs(h inventory.Host) map[string]string {
 	inv := c.Inventory
 	args := map[string]string{
@@ -196,16 +193,16 @@ func (c *Compiler) apiServerArgs(h inventory.Host) map[string]string {
 		"service-account-key-file":           layout.SaPublicFile,
 		"service-account-signing-key-file":   layout.SaKeyFile,
 		"service-cluster-ip-range":           strings.Join(c.serviceNetworks(), ","),
-		// A server that is told to end no longer listens and waits for its clients'
-		// watches, which never end: for 30 s, until the kubelet kills it. Watchers
-		// dial another one at once. In all minors that kinstall installs.
+		// A terminating API server stops listening but waits for open watches, until the kubelet
+		// kills it after 30 s. This flag closes the watches, so clients reconnect to another server
+		// at once. All supported minor versions have it.
 		"shutdown-watch-termination-grace-period": "2s",
 		"tls-cert-file":        layout.APIServerCertificate,
 		"tls-private-key-file": layout.KeyFile(layout.APIServerCertificate),
 	}
 	if len(inv.With(inventory.RoleMaster)) > 1 {
-		// Whatever kind of load balancer there is: with another one, API servers need
-		// no restart; and one of the user's own may ask them, too.
+		// This is set for every kind of load balancer, so that changing the kind restarts no API
+		// server. An external load balancer may also check their readiness.
 		args["shutdown-delay-duration"] = ShutdownDelay(inv).String()
 	}
 	if inv.Kubelet.Certificates == inventory.CertificatesRotated {
@@ -214,16 +211,16 @@ func (c *Compiler) apiServerArgs(h inventory.Host) map[string]string {
 	return args
 }
 
-// ServiceAccountIssuer signs the tokens of service accounts, which API servers know
-// without being told.
+// ServiceAccountIssuer returns the issuer of service account tokens. API servers accept its tokens
+// without further configuration.
 func ServiceAccountIssuer(inv *inventory.Inventory) string {
 	return ServiceAccountIssuerPrefix + inv.Cluster.Domain
 }
 
 const ServiceAccountIssuerPrefix = "https://kubernetes.default.svc."
 
-// featureGates is the flag of the inventory's feature gates, if it names any, with
-// those of a program's own flags over them, gate by gate as in configuration files.
+// featureGates returns the flag for the inventory's feature gates, if there are any. The gates in a
+// component's own flags override them one by one.
 func (c *Compiler) featureGates(own map[string]string) map[string]string {
 	const flag = "feature-gates"
 	gates := maps.Clone(c.Inventory.Cluster.FeatureGates)
@@ -233,7 +230,7 @@ func (c *Compiler) featureGates(own map[string]string) map[string]string {
 	for _, gate := range strings.Split(own[flag], ",") {
 		name, value, ok := strings.Cut(gate, "=")
 		if !ok && gate != "" {
-			return nil // for the program to refuse, as it is written
+			return nil // pass it on unchanged, and let the component reject it
 		}
 		if ok {
 			gates[strings.TrimSpace(name)] = strings.TrimSpace(value)
@@ -259,8 +256,8 @@ func (c *Compiler) withFeatureGates(document []byte, user map[string]any) []byte
 	return MergedYAML(document, user)
 }
 
-// serviceNetworks are those of all families, IPv4 first: a service has one
-// address, of the first family, unless it asks for both.
+// serviceNetworks returns the service CIDRs, IPv4 first. A Service gets an address of the first
+// family unless it requests both.
 func (c *Compiler) serviceNetworks() []string {
 	networks := []string{c.Inventory.Cluster.ServiceCIDR.String()}
 	if c.Inventory.DualStack() {
@@ -269,8 +266,8 @@ func (c *Compiler) serviceNetworks() []string {
 	return networks
 }
 
-// controllerManagerArgs name no networks: only the allocator of the nodes' pod
-// networks would ask for them, which is off.
+// controllerManagerArgs returns the controller manager's flags. They include no CIDRs, because only
+// the node CIDR allocator needs those, and it is off.
 func (c *Compiler) controllerManagerArgs(h inventory.Host) map[string]string {
 	args := map[string]string{
 		"allocate-node-cidrs":              "false", // the plan does
@@ -286,7 +283,7 @@ func (c *Compiler) controllerManagerArgs(h inventory.Host) map[string]string {
 		"service-account-private-key-file": layout.SaKeyFile,
 		"use-service-account-credentials":  "true",
 	}
-	if c.signsRequests() { // without, nobody in the cluster signs requests
+	if c.signsRequests() { // without these flags, the cluster signs no CSRs
 		args["cluster-signing-cert-file"] = c.signingCA()
 		args["cluster-signing-key-file"] = layout.CAKeyFile
 	}
@@ -307,13 +304,13 @@ func (c *Compiler) schedulerArgs(h inventory.Host) map[string]string {
 	}
 }
 
-// healthzURL is where a program of the control plane says whether it is well.
+// healthzURL returns the URL of a control-plane component's health endpoint.
 func healthzURL(address string, port int, path string) string {
 	return "https://" + net.JoinHostPort(address, strconv.Itoa(port)) + path
 }
 
-// probeAddress is where the kubelet asks a program that listens on loopback
-// unless its user wants it otherwise.
+// probeAddress returns the address at which the kubelet probes a component: loopback, unless the
+// user set another bind address.
 func probeAddress(h inventory.Host, args map[string]string) string {
 	bind, err := netip.ParseAddr(args["bind-address"])
 	switch {

@@ -14,12 +14,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// etcd adds a member as a systemd service.
+// etcd adds an etcd member as a systemd service.
 //
-// Its flags stand in two files. etcd.env holds what matters at every start and
-// is an input of the unit. bootstrap.env holds what is read at the very first
-// start only (initial-cluster and the like) and is none: of a host that is a
-// member it is left as it is whoever joins or leaves (see Delta.bootstrap).
+// Its flags are in two files. etcd.env is read at every start, and is an input of the unit.
+// bootstrap.env (initial-cluster and similar) matters only at the first start, and is not an input.
+// On an existing member it stays unchanged when other members join or leave.
 func (c *Compiler) etcd(h inventory.Host) {
 	if !h.Has(inventory.RoleEtcd) {
 		return
@@ -51,14 +50,14 @@ func (c *Compiler) etcd(h inventory.Host) {
 			"Credentials": []string{layout.EtcdServerCert, layout.KeyFile(layout.EtcdServerCert), layout.EtcdPeerCert, layout.KeyFile(layout.EtcdPeerCert)},
 		}),
 	}, credentials...)
-	// Last: the time between a member's stop and its start is the time that it takes.
+	// The binary is replaced last, because the member is down while that step runs.
 	inputs = append(inputs, etcdDirectory(inv))
 	c.addService(h.Name, resource.Unit{Name: layout.EtcdService, Inputs: inputs, NoBlock: true}, c.etcdRollout(h),
 		model.InputSteps(h.Name, inputs), model.IDOf(h.Name, first), model.IDOf(h.Name, c.names), c.etcdGuard(h),
 		c.credentialSteps(h, layout.EtcdHealthCert))
 }
 
-// etcdDirectory is a member's data: of a user of its own, as the member is.
+// etcdDirectory returns a member's data directory, which belongs to the user that etcd runs as.
 func etcdDirectory(inv *inventory.Inventory) resource.Directory {
 	const user = hardening.EtcdUser
 	return resource.Directory{
@@ -67,17 +66,17 @@ func etcdDirectory(inv *inventory.Inventory) resource.Directory {
 	}
 }
 
-// etcdCredential is where etcd has a certificate or key: keys belong to root, and systemd
-// hands the unit copies that its user can read (systemd.exec(5), LoadCredential=). These
-// stay as they are until etcd is restarted: it reads certificates anew for each
-// connection, and a new one would not fit the key that it has.
+// etcdCredential returns the path at which etcd reads a certificate or key. Keys belong to root, so
+// systemd gives the unit readable copies (LoadCredential= in systemd.exec(5)). The copies change
+// only at a restart. That matters because etcd rereads its certificate for each connection, and a
+// new one would not match the loaded key.
 func etcdCredential(file string) string {
 	return "/run/credentials/" + layout.EtcdService + "/" + path.Base(file)
 }
 
-// BootstrapFlags are what a member is started with at the very first time: with
-// the state "new" the members found an etcd of their own, with "existing" it
-// joins one whose list is exactly this ("NAME=URL,…").
+// BootstrapFlags returns the flags for a member's first start. With the state "new", the members
+// form a new cluster. With "existing", the member joins a cluster that has exactly this member list
+// ("NAME=URL,…").
 func BootstrapFlags(inv *inventory.Inventory, cluster, state string) map[string]any {
 	return map[string]any{"Flags": settings(map[string]string{
 		"initial-cluster":       cluster,
@@ -86,15 +85,14 @@ func BootstrapFlags(inv *inventory.Inventory, cluster, state string) map[string]
 	})}
 }
 
-// credentialSteps are files of the PKI that must be there, though no program
-// is restarted for them.
+// credentialSteps returns the steps for PKI files that must exist but whose changes restart
+// nothing.
 func (c *Compiler) credentialSteps(h inventory.Host, paths ...string) []model.StepID {
 	return model.InputSteps(h.Name, c.credentials(h, paths...))
 }
 
-// etcdVersionFlags is what differs between etcd's minors: the checks kubeadm
-// turns on, too, by the names they have. 3.6 took flags out of the
-// experimental and made feature gates of some
+// etcdVersionFlags enables the same checks as kubeadm, under their names in this etcd version. etcd
+// 3.6 renamed the experimental flags and turned some into feature gates
 // (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/).
 func etcdVersionFlags(version string) map[string]string {
 	if strings.HasPrefix(version, "3.5.") {
@@ -119,8 +117,8 @@ func (c *Compiler) etcdCluster() string {
 	return strings.Join(all, ",")
 }
 
-// etcdServers is what API servers dial: all members, sorted. Their client
-// spreads requests over them.
+// etcdServers returns the sorted client URLs of all members. The API servers' etcd client balances
+// requests across them.
 func (c *Compiler) etcdServers() string {
 	var all []string
 	for _, m := range c.Inventory.With(inventory.RoleEtcd) {
@@ -130,7 +128,7 @@ func (c *Compiler) etcdServers() string {
 	return strings.Join(all, ",")
 }
 
-// etcdGate waits for the members to serve together.
+// etcdGate returns the gate that checks the whole etcd cluster.
 func (c *Compiler) etcdGate() resource.Gate {
 	members := len(c.Inventory.With(inventory.RoleEtcd))
 	text := fmt.Sprintf("%d members healthy, one leader", members)

@@ -22,7 +22,7 @@ const (
 	SchedulerConfig  = "/etc/kubernetes/scheduler.conf"
 )
 
-// EtcdUnit is what the states of etcd's members call their unit.
+// EtcdUnit is the resource ID of etcd's systemd unit.
 const EtcdUnit = "unit:" + EtcdService
 
 const EtcdService = "etcd.service"

@@ -36,22 +36,22 @@ func IsLeaving(leaving []Departure, host string) bool {
 	return slices.ContainsFunc(leaving, func(l Departure) bool { return l.Name == host })
 }
 
-// Item is a step and what it would change. Both are the item's own: their fields may
-// be set. What these point to (lists, a Rollout) is the plan's, and is replaced as a whole.
+// Item is a step with its change. The fields of both may be set. Their slices and pointers are
+// shared with the plan, and must be replaced instead of modified.
 type Item struct {
 	Step   *Step
 	Change *resource.Change
 }
 
-// Problem is something that must be mended before anything may be applied.
+// Problem is a finding that must be fixed before the plan can be applied.
 type Problem struct {
 	Host    string `json:"host"`
 	Summary string `json:"summary"`
 	Hint    string `json:"hint,omitempty"`
 }
 
-// Orphans returns deletions for what a state remembers and the plan no longer
-// has, programs first. When each may go is decided later.
+// Orphans returns a deletion for each resource in a state file that gone selects, services first.
+// The ordering rules add the edges.
 func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
 	var ids []string
 	for id := range state.Resources {
@@ -69,7 +69,7 @@ func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item 
 	var items []Item
 	for _, id := range ids {
 		orphan := resource.Orphan{Was: resource.ID(id), Record: *state.Resources[id]}
-		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff looks at nothing and can't fail
+		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff reads no facts and can't fail
 		items = append(items, Item{&Step{Host: host, Resource: orphan}, &change})
 	}
 	return items
@@ -95,7 +95,7 @@ func RemovesOldCA(r resource.Resource) bool {
 	return ok && authority.Stage == resource.StageForget
 }
 
-// StepsOf names the steps of those items that are so.
+// StepsOf returns the step IDs of the items that satisfy a predicate.
 func StepsOf(items []Item, are func(Item) bool) []StepID {
 	var ids []StepID
 	for _, item := range items {
@@ -106,7 +106,7 @@ func StepsOf(items []Item, are func(Item) bool) []StepID {
 	return ids
 }
 
-// APIServerGates are the steps that wait for API servers to serve.
+// APIServerGates returns the gates that check the API servers' health.
 func APIServerGates(items []Item) []StepID {
 	return StepsOf(items, func(item Item) bool {
 		gate, is := item.Step.Resource.(resource.Gate)

@@ -12,35 +12,34 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Observation is what was learnt of one host.
+// Observation is the observed state of one host.
 type Observation struct {
 	Facts fact.Set
-	// Skew is how far the host's clock is ahead of the operator's, give or
-	// take the round trip.
+	// Skew is how far the host's clock is ahead of the local one, accurate to one round trip.
 	Skew time.Duration
-	// HostKey is the fingerprint of the SSH host key that it showed
-	// ("SHA256:…"), of a certificate that of the key in it.
+	// HostKey is the fingerprint ("SHA256:…") of the host's SSH key, or of the key in its SSH
+	// certificate.
 	HostKey string
 	SSH     SSHLogin
-	Err     error // why nothing was learnt; the rest is then empty
+	Err     error // why the host could not be observed; the other fields are then empty
 }
 
-// Observed is what was learnt of all hosts and of the cluster's API.
+// Observed is the observed state of all hosts and of the cluster's API.
 type Observed struct {
 	Hosts map[string]Observation
-	// Elsewhere holds hosts that a limited plan leaves out, as far as they were
-	// asked: for what concerns the cluster as a whole.
+	// Elsewhere holds the hosts that a limited plan excludes. They answer only queries that concern
+	// the whole cluster.
 	Elsewhere map[string]Observation
-	// Leaving holds the hosts that leave the inventory (Plan.Departures), but for
-	// those that are gone for good.
+	// Leaving holds the hosts that are being removed (Plan.Departures), except permanently lost
+	// ones.
 	Leaving map[string]Observation
-	// Cluster holds the answers of the API server; ClusterErr says why there
-	// are none. No answers and no error means there is no API server yet.
+	// Cluster holds the API server's answers, and ClusterErr explains why there are none. If both
+	// are empty, no API server exists yet.
 	Cluster    fact.Set
 	ClusterErr error
 }
 
-// Facts are what was learnt of a host, nothing of one that could not be asked.
+// Facts returns a host's facts. They are empty if the host was not observed.
 func (o Observed) Facts(host string) fact.Set {
 	switch host {
 	case Operator:

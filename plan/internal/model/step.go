@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// InputSteps are the steps that bring about what a unit or pod is started
-// with: it is never started before them.
+// InputSteps returns the steps that write the inputs of a unit or static pod. The unit or pod must
+// wait for them.
 func InputSteps(host string, inputs []resource.Input) []StepID {
 	var ids []StepID
 	for _, input := range inputs {
@@ -19,7 +19,7 @@ func InputSteps(host string, inputs []resource.Input) []StepID {
 	return ids
 }
 
-// IDOf names a step that another component adds, before or after.
+// IDOf returns the ID of a resource's step, as a list of dependencies. The step may be added later.
 func IDOf(host string, r resource.Resource) []StepID {
 	return []StepID{NewStepID(host, r.ID())}
 }
@@ -30,12 +30,12 @@ func RecordedOnControlPlane(id resource.ID) bool {
 	return scope == resource.ScopeCluster || scope == resource.ScopeControlPlane
 }
 
-// IsClusterWide tells what belongs to no single host: every one of ControlPlane
-// remembers it.
+// IsClusterWide reports whether a resource belongs to the cluster instead of a host. Each host of
+// ControlPlane records it.
 func IsClusterWide(id resource.ID) bool { return Describe(id).Scope == resource.ScopeCluster }
 
-// ControlPlane are the hosts whose states remember what belongs to no single host:
-// the masters, and without Kubernetes the members of etcd.
+// ControlPlane returns the hosts that record cluster-wide resources: the control-plane nodes or,
+// without Kubernetes, the etcd members.
 func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
 	if inv.Kubernetes() {
 		return inv.With(inventory.RoleMaster)
@@ -45,40 +45,37 @@ func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
 
 func ServerStep(host string) StepID { return NewStepID(host, layout.PodID(layout.APIServerPod)) }
 
-// Names that stand where a host's name does. Parentheses can't occur in a host's name.
+// Pseudo hosts, for steps that run on no host. A host name can't contain parentheses.
 const (
-	Operator = "(operator)" // the machine kinstall runs on
+	Operator = "(operator)" // the local machine
 	Cluster  = "(cluster)"  // the cluster's API
 )
 
 // StepID names a step: HOST/RESOURCE-ID.
 type StepID string
 
-// Step is one resource on one host, and what must be done before it.
+// Step is one resource on one host, with its dependencies.
 type Step struct {
 	Host     string
 	Resource resource.Resource
-	// After names the steps that must be done before, sorted: edges within and across
-	// hosts.
+	// After lists the steps that must finish first, sorted. They may be on other hosts.
 	After []StepID
-	// Rollout is how it is carried out where it changes what serves; nil for
-	// what serves nobody.
+	// Rollout describes the rolling update of a service. It is nil for other resources.
 	Rollout *Rollout
-	// Successor steps carry pods between hosts: where another network did so
-	// before, they take over from it host by host (see Delta.switchNetwork).
+	// Successor marks a step that carries pod traffic between hosts. Such steps take over from a
+	// previous network one host at a time.
 	Successor bool
-	// Repeats says that it does no more to the host's network than the steps before it, which
-	// were confirmed: it need not revert by itself.
+	// Repeats means that the step only repeats network changes that earlier steps have confirmed,
+	// so it needs no automatic rollback.
 	Repeats bool
-	// Block is the name of the inventory's block that says how the resource is to be,
-	// beside that of its host. It may not stand in the inventory: all is as it is by
-	// default then. "" is that of what belongs to a change alone, and of what leaves.
+	// Block names the inventory block that configures the resource, besides the host's block. The
+	// inventory may omit that block. Block is "" for deletions and for steps that Diff adds.
 	Block string
-	// User is the block `step` that it stems from, nil for any other.
+	// User is the `step` block that defines the step, or nil.
 	User *inventory.UserStep
 }
 
-// The blocks that steps stem from.
+// The values of Step.Block.
 const (
 	BlockCluster      = "cluster"
 	BlockPKI          = "pki"
@@ -101,7 +98,7 @@ func (s Step) ID() StepID { return NewStepID(s.Host, s.Resource.ID()) }
 // NewStepID joins a host and a resource.
 func NewStepID(host string, id resource.ID) StepID { return StepID(host + "/" + string(id)) }
 
-// Kind is that of the step's resource.
+// Kind returns the kind of the step's resource.
 func (id StepID) Kind() resource.Kind {
 	_, of, _ := strings.Cut(string(id), "/") // no host's name has a slash
 	return resource.ID(of).Kind()
@@ -120,17 +117,17 @@ type AddressRow struct {
 	BridgeV6    string `json:"bridge_address_v6,omitempty"`
 }
 
-// Describe returns what has to be known of a resource's kind; nothing of one
-// that a host remembers from another version of kinstall.
+// Describe returns the descriptor of a resource's kind. It is empty for a kind that only another
+// version of kinstall knows.
 func Describe(id resource.ID) resource.Descriptor {
 	d, _ := resource.Describe(id.Kind())
 	return d
 }
 
-// SortedIDs returns names sorted, each once, and "" left out.
+// SortedIDs returns a sorted copy of ids, without duplicates and empty IDs.
 func SortedIDs(ids []StepID) []StepID { return SortIDs(slices.Clone(ids)) }
 
-// SortIDs does so in place.
+// SortIDs is like SortedIDs, but modifies ids.
 func SortIDs(ids []StepID) []StepID {
 	slices.Sort(ids)
 	unique := slices.Compact(ids)

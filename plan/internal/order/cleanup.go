@@ -32,9 +32,8 @@ func (g *Graph) removeOldCALast() {
 	g.record(authority.ID(), others)
 }
 
-// deleteLast has what replaces something serve before that goes: deletions wait for every
-// gate, and for what changes on their own host. Programs go before the rest, so that
-// nothing runs on without its files.
+// deleteLast adds the deletions. Each waits for all gates and for the changes on its host, so that
+// a replacement is healthy first. Services are stopped before their files are deleted.
 func (g *Graph) deleteLast() {
 	gone := g.orphans
 	g.Items = append(g.Items, g.networkOrphans...)
@@ -64,7 +63,7 @@ func (g *Graph) deleteLast() {
 	for _, item := range gone {
 		id, host := item.Step.ID(), item.Step.Host
 		if g.PhaseOf(item.Step) != phaseCleanup {
-			continue // a drop-in, or keepalived while others listen to it
+			continue // a drop-in or keepalived, which have their own rules
 		}
 		g.wait(id, changes[host]...)
 		g.wait(id, gates...)
@@ -81,9 +80,9 @@ func (g *Graph) deleteLast() {
 	g.Items = append(g.Items, gone...)
 }
 
-// balancersLast keeps load balancers, and the address that they share, until everything
-// that serves was changed, on whichever host. (A host's own balancer is dialled by that
-// host alone, whose changes it waits for as all that leaves does.)
+// balancersLast keeps load balancers and the virtual IP until the services on all hosts are
+// updated. A node's local balancer needs no rule, because every deletion waits for the changes on
+// its host.
 func (g *Graph) balancersLast() {
 	dialled := model.StepsOf(g.orphans, func(item model.Item) bool {
 		id := item.Step.Resource.ID()
@@ -96,15 +95,15 @@ func (g *Graph) balancersLast() {
 	}))
 }
 
-// networkKeysFirst has an etcd that leaves wait until its keys are deleted: its data
-// stays, and it may come again.
+// networkKeysFirst deletes the old pod network's keys before etcd is removed. etcd's data is kept
+// and may be used again.
 func (g *Graph) networkKeysFirst() {
 	g.follow(model.StepsOf(g.orphans, func(item model.Item) bool { return item.Step.Resource.ID() == layout.EtcdUnit }),
 		model.StepsOf(g.networkOrphans, func(item model.Item) bool { return item.Step.Resource.ID().Kind() == resource.KindEtcdKeys }))
 }
 
-// signersFirst has kubelets ask for their certificates, while the authority is replaced,
-// when all controller managers have its new key: whichever leads them signs.
+// signersFirst makes kubelets request their certificates, during a CA rotation, only after all
+// controller managers have the new key. Any of them may be the leader that signs.
 func (g *Graph) signersFirst() {
 	signers := model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Change.Changes() && item.Step.Resource.ID() == layout.PodID(layout.ControllerPod)
@@ -121,8 +120,8 @@ func (g *Graph) signersFirst() {
 	}), signers)
 }
 
-// dropInsFirst has drop-ins that leave do so before their unit is restarted: systemd
-// reads them as long as they are there.
+// dropInsFirst removes obsolete drop-ins before their unit restarts, because systemd reads them as
+// long as they exist.
 func (g *Graph) dropInsFirst() {
 	for unit, dropIns := range model.DropIns(g.Items) {
 		g.wait(unit, dropIns...)

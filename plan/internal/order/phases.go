@@ -11,23 +11,21 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Phase is a part of an apply: no step waits for one of a later phase. Within a phase
-// hosts are changed side by side, and members of what serves take turns. Phases are no
-// barriers: one slow or failed host would hold up all others.
+// Phase is a part of an apply. No step waits for a step of a later phase. Phases are not barriers,
+// because one slow or failed host would then delay all others.
 //
-// There are three exceptions. When a living cluster gets an address that its load
-// balancers share, what leads to it, /etc/hosts included, waits until it is there. While
-// a host leaves, flannel's keys in etcd wait until its flannel has ended, which would
-// write its reservation again. In a CA rotation, a load balancer that reads ca.crt
-// replaces that file in its rolling update, before the other readers restart.
+// There are three exceptions. When a running cluster gets a virtual IP, the clients' configuration,
+// including /etc/hosts, waits until the address is up. When a host is removed, its flannel keys in
+// etcd are deleted only after its flannel has stopped, because flannel would recreate them. In a CA
+// rotation, a load balancer that reads ca.crt replaces that file in its rolling update, before the
+// other readers restart.
 type Phase struct {
 	Title   string // as a plan names it
 	name    string // in `before` and `after` of a step, see inventory.Phases; "" for none
-	Changes string // happens
-	Check   string // of it, before what needs it begins; "" where there is nothing to see
-	// A member of what serves belongs to the phase that has its group, a gate to the one
-	// that has its check, other steps to the one that has their kind. Graph.PhaseOf knows
-	// the exceptions.
+	Changes string // the changes that the phase makes, for the docs
+	Check   string // the health check that dependent steps wait for, or ""
+	// A service belongs to the phase that lists its group, a gate to the phase that lists its
+	// check, and any other step to the phase that lists its kind. PhaseOf has the exceptions.
 	groups []string
 	gates  []resource.CheckKind
 	kinds  []resource.Kind
@@ -37,15 +35,14 @@ type Phase struct {
 	hosts    func(*inventory.Inventory) []*inventory.Host
 }
 
-// ChangePhases are the order of an installation, and of a change that keeps versions.
+// ChangePhases lists the phases of an installation, and of any change that keeps the versions.
 var ChangePhases = []*Phase{
 	phaseCAs, phaseDrain, phasePreparation, phaseEtcd, phaseRuntimes, phaseNetwork,
 	phaseControlPlane, PhaseBalancers,
 	phaseAccess, phaseWorkers, phaseObjects, phaseAddons, phaseSteps, phaseCleanup, phaseDepartures,
 }
 
-// UpgradePhases are the order of a change of versions: nothing may be newer than an
-// API server that it talks to.
+// UpgradePhases lists the phases of an upgrade. No component may be newer than an API server.
 var UpgradePhases = []*Phase{
 	phaseCAs, phaseDrain, phasePreparation, phaseEtcd, phaseRuntimes, phaseNetwork,
 	phaseServers, phaseControllers, phaseControlPlaneKubelets,
@@ -142,7 +139,7 @@ var (
 	}
 )
 
-// Phases are those of a delta, in their order.
+// Phases returns the phases in order: those of an upgrade, or those of any other change.
 func (g *Graph) Phases() []*Phase {
 	if g.Upgrading {
 		return UpgradePhases
@@ -150,13 +147,13 @@ func (g *Graph) Phases() []*Phase {
 	return ChangePhases
 }
 
-// PhaseOf is the phase of a step: first the exceptions, then what the phases say.
+// PhaseOf returns the phase of a step. The special cases take precedence over the phases' lists.
 func (g *Graph) PhaseOf(s *model.Step) *Phase {
 	inv := g.Plan.Inventory
 	switch r := s.Resource.(type) {
 	case resource.Orphan:
 		switch kind := r.Was.Kind(); {
-		case r.Was == layout.UnitID(layout.KeepalivedUnit) && inv.VirtualAddress().IsValid(): // while the others listen to it
+		case r.Was == layout.UnitID(layout.KeepalivedUnit) && inv.VirtualAddress().IsValid(): // it must stop while its peers still accept its advertisements
 			return g.phaseOfGroup(model.GroupVirtualIP)
 		case model.IsLeaving(g.Leaving, s.Host), g.Uninstalling, kind == resource.KindNode, kind == resource.KindHost:
 			return phaseDepartures
@@ -173,7 +170,7 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phaseCleanup
 		}
 	case resource.EtcdRemoval:
-		if model.RemovesLate(g.Members, r) { // it serves until whoever asks etcd knows the new list
+		if model.RemovesLate(g.Members, r) { // the member runs until all etcd clients have the new list
 			return phaseCleanup
 		}
 	case resource.EncryptionStage:
@@ -181,11 +178,11 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phasePreparation
 		}
 	case resource.PodMTU:
-		if r.Grows(g.Observed.Facts(s.Host)) { // when nothing takes a previous network's way any more
+		if r.Grows(g.Observed.Facts(s.Host)) { // after no traffic uses the previous network
 			return phaseCleanup
 		}
 	case resource.RotatedCertificate:
-		if r.Join != nil { // with a token, which is good for minutes
+		if r.Join != nil { // its bootstrap token expires within minutes
 			return phaseWorkers
 		}
 	case resource.Object:
@@ -196,12 +193,12 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phaseAccess
 		}
 	case resource.Unit:
-		// The timer takes the first snapshot at once; members that begin anew take no turns.
+		// The timer takes the first snapshot at once. Restored members have no rolling update.
 		if r.Name == layout.BackupTimer || r.Name == layout.EtcdService && g.Restoring {
 			return phaseEtcd
 		}
 		if s.Rollout != nil && s.Rollout.Group == model.GroupControlPlaneKubelets && !model.ControlPlaneRuns(g.Observed, s.Host) {
-			return g.phaseOfGroup(model.GroupAPIServers) // which it has to start
+			return g.phaseOfGroup(model.GroupAPIServers) // this kubelet starts the API server
 		}
 	}
 	p := g.listed(s)
@@ -220,7 +217,7 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 	return phasePreparation
 }
 
-// listed is the phase that names a step's group, check or kind, nil if none does.
+// listed returns the phase that lists a step's group, check or kind, or nil.
 func (g *Graph) listed(s *model.Step) *Phase {
 	if s.Rollout != nil {
 		return g.phaseOfGroup(s.Rollout.Group)
