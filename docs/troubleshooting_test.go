@@ -106,7 +106,9 @@ func (s *source) look(node ast.Node) bool {
 			}
 		}
 		if (kind == "Problem" || kind == "Unusable") && len(n.Elts) == 3 {
-			s.add(n.Elts[1])
+			if _, keyed := n.Elts[1].(*ast.KeyValueExpr); !keyed { // keyed fields are handled below
+				s.add(n.Elts[1])
+			}
 		}
 		var said ast.Expr
 		advised := false

@@ -95,13 +95,13 @@ const EtcdUnit = layout.EtcdUnit
 // unit, so adding it restarts nothing.
 const EtcdGuardDropIn = layout.EtcdGuardDropIn
 
-// KubeletUnit is documented in package layout.
+// KubeletUnit is the name of the kubelet's systemd unit.
 const KubeletUnit = layout.KubeletUnit
 
-// DNSPods is documented in package component.
+// DNSPods names the pods of the cluster DNS.
 const DNSPods = component.DNSPods
 
-// KeepalivedUnit is documented in package layout.
+// KeepalivedUnit is the name of keepalived's systemd unit.
 const KeepalivedUnit = layout.KeepalivedUnit
 
 // The cluster's CAs and its service account signing key, as named in the pki directory.

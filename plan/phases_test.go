@@ -129,7 +129,7 @@ func TestPhasesAreDocumented(t *testing.T) {
 		}
 		add(p)
 	}
-	documented(t, "../docs/guides/changing.md", "plan/phases.go", table)
+	documented(t, "../docs/guides/changing.md", "plan/internal/order/phases.go", table)
 }
 
 // documented compares a table in a page with the one generated from a source file. With -update it

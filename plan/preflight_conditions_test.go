@@ -24,7 +24,7 @@ func TestConditionsAreDocumented(t *testing.T) {
 	for _, c := range preflight.HostConditions() {
 		table += "| " + strings.ToUpper(c.State[:1]) + c.State[1:] + ". | " + strings.ToUpper(c.Remedy[:1]) + c.Remedy[1:] + ". |\n"
 	}
-	documented(t, "../docs/reference/preflight.md", "plan/preflight_conditions.go", table)
+	documented(t, "../docs/reference/preflight.md", "plan/internal/preflight/conditions.go", table)
 }
 
 // TestConditionsOfHosts checks the problems that each script output produces.

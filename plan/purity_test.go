@@ -59,3 +59,26 @@ func TestPlanIsPure(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The packages below plan/internal import only the packages that precede them in this list.
+func TestImportsGoOneWay(t *testing.T) {
+	layers := []string{"layout", "model", "component", "preflight", "order"}
+	for i, layer := range layers {
+		paths, err := filepath.Glob(filepath.Join("internal", layer, "*.go"))
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("%s has no source files: %v", layer, err)
+		}
+		for _, path := range paths {
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, spec := range file.Imports {
+				name := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), "github.com/kinstall/kinstall/plan/internal/")
+				if slices.Index(layers, name) > i {
+					t.Errorf("%s imports %s, which comes later in the pipeline", path, name)
+				}
+			}
+		}
+	}
+}

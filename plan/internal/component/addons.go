@@ -53,6 +53,7 @@ func addonFiles(inv *inventory.Inventory) []policyFile {
 // an empty namespace is "default".
 type ObjectIdentity struct{ group, kind, namespace, name string }
 
+// Identify returns the identity of a Kubernetes object.
 func Identify(o resource.Object, clusterScoped bool) ObjectIdentity {
 	id := ObjectIdentity{o.Group(), o.Kind, cmp.Or(o.Namespace, "default"), o.Name}
 	if clusterScoped || resource.ClusterScoped(id.group, id.kind) {
@@ -150,6 +151,7 @@ func (c *Compiler) addon(name string, objects []resource.Object, before []model.
 	c.Add(model.Cluster, AddonGate(name, workloads), before, steps)
 }
 
+// AddonGate returns the gate that waits for an add-on's workloads.
 func AddonGate(name string, workloads []fact.Query) resource.Gate {
 	return resource.Gate{Check: resource.Check{Kind: resource.CheckAddon, Addon: name, Text: "the pods of " + name + " are ready"}, Asks: workloads}
 }

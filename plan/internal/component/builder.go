@@ -19,6 +19,7 @@ type Builder struct {
 	user        *inventory.UserStep  // likewise
 }
 
+// NewBuilder returns a builder without steps.
 func NewBuilder(inv *inventory.Inventory, lock inventory.Lock, authorities Authorities) Builder {
 	return Builder{Inventory: inv, lock: lock, authorities: authorities, places: map[model.StepID]int{}}
 }

@@ -1,3 +1,5 @@
+// Package component builds the desired state. Each file adds the steps of one component, such as
+// etcd or the kubelet, and Compile calls them in order.
 package component
 
 import (
@@ -241,6 +243,7 @@ func (c *Compiler) place(host string, f resource.File, after ...[]model.StepID) 
 	return f
 }
 
+// NewFile returns a file resource with its digest.
 func NewFile(path string, content []byte) resource.File {
 	return resource.File{Path: path, Content: string(content), SHA256: resource.SHA256(content)}
 }
@@ -337,6 +340,7 @@ func (c *Compiler) dropIn(host, unit, name, template string, data any, after ...
 	return c.content(host, layout.UnitDirectory+"/"+unit+".d/"+name, c.Templates.Render(layout.UnitDirectory[1:]+"/"+template, data), after...)
 }
 
+// HostPort formats an address and a port.
 func HostPort(address netip.Addr, port int) string {
 	return net.JoinHostPort(address.String(), strconv.Itoa(port))
 }

@@ -217,6 +217,7 @@ func ServiceAccountIssuer(inv *inventory.Inventory) string {
 	return ServiceAccountIssuerPrefix + inv.Cluster.Domain
 }
 
+// ServiceAccountIssuerPrefix precedes the cluster domain in the issuer of service account tokens.
 const ServiceAccountIssuerPrefix = "https://kubernetes.default.svc."
 
 // featureGates returns the flag for the inventory's feature gates, if there are any. The gates in a

@@ -17,6 +17,7 @@ func OnFlannelEtcd(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && FlannelIn(inv, inventory.StoreEtcd)
 }
 
+// FlannelIn reports whether the pod network is flannel with this store.
 func FlannelIn(inv *inventory.Inventory, store string) bool {
 	return inv.Network.Kind == inventory.NetworkFlannel && inv.Network.Store == store
 }

@@ -133,8 +133,10 @@ const (
 	APIIndex = 1
 )
 
+// DNSDeployment identifies the Deployment of the cluster DNS.
 var DNSDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}.ID()
 
+// UsableGate is the ID of the final gate, which checks that pods work.
 var UsableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
 
 // usable adds the network check pods and a gate that waits until they work. The gate runs after

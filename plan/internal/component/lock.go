@@ -139,6 +139,7 @@ func allocate(nodes []*inventory.Host, lock map[string]netip.Prefix, f family) (
 	return subnets, nil
 }
 
+// Within reports whether outer contains inner.
 func Within(inner, outer netip.Prefix) bool {
 	return inner.Bits() >= outer.Bits() && outer.Overlaps(inner)
 }

@@ -39,6 +39,7 @@ func written(config any) []byte {
 	return append([]byte(WrittenBy), Must(yaml.Marshal(config))...)
 }
 
+// MergedTOML merges the user's settings into a TOML document.
 func MergedTOML(document []byte, user map[string]any) []byte {
 	var base map[string]any
 	if err := toml.Unmarshal(document, &base); err != nil {

@@ -15,6 +15,7 @@ type metricsEndpoint struct {
 	process string // as the kernel reports it: at most 15 characters
 }
 
+// MetricsEndpoints lists the components' metrics endpoints.
 var MetricsEndpoints = []metricsEndpoint{
 	{"etcd's metrics endpoint", layout.EtcdMetricsPort, OnEtcd, "etcd"},
 	{"the controller manager", layout.ControllerPort, OnControlPlane, "kube-controller"},

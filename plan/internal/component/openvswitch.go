@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+// OnOpenVSwitch selects the hosts that run Open vSwitch.
 func OnOpenVSwitch(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Kind == inventory.NetworkOpenVSwitch
 }
@@ -23,6 +24,7 @@ func switchedBridge(inv *inventory.Inventory, h inventory.Host) string {
 	return resource.DockerBridge
 }
 
+// InUserspace reports whether Open vSwitch uses its userspace datapath.
 func InUserspace(inv *inventory.Inventory) bool {
 	return inv.Network.Kind == inventory.NetworkOpenVSwitch && inv.Network.Datapath == inventory.DatapathUserspace
 }

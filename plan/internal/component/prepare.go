@@ -240,12 +240,15 @@ func directories() []directory {
 
 func everywhere(*inventory.Inventory, inventory.Host) bool { return true }
 
+// OnEtcd selects the etcd members.
 func OnEtcd(_ *inventory.Inventory, h inventory.Host) bool { return h.Has(inventory.RoleEtcd) }
 
+// OnControlPlane selects the control-plane nodes.
 func OnControlPlane(_ *inventory.Inventory, h inventory.Host) bool {
 	return h.Has(inventory.RoleMaster)
 }
 
+// OnNodes selects the Kubernetes nodes.
 func OnNodes(_ *inventory.Inventory, h inventory.Host) bool { return h.IsNode() }
 
 // onPlannedNodes matches nodes whose kubelet client certificate kinstall renews.
@@ -258,12 +261,15 @@ func onPlannedServing(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.IsNode() && inv.Kubelet.ServingCertificates == inventory.CertificatesPlanned
 }
 
+// OnContainers selects the hosts that run containers.
 func OnContainers(_ *inventory.Inventory, h inventory.Host) bool { return h.RunsContainers() }
 
+// OnContainerd selects the hosts that run containerd.
 func OnContainerd(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Runtime.Kind == inventory.RuntimeContainerd
 }
 
+// OnDocker selects the hosts that run Docker.
 func OnDocker(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Runtime.Kind == inventory.RuntimeDocker
 }
@@ -284,10 +290,12 @@ func OnBridged(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Bridged()
 }
 
+// OnBridgedCNI selects the hosts whose pods CNI connects to kinstall's bridge.
 func OnBridgedCNI(inv *inventory.Inventory, h inventory.Host) bool {
 	return OnBridged(inv, h) && OnCNI(inv, h)
 }
 
+// OnProxied selects the hosts that run kube-proxy.
 func OnProxied(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.IsNode() && inv.KubeProxy.Mode != ProxyNone
 }
@@ -296,6 +304,7 @@ func hasPKI(inv *inventory.Inventory, h inventory.Host) bool {
 	return AnyOf(OnNodes, OnEtcd, OnFlannelEtcd, onBalanced(layout.CAFile))(inv, h)
 }
 
+// AnyOf selects the hosts that satisfy at least one condition.
 func AnyOf(conditions ...Condition) Condition {
 	return func(inv *inventory.Inventory, h inventory.Host) bool {
 		return slices.ContainsFunc(conditions, func(on Condition) bool { return on(inv, h) })

@@ -87,10 +87,12 @@ func podRuns(host, pod string) resource.Check {
 	return resource.Check{Kind: resource.CheckProcess, Host: host, Process: resource.Process{Host: host, Pod: pod}, Text: pod + " runs"}
 }
 
+// NodeReady returns the check that a node is Ready.
 func NodeReady(host string) resource.Check {
 	return resource.Check{Kind: resource.CheckNode, Host: host, Text: "node " + host + " is Ready"}
 }
 
+// NodeReadyGate returns a gate that waits until a node is Ready.
 func NodeReadyGate(host string) resource.Gate {
 	return resource.Gate{Check: NodeReady(host), Watches: []resource.Process{{Host: host, Unit: layout.KubeletUnit}}}
 }

@@ -37,6 +37,7 @@ func RuntimeKinds() []RuntimeKind {
 	}
 }
 
+// RuntimeOf returns the description of an inventory's container runtime.
 func RuntimeOf(inv *inventory.Inventory) RuntimeKind {
 	for _, r := range RuntimeKinds() {
 		if r.Kind == inv.Runtime.Kind {

@@ -1,3 +1,4 @@
+// Package layout names the paths, systemd units, ports and releases that kinstall uses on hosts.
 package layout
 
 import (
@@ -39,6 +40,7 @@ const ManifestDirectory = "/etc/kubernetes/manifests"
 // EtcdMetricsPort serves metrics and health checks; see EtcdMetricsURLs.
 const EtcdMetricsPort = 2381
 
+// KubeProxyMetricsPort is the default port of kube-proxy's metrics.
 const KubeProxyMetricsPort = 10249
 
 // PingPackage provides ping, which the connectivity checks between hosts use.

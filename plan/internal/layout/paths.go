@@ -15,6 +15,7 @@ const (
 	EncryptionFlag      = "encryption-provider-config"
 )
 
+// The script and units of etcd's backups.
 const (
 	BackupScript  = "/usr/local/lib/kinstall/backup.sh"
 	BackupService = BackupUnit + ".service"
@@ -77,6 +78,7 @@ const (
 	ProxyDropIn = "zz-kinstall-proxy.conf"
 )
 
+// Docker's configuration, and cri-dockerd's units and socket.
 const (
 	DockerConfig = "/etc/docker/daemon.json"
 
@@ -89,6 +91,7 @@ const (
 // unit, so adding it restarts nothing.
 const EtcdGuardDropIn = "kinstall-guard.conf"
 
+// The files of the guard that stops etcd from starting without its data.
 const (
 	EtcdGuardScript = "/usr/local/lib/kinstall/etcd-guard.sh"
 	// EtcdPermit allows a start without data. A successful start or a reboot removes it.
@@ -131,6 +134,7 @@ func MemberDirectory(inv *inventory.Inventory) string { return inv.Etcd.DataDir 
 // LogDirectory returns the directory of a member's write-ahead log.
 func LogDirectory(inv *inventory.Inventory) string { return MemberDirectory(inv) + "/wal" }
 
+// EtcdUnitFile is the path of etcd's systemd unit.
 const EtcdUnitFile = UnitDirectory + "/" + EtcdService
 
 // CNIConfig is the CNI configuration with which the runtime attaches pods to the bridge.
@@ -180,6 +184,7 @@ const (
 	RepairTimer   = "kinstall-repair.timer"
 )
 
+// ContainerdConfig is the path of containerd's configuration.
 const ContainerdConfig = "/etc/containerd/config.toml"
 
 // ProxyInput is the proxy drop-in whose change restarts the runtime.

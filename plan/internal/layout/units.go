@@ -7,12 +7,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+// BIRD's configuration, unit and route metric.
 const (
 	BirdConfig = "/etc/kinstall/bird.conf"
 	BirdUnit   = "bird.service"
 	BirdMetric = 32 // BIRD's default metric for the routes that it installs
 )
 
+// The control plane's static pods and kubeconfigs.
 const (
 	APIServerPod  = "kube-apiserver"
 	ControllerPod = "kube-controller-manager"
@@ -25,8 +27,10 @@ const (
 // EtcdUnit is the resource ID of etcd's systemd unit.
 const EtcdUnit = "unit:" + EtcdService
 
+// EtcdService is the name of etcd's systemd unit.
 const EtcdService = "etcd.service"
 
+// The units of HAProxy and of a node's local load balancer.
 const (
 	HaproxyUnit = "haproxy.service"
 	LocalUnit   = "kinstall-balancer.service"
@@ -39,17 +43,22 @@ const (
 	KubeletKubeconfig = "/etc/kubernetes/kubelet.conf"
 )
 
+// kube-proxy's unit and configuration.
 const (
 	KubeProxyUnit   = "kube-proxy.service"
 	KubeProxyConfig = "/var/lib/kube-proxy/config.yaml"
 )
 
+// NetworkUnit is the unit that sets up the pod network's routes and firewall rules.
 const NetworkUnit = "kinstall-network.service"
 
+// UnitID returns the resource ID of a systemd unit.
 func UnitID(name string) resource.ID { return resource.NewID(resource.KindUnit, name) }
 
+// NginxUnit is the name of nginx's systemd unit.
 const NginxUnit = "nginx.service"
 
+// Open vSwitch's unit, files and interfaces.
 const (
 	SwitchUnit    = "kinstall-openvswitch.service"
 	SwitchScript  = "/usr/local/lib/kinstall/openvswitch.sh"

@@ -32,6 +32,7 @@ type Departure struct {
 	Unknown bool // no control-plane node has a record of it
 }
 
+// IsLeaving reports whether a host is one of those being removed.
 func IsLeaving(leaving []Departure, host string) bool {
 	return slices.ContainsFunc(leaving, func(l Departure) bool { return l.Name == host })
 }
@@ -90,6 +91,7 @@ func RemovesLate(changes []membership.Change, r resource.EtcdRemoval) bool {
 	return slices.ContainsFunc(changes, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
 }
 
+// RemovesOldCA reports whether a resource is the last stage of a CA rotation.
 func RemovesOldCA(r resource.Resource) bool {
 	authority, ok := r.(resource.Authority)
 	return ok && authority.Stage == resource.StageForget
@@ -187,6 +189,7 @@ func CreatedByDaemons(docker bool) []fact.Original {
 	return all
 }
 
+// IsPKICopy reports whether an item copies the pki directory to a control-plane node.
 func IsPKICopy(item Item) bool {
 	_, ok := item.Step.Resource.(resource.PKICopy)
 	return ok

@@ -41,6 +41,7 @@ func NetworkKinds() []NetworkKind {
 	}
 }
 
+// NetworkOf returns the description of an inventory's pod network.
 func NetworkOf(inv *inventory.Inventory) NetworkKind {
 	for _, n := range NetworkKinds() {
 		if n.Kind == inv.Network.Kind {

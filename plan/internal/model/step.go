@@ -1,3 +1,5 @@
+// Package model defines the data that all stages of the pipeline share: steps, the observed state,
+// and the items and problems of a delta. Package plan exports its public types as aliases.
 package model
 
 import (
@@ -43,6 +45,7 @@ func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
 	return inv.With(inventory.RoleEtcd)
 }
 
+// ServerStep returns the ID of a host's API server step.
 func ServerStep(host string) StepID { return NewStepID(host, layout.PodID(layout.APIServerPod)) }
 
 // Pseudo hosts, for steps that run on no host. A host name can't contain parentheses.

@@ -1,3 +1,5 @@
+// Package order adds the dependencies that follow from the observed state, and the steps that they
+// require. Rules lists the ordering rules, and phases.go lists the phases of an apply.
 package order
 
 import (

@@ -9,6 +9,7 @@ import (
 // maxNamespaces is how many namespaces with unenforced policies a message lists.
 const maxNamespaces = 3
 
+// IdlePolicies warns about network policies that nothing enforces.
 func IdlePolicies(p *model.Index, observed model.Observed) []model.Problem {
 	found, err := observed.Cluster.NetworkPolicies()
 	if err != nil || found.Count == 0 || found.Enforced {

@@ -1,3 +1,5 @@
+// Package preflight checks the observed state before anything is changed. Each file holds one kind
+// of check. A check returns problems, which block an apply, or risks, which are warnings.
 package preflight
 
 import (
@@ -74,6 +76,7 @@ func UntestedDistributions(p *model.Index, observed model.Observed, unreachable 
 	return risks
 }
 
+// CheckSystem reports an unsupported distribution or architecture.
 func CheckSystem(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	var problems []model.Problem
 	facts := o.Facts.Host
@@ -109,6 +112,7 @@ func checkPackages(p *model.Index, host inventory.Host, o model.Observation) []m
 	return problems
 }
 
+// CheckAddress reports a host that lacks its address in the inventory.
 func CheckAddress(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	addresses := o.Facts.Host.Addresses
 	if !slices.Contains(addresses, host.Address.String()) {
