@@ -1,10 +1,9 @@
-// Package fact holds the questions kinstall puts to a host and the answers it
-// gets: plain data, without any way of asking.
+// Package fact defines the queries that kinstall sends to a host, and their answers. It holds only
+// data, and does no I/O.
 //
-// A resource names its Queries; the union of all queries of a host is asked
-// in one exec; the answers form a Set. An answer that did not arrive is an
-// error for whoever needs it, never "absent": a Set tells "was not observed"
-// (ErrNotObserved) apart from "was observed and is not there" (Exists false).
+// Each resource lists its Queries. All queries of a host run in one exec, and the answers form a
+// Set. A missing answer is an error and never means "absent": a Set distinguishes "not observed"
+// (ErrNotObserved) from "observed, and does not exist" (Exists is false).
 package fact
 
 import (
@@ -15,12 +14,11 @@ import (
 	"time"
 )
 
-// Kind says what a Query asks about.
+// Kind is the type of a Query.
 type Kind string
 
-// The kinds of questions. All up to PodView are answered by the host's own
-// probe; Node, Pods, Object and Deprecated by the cluster's API servers, Etcd,
-// EtcdAccess and EtcdMembers by its etcd.
+// The query kinds. The host's probe script answers all kinds up to PodView. The API servers answer
+// Node, Pods, Object and Deprecated. etcd answers Etcd, EtcdAccess and EtcdMembers.
 const (
 	KindFile     Kind = "file"     // Name: absolute path (file, directory or link)
 	KindUnit     Kind = "unit"     // Name: systemd unit with suffix
@@ -40,22 +38,22 @@ const (
 	KindEtcdData Kind = "etcddata"
 	// KindCertificates' Name is the path of a file in PEM that may hold a key, too.
 	KindCertificates Kind = "certificates"
-	// KindKeyring's Name is the path of a file with keys: what it says of them is
-	// asked for, never what they are.
+	// KindKeyring's Name is the path of a file with encryption keys. The answer describes the keys,
+	// and never contains them.
 	KindKeyring Kind = "keyring"
-	// KindCondition's Name is that of a row of package plan's host conditions.
+	// KindCondition's Name is the name of a preflight check's host condition.
 	KindCondition Kind = "condition"
 	// KindStaticPod's Name is that of the pod in its manifest: "kube-apiserver".
 	KindStaticPod Kind = "staticpod"
-	// KindPodView's Name is NAMESPACE/NAME of a DaemonSet: what its pod on the host sees.
+	// KindPodView's Name is NAMESPACE/NAME of a DaemonSet. The query runs from its pod on the host.
 	KindPodView Kind = "podview"
 	KindNode    Kind = "node" // Name: Kubernetes node
 	// KindPods' Name is NAMESPACE/APP, the value of the pods' label k8s-app.
 	KindPods   Kind = "pods"
 	KindObject Kind = "object" // Name: GROUP/VERSION/KIND/NAMESPACE/NAME
-	// KindWorkload's Name is that of an object which has pods.
+	// KindWorkload's Name identifies an object that has pods.
 	KindWorkload Kind = "workload"
-	// KindNetworkPolicies has no name: those of all namespaces are meant.
+	// KindNetworkPolicies has no name, and covers all namespaces.
 	KindNetworkPolicies Kind = "networkpolicies"
 	KindEtcd            Kind = "etcd" // Name: prefix of keys, with a slash at its end
 	// KindEtcdAccess has no name: etcd has one set of users and roles.
@@ -64,40 +62,40 @@ const (
 	KindEtcdMembers Kind = "etcdmembers"
 	// KindDeprecated's Name is the host of an API server.
 	KindDeprecated Kind = "deprecated"
-	// KindStored's Name is that of a resource: "secrets". Etcd answers.
+	// KindStored's Name is an API resource, such as "secrets". etcd answers it.
 	KindStored Kind = "stored"
 )
 
-// Query is one question. The zero values of the optional fields ask for the least.
+// Query is one request for a fact. The zero values of the optional fields request the least data.
 type Query struct {
 	Kind Kind
 	Name string
-	// WantSHA256 (file) is the lower-case hex digest of the wanted content. The
-	// content comes back only when it differs. (routes) That of all routes' lines,
-	// "DESTINATION via GATEWAY" and a newline, in the order of their bytes, those
-	// in Args included. The routes come back only when it differs.
+	// WantSHA256 is the lower-case hex digest of the desired content. The content is returned only
+	// if its digest differs. For routes, it covers the sorted lines "DESTINATION via GATEWAY", each
+	// with a newline, including those in Args.
 	WantSHA256 string
 	// Content (file) asks for the content. Never set for a secret.
 	Content bool
-	// Block (file) makes WantSHA256 that of kinstall's block in the file, marker
-	// lines included, instead of the whole file's.
+	// Block (file) makes WantSHA256 apply to kinstall's block in the file, including its marker
+	// lines, instead of the whole file.
 	Block bool
-	// Trusted (file) allows a digest recorded on the host to stand in for
-	// reading the file when its size, mtime, ctime and inode are those at the
-	// time of recording: for binaries of a hundred megabytes.
+	// Trusted (file) allows using the digest recorded on the host if the file's size, mtime, ctime
+	// and inode are unchanged. That avoids reading binaries of a hundred megabytes.
 	Trusted bool
-	// Args (pod view) are the service addresses of the API and of the name service ("-"
-	// for none), a name to ask for that has the pods' addresses, and further pods'
-	// addresses. (firewall) The words of the rule, after -C CHAIN; (switch) the path
-	// of the file with the wanted flows, if they are to be compared; (static pod)
-	// the pod's namespace and the node's name, which its own ends with; (routes)
-	// lines that count as found; (condition) the script's arguments; (object) the field
-	// manager whose fields the apply takes over.
+	// Args depend on the kind:
+	//   - pod view: the service addresses of the API and of the cluster DNS ("-" for none), a DNS
+	//     name that resolves to the pods, and the addresses of further pods
+	//   - firewall: the words of the rule after -C CHAIN
+	//   - switch: the path of the file with the desired flows, if they are to be compared
+	//   - static pod: the pod's namespace, and the node name that ends the pod's name
+	//   - routes: lines that count as found
+	//   - condition: the script's arguments
+	//   - object: the field manager whose fields the apply takes over
 	Args []string
-	// Script (condition) is run by the host's sh, only reads, and answers with what it
-	// prints: nothing where all is well.
+	// Script (condition) runs in the host's sh and must only read. Its output is the answer, and is
+	// empty if the check passes.
 	Script string
-	// Size (path) is that of a packet, its IP header included, in bytes.
+	// Size (path) is the packet size in bytes, including the IP header.
 	Size int
 	// Pods (node) asks for the pods on it that a drain would evict.
 	Pods bool
@@ -123,19 +121,17 @@ type File struct {
 	Group  string
 	Size   int64
 	SHA256 string // of a regular file
-	// Content is set when it was asked for and the digest differs from the
-	// wanted one; HasContent tells an empty file from none.
+	// Content is set if it was requested and its digest differs from the desired one. HasContent
+	// distinguishes an empty file from content that was not fetched.
 	Content    []byte
 	HasContent bool
-	// ContentLeftOut is set when it was asked for, differs, and is too large to be
-	// fetched.
+	// ContentLeftOut is set if the content was requested and differs, but is too large to fetch.
 	ContentLeftOut bool
-	// BlockAsWanted is set when a block was asked about, and is as wanted.
+	// BlockAsWanted is set if a block was queried and has the desired content.
 	BlockAsWanted bool
 	Target        string // of a link
-	// MTime is when the content was last written, CTime when the file was last
-	// written, put in place (by a rename) or changed in its attributes: the host's
-	// clock, both.
+	// MTime is when the content was last written. CTime is when the file was last written, renamed
+	// or had its attributes changed. Both use the host's clock.
 	MTime, CTime time.Time
 }
 
@@ -145,19 +141,18 @@ type Package struct {
 	Version   string
 }
 
-// Path is the answer to a path query: what pings that may not be divided on
-// their way say of it. A host that answers none of them, or can't ask, has
-// Answers false.
+// Path is the answer to a path query, which sends pings that must not be fragmented. Answers is
+// false if the other host answers none of them, or if they can't be sent.
 type Path struct {
 	Answers bool // small packets come back
-	Fits    bool // packets of the size asked about do
-	Largest int  // that came back, if those don't; 0 if not known
+	Fits    bool // packets of the requested size come back
+	Largest int  // the largest size that came back if Fits is false; 0 if unknown
 }
 
 // Neighbor is the answer to a neighbor query.
 type Neighbor struct {
-	// MAC of the machine that has the address on a link of the host's, "" if no
-	// machine has it, or the host itself.
+	// MAC belongs to the machine that has the address on one of the host's links. It is "" if no
+	// other machine has the address.
 	MAC string
 }
 
@@ -167,11 +162,11 @@ type Value struct {
 	Value  string
 }
 
-// Loadable is the value of a module that is not there and could be loaded.
+// Loadable is the value of a module that is available but not loaded.
 const Loadable = "loadable"
 
-// Unlisted is the value of a module that is not seen on a host that keeps no
-// list of what is built into its kernel.
+// Unlisted is the value of a module that was not found, on a host without a list of its kernel's
+// built-in modules.
 const Unlisted = "unlisted"
 
 // Route is the answer to a route query: what `ip route show exact PREFIX` says.
@@ -181,8 +176,8 @@ type Route struct {
 	Device string
 }
 
-// RouteOfMetric names the route to a destination that has that metric, whatever
-// others there are. A bare destination names the one packets take.
+// RouteOfMetric returns the query name for the route with this destination and metric. A
+// destination alone names the route that packets take.
 func RouteOfMetric(destination string, metric int) string {
 	return fmt.Sprintf("%s metric %d", destination, metric)
 }
@@ -193,25 +188,23 @@ func RoutesOfMetric(metric int) string { return fmt.Sprintf("metric %d", metric)
 
 // Routes is the answer to a routes query.
 type Routes struct {
-	AsWanted bool        // they are; Routes is then empty
-	Routes   []HostRoute // whatever has the metric
+	AsWanted bool        // the routes match the desired digest; Routes is then empty
+	Routes   []HostRoute // all routes with the metric
 }
 
 // Switch is the answer to a switch query.
 type Switch struct {
-	Exists   bool // false as well while Open vSwitch is not there or does not answer
+	Exists   bool // also false if Open vSwitch is not installed or does not answer
 	Datapath string
 	FailMode string
 	Ports    map[string]SwitchPort // by name
-	// Flows are the differences between the flows in force and those of the file,
-	// as ovs-ofctl diff-flows writes them: "-" and a flow that is not in the file,
-	// "+" and one that is not in the switch. Or the one line that says why they
-	// can't be compared.
+	// Flows are the differences between the active flows and the file, in the format of ovs-ofctl
+	// diff-flows: "-" marks a flow that the file lacks, and "+" one that the switch lacks. If they
+	// can't be compared, Flows is one line with the reason.
 	Flows []string
 }
 
-// SwitchPort is a port of a switch. Error is Open vSwitch's word on why it does
-// not work.
+// SwitchPort is a port of a switch. Error is the error that Open vSwitch reports for the port.
 type SwitchPort struct {
 	Type    string
 	Options map[string]string
@@ -240,39 +233,40 @@ type Node struct {
 	Annotations map[string]string
 	Taints      []Taint
 	PodCIDRs    []string
-	// Unschedulable says that it is cordoned: no new pods come to it. Cordon is
-	// why kinstall did that, "" where somebody else did.
+	// Unschedulable means that the node is cordoned. Cordon is kinstall's reason for that, or "" if
+	// someone else cordoned it.
 	Unschedulable bool
 	Cordon        string
 	// Pods are those that a drain would evict, sorted; only if asked for.
 	Pods []NodePod
-	// Ready is what the node's condition of that name says, Reason and Message why.
+	// Ready is the status of the node's Ready condition. Reason and Message explain it.
 	Ready           bool
 	Reason, Message string
 	// Pressure are the conditions under which the node takes no pods or evicts them, by
 	// name and in the kubelet's words: "DiskPressure: kubelet has disk pressure".
 	Pressure []string
-	// Heartbeat is when the kubelet last said that it is there, by its own clock.
+	// Heartbeat is the time of the kubelet's last heartbeat, by the node's clock.
 	Heartbeat time.Time
-	// Kubelet is the version of the kubelet that registered it last, without v;
-	// "" if it has not said so yet.
+	// Kubelet is the version of the kubelet that last registered the node, without v. It is "" if
+	// none is reported yet.
 	Kubelet string
 }
 
 // NodePod is a pod on a node that a drain would evict.
 type NodePod struct {
 	Namespace, Name string
-	// Bare says that no controller would make it again elsewhere, EmptyDir that it
-	// has data in an emptyDir volume, which end with it.
+	// Bare means that no controller would recreate the pod. EmptyDir means that the pod has an
+	// emptyDir volume, whose data is lost with it.
 	Bare, EmptyDir bool
-	// Budget is the disruption budget that forbids to evict it now, "" if none does.
+	// Budget is the disruption budget that currently forbids evicting the pod, or "".
 	Budget string
 }
 
 // String is the pod's name with its namespace: "default/web-1".
 func (p NodePod) String() string { return p.Namespace + "/" + p.Name }
 
-// Trouble says why a node is not ready, or what it is short of; "" if it is well.
+// Trouble returns why a node is not ready or which resource it is short of. It is "" for a healthy
+// node.
 func (n Node) Trouble() string {
 	switch {
 	case n.Ready:
@@ -285,17 +279,16 @@ func (n Node) Trouble() string {
 	return "NotReady: the kubelet has not reported its status"
 }
 
-// Object is the answer to an object query: YAML without the fields the server
-// manages, as it is and as a server-side apply would make it.
+// Object is the answer to an object query. It has the live object and the result of a server-side
+// dry run, as YAML without the fields that the server manages.
 type Object struct {
 	Exists  bool
 	Live    string
 	Planned string
-	// Refused is why the server would not take it, as it is now; Planned is then
-	// empty.
+	// Refused is why the server currently rejects the object. Planned is then empty.
 	Refused string
-	// Managed says that kinstall owns fields of it; Applied is the digest of the
-	// manifest it applied last, "" where an older kinstall did not write it down.
+	// Managed means that kinstall owns some of the object's fields. Applied is the digest of the
+	// last applied manifest, or "" if an older kinstall did not record it.
 	Managed bool
 	Applied string
 	// Differences are what an apply would change: by path ("spec.ports.0.port"),
@@ -315,18 +308,18 @@ type Object struct {
 	TakenFrom string
 }
 
-// Workload tells how far the pods of an object are.
+// Workload is the readiness of an object's pods.
 type Workload struct {
-	Trouble string // "" when all that are wanted are ready
+	Trouble string // "" if all desired pods are ready
 	// Hopeless is true if waiting won't help: a Job has failed, or a pod can never start.
 	Hopeless bool
 }
 
-// NetworkPolicies are those of the whole cluster.
+// NetworkPolicies summarizes the network policies of the whole cluster.
 type NetworkPolicies struct {
 	Count      int
 	Namespaces []string // that have some, sorted
-	// Enforced says that a program runs that is known to enforce them, beside the network.
+	// Enforced means that a known network policy controller runs in addition to the pod network.
 	Enforced bool
 }
 
@@ -338,10 +331,10 @@ type Etcd struct {
 // EncryptedPrefix begins all values in etcd that an API server encrypted.
 const EncryptedPrefix = "k8s:enc:"
 
-// Stored is how the objects of a resource lie in etcd: how many there are, and how
-// the smallest and the largest of their values begin, up to and with the name of the
-// key they are encrypted with. One in the clear has "" instead, or "{" if it is JSON.
-// All values between two that begin alike begin like them.
+// Stored describes how the objects of an API resource are stored in etcd: their number, and the
+// prefixes of the smallest and the largest value. A prefix ends with the name of the encryption
+// key. For an unencrypted value it is "", or "{" for JSON. If the two prefixes are equal, all
+// values have that prefix.
 type Stored struct {
 	Count       int64
 	First, Last string
@@ -349,7 +342,7 @@ type Stored struct {
 	WrongKey string
 }
 
-// All reports whether all objects lie under a prefix, or in the clear if it is "".
+// All reports whether all objects have a prefix or, if it is "", are unencrypted.
 func (s Stored) All(prefix string) bool {
 	if s.Count == 0 {
 		return true
@@ -360,11 +353,11 @@ func (s Stored) All(prefix string) bool {
 	return s.First == prefix && s.Last == prefix
 }
 
-// EtcdGrant is a permission of a role of etcd's.
+// EtcdGrant is a permission of an etcd role.
 type EtcdGrant struct {
 	// Mode is "read", "write" or "readwrite".
 	Mode string
-	// Key is the first key, and End the one behind the last; "" for Key alone.
+	// Key is the first key, and End is the exclusive end of the range. End is "" for a single key.
 	Key, End string
 }
 
@@ -383,8 +376,8 @@ func (g EtcdGrant) String() string {
 	return fmt.Sprintf("%s %s to %q", g.Mode, g.Key, g.End)
 }
 
-// EtcdPrefixEnd is the key behind all keys with a prefix, which ends with an
-// ASCII character: a slash, as a rule.
+// EtcdPrefixEnd returns the exclusive end of the range of keys with a prefix. The prefix must end
+// with an ASCII character, usually a slash.
 func EtcdPrefixEnd(prefix string) string {
 	end := []byte(prefix)
 	if len(end) > 0 {
@@ -393,14 +386,14 @@ func EtcdPrefixEnd(prefix string) string {
 	return string(end)
 }
 
-// EtcdAccess is who may do what in etcd.
+// EtcdAccess holds etcd's users and roles.
 type EtcdAccess struct {
-	Enabled bool // etcd looks at users
+	Enabled bool // authentication is enabled
 	Users   map[string][]string
 	Roles   map[string][]EtcdGrant
 }
 
-// DeprecatedAPI is one that will be gone in a later release.
+// DeprecatedAPI is an API that a later release removes.
 type DeprecatedAPI struct {
 	Group, Version, Resource string // Group is "" for the core's
 	Removed                  string // the first release without it: "1.36"
@@ -415,9 +408,8 @@ func (a DeprecatedAPI) String() string {
 	return name
 }
 
-// Deprecated is the answer to a query of deprecated APIs: those which somebody
-// asked one API server for since it was started, sorted. Err is why that is not
-// known.
+// Deprecated lists the deprecated APIs that clients have requested from one API server since it
+// started, sorted. Err explains why the list is unknown.
 type Deprecated struct {
 	APIs []DeprecatedAPI
 	Err  string
@@ -426,17 +418,16 @@ type Deprecated struct {
 // EtcdMember is an entry of etcd's own list of members.
 type EtcdMember struct {
 	ID       uint64
-	Name     string   // "" of one that was added and has never started
+	Name     string   // "" if the member was added but has never started
 	PeerURLs []string // "https://10.27.53.32:2380"
-	// ClientURLs are empty until the member has served for the first time: it
-	// tells the others then.
+	// ClientURLs is empty until the member has served for the first time.
 	ClientURLs []string
 	Learner    bool
-	// Healthy says that the member answered for itself, and knows a leader. One
-	// that was not asked is not.
+	// Healthy means that the member answered and has a leader. It is false if the member was not
+	// queried.
 	Healthy bool
-	// Size of its database and Quota, the most that may be, are in bytes; 0 where the
-	// member did not answer. etcd tells the quota since 3.6.
+	// Size is the size of the member's database, and Quota its limit, in bytes. Both are 0 if the
+	// member did not answer. etcd reports the quota since 3.6.
 	Size, Quota int64
 }
 
@@ -446,8 +437,8 @@ type EtcdMembers struct {
 	ClusterID uint64 // 0 if it is not known
 	Leader    uint64 // the ID of the member that leads, 0 for none
 	Revision  int64  // 0 if it is not known
-	// Quorum says that a quorum stands behind the list. Else it is what one
-	// member knew last.
+	// Quorum means that a quorum has confirmed the list. Otherwise it is the last list that one
+	// member knew.
 	Quorum bool
 	// Full says that a database has reached its quota: etcd takes no writes until the
 	// alarm NOSPACE is disarmed.
@@ -456,26 +447,26 @@ type EtcdMembers struct {
 	Alarms []string
 }
 
-// Certificates is the answer to a query of the certificates in a file: what else
-// is in it, as their private key, stays on the host.
+// Certificates holds the certificates in a file. Other content of the file, such as a private key,
+// stays on the host.
 type Certificates struct {
-	Exists bool // the file, or where it leads
+	Exists bool // the file exists, after following links
 	Link   bool // the path is that of a symbolic link
 	PEM    []byte
 }
 
-// EtcdData is the answer to a query of a member's data: whose it is, by the
-// first records of its write-ahead log. Both are 0 where there is no log.
+// EtcdData identifies the owner of a data directory by the first records of its write-ahead log.
+// Both IDs are 0 if there is no log.
 type EtcdData struct {
 	MemberID, ClusterID uint64
 	// Damaged reports a log whose first records can't be parsed. Both IDs are 0 then.
 	Damaged bool
 }
 
-// Known reports whether there is data that says whose it is.
+// Known reports whether the data exists and identifies its owner.
 func (d EtcdData) Known() bool { return d.MemberID != 0 }
 
-// Host is what is learnt about every host, asked for or not.
+// Host holds the facts that are collected from every host without a query.
 type Host struct {
 	Hostname     string
 	Time         time.Time // the host's clock when the probe began
@@ -492,14 +483,14 @@ type Host struct {
 	SwapUnits    []string         // units that may turn swap on at boot: of type swap, and services known for it
 	CgroupV2     bool             // /sys/fs/cgroup is the unified hierarchy
 	DiskFree     map[string]int64 // bytes free at /, /var/tmp, /var/lib and what has a disk of its own there
-	DiskUsed     map[string]int   // percent of the room at the same places
+	DiskUsed     map[string]int   // percentage of disk space used at the same paths
 	Listening    map[int]string   // TCP port → process name ("" if unknown)
 	ListeningUDP map[int]string   // UDP port → process name ("": unknown, or the kernel)
 	Addresses    []string         // the host's own IP addresses
 	// Interfaces are those of the host with their IPv4 addresses and prefix
 	// lengths: "docker0" → "10.1.10.1/24".
 	Interfaces map[string][]string
-	Networks   []string        // prefixes of those: what is reached without a router
+	Networks   []string        // their prefixes, which are reachable without a router
 	Links      map[string]Link // all interfaces, by name
 	// Holders are the interfaces by their addresses, of both families.
 	Holders map[string]string
@@ -510,13 +501,13 @@ type Host struct {
 	// Sysctls are the assignments in the files that set kernel parameters at
 	// boot, in the order in which they take effect (sysctl.d(5)).
 	Sysctls []SysctlLine
-	// Duplicate is the MAC address of another machine that answers for the
-	// host's own address, "" if none does or it was not asked (arping is not
-	// there, or the host is installed).
+	// Duplicate is the MAC address of another machine that answers for the host's address. It is ""
+	// if there is none, or if the check was skipped because arping is missing or the host is
+	// already installed.
 	Duplicate string
 	State     State
-	// BootID is the kernel's name for this boot, Uptime the time since it began,
-	// when Time was read, to a hundredth of a second.
+	// BootID is the kernel's ID for this boot. Uptime is the time from boot until Time, accurate to
+	// a hundredth of a second.
 	BootID string
 	Uptime time.Duration
 }
@@ -538,7 +529,7 @@ type SysctlLine struct {
 	File, Key, Value string
 }
 
-// ErrNotObserved is returned for a question that was not put or not answered.
+// ErrNotObserved is returned for a query that was not sent or not answered.
 var ErrNotObserved = errors.New("not observed")
 
 // Set holds the answers of one host (or of the cluster's API).
@@ -554,17 +545,16 @@ func NewSet(host Host) Set { return Set{Host: host, answers: map[Key]any{}} }
 // fit the kind. For the observer and for tests.
 func (s Set) Put(key Key, value any) { s.answers[key] = value }
 
-// Has reports whether a question was answered.
+// Has reports whether a query was answered.
 func (s Set) Has(key Key) bool { return s.answers[key] != nil }
 
-// Answer returns the answer to a question of any kind, nil if there is none.
+// Answer returns the answer to a query of any kind, or nil.
 func (s Set) Answer(key Key) any { return s.answers[key] }
 
 // Len is the number of answers.
 func (s Set) Len() int { return len(s.answers) }
 
-// get takes the answers alone: what is known of the host is much to be copied for
-// each of them.
+// get takes the answers instead of the Set, to avoid copying the large Host for each lookup.
 func get[T any](answers map[Key]any, kind Kind, name string) (T, error) {
 	var zero T
 	value := answers[Key{kind, name}]
@@ -590,7 +580,7 @@ func (s Set) Package(name string) (Package, error) { return get[Package](s.answe
 // Sysctl returns the value of a kernel parameter.
 func (s Set) Sysctl(key string) (Value, error) { return get[Value](s.answers, KindSysctl, key) }
 
-// Path tells what packets reach another host.
+// Path returns which packet sizes reach another host.
 func (s Set) Path(address string) (Path, error) { return get[Path](s.answers, KindPath, address) }
 
 // Neighbor tells which machine of a link has an address.
@@ -635,17 +625,17 @@ func (s Set) Object(name string) (Object, error) { return get[Object](s.answers,
 // Etcd returns the keys below a prefix.
 func (s Set) Etcd(prefix string) (Etcd, error) { return get[Etcd](s.answers, KindEtcd, prefix) }
 
-// EtcdAccess returns who may do what in etcd.
+// EtcdAccess returns etcd's users and roles.
 func (s Set) EtcdAccess() (EtcdAccess, error) {
 	return get[EtcdAccess](s.answers, KindEtcdAccess, "")
 }
 
-// Deprecated returns what the API server of a host says of deprecated APIs.
+// Deprecated returns the deprecated APIs that clients have requested from a host's API server.
 func (s Set) Deprecated(host string) (Deprecated, error) {
 	return get[Deprecated](s.answers, KindDeprecated, host)
 }
 
-// EtcdData tells whose data lies in a directory of write-ahead logs.
+// EtcdData returns the owner of a directory of write-ahead logs.
 func (s Set) EtcdData(directory string) (EtcdData, error) {
 	return get[EtcdData](s.answers, KindEtcdData, directory)
 }
@@ -660,25 +650,25 @@ func (s Set) Condition(name string) ([]string, error) {
 	return get[[]string](s.answers, KindCondition, name)
 }
 
-// Keyring is what a file with keys says of them; not what they are.
+// Keyring returns the description of the keys in a file, without the keys themselves.
 func (s Set) Keyring(path string) (Value, error) { return get[Value](s.answers, KindKeyring, path) }
 
-// Workload returns how far the pods of an object are.
+// Workload returns the readiness of an object's pods.
 func (s Set) Workload(name string) (Workload, error) {
 	return get[Workload](s.answers, KindWorkload, name)
 }
 
-// NetworkPolicies tells of those that the cluster has.
+// NetworkPolicies returns the summary of the cluster's network policies.
 func (s Set) NetworkPolicies() (NetworkPolicies, error) {
 	return get[NetworkPolicies](s.answers, KindNetworkPolicies, "")
 }
 
-// Stored tells how the objects of a resource lie in etcd.
+// Stored returns how the objects of an API resource are stored in etcd.
 func (s Set) Stored(resource string) (Stored, error) {
 	return get[Stored](s.answers, KindStored, resource)
 }
 
-// With returns the set with another answer in place of one.
+// With returns the set with one answer replaced.
 func (s Set) With(key Key, value any) Set {
 	other := NewSet(s.Host)
 	maps.Copy(other.answers, s.answers)
@@ -686,7 +676,7 @@ func (s Set) With(key Key, value any) Set {
 	return other
 }
 
-// EtcdMembersKey is where the list of etcd's members is put.
+// EtcdMembersKey is the key of etcd's member list in a Set.
 var EtcdMembersKey = Key{Kind: KindEtcdMembers}
 
 // EtcdMembers returns etcd's list of members; it is not observed where etcd

@@ -6,55 +6,55 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// CheckKind says what a check looks at.
+// CheckKind is the type of a health check.
 type CheckKind string
 
 // The checks.
 const (
-	// CheckProcess: the process named by Process runs, is not the one from
-	// before the change, and has not been started anew since.
+	// CheckProcess passes if Process is running, started after the change, and has not restarted
+	// since.
 	CheckProcess CheckKind = "process"
-	// CheckEtcd with a host: that member is healthy and the members have one
-	// leader. Without one: every member is healthy, and there is no alarm.
+	// CheckEtcd with a host passes if that member is healthy and the members have one leader.
+	// Without a host, every member must be healthy, and there must be no alarm.
 	CheckEtcd CheckKind = "etcd"
-	// CheckEtcdWithout: the members can do without the one on the host.
+	// CheckEtcdWithout passes if etcd can do without the member on Host.
 	CheckEtcdWithout CheckKind = "etcd-without"
 	CheckAPIServer   CheckKind = "apiserver" // /readyz of the instance on Host, serving the wanted certificate
-	CheckHealthz     CheckKind = "healthz"   // the program on Host says at URL that it is well
+	CheckHealthz     CheckKind = "healthz"   // the component on Host reports at URL that it is healthy
 	CheckDocker      CheckKind = "docker"    // Docker on Host answers
 	CheckContainerd  CheckKind = "containerd"
 	// CheckEndpoint: /readyz through the cluster's endpoint; with a host,
 	// through the load balancer on that host.
 	CheckEndpoint CheckKind = "endpoint"
-	// CheckVirtualAddress: exactly one host of the load balancer has the virtual
-	// address, and /readyz answers there. With a host, which had its turn, it is
-	// enough that some host has it: until all know of a change, two may.
+	// CheckVirtualAddress passes if exactly one load balancer host has the virtual IP, and /readyz
+	// answers there. With a host, in a rolling update, one or more holders are enough: two hosts
+	// may hold the address until all have the change.
 	CheckVirtualAddress CheckKind = "virtual-address"
-	// CheckVirtualAddressWithout: a host other than Host could take the virtual address.
+	// CheckVirtualAddressWithout passes if a host other than Host could take over the virtual IP.
 	CheckVirtualAddressWithout CheckKind = "virtual-address-without"
-	// CheckTakenUp: the kubelet on Host runs the static pod of Process as it knows it
-	// now: begun anew since the kubelet was started, or left as it was.
+	// CheckTakenUp passes if the kubelet on Host has synced the static pod of Process: the kubelet
+	// has either restarted the pod or adopted it unchanged.
 	CheckTakenUp CheckKind = "taken-up"
-	// CheckNode: the node is Ready, and its kubelet has said so since it was
-	// started last.
+	// CheckNode passes if the node is Ready, and its kubelet has reported that since its last
+	// start.
 	CheckNode CheckKind = "node"
-	// CheckReachable without a host finds out which hosts' pods reach each other
-	// before the network is changed; with a host, those of that host do so again.
+	// CheckReachable without a host records which hosts' pods reach each other before the network
+	// changes. With a host, it passes if that host's pods have the same connectivity again.
 	CheckReachable CheckKind = "reachable"
-	// CheckLearnt: every host has a route to every other's pods from the
-	// network's own program.
+	// CheckLearnt passes if the network's daemon has installed a route from every host to the pods
+	// of every other host.
 	CheckLearnt CheckKind = "learnt"
-	// CheckStillReachable is the same without the previous network: with packets
-	// as large as pods send them.
+	// CheckStillReachable is CheckReachable after the previous network is removed. It uses packets
+	// of the pods' full size.
 	CheckStillReachable CheckKind = "still-reachable"
-	// CheckUsable: pods start on every node, reach the API, each other and the name
-	// service, and no node is short of anything.
+	// CheckUsable passes if pods start on every node and reach the API, each other and the cluster
+	// DNS, and no node is short of resources.
 	CheckUsable CheckKind = "usable"
 	// CheckAddon: the pods of an add-on are ready.
 	CheckAddon CheckKind = "addon"
 )
 
-// Seen says what a check of the kind sees, of any member: "its node is Ready".
+// Seen describes what a check of this kind verifies, without naming a host: "its node is Ready".
 func (k CheckKind) Seen() string {
 	switch k {
 	case CheckProcess:
@@ -83,36 +83,35 @@ func (k CheckKind) Seen() string {
 	return string(k)
 }
 
-// Check is a condition of what serves, as plain data: how it is asked is
-// provision's business.
+// Check is a health check, as plain data. Package provision runs it.
 type Check struct {
 	Kind CheckKind
-	// Host the condition is about; "" for the cluster.
+	// Host is the host to check, or "" for the cluster.
 	Host string
-	// Process is what CheckProcess and CheckTakenUp look at.
+	// Process is the process that CheckProcess and CheckTakenUp inspect.
 	Process Process
-	// URL is what CheckHealthz asks, from the host itself.
+	// URL is the address that CheckHealthz requests from the host itself.
 	URL string
-	// Addon is the name of the one that CheckAddon is about.
+	// Addon is the name of the add-on that CheckAddon checks.
 	Addon string
-	// OldPort is where the load balancer that CheckEndpoint asks on Host may still
-	// listen, if that is another port than it is to have; 0 if it is not.
+	// OldPort is the previous port on which the load balancer on Host may still listen, for
+	// CheckEndpoint. It is 0 if the port does not change.
 	OldPort int
-	// Text says what is seen: "3 members healthy, one leader".
+	// Text describes the condition: "3 members healthy, one leader".
 	Text string
 }
 
-// Process is a program that serves on a host: a systemd unit or a static pod.
+// Process is a systemd unit or a static pod on a host.
 type Process struct {
 	Host string
 	Unit string // "kubelet.service"; "" for a pod
 	Pod  string // "kube-apiserver"; "" for a unit
 }
 
-// Name of the unit or pod.
+// Name returns the name of the unit or pod.
 func (p Process) Name() string { return cmp.Or(p.Unit, p.Pod) }
 
-// Query is what is to be asked of the host to learn how the process is.
+// Query returns the query for the state of the process.
 func (p Process) Query() fact.Query {
 	if p.Unit != "" {
 		return fact.Query{Kind: fact.KindUnit, Name: p.Unit}

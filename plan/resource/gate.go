@@ -4,17 +4,17 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Gate is a condition that must hold before what depends on it goes on. It
-// changes nothing; it is waited for only when something before it changes.
+// Gate is a health check that must pass before its dependent steps start. It changes nothing, and
+// runs only if one of its dependencies changes.
 type Gate struct {
 	Check
-	// Watches are the programs whose failure makes waiting vain.
+	// Watches are the processes whose failure ends the wait early.
 	Watches []Process
-	// Without are members of etcd that CheckEtcd does not ask, on hosts that are
-	// left for later. A quorum must be healthy.
+	// Without are the etcd members on skipped hosts, which CheckEtcd does not query. A quorum must
+	// still be healthy.
 	Without []string
-	// Asks are questions for the cluster whose answers tell, without waiting, that the
-	// condition does not hold any more.
+	// Asks are cluster queries whose answers show, without waiting, that the condition no longer
+	// holds.
 	Asks []fact.Query
 }
 
@@ -27,5 +27,5 @@ func (g Gate) ID() ID {
 
 func (g Gate) Queries() []fact.Query { return g.Asks }
 
-// Diff finds nothing: whether it is waited for is the plan's to say.
+// Diff reports no change. Package plan decides whether the gate runs.
 func (g Gate) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }

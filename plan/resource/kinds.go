@@ -2,8 +2,8 @@ package resource
 
 import "maps"
 
-// Kind is the first part of an ID: what sort of thing a resource is. It stands
-// in hosts' states and in printed plans, so that it never changes.
+// Kind is the type of a resource, and the first part of its ID. Kinds are stored in state files and
+// printed in plans, so their values must never change.
 type Kind string
 
 // The kinds. Each has its Descriptor in the table below.
@@ -49,7 +49,7 @@ const (
 	KindEncryptionConfig Kind = "encryption"
 	KindEncryptionStage  Kind = "encryption-stage"
 	KindPKICopy          Kind = "pki-copy" // PKICopy
-	// On the operator's machine.
+	// On the local machine.
 	KindAuthority Kind = "authority" // Authority
 	KindLockFile  Kind = "lock"      // LockFile
 	// KindEncryptionKey is that of EncryptionKey.
@@ -70,7 +70,7 @@ const (
 	KindRewrite     Kind = "rewrite"      // Rewrite
 	// KindWorkloadRestart is that of WorkloadRestart.
 	KindWorkloadRestart Kind = "workload-restart"
-	// Only remembered.
+	// Only recorded.
 	KindHost Kind = "host" // Host
 )
 
@@ -79,52 +79,48 @@ type Scope string
 
 // The scopes.
 const (
-	ScopeHost         Scope = ""              // on one host, whose state remembers it
-	ScopeCluster      Scope = "cluster"       // nowhere in particular: the states of all control plane hosts remember it (see plan.ControlPlane)
-	ScopeControlPlane Scope = "control plane" // only in the states of all control plane hosts: it is no thing, but known
-	ScopeOperator     Scope = "operator"      // on the operator's machine, which has no state
+	ScopeHost         Scope = ""              // on one host, and recorded in its state file
+	ScopeCluster      Scope = "cluster"       // cluster-wide, and recorded on all control-plane nodes (see plan.ControlPlane)
+	ScopeControlPlane Scope = "control plane" // only a record on all control-plane nodes, without a resource behind it
+	ScopeOperator     Scope = "operator"      // on the local machine, which has no state file
 )
 
-// Descriptor is what has to be known of a kind besides its data and its Diff.
-// How it is applied and removed stands in package provision.
+// Descriptor holds the properties of a kind. Package provision applies and removes resources.
 type Descriptor struct {
 	Scope Scope
-	// Removable kinds are deleted when they leave the inventory. Of the others,
-	// what hosts may rely on by now (packages, kernel parameters, the host's name)
-	// or what may hold data (directories) is only forgotten; the rest is
-	// remembered by no state.
+	// Removable kinds are deleted when the inventory no longer has them. Other kinds are either
+	// never recorded, or only lose their record: hosts may rely on them by now (packages, kernel
+	// parameters, the hostname), or they may hold data (directories).
 	Removable bool
-	// Shared kinds may be asked for by several components of one host, whose
-	// edges are joined.
+	// Shared kinds may be added by several components of one host. Their edges are merged.
 	Shared bool
-	// RecordAtOnce kinds take so long, or disturb so much, that they must not be
-	// repeated after a crash: the host's state is written right after each.
+	// RecordAtOnce kinds are too slow or too disruptive to repeat after a crash, so the state file
+	// is written right after each step.
 	RecordAtOnce bool
-	// StartedBy is the action that starts a program anew, for kinds that are
-	// programs. They are deleted before what they use and what they would make
-	// again. "" for all others, static pods among them, which end when the kubelet
-	// sees that their file is gone.
+	// StartedBy is the action that restarts a daemon. Daemons are deleted before the resources that
+	// they use or would recreate. It is "" for all other kinds, including static pods, which the
+	// kubelet stops when their manifest is deleted.
 	StartedBy Action
 
-	// CutsOff kinds may cut the operator off from the host: such a step reverts by itself
-	// (see plan.Item.RevertsItself). Programs that may are told by name.
+	// CutsOff kinds may cut kinstall off from the host, so their steps have an automatic rollback
+	// (see plan.Item.RevertsItself). Daemons that may do so are recognized by name.
 	CutsOff bool
 
-	// What carries packets between the pods of different hosts, whatever network
-	// it belongs to. Programs that do so are told by name (see package plan).
+	// CarriesPods kinds carry pod traffic between hosts, in any pod network. Daemons that do so are
+	// recognized by name.
 	CarriesPods bool
-	// Remade kinds come again as long as a program that makes them runs, on their
-	// own host or, for those of the cluster, on any: they are deleted after it.
+	// Remade kinds are recreated by a running daemon, so they are deleted after that daemon. For a
+	// cluster-wide kind, the daemon may be on any host.
 	Remade bool
-	// Outlasts is for what other hosts may still send packets to, or read, when
-	// their own host is done with it: it is deleted when every host is.
+	// Outlasts kinds may still be used by other hosts after their own host has switched networks.
+	// They are deleted when all hosts have switched.
 	Outlasts bool
 }
 
-// Program reports whether the kind is a program that runs.
+// Program reports whether resources of the kind are daemons.
 func (d Descriptor) Program() bool { return d.StartedBy != "" }
 
-// descriptors has one line a kind.
+// descriptors has one entry for each kind.
 var descriptors = map[Kind]Descriptor{
 	KindFile:               {Removable: true},
 	KindDirectory:          {Shared: true},
@@ -174,8 +170,8 @@ var descriptors = map[Kind]Descriptor{
 	KindObject:   {Scope: ScopeCluster, Removable: true, StartedBy: Update},
 	KindRelease:  {Scope: ScopeCluster, Removable: true},
 	KindEtcdKeys: {Scope: ScopeCluster, Removable: true, CarriesPods: true, Remade: true, Outlasts: true},
-	// Forgotten when it leaves, not undone: certificates that were handed out for
-	// less than everything would be good for everything again.
+	// Removal only drops the record. Undoing it would give full access to certificates that were
+	// issued for limited access.
 	KindEtcdAccess:  {Scope: ScopeCluster},
 	KindGate:        {Scope: ScopeCluster},
 	KindEtcdLearner: {Scope: ScopeCluster},
@@ -186,8 +182,8 @@ var descriptors = map[Kind]Descriptor{
 	KindHost:        {Scope: ScopeControlPlane, Removable: true},
 }
 
-// Describe returns what has to be known of a kind; false for one that is not
-// known, as the state of a host that another version worked on may have.
+// Describe returns a kind's descriptor. It returns false for an unknown kind, such as one that
+// another version of kinstall recorded.
 func Describe(kind Kind) (Descriptor, bool) {
 	d, ok := descriptors[kind]
 	return d, ok

@@ -7,18 +7,18 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Orphan is a resource that a host's state remembers and no plan wants any more.
+// Orphan is a resource that a host's state file records and the plan no longer has.
 type Orphan struct {
 	Was    ID
 	Record fact.Record
 }
 
-// ID is that of what it was.
+// ID returns the ID of the former resource.
 func (o Orphan) ID() ID { return o.Was }
 
 func (o Orphan) Queries() []fact.Query { return nil }
 
-// Paths are those of the files that belong to the resource, sorted.
+// Paths returns the resource's files, sorted.
 func (o Orphan) Paths() []string {
 	if len(o.Record.Files) == 0 {
 		return []string{o.Was.Name()}
@@ -26,7 +26,7 @@ func (o Orphan) Paths() []string {
 	return slices.Sorted(maps.Keys(o.Record.Files))
 }
 
-// Removable reports whether it is deleted, and not only forgotten.
+// Removable reports whether the resource is deleted. Otherwise only its record is dropped.
 func (o Orphan) Removable() bool {
 	d, _ := Describe(o.Was.Kind())
 	return d.Removable && !o.Stays()
