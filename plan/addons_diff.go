@@ -21,27 +21,34 @@ type addonJudge struct {
 	removed []Item
 	// unrendered is an add-on whose objects are not known, if there is one.
 	unrendered string
+	// uncertain has the API groups in which a chart may have more objects than its preview, with the add-on.
+	uncertain map[string]string
 }
 
 // judgeAddons adds the objects of releases to the delta, and finds the add-ons that can't be applied.
-func (d *Delta) judgeAddons(recorded fact.State) *addonJudge {
-	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}}
+func (d *Delta) judgeAddons() *addonJudge {
+	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}, uncertain: map[string]string{}}
 	d.objects = map[StepID]fact.Object{}
 	owners := map[component.ObjectIdentity]string{}
+	existing := map[StepID]string{} // namespaces, with their add-ons
 	for _, item := range d.Items {
 		if o, ok := item.Step.Resource.(resource.Object); ok {
 			found, err := d.Observed.Cluster.Object(o.ID().Name())
 			if owners[component.Identify(o, found.ClusterScoped)] = o.Owner; o.IfOwned {
 				delete(owners, component.Identify(o, found.ClusterScoped))
 			}
-			if err != nil {
-				continue
-			}
-			j.objects[item.Step.ID()] = found
-			if record, _ := recorded.Record(string(o.ID())); o.SelfDeleting && !found.Exists && record.Content == o.Digest() {
+			if record, _ := d.Plan.clusterRecord(d.Observed, o.ID()); o.SelfDeleting && !found.Exists && record.Content == o.Digest() {
 				*item.Change = resource.Change{Action: resource.NoOp, Record: record} // it has run
-				delete(j.objects, item.Step.ID())
+			} else if err == nil {
+				j.objects[item.Step.ID()] = found
 			}
+			if o.Kind == "Namespace" && item.Change.Action == resource.NoOp {
+				existing[item.Step.ID()] = o.Owner
+			}
+		}
+		// An add-on need not wait for another one whose namespace it shares, if that exists.
+		if addon := AddonOf(item.Step.Resource); addon != "" {
+			item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return existing[id] != "" && existing[id] != addon })
 		}
 	}
 	for i := 0; i < len(d.Items); i++ {
@@ -93,10 +100,18 @@ func crdGroup(o resource.Object) string {
 func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.ObjectIdentity]string) (crds, objects []Item) {
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
-	if (err != nil || found.Preview || found.Failed != "") && len(found.Objects) == 0 {
-		j.unrendered = release.Name
-	}
+	start := item.Step.After
 	deferred := j.deferRelease(item, found, earlier)
+	switch {
+	case (err != nil || found.Preview || found.Failed != "") && len(found.Objects) == 0:
+		j.unrendered = release.Name
+	case deferred || found.Preview || found.Failed != "":
+		for _, group := range found.Groups {
+			if strings.Contains(group, ".") { // a preview knows the built-in APIs
+				j.uncertain[group] = release.Name
+			}
+		}
+	}
 	if found.Failed != "" && !deferred {
 		j.block(release.Name, fmt.Sprintf("its chart can't be rendered for this cluster: %s (%s)", found.Failed, release.Place),
 			"correct the values, or name the add-on that the chart needs in `after`")
@@ -122,7 +137,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 	}
 	for _, o := range found.CRDs {
 		if _, taken := claim(o); !taken { // as in Helm, the first one wins
-			crds = append(crds, add(o, resource.Object{IfOwned: true}, item.Step.After))
+			crds = append(crds, add(o, resource.Object{IfOwned: true}, start))
 		}
 	}
 	item.Step.After = model.SortedIDs(slices.Concat(item.Step.After, model.StepsOf(crds, anyItem)))
@@ -136,7 +151,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		switch owner, taken := claim(o); {
 		case taken && owner != release.Name && o.Kind != "Namespace" && o.Kind != "CustomResourceDefinition" && byHelm:
 			j.block(release.Name, fmt.Sprintf("its chart has %s, which %s also defines", title, ownerName(owner)), "remove the object from one of them")
-		case taken, slices.ContainsFunc(earlier, func(e Item) bool { return o.Kind == "Namespace" && e.Step.ID() == added.Step.ID() }):
+		case taken, j.Plan.index().Has(Cluster, added.Step.Resource.ID()): // the latter is a release's namespace
 		case deferred && found.Action == "" && !found.Preview && o.Found != nil:
 			*added.Change = resource.Change{Action: resource.NoOp} // the next plan shows any drift that is left
 			fallthrough
@@ -169,7 +184,7 @@ func ownerName(addon string) string {
 // ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory, or was until now.
 func (d *Delta) ManagesRelease(name string) bool {
 	id := resource.NewID(resource.KindRelease, name)
-	_, recorded := d.Plan.index().ClusterState(d.Observed).Record(string(id))
+	_, recorded := d.Plan.clusterRecord(d.Observed, id)
 	return recorded || d.Plan.index().Has(Cluster, id)
 }
 

@@ -63,16 +63,18 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 		})
 	}
 	switch {
-	case found.Failed != "" && !anyChange(func(other Item) bool { return other.Step.Resource.ID().Kind() == resource.KindObject }):
+	case found.Failed != "" && !anyChange(mayRepairWebhook):
 		j.block(o.Owner, fmt.Sprintf("%s can't be changed now: %s (%s)", o.Title(), found.Failed, o.Place), "fix the webhook or policy that the message names, and apply again")
 	case found.Failed != "":
 		// It is retried until the timeout. The steps that may fix it must not wait for it.
 		for _, other := range j.Items {
 			_, isGate := other.Step.Resource.(resource.Gate)
-			if i := slices.Index(other.Step.After, item.Step.ID()); i >= 0 && !isGate {
+			if i := slices.Index(other.Step.After, item.Step.ID()); i >= 0 && !isGate && AddonOf(other.Step.Resource) != "" {
 				other.Step.After = model.SortedIDs(slices.Concat(other.Step.After[:i], other.Step.After[i+1:], item.Step.After))
-			} else if i >= 0 {
-				j.releaseDeletions(other.Step.ID())
+			}
+			if deletesWebhook(other) {
+				gate := NewStepID(Cluster, component.AddonGate(o.Owner, nil).ID())
+				other.Step.After = slices.DeleteFunc(slices.Clone(other.Step.After), func(id StepID) bool { return id == gate })
 			}
 		}
 	case found.Refused == "", j.Upgrade != nil: // it will be applied to API servers of the next version
@@ -97,14 +99,15 @@ func mayChangeRefusal(change Item, o resource.Object) bool {
 	return false
 }
 
-// releaseDeletions lets deletions run without a gate: the deleted object may be the webhook
-// that keeps the add-on from getting there.
-func (j *addonJudge) releaseDeletions(gate StepID) {
-	for _, item := range j.Items {
-		if _, orphan := item.Step.Resource.(resource.Orphan); orphan {
-			item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return id == gate })
-		}
-	}
+// mayRepairWebhook is true of any object that is applied, because it may be a part of the webhook's server.
+func mayRepairWebhook(change Item) bool {
+	_, applied := change.Step.Resource.(resource.Object)
+	return applied || deletesWebhook(change)
+}
+
+func deletesWebhook(change Item) bool {
+	o, _ := resource.ParseObjectID(change.Step.Resource.ID())
+	return change.Change.Action == resource.Delete && o.Group() == "admissionregistration.k8s.io"
 }
 
 // dropBlocked takes the blocked add-ons out of the delta, together with the add-ons, deletions
@@ -119,6 +122,7 @@ func (j *addonJudge) dropBlocked() {
 		for _, item := range j.Items {
 			id, addon := item.Step.ID(), AddonOf(item.Step.Resource)
 			_, orphan := item.Step.Resource.(resource.Orphan)
+			orphan = orphan && (id.Kind() == resource.KindObject || id.Kind() == resource.KindRelease || id.Kind() == resource.KindPolicyRules)
 			if dropped[id] != "" || addon == "" && !orphan && item.Step.User == nil {
 				continue
 			}
@@ -150,13 +154,7 @@ func (j *addonJudge) dropBlocked() {
 func neededCause(item Item, items map[StepID]*Item, dropped map[StepID]string) string {
 	release, isRelease := item.Step.Resource.(resource.Release)
 	for _, id := range item.Step.After {
-		if dropped[id] == "" {
-			continue
-		}
-		before := items[id]
-		o, isObject := before.Step.Resource.(resource.Object)
-		existingNamespace := isObject && o.Kind == "Namespace" && before.Change.Action != resource.Create && o.Owner != AddonOf(item.Step.Resource)
-		if _, orphan := item.Step.Resource.(resource.Orphan); orphan || !existingNamespace && (!isRelease || !release.Prefers(before.Step.Resource)) {
+		if dropped[id] != "" && (!isRelease || !release.Prefers(items[id].Step.Resource)) {
 			return dropped[id]
 		}
 	}

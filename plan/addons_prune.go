@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -87,7 +88,8 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 	for _, item := range slices.Concat(j.removed, objects) {
 		orphan, _ := item.Step.Resource.(resource.Orphan)
 		live, err := j.Observed.Cluster.LiveObject(orphan.Was.Name())
-		step := j.wantedBy(wanted, orphan.Was)
+		o, _ := resource.ParseObjectID(orphan.Was)
+		step, claimant := j.wantedBy(wanted, orphan.Was), cmp.Or(j.unrendered, j.uncertain[o.Group()])
 		if seen[item.Step.ID()] {
 			continue
 		}
@@ -98,11 +100,11 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 			fallthrough
 		case err == nil && live.UID == "":
 			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
-		case !orphan.OfAddon():
+		case !orphan.OfAddon(), isPolicyController(orphan):
 			others = append(others, item)
 			continue
-		case j.unrendered != "":
-			j.postponeDeletion(orphan.Was, "the chart of add-on "+j.unrendered+" is not rendered yet, and may have it")
+		case claimant != "":
+			j.postponeDeletion(orphan.Was, "the chart of add-on "+claimant+" is not rendered yet, and may have it")
 			continue
 		case live.Keep || orphan.Stays():
 			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
@@ -126,6 +128,13 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 	return others
 }
 
+// isPolicyController is true of kube-router's objects, which the hosts' firewall rules wait for.
+// Earlier versions did not record the add-on's name.
+func isPolicyController(orphan resource.Orphan) bool {
+	o, _ := resource.ParseObjectID(orphan.Was)
+	return orphan.Record.Addon == component.PolicyAddon || orphan.Record.Addon == "" && o.Name == "kube-router"
+}
+
 func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
 	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s has left the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
 }
@@ -146,7 +155,7 @@ func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 		return true
 	default:
 		item.Change.Fields, item.Change.Evidence = resource.HookFields(found.Hooks), fmt.Sprintf("revision %d", found.Revision)
-		moved := false
+		moved := found.Moved
 		for _, name := range found.Removed {
 			removal := removedFrom(item, name)
 			o, _ := resource.ParseObjectID(removal.Step.Resource.ID())

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -204,5 +205,21 @@ func TestUnrenderedChartPostponesDeletions(t *testing.T) {
 	preview.Preview = true
 	if _, actions = addonDelta(t, chart, map[fact.Key]any{{Kind: fact.KindRelease, Name: "kube-shop/shop"}: preview}, orphan); actions[orphan] != resource.Delete {
 		t.Errorf("with a preview: %v", actions)
+	}
+}
+
+// Hosts are removed in the usual order while an add-on is blocked or failing.
+func TestDepartureIgnoresAddons(t *testing.T) {
+	gate := &Step{Host: Cluster, Resource: component.AddonGate("shop", nil)}
+	web := &Step{Host: Cluster, Resource: resource.Object{APIVersion: "v1", Kind: "ConfigMap", Name: "web", Addon: true, Owner: "shop"}}
+	d := &Delta{Plan: compile(t, load(t, "single")), Leaving: []Departure{{Name: "gone", Forgotten: true}},
+		Items: []Item{{Step: web, Change: &resource.Change{Action: resource.Update}}, {Step: gate, Change: &resource.Change{Action: resource.Wait}}}}
+	if d.reorder(func(g *order.Graph) { g.Arrange(nil, nil) }); len(d.Items) == 2 {
+		t.Fatal("the removal has no steps")
+	}
+	for _, item := range d.Items {
+		if slices.Contains(item.Step.After, web.ID()) || slices.Contains(item.Step.After, gate.ID()) {
+			t.Errorf("%s waits for the add-on", item.Step.ID())
+		}
 	}
 }

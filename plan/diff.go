@@ -70,7 +70,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 		delta.verifyControllers()
 	}
 	delta.verifyUnusable()
-	addons := delta.judgeAddons(shared)
+	addons := delta.judgeAddons()
 	delta.activateGates()
 
 	// Find the resources to delete.

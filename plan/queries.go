@@ -43,6 +43,18 @@ func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	}
 }
 
+// clusterRecord returns what the control-plane nodes have recorded of an object or a release,
+// even if -limit leaves them out.
+func (p *Plan) clusterRecord(observed Observed, id resource.ID) (fact.Record, bool) {
+	for _, h := range ControlPlane(p.Inventory) {
+		facts, _ := observed.Learnt(h.Name)
+		if record, ok := facts.Host.State.Record(string(id)); ok {
+			return record, true
+		}
+	}
+	return fact.Record{}, false
+}
+
 // AddonQueries returns the questions for the API that depend on the hosts' records: one for each
 // release, wanted or not, and one for each object that has left the inventory.
 func (p *Plan) AddonQueries(observed Observed) []fact.Query {
@@ -51,7 +63,7 @@ func (p *Plan) AddonQueries(observed Observed) []fact.Query {
 	for _, s := range p.index().ByHost[Cluster] {
 		id := s.Resource.ID()
 		if wanted[id] = true; id.Kind() == resource.KindRelease {
-			record, _ := shared.Record(string(id))
+			record, _ := p.clusterRecord(observed, id)
 			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name(), WantSHA256: record.Content})
 		}
 	}

@@ -12,23 +12,38 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// claimAddons records the objects and releases that this apply may create, so that an apply
+// claimAddons records the objects and releases that this apply may create or has to delete, so that an apply
 // which is killed forgets none of them. It returns before the records are written.
 func (e *Executor) claimAddons() {
 	for _, item := range e.delta.Items {
 		record, id := item.Change.Record, item.Step.Resource.ID()
-		if found, _ := e.delta.ObservedObject(item.Step.ID()); record.Addon == "" || found.Exists || !item.Change.Changes() {
+		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() {
+			record = orphan.Record // an object that leaves a release has no other record afterwards
+		}
+		if found, _ := e.delta.ObservedObject(item.Step.ID()); !(resource.Orphan{Record: record}).OfAddon() || found.Exists || !item.Change.Changes() {
 			continue
 		}
 		record.Content = "" // which says that the step has succeeded
-		for _, m := range e.stateHosts(plan.Cluster) {
+		for _, m := range e.claimHosts() {
 			if _, recorded := m.State.Record(id); !recorded {
 				m.State.Put(id, record)
 			}
 		}
 	}
+}
+
+// claimHosts returns the control-plane nodes, even those that -limit leaves out. Apply holds their locks.
+func (e *Executor) claimHosts() []*fleet.Machine {
+	var all []*fleet.Machine
+	for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
+		if _, known := e.delta.Observed.Learnt(host.Name); known {
+			all = append(all, e.Fleet.Machines[host.Name])
+		}
+	}
+	return all
 }
 
 // writeClaims makes sure, once, that the records of claimAddons are on the hosts.
@@ -39,7 +54,7 @@ func (e *Executor) writeClaims(ctx context.Context) error {
 		return nil
 	}
 	var hosts []string
-	for _, m := range e.stateHosts(plan.Cluster) {
+	for _, m := range e.claimHosts() {
 		hosts = append(hosts, m.Host.Name)
 	}
 	err := e.flush(ctx, hosts)
@@ -92,8 +107,9 @@ func (e clusterChecks) waitAddon(ctx context.Context, g resource.Gate, report fu
 		return err
 	}
 	asks := slices.Clone(g.Asks)
-	for _, o := range e.releaseObjects(g.Addon) {
-		if o.Workload() {
+	release := e.appliedRelease(g.Addon)
+	for _, o := range release.Objects {
+		if o := objectOf(o); o.Workload() {
 			asks = append(asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
 		}
 	}
@@ -121,7 +137,7 @@ func (e clusterChecks) waitAddon(ctx context.Context, g resource.Gate, report fu
 				continue
 			}
 			o, _ := resource.ParseObjectID(resource.NewID(resource.KindObject, q.Name))
-			trouble := errors.New(o.Title() + ": " + w.Trouble)
+			trouble := errors.New(o.Title() + ": " + release.Redact(w.Trouble))
 			if waiting = cmp.Or(waiting, trouble); time.Since(hopelessSince[q.Name]) > cluster.HopelessFor {
 				hopeless = trouble
 				giveUp()

@@ -37,6 +37,8 @@ func TestAddonsWithAPIServer(t *testing.T) {
 		{"a webhook that is down blocks only its add-on", webhookDown},
 		{"an unready add-on holds up only those after it", unreadyAddon},
 		{"an interrupted apply forgets nothing", interruptedAddon},
+		{"a renamed release runs no delete hooks, even if it is uninstalled later", renamedRelease},
+		{"a namespace keeps the labels of a manifest if a chart has it too", sharedNamespace},
 		{"a killed upgrade is resumed", pendingRelease},
 		{"a release that changed since the plan is not touched", staleRelease},
 		{"a Job that removes itself runs once", selfDeletingJob},
@@ -282,6 +284,10 @@ webhooks:
 	w.apply(t, gadgets, w.manifest(t, "bystander", configMap("bystander", "")))
 	w.manifest(t, "gadgets", kinds+fmt.Sprintf(gadget, 2)+webhook)
 	shows(t, w.look(t, w.blocks), "add-on gadgets is not applied: Gadget one can't be changed now", "judge.gadget.example")
+	w.manifest(t, "gadgets", kinds+strings.Replace(fmt.Sprintf(gadget, 1), "one", "renamed", 1)+webhook)
+	if d := w.look(t, w.blocks); d.Summary().Delete > 0 {
+		t.Errorf("an object is deleted although its replacement can't be created:\n%s", text(d))
+	}
 	w.apply(t, w.manifest(t, "gadgets", kinds+fmt.Sprintf(gadget, 2))) // without the webhook
 	w.expect(t, "2", "get gadget one -o jsonpath={.spec.size}")
 }
@@ -323,6 +329,29 @@ func interruptedAddon(t *testing.T, w *addonWorld) {
 	w.apply(t)
 	w.expect(t, "", "get deployments,configmaps -A --field-selector metadata.name=typo -o name")
 	w.expect(t, "", "get deployments,secrets -n slow -o name")
+}
+
+func renamedRelease(t *testing.T, w *addonWorld) {
+	old := w.chart(t, "rename", configMap("data", "")+hookConfigMap("wipe", "pre-delete"))
+	w.apply(t, old)
+	before := w.kubectl(t, "get configmaps -n rename", uids)
+	w.blocks = strings.Replace(old, `addon "rename"`, `addon "renamed"`, 1)
+	d, f := w.plan(t)
+	d.Items = slices.DeleteFunc(d.Items, func(item plan.Item) bool { return item.Change.Action == resource.Delete }) // as after Ctrl-C
+	check[*Report](t)((&Executor{Fleet: f}).Apply(t.Context(), d))
+	f.Close()
+	shows(t, w.apply(t, w.blocks), "- release rename/rename", "its hooks do not run")
+	w.expect(t, before, "get configmaps -n rename", uids)
+}
+
+func sharedNamespace(t *testing.T, w *addonWorld) {
+	const namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: %s, labels: {%s: x}}\n"
+	w.put(t, "namespace.yaml", fmt.Sprintf(namespace, "shared", "manifest"))
+	for _, version := range []string{"1", "2"} {
+		w.apply(t, w.chart(t, "shared", fmt.Sprintf(namespace, "shared", "chart")+"---\n"+fmt.Sprintf(namespace, "guest", "chart"), `manifests = ["namespace.yaml"]`, "values = { v = "+version+" }"),
+			w.chart(t, "guest", configMap("guest", ""), `after = ["shared"]`))
+		w.expect(t, "x x", "get namespace shared -o", "jsonpath={.metadata.labels.manifest} {.metadata.labels.chart}")
+	}
 }
 
 func pendingRelease(t *testing.T, w *addonWorld) {

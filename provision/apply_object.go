@@ -85,8 +85,8 @@ func (e *Executor) wantedObjects() []resource.ID {
 		}
 	}
 	for _, a := range e.Fleet.Inventory.Addons {
-		for _, o := range e.releaseObjects(a.Name) {
-			ids = append(ids, o.ID())
+		for _, o := range e.appliedRelease(a.Name).Objects {
+			ids = append(ids, objectOf(o).ID())
 		}
 	}
 	return ids

@@ -18,14 +18,19 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 	if err != nil {
 		return fact.Record{}, err
 	}
+	var crds []resource.ID
+	var shared []resource.Object // a manifest and the chart may both have these kinds
+	for _, item := range e.delta.Items {
+		o, _ := item.Step.Resource.(resource.Object)
+		if o.Kind == "CustomResourceDefinition" && slices.Contains(t.item.Step.After, item.Step.ID()) && item.Change.Action != resource.NoOp {
+			crds = append(crds, o.ID())
+		}
+		if o.Release == "" && (o.Kind == "CustomResourceDefinition" || o.Kind == "Namespace") {
+			shared = append(shared, o)
+		}
+	}
 	var fingerprint string
 	err = t.changeAddon(ctx, func(ctx context.Context) error {
-		var crds []resource.ID
-		for _, item := range e.delta.Items {
-			if o, ok := item.Step.Resource.(resource.Object); ok && o.Kind == "CustomResourceDefinition" && item.Change.Changes() && slices.Contains(t.item.Step.After, item.Step.ID()) {
-				crds = append(crds, o.ID())
-			}
-		}
 		versions, err := client.AwaitCRDs(ctx, crds)
 		if err != nil {
 			return err
@@ -36,7 +41,7 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 				return err
 			}
 		}
-		if fingerprint, err = client.ApplyRelease(ctx, release, e.mayDelete(r.Name), t.report); err == nil {
+		if fingerprint, err = client.ApplyRelease(ctx, release, shared, e.mayDelete(r.Name), t.report); err == nil {
 			e.releases.Store(r.Name, release)
 		}
 		return err
@@ -51,7 +56,7 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 		return nil, err
 	}
 	var verified string
-	if hosts := t.executor.stateHosts(plan.Cluster); len(hosts) > 0 {
+	if hosts := t.executor.claimHosts(); len(hosts) > 0 {
 		record, _ := hosts[0].State.Record(r.ID())
 		verified = record.Content
 	}
@@ -67,21 +72,30 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
 	}
-	return release, nil
+	var crds []resource.ID // they have no steps if the plan had no preview, as in a restore
+	for _, o := range release.CRDs {
+		if crd := objectOf(o); !o.Found.Exists {
+			crd.Manifest, crd.IfOwned, crds = o.Manifest, true, append(crds, crd.ID())
+			if err := client.ApplyObject(ctx, crd, nil); err != nil {
+				return nil, err
+			}
+		}
+	}
+	_, err = client.AwaitCRDs(ctx, crds)
+	return release, err
 }
 
-// releaseObjects returns the objects of an add-on's release, if this apply has run its step.
-func (e *Executor) releaseObjects(addon string) []resource.Object {
+func objectOf(o fact.ReleaseObject) resource.Object {
+	return resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
+}
+
+// appliedRelease returns an add-on's release if this apply has run its step, or else an empty one.
+func (e *Executor) appliedRelease(addon string) *cluster.Release {
 	stored, _ := e.releases.Load(addon)
-	release, ok := stored.(*cluster.Release)
-	if !ok {
-		return nil
+	if release, ok := stored.(*cluster.Release); ok {
+		return release
 	}
-	objects := make([]resource.Object, len(release.Objects))
-	for i, o := range release.Objects {
-		objects[i] = resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
-	}
-	return objects
+	return &cluster.Release{}
 }
 
 // mayDelete lets Helm delete only the objects whose deletion the plan showed. An object that the
@@ -98,7 +112,7 @@ func (e *Executor) mayDelete(addon string) cluster.MayDelete {
 	return func(id resource.ID, uid string) bool {
 		approved, decided := deletes[uid]
 		if !decided {
-			for _, m := range e.stateHosts(plan.Cluster) {
+			for _, m := range e.claimHosts() {
 				m.State.Put(id, resource.Object{Addon: true, Owner: addon}.Remembered())
 			}
 		}

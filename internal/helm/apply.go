@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"helm.sh/helm/v4/pkg/action"
@@ -109,8 +110,11 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	last, err := c.latest(ctx, p, chart.Namespace, chart.Name)
 	switch {
 	case last == nil:
-	case p.placeholder && p.Action == fact.Install:
-		_, err = config.Releases.Delete(last.Name, last.Version)
+	case isPlaceholder(last) && p.Action == fact.Install:
+		// Helm installs only over a failed revision. The placeholder stays until that has
+		// succeeded, so that another attempt skips the hooks, too.
+		last.Info.Status = status.StatusFailed
+		err = config.Releases.Update(last)
 	case last.Info.Status.IsPending() || last.Info.Status == status.StatusUninstalling:
 		// The process was killed. Helm refuses to continue from this status.
 		last.SetStatus(status.StatusFailed, "Interrupted")
@@ -119,12 +123,18 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	if err != nil {
 		return "", nil, err
 	}
-	config.Releases.Driver = checkedDriver{config.Releases.Driver, func(r *release.Release) (err error) {
+	config.Releases.Driver = checkedDriver{config.Releases.Driver, func(r *release.Release) error {
+		var err error
 		if objects, err = objectsOf(r); err != nil {
 			return err
 		}
-		for _, o := range objects {
+		hooks, err := hooksOf(r)
+		if err != nil {
+			return err
+		}
+		for _, o := range slices.Concat(objects, hookObjects(hooks)) { // with their real generated values
 			secrets.AddSecret(o.Object)
+			p.Credentials.AddSecretCredentials(o.Object)
 		}
 		if name := firstDifference(p.Objects, objects); name != "" {
 			return fmt.Errorf("the chart's %s %w", name, ErrStale)
@@ -135,10 +145,9 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	if err != nil {
 		return "", nil, err
 	}
-	if first, err := config.Releases.Get(chart.Name, 1); err == nil {
-		// A rollback to the placeholder would delete every object.
-		if first, ok := first.(*release.Release); ok && first.Manifest == "" && first.Info.Status == status.StatusSuperseded && isPlaceholder(first) {
-			_, _ = config.Releases.Delete(chart.Name, 1) // the next upgrade tries again
+	if p.placeholder { // a rollback to it would delete every object
+		if _, err := config.Releases.Delete(chart.Name, 1); err != nil && !errors.Is(err, driver.ErrReleaseNotFound) {
+			return "", nil, err
 		}
 	}
 	return p.fingerprint(revision, objects).String(), objects, nil

@@ -32,7 +32,7 @@ type Plan struct {
 
 	chart       *Chart
 	apiVersions []string
-	placeholder bool // the stored revision is a placeholder
+	placeholder bool // revision 1 is a placeholder, and no later one is deployed
 	skipHooks   bool
 }
 
@@ -72,7 +72,7 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 		stored, _ := json.Marshal(history[0].Config) // it was read from JSON
 		p.ValuesChange = !bytes.Equal(stored, chart.values) && (len(history[0].Config) > 0 || len(chart.newValues()) > 0)
 		sameInputs = !p.ValuesChange && p.Installed == chart.Title
-		deployed = history[len(history)-1].Info.Status == status.StatusDeployed
+		deployed = history[len(history)-1].Info.Status == status.StatusDeployed || p.placeholder
 	}
 	switch {
 	case p.placeholder && sameInputs:
@@ -99,7 +99,7 @@ func (p *Plan) read(history []*release.Release) error {
 	for i, r := range history {
 		if i == 0 {
 			p.Revision, p.Status, p.Installed = r.Version, r.Info.Status.String(), title(r.Chart)
-			p.placeholder, p.ClientSide = isPlaceholder(r), r.ApplyMethod != string(release.ApplyMethodServerSideApply)
+			p.placeholder, p.ClientSide = isPlaceholder(history[len(history)-1]), r.ApplyMethod != string(release.ApplyMethodServerSideApply)
 		}
 		if r.Info.Status == status.StatusUninstalled {
 			continue
@@ -150,7 +150,9 @@ func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified str
 		p.Reason = "the chart's files have changed"
 		return false, nil
 	default: // the APIs have changed, or somebody else has deployed this revision
-		r.revision = deployed.Version // some templates contain the revision
+		if deployed.Info.Description != "Install complete" {
+			r.revision = deployed.Version // some templates contain the revision
+		}
 		name, err := r.differsFrom(slices.Concat(p.Stored, hookObjects(hooks)))
 		if err != nil {
 			return false, RenderError{p.secrets().Error(err)}
@@ -201,7 +203,7 @@ func (p *Plan) propose(found *rendering, upgrade bool) {
 		p.Hooks = nil
 	}
 	p.Credentials.AddCredentials(p.chart.newValues())
-	p.addCredentials(p.Objects)
+	p.addCredentials(slices.Concat(p.Objects, p.HookObjects))
 }
 
 // PlanUninstall tells what uninstalling a release would do. It changes nothing.

@@ -55,6 +55,7 @@ type Release struct {
 	// HookObjects are the names of all hooks' objects, and Removed those of the objects that the
 	// action takes out of the release. There is a LiveObject for each of the latter.
 	HookObjects, Removed []string
+	Moved                bool // another release has taken over some of its objects
 }
 
 // ReleaseObject is an object of a chart.

@@ -45,7 +45,8 @@ func identityOf(live *unstructured.Unstructured) fact.LiveObject {
 }
 
 // DeleteObject deletes the object of an ID ("object:apps/v1/Deployment/kube-system/coredns")
-// and, in the background, its dependents. An object that does not exist is no error.
+// and, in the background, its dependents. An object that does not exist is no error, and one with
+// the annotation helm.sh/resource-policy: keep stays.
 func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
 	return c.DeleteUnwanted(ctx, id, "", nil)
 }
@@ -55,7 +56,7 @@ func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
 func (c *Client) DeleteUnwanted(ctx context.Context, id resource.ID, uid string, wanted []resource.ID) error {
 	return retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
 		endpoint, live, err := c.resolve(ctx, id)
-		if err != nil || live == nil {
+		if err != nil || live == nil || identityOf(live).Keep {
 			return err
 		}
 		for _, other := range wanted {

@@ -22,12 +22,14 @@ type MayDelete func(id resource.ID, uid string) bool
 
 // ApplyRelease installs or upgrades an observed release, and returns its fingerprint. The error
 // matches ErrMoved if the release or the chart's output has changed since the observation.
-func (c *Client) ApplyRelease(ctx context.Context, r *Release, mayDelete MayDelete, report func(string)) (string, error) {
+//
+// Helm takes over the fields that kinstall has applied, except in the shared objects.
+func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource.Object, mayDelete MayDelete, report func(string)) (string, error) {
 	if r.Action == "" {
 		return r.Fingerprint, nil
 	}
 	for _, o := range r.Objects {
-		if o.Found.TakenFrom == "" {
+		if o.Found.TakenFrom == "" || slices.ContainsFunc(shared, func(s resource.Object) bool { return s.Kind == o.Kind && s.Name == o.Name }) {
 			continue
 		}
 		id := resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}.ID()
@@ -92,13 +94,14 @@ func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) 
 	controls := helm.Controls{
 		MayDelete: func(live *unstructured.Unstructured) bool {
 			at := resource.Object{APIVersion: live.GetAPIVersion(), Kind: live.GetKind(), Namespace: live.GetNamespace(), Name: live.GetName()}
-			return mayDelete(at.ID(), string(live.GetUID()))
+			owner := helm.ReleaseOf(live)
+			return (owner == "" || owner == r.namespace+"/"+r.name) && mayDelete(at.ID(), string(live.GetUID()))
 		},
 		CheckHook: func(ctx context.Context, hook *unstructured.Unstructured) error {
 			found := c.hookState(ctx, hook)
 			text := fmt.Sprintf("hook %s %s", hook.GetKind(), hook.GetName())
 			if found.Trouble != "" {
-				text += ": " + r.plan.Credentials.Text(found.Trouble)
+				text += ": " + r.Redact(found.Trouble)
 			}
 			if text != waiting && ctx.Err() == nil {
 				waiting = text

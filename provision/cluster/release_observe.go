@@ -27,7 +27,11 @@ type Release struct {
 
 	namespace, name string
 	plan            *helm.Plan
+	secrets         redact.Set
 }
+
+// Redact hides the release's credentials in a text, such as a line of a pod's log.
+func (r *Release) Redact(text string) string { return r.secrets.Text(text) }
 
 // APIVersions returns the cluster's API versions, for ObserveRelease.
 func (c *Client) APIVersions(ctx context.Context) ([]string, error) { return c.helm.APIVersions(ctx) }
@@ -133,7 +137,7 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 		return r, nil
 	}
 	r := newRelease(chart)
-	r.ReleaseOperation, r.Workloads = p.ReleaseOperation, map[string]fact.Workload{}
+	r.ReleaseOperation, r.Workloads, r.secrets = p.ReleaseOperation, map[string]fact.Workload{}, p.Credentials
 	if p.Action != "" {
 		r.plan = p // it is large, and only apply needs it
 		r.Groups = chart.Groups(slices.Concat(p.Objects, p.HookObjects)...)
@@ -339,7 +343,8 @@ func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) e
 		found := identityOf(live)
 		found.Keep = found.Keep || p.Action == fact.Uninstall && identityOf(o.Unstructured).Keep
 		if live != nil && helm.ReleaseOf(live) != "" && helm.ReleaseOf(live) != r.namespace+"/"+r.name {
-			continue // it has moved to another release
+			r.Moved = true
+			continue
 		}
 		r.Removed, r.Live[id.Name()] = append(r.Removed, id.Name()), found
 	}
@@ -354,6 +359,6 @@ func (c *Client) ObserveUninstall(ctx context.Context, namespace, name string) (
 		r.Failed = err.Error()
 		return r, ctx.Err()
 	}
-	r.ReleaseOperation, r.plan = p.ReleaseOperation, p
+	r.ReleaseOperation, r.plan, r.secrets = p.ReleaseOperation, p, p.Credentials
 	return r, c.observeRemoved(ctx, r, p)
 }

@@ -139,6 +139,10 @@ func (c *Compiler) addon(name string, objects []resource.Object, before []model.
 	var workloads []fact.Query
 	var steps []model.StepID
 	for _, r := range objects {
+		if r.IfOwned { // the release's namespace, which other add-ons may need before this one's turn
+			before = append(before, c.Add(model.Cluster, r, c.served()))
+			continue
+		}
 		before = []model.StepID{c.Add(model.Cluster, r, before)}
 		steps = append(steps, before...)
 		if r.Workload() {

@@ -6,8 +6,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// policyAddon is not a valid name for an addon block, so it can't collide with one.
-const policyAddon = "kube-system/kube-router"
+// PolicyAddon is not a valid name for an addon block, so it can't collide with one.
+const PolicyAddon = "kube-system/kube-router"
 
 // policyObjects adds kube-router, which enforces network policies, as an add-on. Its name is not
 // valid for a user's add-on, so it can't collide with one.
@@ -29,8 +29,8 @@ func (c *Compiler) policyObjects() {
 			c.onHosts(o, layout.ReleaseKubeRouter)
 		}
 		r := o.resource()
-		r.Addon, r.Owner = true, policyAddon
+		r.Addon, r.Owner = true, PolicyAddon
 		objects = append(objects, r)
 	}
-	c.addon(policyAddon, objects, append(images, c.served()...))
+	c.addon(PolicyAddon, objects, append(images, c.served()...))
 }

@@ -20,6 +20,7 @@ func (g *Graph) removeHosts() {
 	for i := range g.Items {
 		item := &g.Items[i]
 		switch kind := model.Describe(item.Step.Resource.ID()); {
+		case ofAddon(item.Step.Resource): // a broken add-on must not keep a host in the cluster
 		case item.Change.Changes() && kind.Remade && kind.Scope == resource.ScopeCluster:
 			remade = append(remade, item.Step.ID())
 		case item.Change.Changes() || item.Change.Action == resource.Wait:
@@ -224,4 +225,10 @@ func (g *Graph) add(host string, r resource.Resource, change resource.Change, af
 	g.Items = append(g.Items, model.Item{Step: step, Change: &change})
 	g.wait(step.ID(), after...)
 	return step.ID()
+}
+
+// ofAddon reports whether a step changes, checks or deletes something of an add-on.
+func ofAddon(r resource.Resource) bool {
+	orphan, ok := r.(resource.Orphan)
+	return ok && orphan.OfAddon() || component.AddonOf(r) != ""
 }
