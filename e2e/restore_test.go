@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kinstall/kinstall/plan/fact"
 )
 
 // TestRestore restores one cluster in three situations: an unwanted change, a lost quorum, and the
@@ -73,7 +75,8 @@ func TestRestore(t *testing.T) {
 			create(t, "meanwhile")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
-			w.settles(t, time.Minute, "after going back")
+			// Components that restart twice within fact.Settling count as crashing for that long.
+			w.settles(t, 2*fact.Settling, "after going back")
 			says(t, 0, "healthy: ")
 			follows(t)
 		}},
@@ -83,7 +86,7 @@ func TestRestore(t *testing.T) {
 			}
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/meanwhile")
-			w.settles(t, time.Minute, "after going forth")
+			w.settles(t, 2*fact.Settling, "after going forth")
 			says(t, 0, "healthy: ")
 			follows(t)
 		}},
@@ -102,7 +105,7 @@ func TestRestore(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -from shaolin`)
 			has(t, "configmap/before\nconfigmap/meanwhile\nconfigmap/written-last")
 			w.recoveryStep(t, 0, `kinstall apply lab.hcl -forget wudang,emei`)
-			w.settles(t, time.Minute, "without the lost masters")
+			w.settles(t, 2*fact.Settling, "without the lost masters")
 			says(t, 0, "healthy: ")
 		}},
 		{"all machines are gone", func(t *testing.T) {
