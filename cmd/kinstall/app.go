@@ -18,10 +18,10 @@ import (
 // app is one run of the program.
 type app struct {
 	console
-	backend backend
-	cancel  context.CancelFunc
-	onPanic chan *panics.Error // receives panics of background goroutines; the first one ends the program
-	goOn    string             // the command that resumes an interrupted run; "" for the same command
+	backend       backend
+	cancel        context.CancelFunc
+	onPanic       chan *panics.Error // receives panics of background goroutines; the first one ends the program
+	resumeCommand string             // the command that resumes an interrupted run; "" for the same command
 
 	mu     sync.Mutex
 	notice func(string) // prints messages while the progress display is active
@@ -38,7 +38,7 @@ const (
 	remote                // hosts are locked or queried, but not changed
 	applying              // steps are running
 	paging                // the pager is showing the plan
-	over                  // a signal has ended the program
+	exited                // a signal has ended the program
 )
 
 // run executes a command line and returns the exit code. While no remote work is in progress, a
@@ -81,16 +81,16 @@ func (a *app) interrupt(sig os.Signal) (ends bool) {
 	case a.interrupted:
 		fmt.Fprintln(a.err, "\nAborted; no step was under way.")
 	case a.phase == local || a.phase == paging:
-		a.sayLocked("Interrupted; nothing was changed.")
+		a.printNoticeLocked("Interrupted; nothing was changed.")
 	default:
 		if a.phase == applying {
-			a.sayLocked("Interrupted: finishing the steps under way. Press Ctrl-C again to abort at once.")
+			a.printNoticeLocked("Interrupted: finishing the steps under way. Press Ctrl-C again to abort at once.")
 		}
 		a.interrupted = true
 		a.cancel()
 		return false
 	}
-	a.phase = over
+	a.phase = exited
 	return true
 }
 
@@ -107,14 +107,14 @@ func (a *app) enter(p phase) (leave func()) {
 	}
 }
 
-// say prints a message to standard error, or through the progress display if one is active.
-func (a *app) say(text string) {
+// printNotice prints a message to standard error, or through the progress display if one is active.
+func (a *app) printNotice(text string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.sayLocked(text)
+	a.printNoticeLocked(text)
 }
 
-func (a *app) sayLocked(text string) {
+func (a *app) printNoticeLocked(text string) {
 	if a.notice != nil {
 		a.notice(text)
 		return
@@ -125,9 +125,9 @@ func (a *app) sayLocked(text string) {
 	fmt.Fprintln(a.err, text)
 }
 
-// working enters the applying phase: messages go to notice, and an interrupt waits for the running
+// startApplying enters the applying phase: messages go to notice, and an interrupt waits for the running
 // steps. The returned function ends the phase.
-func (a *app) working(notice func(string)) (end func()) {
+func (a *app) startApplying(notice func(string)) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	before := a.phase
@@ -147,22 +147,22 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	var fault *panics.Error
 	switch {
 	case errors.As(err, &fault):
-		a.sayPanic(fault)
+		a.printPanic(fault)
 	case err == nil, errors.As(err, &exit) && exit.err == nil:
 	case code == exitInterrupted && !errors.As(err, &exit):
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if a.phase != over { // otherwise interrupt has printed it
-			a.sayLocked("Interrupted; nothing was changed.")
+		if a.phase != exited { // otherwise interrupt has printed it
+			a.printNoticeLocked("Interrupted; nothing was changed.")
 		}
 	default:
-		a.sayError(err)
+		a.printError(err)
 	}
 	return code
 }
 
-// sayError prints an error and its hint. It escapes both, because they may contain text from hosts.
-func (a *app) sayError(err error) {
+// printError prints an error and its hint. It escapes both, because they may contain text from hosts.
+func (a *app) printError(err error) {
 	for i, line := range strings.Split(strings.TrimSpace(err.Error()), "\n") {
 		lead := "Error: "
 		if i > 0 {
@@ -193,7 +193,7 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 		},
 	}
 	for _, c := range root.Commands {
-		finish(c)
+		setUpHelp(c)
 	}
 	if n := len(args); n > 0 && args[n-1] == completionFlag {
 		if slices.Contains(args, "--") {
@@ -223,14 +223,14 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 	if c == nil {
 		return unknownCommand(root, name)
 	}
-	arranged, help, err := arrange(c, rest)
+	reordered, help, err := reorderArgs(c, rest)
 	switch {
 	case err != nil:
 		return err
 	case help:
 		return a.print(helpText(c))
 	}
-	return root.RunContext(ctx, append([]string{root.Name, name}, arranged...))
+	return root.RunContext(ctx, append([]string{root.Name, name}, reordered...))
 }
 
 // overview lists the commands. If the user did not ask for help, it prints to standard error and
@@ -248,12 +248,12 @@ func (a *app) print(text string) error {
 	return err
 }
 
-// finish adds the -h flag to a command, and makes its usage errors name the command.
-func finish(c *cli.Command) {
+// setUpHelp adds the -h flag to a command, and makes its usage errors name the command.
+func setUpHelp(c *cli.Command) {
 	c.HideHelp = true
 	c.Flags = append(c.Flags, &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help"})
 	c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
-		return usageError(seeHelp(c), "kinstall %s: %s", c.Name, misread(c, err))
+		return usageError(seeHelp(c), "kinstall %s: %s", c.Name, parseErrorText(c, err))
 	}
 }
 

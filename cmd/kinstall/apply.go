@@ -48,12 +48,13 @@ host undoes it by itself unless kinstall reaches it again over a new connection.
   kinstall apply lab.hcl -forget huashan        removed, and gone for good
   kinstall apply lab.hcl -lock-timeout 10m      after another apply has ended
   kinstall apply lab.hcl -yes -json > log.json  one JSON event a line`,
-		Flags:  joined(carryOutFlags(), hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
+		Flags:  joined(applyFlags(), hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.apply,
 	}
 }
 
-// shortestConfirmTimeout is what a busy host may take to let somebody in.
+// shortestConfirmTimeout is the minimum -confirm-timeout. A busy host may need this long to accept
+// an SSH connection.
 const shortestConfirmTimeout = 5 * time.Second
 
 func (a *app) apply(c *cli.Context) error {
@@ -65,7 +66,7 @@ func (a *app) apply(c *cli.Context) error {
 		if c.Bool("json") {
 			return usageError("add -yes", "kinstall apply: -json can't ask")
 		}
-		// Whoever reads a file that is not there says so.
+		// If the file is missing, let the inventory loader report that instead.
 		if _, missing := os.Stat(c.Args().First()); missing == nil && !a.inTerminal {
 			return usageError("add -yes to apply without being asked, or use `kinstall plan` to look first", "kinstall apply: there is no terminal to ask on")
 		}
@@ -90,20 +91,20 @@ func (a *app) apply(c *cli.Context) error {
 	if err := a.showBeforeApply(c, approved, s); err != nil {
 		return err
 	}
-	without := fmt.Sprintf("kinstall apply %s", file)
+	commandLine := fmt.Sprintf("kinstall apply %s", file)
 	if approved != nil {
-		without = approved.again() // what was approved has all hosts
+		commandLine = approved.planCommandLine() // -skip-unreachable cannot be added to a saved plan, so suggest a new plan
 	}
-	if err := obstacle(without, s.delta); err != nil {
+	if err := blockingError(commandLine, s.delta); err != nil {
 		return err
 	}
 	if s.delta.Summary().Changes() == 0 {
-		// Nothing is changed, but what is as planned counts as managed from now on.
+		// Apply even without changes, so that the hosts record the matching resources as managed.
 		report, err := s.fleet.Apply(c.Context, s.delta, func(provision.Event) {})
 		if err == nil && c.Bool("json") {
 			err = a.event(newReportEvent(s.delta, report))
 		} else if err == nil {
-			err = a.print(leftForLater(s.delta))
+			err = a.print(skippedHostsText(s.delta))
 		}
 		return cmp.Or(err, blockedAddons(s.delta))
 	}
@@ -112,12 +113,12 @@ func (a *app) apply(c *cli.Context) error {
 			return err
 		}
 	}
-	report, err := a.carryOut(c, s)
-	return cmp.Or(a.conclude(c, file, approved, s.delta, report, err), blockedAddons(s.delta))
+	report, err := a.executePlan(c, s)
+	return cmp.Or(a.reportResult(c, file, approved, s.delta, report, err), blockedAddons(s.delta))
 }
 
-// showBeforeApply prints what will be changed, and holds it against the plan that
-// was approved, if there is one.
+// showBeforeApply prints the pending changes. If there is a saved plan, it compares the changes
+// with that plan.
 func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey) error {
 	doc := render.NewDocument(s.delta)
 	format, err := formatOf(c)
@@ -136,11 +137,11 @@ func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey)
 	if approved == nil || !doc.Applicable {
 		return nil
 	}
-	return a.stillHolds(c, approved, s, doc)
+	return a.checkSavedPlan(c, approved, s, doc)
 }
 
-// carryOut executes the delta and shows how it goes.
-func (a *app) carryOut(c *cli.Context, s *survey) (*provision.Report, error) {
+// executePlan applies the delta and displays the progress.
+func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) {
 	if ctx := c.Context; ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -150,20 +151,21 @@ func (a *app) carryOut(c *cli.Context, s *survey) (*provision.Report, error) {
 		display = progress.NewJSON(a.out, a.now)
 	case a.outTerminal && a.getenv("TERM") != "dumb":
 		fmt.Fprintln(a.out)
-		display = progress.NewLive(a.out, workOf(s.delta), a.dimensions, a.color(true, c.Bool("no-color")), a.now)
+		display = progress.NewLive(a.out, stepsPerHost(s.delta), a.dimensions, a.color(true, c.Bool("no-color")), a.now)
 	default:
 		fmt.Fprintln(a.out)
 		defer fmt.Fprintln(a.out)
-		display = progress.NewPlain(a.out, workOf(s.delta), a.now)
+		display = progress.NewPlain(a.out, stepsPerHost(s.delta), a.now)
 	}
 	runner := progress.Start(display, a.fault)
 	defer runner.Stop()
-	defer a.working(runner.Notice)()
+	defer a.startApplying(runner.Notice)()
 	return s.fleet.Apply(c.Context, s.delta, runner.Event)
 }
 
-// workOf counts the steps of each place, in the order of a printed plan.
-func workOf(d *plan.Delta) []progress.Host {
+// stepsPerHost counts the pending steps of each host, the local machine and the cluster, in the
+// order of the printed plan.
+func stepsPerHost(d *plan.Delta) []progress.Host {
 	totals := map[string]int{}
 	for _, item := range d.Items {
 		if item.Change.Action != resource.NoOp {
@@ -179,8 +181,8 @@ func workOf(d *plan.Delta) []progress.Host {
 	return hosts
 }
 
-// conclude says what was done and what was not.
-func (a *app) conclude(c *cli.Context, file string, approved *approvedPlan, delta *plan.Delta, report *provision.Report, err error) error {
+// reportResult prints the report of an apply, and returns the error that determines the exit code.
+func (a *app) reportResult(c *cli.Context, file string, approved *approvedPlan, delta *plan.Delta, report *provision.Report, err error) error {
 	if report == nil {
 		return err
 	}
@@ -207,13 +209,13 @@ func (a *app) conclude(c *cli.Context, file string, approved *approvedPlan, delt
 	case onlyStale(report):
 		return silently(exitStale)
 	case report.Count(provision.Failed) == 0:
-		return err // the steps went well, remembering them did not
+		return err // all steps succeeded, but saving the state failed
 	default:
 		return silently(exitFailure)
 	}
 }
 
-// panicked finds the first step that failed by a panic.
+// panicked reports whether a step failed with a panic, and stores the first panic in fault.
 func panicked(report *provision.Report, fault **panics.Error) bool {
 	for _, r := range report.Results {
 		if r.Kind == provision.Failed && errors.As(r.Err, fault) {
@@ -223,7 +225,7 @@ func panicked(report *provision.Report, fault **panics.Error) bool {
 	return false
 }
 
-// onlyStale reports whether every failure is a host that is no longer as planned.
+// onlyStale reports whether steps failed, and all of them because a host changed after planning.
 func onlyStale(report *provision.Report) bool {
 	failed := 0
 	for _, r := range report.Results {
@@ -250,14 +252,14 @@ func (a *app) event(event any) error {
 	return encoder.Encode(event)
 }
 
-// ask reads a line, and is content with one answer alone: a stray key must not change
-// hosts.
+// ask prints a question and reads one line. It accepts only the exact answer in wanted, so that an
+// accidental keypress cannot change hosts.
 func (a *app) ask(ctx context.Context, question, wanted string) error {
 	fmt.Fprint(a.out, question)
 	answer := make(chan string, 1)
 	go func() {
 		line, err := bufio.NewReader(a.in).ReadString('\n')
-		if err != nil { // the end of input is no answer, and leaves the line unfinished
+		if err != nil { // end of input counts as no answer; end the prompt's line
 			line = ""
 			fmt.Fprintln(a.out)
 		}
@@ -275,8 +277,8 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 	}
 }
 
-// carryOutFlags are those of commands that change hosts.
-func carryOutFlags() []cli.Flag {
+// applyFlags returns the flags of commands that change hosts.
+func applyFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
 		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` a host waits so long to be reached again before it undoes what is marked (reverts) (default 1m0s)"},

@@ -49,22 +49,22 @@ func (a *app) approve(c *cli.Context) error {
 	if err := a.diagnose(c, nil, diags); err != nil {
 		return err
 	}
-	var masters []string
+	var controlPlane []string
 	for _, h := range inv.With(inventory.RoleMaster) {
-		masters = append(masters, h.Name)
+		controlPlane = append(controlPlane, h.Name)
 	}
 	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
-	if err := hosts.CheckAccess(ctx, masters); err != nil {
+	if err := hosts.CheckAccess(ctx, controlPlane); err != nil {
 		return fmt.Errorf("no host was connected to: %w", err)
 	}
 	decisions, err := hosts.ApproveRequests(ctx, prepared.plan)
-	return a.tellDecisions(ctx, decisions, err)
+	return a.printDecisions(ctx, decisions, err)
 }
 
-// tellDecisions prints the decision on each CSR and returns the overall result. It escapes the
+// printDecisions prints the decision on each CSR and returns the overall result. It escapes the
 // text, because requesters choose the names of their CSRs.
-func (a *app) tellDecisions(ctx context.Context, decisions []fleet.Decision, err error) error {
+func (a *app) printDecisions(ctx context.Context, decisions []fleet.Decision, err error) error {
 	made, refused := 0, 0
 	for _, d := range decisions {
 		fmt.Fprintln(a.out, render.Clean(d.String()))

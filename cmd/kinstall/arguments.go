@@ -28,11 +28,11 @@ func commandOf(args []string) (name string, rest []string, err error) {
 	}
 }
 
-// arrange moves flags before positional arguments, because package flag stops parsing at the first
+// reorderArgs moves flags before positional arguments, because package flag stops parsing at the first
 // positional one. Otherwise `kinstall plan lab.hcl -json` would have two arguments and no flag. It
 // also rejects unknown flags with a suggestion, which the CLI library would print only after its
 // own help. help reports whether -h was given.
-func arrange(c *cli.Command, args []string) (arranged []string, help bool, err error) {
+func reorderArgs(c *cli.Command, args []string) (reordered []string, help bool, err error) {
 	var flags, positional []string
 	for i := 0; i < len(args); i++ {
 		arg := args[i]
@@ -82,8 +82,8 @@ func takesValue(f cli.Flag) bool {
 // badValue matches package flag's error for a value that it cannot parse.
 var badValue = regexp.MustCompile(`^invalid value (".*") for flag -(\S+): (?:parse error|value out of range)$`)
 
-// misread rewrites package flag's generic parse error to name the expected type of value.
-func misread(c *cli.Command, err error) string {
+// parseErrorText rewrites package flag's generic parse error to name the expected type of value.
+func parseErrorText(c *cli.Command, err error) string {
 	match := badValue.FindStringSubmatch(err.Error())
 	if match == nil {
 		return err.Error()
@@ -124,8 +124,8 @@ func unknownCommand(root *cli.App, name string) error {
 	return usageError(hint, "unknown command %q", name)
 }
 
-// orMeant returns a "did you mean" suggestion if word resembles a known word, and otherwise hint.
-func orMeant(hint, word string, known []string) string {
+// suggestionOr returns a "did you mean" suggestion if word resembles a known word, and otherwise hint.
+func suggestionOr(hint, word string, known []string) string {
 	if like := spelling.Nearest(word, known); like != "" {
 		return fmt.Sprintf("did you mean %s?", like)
 	}

@@ -38,7 +38,7 @@ func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {
 }
 
 func TestBackup(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	write(t, "lab.hcl", labInventory+"\npki {\n  dir = \"authorities\"\n}\n")
 	write(t, "lab.lock.hcl", "")
 	if err := os.Mkdir("authorities", 0o700); err != nil {
@@ -74,8 +74,8 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-func TestBackupAsksWhatItNeeds(t *testing.T) {
-	th := newTheater(t)
+func TestBackupUsageErrors(t *testing.T) {
+	th := newTestHarness(t)
 	for _, test := range []struct {
 		args []string
 		says string

@@ -45,15 +45,15 @@ is refused. Without -out, the directory that the inventory names as its source
 	}
 }
 
-// bundling is a directory that is being filled.
-type bundling struct {
-	dir   string
-	store *release.Store
-	files map[string]bool // by location: whether the directory lacked it
-	say   func(string)
+// bundleDir is the directory into which a bundle's files are downloaded.
+type bundleDir struct {
+	dir         string
+	store       *release.Store
+	files       map[string]bool // by location; true if the file is new in this bundle
+	printNotice func(string)
 }
 
-func (b *bundling) copy(ctx context.Context, w release.Wanted, sha256 string) error {
+func (b *bundleDir) copy(ctx context.Context, w release.Wanted, sha256 string) error {
 	missing, err := b.store.Copy(ctx, b.dir, w, sha256, nil)
 	b.files[w.Location] = b.files[w.Location] || missing
 	return err
@@ -73,10 +73,10 @@ func (a *app) bundle(c *cli.Context) error {
 	if out, err = filepath.Abs(out); err != nil {
 		return err
 	}
-	if out == inv.Artifacts.Source { // which is still to be filled
+	if out == inv.Artifacts.Source { // the destination cannot also be the download source
 		inv.Artifacts.Source = ""
 	}
-	b, archive := &bundling{dir: out, files: map[string]bool{}, say: a.say}, strings.HasSuffix(out, ".tar")
+	b, archive := &bundleDir{dir: out, files: map[string]bool{}, printNotice: a.printNotice}, strings.HasSuffix(out, ".tar")
 	if !archive && c.IsSet("since") {
 		return usageError("give -out NAME.tar", "kinstall bundle: -since is for archives, and %s is a directory", out)
 	}
@@ -95,7 +95,7 @@ func (a *app) bundle(c *cli.Context) error {
 		}
 		defer os.RemoveAll(b.dir)
 	}
-	notes, err := a.fill(c, b, inv, lock)
+	notes, err := a.fillBundle(c, b, inv, lock)
 	if err == nil && archive {
 		var packed []string
 		packed, err = bundle.Pack(c.Context, b.store, b.dir, earlier, out)
@@ -119,8 +119,9 @@ func (a *app) bundle(c *cli.Context) error {
 	return a.print(fmt.Sprintf("%s has all %d files that the hosts of %s need, %d of them new.\n%s", out, len(b.files), inv.Path, added, notes))
 }
 
-// fill puts everything into a bundle's directory, and says what the site needs besides.
-func (a *app) fill(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *inventory.Lock) (notes string, err error) {
+// fillBundle downloads all files into the bundle's directory. The returned notes tell the user
+// which images and packages the bundle does not contain.
+func (a *app) fillBundle(c *cli.Context, b *bundleDir, inv *inventory.Inventory, lock *inventory.Lock) (notes string, err error) {
 	if err := a.backend.bundle(c.Context, inv, lock, b); err != nil {
 		return "", err
 	}
@@ -132,7 +133,7 @@ func (a *app) fill(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *
 		for _, path := range plan.ManifestsOf(each) {
 			manifests[path], err = addon.Read(c.Context, each, path, inv.Cluster.Version, fetch)
 			if d, ok := errors.AsType[*hcl.Diagnostic](err); ok && d.Severity == hcl.DiagWarning {
-				a.say("Warning: the images of add-on " + each.Name + " are not known: " + d.Detail)
+				a.printNotice("Warning: the images of add-on " + each.Name + " are not known: " + d.Detail)
 			} else if err != nil {
 				return "", err
 			}
@@ -147,18 +148,18 @@ func (a *app) fill(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *
 	return notes, a.bundlePackages(c, b, inv, lock)
 }
 
-// bundleReleases copies the releases of an inventory, one after the other.
-func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, b *bundling) (err error) {
+// bundleReleases downloads the releases of an inventory, one at a time.
+func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, b *bundleDir) (err error) {
 	var digests map[string]string
 	if b.store, digests, err = releasesOf(ctx, inv, lock); err != nil {
 		return err
 	}
 	digests = plan.ProposeLock(inv, *lock, digests).Artifacts
 	for _, r := range plan.Releases(inv) {
-		if !r.Pinned() { // it is beside the inventory
+		if !r.Pinned() { // a local file, which the user copies together with the inventory
 			continue
 		}
-		b.say(fmt.Sprintf("%s %s", r.Name, r.Version))
+		b.printNotice(fmt.Sprintf("%s %s", r.Name, r.Version))
 		if err := b.copy(ctx, wanted(r), digests[r.Location]); err != nil {
 			return err
 		}
@@ -166,8 +167,9 @@ func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *invento
 	return nil
 }
 
-// bundlePackages adds a repository with the packages of all hosts for each -packages-from.
-func (a *app) bundlePackages(c *cli.Context, b *bundling, inv *inventory.Inventory, lock *inventory.Lock) error {
+// bundlePackages adds one package repository for each -packages-from. Each repository contains the
+// packages of all hosts.
+func (a *app) bundlePackages(c *cli.Context, b *bundleDir, inv *inventory.Inventory, lock *inventory.Lock) error {
 	inv.Artifacts.Source = b.dir
 	prepared, diags, err := a.backend.prepare(c.Context, inv, lock, a.passphrase(c), "")
 	if err == nil {
@@ -185,7 +187,7 @@ func (a *app) bundlePackages(c *cli.Context, b *bundling, inv *inventory.Invento
 	for _, command := range c.StringSlice("packages-from") {
 		machine, err := bundle.Open(c.Context, command)
 		if err == nil {
-			b.say("packages for " + machine.System)
+			b.printNotice("packages for " + machine.System)
 			b.files[release.PackagesLocation(machine.System)], err = b.store.AddPackages(c.Context, b.dir, machine.System, func(w io.Writer) error { return machine.Download(c.Context, names, w) })
 		}
 		if err != nil {
@@ -195,7 +197,7 @@ func (a *app) bundlePackages(c *cli.Context, b *bundling, inv *inventory.Invento
 	return nil
 }
 
-// unpack returns the directory that has the files of bundles, "" for none.
+// unpack returns a directory that contains the files of the given bundles, or "" if there are none.
 func unpack(ctx context.Context, bundles []string) (string, error) {
 	if len(bundles) == 0 {
 		return "", nil

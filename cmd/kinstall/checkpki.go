@@ -48,7 +48,7 @@ func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts co
 		return observed, &exitError{code: exitUnreachable, err: fmt.Errorf("no control-plane node can be reached: %w", errors.Join(failures...))}
 	}
 	for _, err := range failures {
-		a.say("Warning: a control-plane node was not checked: " + render.Clean(err.Error()))
+		a.printNotice("Warning: a control-plane node was not checked: " + render.Clean(err.Error()))
 	}
 	return observed, panicIn(observed)
 }
@@ -64,7 +64,7 @@ func (a *app) checkPKI(ctx context.Context, p *plan.Plan, hosts connectedFleet) 
 	}
 	if ctx.Err() == nil {
 		reason, _, _ := strings.Cut(err.Error(), "\n")
-		a.say(fmt.Sprintf("Warning: it is unknown whether %s is current: %s", p.Inventory.PKI.Dir, render.Clean(reason)))
+		a.printNotice(fmt.Sprintf("Warning: it is unknown whether %s is current: %s", p.Inventory.PKI.Dir, render.Clean(reason)))
 	}
 	return ctx.Err()
 }

@@ -85,7 +85,7 @@ func complete(t *testing.T, shell, script, arg string) string {
 // A completion request never runs the command.
 func TestCompletionRunsNothing(t *testing.T) {
 	for _, args := range [][]string{{"apply", "lab.hcl", "-yes"}, {"apply", "-yes", "--", "lab.hcl"}, {"init", "new.hcl"}} {
-		th := newTheater(t)
+		th := newTestHarness(t)
 		th.fleet.apply = succeed
 		th.run(append(args, completionFlag)...)
 		if len(th.fleet.calls) > 0 {

@@ -12,7 +12,7 @@ func TestDestructiveChangesAreRepeatedAboveThePrompt(t *testing.T) {
 		"All data of this cluster": {"reset", "lab.hcl"},
 		"Apply these changes":      {"rotate", "lab.hcl", "etcd"},
 	} {
-		th := newTheater(t)
+		th := newTestHarness(t)
 		th.changes, th.stage = false, resource.StageForget
 		answer("no\n")(th)
 		code := th.run(args...)

@@ -12,22 +12,22 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// shownPanic limits the printed length of a panic value, in characters. The value may contain text
+// maxPanicLength limits the printed length of a panic value, in characters. The value may contain text
 // from a host or an inventory.
-const shownPanic = 200
+const maxPanicLength = 200
 
-// sayPanic reports a panic in one line, with the path of its trace file.
-func (a *app) sayPanic(p *panics.Error) {
+// printPanic reports a panic in one line, with the path of its trace file.
+func (a *app) printPanic(p *panics.Error) {
 	text, _, _ := strings.Cut(strings.TrimSpace(fmt.Sprint(p.Value)), "\n")
-	if runes := []rune(text); len(runes) > shownPanic {
-		text = string(runes[:shownPanic]) + "…"
+	if runes := []rune(text); len(runes) > maxPanicLength {
+		text = string(runes[:maxPanicLength]) + "…"
 	}
 	where := "its trace is in "
 	path, err := a.writeTrace(p)
 	if err != nil {
 		where, path = "its trace could not be written: ", err.Error()
 	}
-	a.say("Error: a fault of kinstall, not of the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
+	a.printNotice("Error: a fault of kinstall, not of the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
 }
 
 // fault ends the program after a panic in a background goroutine. Other goroutines might otherwise
@@ -42,13 +42,13 @@ func (a *app) fault(p *panics.Error) {
 // crash reports a panic of a background goroutine.
 func (a *app) crash(p *panics.Error) {
 	a.mu.Lock()
-	changing := a.phase == applying
-	a.phase, a.notice = over, nil // bypass the progress display
+	pendingItems := a.phase == applying
+	a.phase, a.notice = exited, nil // bypass the progress display
 	a.mu.Unlock()
-	if changing {
-		a.say("Steps under way may be half done; the next apply finds out and mends them.")
+	if pendingItems {
+		a.printNotice("Steps under way may be half done; the next apply finds out and mends them.")
 	}
-	a.sayPanic(p)
+	a.printPanic(p)
 }
 
 // writeTrace writes the panic and its stack to a new file that only the user can read. It uses the

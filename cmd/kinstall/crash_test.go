@@ -20,7 +20,7 @@ import (
 
 // wantTrace checks that a panic was reported in one line that names a private trace file. It
 // returns the file's content.
-func wantTrace(t *testing.T, th *theater, code int) string {
+func wantTrace(t *testing.T, th *testHarness, code int) string {
 	t.Helper()
 	if code != exitPanic {
 		t.Errorf("exit code %d, want %d", code, exitPanic)
@@ -55,7 +55,7 @@ func wantTrace(t *testing.T, th *theater, code int) string {
 // A panic prints one line instead of a stack trace, and does not exit with the code for pending
 // changes.
 func TestPanicIsOneLine(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.load = func(string, inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) {
 		panic("a value\x1b[2J of\nthe inventory " + strings.Repeat("x", 10_000))
 	}
@@ -74,7 +74,7 @@ func TestPanicIsOneLine(t *testing.T) {
 
 // If the cache directory is not writable, the trace goes to the temporary directory.
 func TestPanicWithoutCache(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	write(t, "file", "")
 	th.console.environ = append(th.console.environ, "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(mustAbs(t, "file")), "file", "below"))
 	t.Setenv("TMPDIR", t.TempDir())
@@ -92,8 +92,8 @@ func mustAbs(t *testing.T, path string) string {
 }
 
 // A panic in a step prints both the report and the panic message.
-func TestPanicOfAStep(t *testing.T) {
-	th := newTheater(t)
+func TestPanicInStep(t *testing.T) {
+	th := newTestHarness(t)
 	th.fleet.apply = failFirst(panics.Recover(func() error { panic(errors.New("a step's")) }))
 	code := th.run("apply", "lab.hcl", "-yes")
 	wantTrace(t, th, code)
@@ -104,7 +104,7 @@ func TestPanicOfAStep(t *testing.T) {
 
 // A panic during observation is not reported as an unreachable host.
 func TestPanicWhileObserving(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.fleet.observe = func(context.Context) error {
 		th.fleet.observed.Hosts["emei"] = plan.Observation{Err: panics.Recover(func() error { panic("observing") })}
 		return nil
@@ -114,7 +114,7 @@ func TestPanicWhileObserving(t *testing.T) {
 
 // A panic in a background goroutine ends the program immediately, even if the command is blocked.
 func TestPanicInTheBackground(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	hang := make(chan struct{})
 	defer close(hang)
 	th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
@@ -136,7 +136,7 @@ func TestPanicInTheBackground(t *testing.T) {
 func TestSignalWhileLoading(t *testing.T) {
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "lab.hcl", "-yes"}, {"kubeconfig", "lab.hcl"}} {
 		for _, sig := range []os.Signal{os.Interrupt, syscall.SIGTERM} {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			hang := make(chan struct{})
 			th.load = func(string, inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) {
 				th.signals <- sig
@@ -155,7 +155,7 @@ func TestSignalWhileLoading(t *testing.T) {
 
 // A second signal during observation aborts without a warning about unfinished steps.
 func TestSecondSignalWhileObserving(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	hang := make(chan struct{})
 	th.fleet.observe = func(ctx context.Context) error {
 		th.signals <- os.Interrupt

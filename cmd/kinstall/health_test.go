@@ -26,7 +26,7 @@ func TestPlanShowsHealth(t *testing.T) {
 		{"the API times out", func(o *plan.Observed) { o.ClusterErr = errors.New("timeout") }, "unknown: the API was not observed", exitFailure, exitFailure},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			noChanges(th)
 			th.fleet.apply = succeed
 			th.fleet.observe = func(context.Context) error {

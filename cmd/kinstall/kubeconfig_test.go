@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-func TestKubeconfigOfAUser(t *testing.T) {
+func TestUserKubeconfig(t *testing.T) {
 	const shop = "kubeconfig lab.hcl -user anna -group developers,testers "
 	for args, want := range map[string]login{
 		"kubeconfig lab.hcl":                {},
@@ -24,7 +24,7 @@ func TestKubeconfigOfAUser(t *testing.T) {
 		shop + "-valid 24h":                 {user: "anna", groups: []string{"developers", "testers"}, validity: 24 * time.Hour},
 		shop + "-namespace shop -valid=30m": {user: "anna", groups: []string{"developers", "testers"}, validity: 30 * time.Minute, namespace: "shop"},
 	} {
-		th := newTheater(t)
+		th := newTestHarness(t)
 		if code := th.run(strings.Fields(args)...); code != exitOK {
 			t.Errorf("%s: exit code %d: %s", args, code, th.err.String())
 		}
@@ -41,7 +41,7 @@ func TestKubeconfigOfAUser(t *testing.T) {
 		"-user anna -namespace Shop":       "not the name of a namespace",
 		"-user an\x1bna":                   `"an\x1bna" is no name`,
 	} {
-		th := newTheater(t)
+		th := newTestHarness(t)
 		if code := th.run(append([]string{"kubeconfig", "lab.hcl"}, strings.Fields(args)...)...); code != exitFailure || !strings.Contains(th.err.String(), want) || th.out.String() != "" {
 			t.Errorf("%s: exit code %d: %s%s", args, code, th.err.String(), th.out.String())
 		}
@@ -50,7 +50,7 @@ func TestKubeconfigOfAUser(t *testing.T) {
 
 // A user's certificate has the requested identity and validity, and no administrator rights.
 func TestKubeconfigHasTheUsersCertificate(t *testing.T) {
-	newTheater(t)
+	newTestHarness(t)
 	inv, _, diags := inventory.Load("lab.hcl", inventory.Options{})
 	if diags.HasErrors() {
 		t.Fatal(diags)

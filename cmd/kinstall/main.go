@@ -48,6 +48,6 @@ func main() {
 		c.password = readPassword
 	}
 	code := run(c, realBackend(), signals, os.Args[1:])
-	stopAsking() // restore the terminal if a signal interrupted a passphrase prompt
+	restoreTerminal() // restore the terminal if a signal interrupted a passphrase prompt
 	os.Exit(code)
 }

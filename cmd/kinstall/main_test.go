@@ -67,27 +67,27 @@ host "huashan" {
 }
 `
 
-// theater is a run of the program with a fake fleet.
-type theater struct {
+// testHarness runs the program with a fake fleet.
+type testHarness struct {
 	t        *testing.T
 	console  console
 	out, err lockedBuffer
 	signals  chan os.Signal
 	fleet    *fakeFleet
 	options  fleet.Options
-	restored provision.Snapshots // that a plan restores
+	restored provision.Snapshots // the snapshots that a restore passed to the fleet
 	inv      *inventory.Inventory
-	login    login          // that a kubeconfig was asked for
-	changes  bool           // whether emei lacks a file
-	stage    resource.Stage // of an authority that is replaced
+	login    login          // the identity of the last requested kubeconfig
+	changes  bool           // if true, a file is missing on emei
+	stage    resource.Stage // the stage of a CA rotation
 	load     func(string, inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
 }
 
-func newTheater(t *testing.T) *theater {
+func newTestHarness(t *testing.T) *testHarness {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	write(t, "lab.hcl", labInventory)
-	th := &theater{t: t, signals: make(chan os.Signal, 2), changes: true}
+	th := &testHarness{t: t, signals: make(chan os.Signal, 2), changes: true}
 	th.fleet = &fakeFleet{}
 	clock := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 	th.console = console{
@@ -99,8 +99,8 @@ func newTheater(t *testing.T) *theater {
 	return th
 }
 
-// run returns the exit code.
-func (th *theater) run(args ...string) int {
+// run executes a command line and returns the exit code.
+func (th *testHarness) run(args ...string) int {
 	th.t.Helper()
 	th.out.Reset()
 	th.err.Reset()
@@ -117,7 +117,7 @@ func (th *theater) run(args ...string) int {
 	b.connect = func(*inventory.Inventory) connector {
 		return func(fleet.Options, provision.Snapshots) connectedFleet { return th.fleet }
 	}
-	b.bundle = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, into *bundling) error {
+	b.bundle = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, into *bundleDir) error {
 		if inv.Artifacts.Source == into.dir {
 			return errors.New("it would be filled from itself")
 		}
@@ -137,11 +137,11 @@ func (th *theater) run(args ...string) int {
 			return th.fleet
 		}}, nil, nil
 	}
-	b.dismantle = func(inv *inventory.Inventory, how resource.Reset, _ passphrase) (*prepared, error) {
+	b.prepareReset = func(inv *inventory.Inventory, how resource.Reset, _ passphrase) (*prepared, error) {
 		th.plan(inv)
 		for _, o := range th.fleet.observed.Hosts {
 			if o.Err == nil {
-				originals(o)
+				addOriginals(o)
 			}
 		}
 		return &prepared{plan: plan.Dismantle(inv, how), connect: func(fleet.Options, provision.Snapshots) connectedFleet { return th.fleet }}, nil
@@ -149,9 +149,9 @@ func (th *theater) run(args ...string) int {
 	return run(th.console, b, th.signals, args)
 }
 
-// plan wants one file and one unit that follows it on each host; the file on
-// emei is missing if there are to be changes.
-func (th *theater) plan(inv *inventory.Inventory) *plan.Plan {
+// plan returns a plan with one file and one dependent unit on each host, and sets the fleet's
+// observations. If th.changes is true, the file is missing on emei.
+func (th *testHarness) plan(inv *inventory.Inventory) *plan.Plan {
 	p := &plan.Plan{Inventory: inv}
 	th.fleet.observed = plan.Observed{Hosts: map[string]plan.Observation{}}
 	for i, h := range inv.Hosts {
@@ -182,11 +182,11 @@ func (th *theater) plan(inv *inventory.Inventory) *plan.Plan {
 	return p
 }
 
-// fakeFleet records what was asked of it.
+// fakeFleet records its calls and returns preset results.
 type fakeFleet struct {
 	decisions   []fleet.Decision
 	decisionErr error
-	decide      func(context.Context) error // instead of decisionErr
+	decide      func(context.Context) error // overrides decisionErr
 	observed    plan.Observed
 	unreachable map[string]error
 	failed      map[resource.Check]error
@@ -195,7 +195,7 @@ type fakeFleet struct {
 	observe     func(context.Context) error
 	apply       func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error)
 	snapshotErr error
-	pki         plan.Observed        // the answer of ObservePKI
+	pki         plan.Observed        // the result of ObservePKI
 	copies      map[string][2][]byte // content and key, by host
 
 	calls []string
@@ -252,9 +252,9 @@ func (f *fakeFleet) Outdated(_ context.Context, authority string, next resource.
 	return cluster.Outdated{Workloads: []cluster.Workload{{Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}}, Pods: []string{"shop/import"}}, nil
 }
 
-func (f *fakeFleet) Restart(_ context.Context, workloads []cluster.Workload, told func(string)) error {
+func (f *fakeFleet) Restart(_ context.Context, workloads []cluster.Workload, log func(string)) error {
 	f.calls = append(f.calls, fmt.Sprintf("restart %s", workloads))
-	told(workloads[0].String() + " has new pods")
+	log(workloads[0].String() + " has new pods")
 	return nil
 }
 
@@ -263,10 +263,10 @@ func (f *fakeFleet) Close() error {
 	return nil
 }
 
-// succeed finishes every step that changes something.
+// succeed is a fake apply in which every pending step succeeds.
 func succeed(_ context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 	report := &provision.Report{Elapsed: 58300 * time.Millisecond, Connections: 4, Execs: 9}
-	work := changing(d)
+	work := pendingItems(d)
 	for i, item := range work {
 		notify(provision.Event{Kind: provision.Started, Item: item, Done: i, Total: len(work)})
 		notify(provision.Event{Kind: provision.Finished, Item: item, Done: i + 1, Total: len(work), Elapsed: time.Second})
@@ -275,11 +275,11 @@ func succeed(_ context.Context, d *plan.Delta, notify func(provision.Event)) (*p
 	return report, nil
 }
 
-// failFirst fails the first step with an error and skips the others.
+// failFirst returns a fake apply that fails the first step with cause and skips the others.
 func failFirst(cause error) func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 	return func(_ context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 		report := &provision.Report{Elapsed: 1200 * time.Millisecond}
-		work := changing(d)
+		work := pendingItems(d)
 		for i, item := range work {
 			kind, err := provision.Failed, cause
 			if i > 0 {
@@ -292,7 +292,7 @@ func failFirst(cause error) func(context.Context, *plan.Delta, func(provision.Ev
 	}
 }
 
-func changing(d *plan.Delta) []plan.Item {
+func pendingItems(d *plan.Delta) []plan.Item {
 	var items []plan.Item
 	for _, item := range d.Items {
 		if item.Change.Action != resource.NoOp {
@@ -307,19 +307,19 @@ func exitFailed(command string) error {
 		Stderr: []byte("mktemp: failed to create file via template: No space left on device\n\x1b[2Jtwice\n")})
 }
 
-// requested has kubelets ask for certificates, of which it is decided like this.
-func requested(decisions ...fleet.Decision) func(*theater) {
-	return func(th *theater) {
+// withCSRs returns a setup that enables kubelet serving CSRs and presets the fleet's decisions.
+func withCSRs(decisions ...fleet.Decision) func(*testHarness) {
+	return func(th *testHarness) {
 		write(th.t, "lab.hcl", labInventory+"\nkubelet {\n  serving_certificates = \"requested\"\n}\n")
 		th.fleet.decisions = decisions
 	}
 }
 
-// TestSessions runs command lines and compares all that a user sees.
-func TestSessions(t *testing.T) {
+// TestCommandOutput runs command lines and compares their output and exit codes with golden files.
+func TestCommandOutput(t *testing.T) {
 	for _, s := range []struct {
 		name  string
-		setup func(*theater)
+		setup func(*testHarness)
 		args  []string
 		code  int
 		calls []string
@@ -328,14 +328,14 @@ func TestSessions(t *testing.T) {
 		{name: "plan-detailed", args: []string{"plan", "-detailed-exitcode", "lab.hcl"}, code: exitChanges},
 		{name: "plan-json", args: []string{"plan", "lab.hcl", "--json", "-limit", "emei"}, calls: []string{"observe emei", "close"}},
 		{name: "approve-planned", args: []string{"approve", "lab.hcl"}, code: exitFailure},
-		{name: "approve-none", setup: requested(), args: []string{"approve", "lab.hcl"}, calls: []string{"approve", "close"}},
-		{name: "approve-refused", setup: requested(
+		{name: "approve-none", setup: withCSRs(), args: []string{"approve", "lab.hcl"}, calls: []string{"approve", "close"}},
+		{name: "approve-refused", setup: withCSRs(
 			fleet.Decision{Request: "csr-a", User: "system:node:emei"},
 			fleet.Decision{Request: "csr-b", User: "system:node:huashan", Misfits: []string{"the address 10.27.52.71 is not its own", "the address 10.27.52.80 is missing"}},
 			fleet.Decision{Request: "csr-c", User: "system:node:\x1b[2Jmallory", Unknown: true},
 			fleet.Decision{Request: "\x1b[2Jcsr-d\ncsr-e", User: "system:node:emei"},
 		), args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
-		{name: "approve-no-api", setup: func(th *theater) { requested()(th); th.fleet.decisionErr = errors.New("no API server answers yet") },
+		{name: "approve-no-api", setup: func(th *testHarness) { withCSRs()(th); th.fleet.decisionErr = errors.New("no API server answers yet") },
 			args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
 		{name: "plan-none", setup: noChanges, args: []string{"plan", "lab.hcl", "-detailed-exitcode"}},
 		{name: "plan-limit", args: []string{"plan", "lab.hcl", "-limit", "huashan,wudang", "-detailed-exitcode"}, calls: []string{"observe wudang,huashan", "close"}},
@@ -350,7 +350,7 @@ func TestSessions(t *testing.T) {
 		{name: "plan-broken", setup: broken, args: []string{"plan", "lab.hcl"}, code: exitFailure, calls: []string{}},
 		{name: "plan-broken-json", setup: broken, args: []string{"plan", "lab.hcl", "-json"}, code: exitFailure, calls: []string{}},
 		{name: "apply-broken-json", setup: broken, args: []string{"apply", "lab.hcl", "-json", "-yes"}, code: exitFailure, calls: []string{}},
-		{name: "apply-not-begun", setup: func(th *theater) {
+		{name: "apply-not-started", setup: func(th *testHarness) {
 			th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 				return nil, &provision.LocalError{Err: errors.New("the lock file can't be written to /srv/lab: write to /srv/lab: read-only file system")}
 			}
@@ -368,7 +368,7 @@ func TestSessions(t *testing.T) {
 		{name: "apply-none", setup: noChanges, args: []string{"apply", "lab.hcl", "-y"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "observe shaolin,wudang,emei,huashan", "apply", "release", "close"}},
 		{name: "apply-unreachable", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes"}, code: exitUnreachable},
-		{name: "plan-no-key", setup: func(th *theater) {
+		{name: "plan-no-key", setup: func(th *testHarness) {
 			th.fleet.access = &ssh.SettingError{Err: errors.New("key file: open /home/ann/.ssh/id_ed25519: no such file or directory (for shaolin, wudang, emei, huashan)"), Advice: "make a key"}
 		}, args: []string{"plan", "lab.hcl"}, code: exitFailure, calls: []string{"close"}},
 		{name: "plan-skip-unreachable", setup: emeiIsDown, args: []string{"plan", "lab.hcl", "-skip-unreachable", "-detailed-exitcode"}},
@@ -376,7 +376,7 @@ func TestSessions(t *testing.T) {
 		{name: "apply-skip-unreachable", setup: shaolinIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}},
 		{name: "apply-skip-unreachable-json", setup: shaolinIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable", "-json"}},
 		{name: "apply-skip-unreachable-none", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}},
-		{name: "apply-skip-unreachable-quorum", setup: func(th *theater) {
+		{name: "apply-skip-unreachable-quorum", setup: func(th *testHarness) {
 			emeiIsDown(th)
 			th.fleet.unreachable["wudang"] = errors.New("wudang: connect to 10.24.138.208:22: no route to host")
 		}, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}, code: exitUnreachable,
@@ -384,38 +384,38 @@ func TestSessions(t *testing.T) {
 		{name: "apply-skip-unreachable-all", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable", "-limit", "emei"}, code: exitUnreachable},
 		{name: "apply-unreachable-limited", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-limit", "shaolin"}},
 		{name: "apply-problem", setup: problem, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
-		{name: "apply-locked", setup: func(th *theater) {
+		{name: "apply-locked", setup: func(th *testHarness) {
 			th.fleet.lockErr = &ssh.LockedError{Host: "emei", Path: "/run/kinstall.lock", Holder: "kinstall apply by ann on desk"}
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure, calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "close"}},
-		{name: "apply-no-majority", setup: func(th *theater) {
+		{name: "apply-no-majority", setup: func(th *testHarness) {
 			th.fleet.lockErr = &fleet.NoMajorityError{Locked: 1, Of: 3, Failed: map[string]error{
 				"wudang": errors.New("wudang: connect to 10.24.138.208:22: no route to host"),
 				"emei":   errors.New("emei: lock /run/kinstall.lock: exit code 70: flock: 9: No locks available"),
 			}}
 		}, args: []string{"apply", "lab.hcl", "-yes", "-limit", "huashan"}, code: exitUnreachable, calls: []string{"lock huashan for kinstall apply", "close"}},
 		{name: "apply-lock-timeout-negative", args: []string{"apply", "lab.hcl", "-yes", "-lock-timeout=-1s"}, code: exitFailure, calls: []string{}},
-		{name: "apply-failed", setup: func(th *theater) { th.fleet.apply = failFirst(exitFailed("write file")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
-		{name: "apply-failed-json", setup: func(th *theater) { th.fleet.apply = failFirst(exitFailed("write file")) },
+		{name: "apply-failed", setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
+		{name: "apply-failed-json", setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) },
 			args: []string{"apply", "lab.hcl", "-yes", "-json", "-limit", "emei"}, code: exitFailure},
-		{name: "apply-stale", setup: func(th *theater) {
+		{name: "apply-stale", setup: func(th *testHarness) {
 			th.fleet.apply = failFirst(fmt.Errorf("emei: create file:/etc/kinstall.conf: %w", fleet.ErrStale))
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitStale},
-		{name: "apply-crash", setup: func(th *theater) { th.fleet.apply = failFirst(crash("emei")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
-		{name: "apply-crash-elsewhere", setup: func(th *theater) {
+		{name: "apply-crash", setup: func(th *testHarness) { th.fleet.apply = failFirst(crash("emei")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
+		{name: "apply-crash-elsewhere", setup: func(th *testHarness) {
 			th.fleet.apply = failFirst(fmt.Errorf("not touched, because the others can't do without it: wudang: connection refused: on wudang, %w", crash("wudang")))
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
-		{name: "apply-color", setup: func(th *theater) { th.console.outTerminal = true }, args: []string{"apply", "lab.hcl", "-yes"}},
-		{name: "apply-no-color-variable", setup: func(th *theater) {
+		{name: "apply-color", setup: func(th *testHarness) { th.console.outTerminal = true }, args: []string{"apply", "lab.hcl", "-yes"}},
+		{name: "apply-no-color-variable", setup: func(th *testHarness) {
 			th.console.outTerminal = true
 			th.console.environ = append(th.console.environ, "NO_COLOR=1", "TERM=dumb")
 		}, args: []string{"apply", "lab.hcl", "-yes"}},
-		{name: "status", setup: works, args: []string{"status", "lab.hcl"}, calls: []string{"observe shaolin,wudang,emei,huashan", "look at 5", "close"}},
-		{name: "status-json", setup: works, args: []string{"status", "lab.hcl", "-json"}},
-		{name: "status-unwell", setup: func(th *theater) {
-			works(th)
+		{name: "status", setup: healthyCluster, args: []string{"status", "lab.hcl"}, calls: []string{"observe shaolin,wudang,emei,huashan", "look at 5", "close"}},
+		{name: "status-json", setup: healthyCluster, args: []string{"status", "lab.hcl", "-json"}},
+		{name: "status-unhealthy", setup: func(th *testHarness) {
+			healthyCluster(th)
 			th.fleet.failed = map[resource.Check]error{{Kind: resource.CheckAPIServer, Host: "emei"}: errors.New("API server emei is not ready: \x1b[2Jconnection refused")}
 		}, args: []string{"status", "lab.hcl"}, code: exitFailure},
-		{name: "status-unreachable", setup: func(th *theater) { works(th); emeiIsDown(th) }, args: []string{"status", "lab.hcl"}, code: exitUnreachable},
+		{name: "status-unreachable", setup: func(th *testHarness) { healthyCluster(th); emeiIsDown(th) }, args: []string{"status", "lab.hcl"}, code: exitUnreachable},
 		{name: "status-broken", setup: broken, args: []string{"status", "lab.hcl"}, code: exitFailure, calls: []string{}},
 		{name: "reset", args: []string{"reset", "lab.hcl", "-confirm", "wuxia"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall reset", "observe shaolin,wudang,emei,huashan", "apply", "release", "close"}},
@@ -423,7 +423,7 @@ func TestSessions(t *testing.T) {
 		{name: "reset-not-typed", setup: answer("yes\n"), args: []string{"reset", "lab.hcl"}, code: exitFailure,
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall reset", "observe shaolin,wudang,emei,huashan", "release", "close"}},
 		{name: "reset-dry-run", args: []string{"reset", "lab.hcl", "-dry-run"}, calls: []string{"observe shaolin,wudang,emei,huashan", "close"}},
-		{name: "reset-none", setup: nothingLeft, args: []string{"reset", "lab.hcl", "-confirm", "wuxia"},
+		{name: "reset-none", setup: alreadyReset, args: []string{"reset", "lab.hcl", "-confirm", "wuxia"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall reset", "observe shaolin,wudang,emei,huashan", "release", "close"}},
 		{name: "reset-other-name", args: []string{"reset", "lab.hcl", "-confirm", "jianghu"}, code: exitFailure, calls: []string{}},
 		{name: "reset-yes", args: []string{"reset", "lab.hcl", "-yes"}, code: exitFailure, calls: []string{}},
@@ -434,24 +434,24 @@ func TestSessions(t *testing.T) {
 		{name: "reset-host", setup: huashanLeaves, args: []string{"reset", "lab.hcl", "-host", "huashan", "-yes"},
 			calls: []string{"lock shaolin,wudang,emei for kinstall reset", "observe shaolin,wudang,emei", "apply", "release", "close"}},
 		{name: "reset-host-unknown", args: []string{"reset", "lab.hcl", "-host", "huoshan", "-yes"}, code: exitFailure, calls: []string{}},
-		{name: "reset-last-masters", args: []string{"reset", "lab.hcl", "-host", "shaolin,wudang,emei", "-yes"}, code: exitFailure, calls: []string{}},
+		{name: "reset-last-control-plane", args: []string{"reset", "lab.hcl", "-host", "shaolin,wudang,emei", "-yes"}, code: exitFailure, calls: []string{}},
 		{name: "validate", args: []string{"validate", "lab.hcl"}},
-		{name: "validate-docker", setup: dockerAlone, args: []string{"validate", "lab.hcl"}},
-		{name: "kubeconfig-docker", setup: dockerAlone, args: []string{"kubeconfig", "lab.hcl"}, code: exitFailure},
+		{name: "validate-docker", setup: dockerOnly, args: []string{"validate", "lab.hcl"}},
+		{name: "kubeconfig-docker", setup: dockerOnly, args: []string{"kubeconfig", "lab.hcl"}, code: exitFailure},
 		{name: "validate-broken", setup: broken, args: []string{"validate", "lab.hcl"}, code: exitFailure},
 		{name: "validate-json", setup: broken, args: []string{"validate", "-json", "lab.hcl"}, code: exitFailure},
 		{name: "validate-absent", args: []string{"validate", "no.hcl"}, code: exitFailure},
 		{name: "kubeconfig", args: []string{"kubeconfig", "lab.hcl"}},
 		{name: "bundle", args: []string{"bundle", "lab.hcl", "-out", "/media/site"}},
-		{name: "bundle-source", setup: func(th *theater) {
+		{name: "bundle-source", setup: func(th *testHarness) {
 			write(th.t, "lab.hcl", labInventory+"\nartifacts {\n  source = \"/srv/site\"\n}\n")
 		}, args: []string{"bundle", "lab.hcl"}},
-		{name: "bundle-addons", setup: func(th *theater) {
+		{name: "bundle-addons", setup: func(th *testHarness) {
 			write(th.t, "web.yaml", "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\nspec:\n  template:\n    spec:\n"+
 				"      initContainers: [{name: first, image: busybox}]\n      containers: [{name: web, image: nginx:1.27}]\n")
 			write(th.t, "lab.hcl", labInventory+"\naddon \"web\" {\n  manifests = [\"web.yaml\"]\n  images    = [\"docker.io/library/nginx:1.27\"]\n}\n")
 		}, args: []string{"bundle", "lab.hcl", "-out", "/media/site"}},
-		{name: "bundle-nowhere", args: []string{"bundle", "lab.hcl"}, code: exitFailure},
+		{name: "bundle-no-destination", args: []string{"bundle", "lab.hcl"}, code: exitFailure},
 		{name: "init", args: []string{"init", "new.hcl"}},
 		{name: "init-exists", args: []string{"init", "lab.hcl"}, code: exitFailure},
 		{name: "unknown-command", args: []string{"aply", "lab.hcl"}, code: exitFailure},
@@ -467,7 +467,7 @@ func TestSessions(t *testing.T) {
 		{name: "no-command", code: exitFailure},
 	} {
 		t.Run(s.name, func(t *testing.T) {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			th.fleet.apply = succeed
 			if s.setup != nil {
 				s.setup(th)
@@ -486,27 +486,27 @@ func TestSessions(t *testing.T) {
 	}
 }
 
-// originals are what a host noted before kinstall changed it.
-func originals(o plan.Observation) {
+// addOriginals adds the record of a host's original state to an observation.
+func addOriginals(o plan.Observation) {
 	o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.OriginalsPath}, fact.File{Exists: true, SHA256: "list", Content: []byte(
 		"file\t/etc/kinstall.conf\tkept\ndirectory\t/var/lib/kubelet\tnone\ndirectory\t/var/lib/kubelet/pki\tnone\nsysctl\tnet/ipv4/ip_forward\t0\npackage\tsocat\tnone\nuser\tetcd\tnone\n")})
 }
 
-// huashanLeaves has the host answer that is no part of the plan any more.
-func huashanLeaves(th *theater) {
+// huashanLeaves adds an observation of huashan as a host that is being removed.
+func huashanLeaves(th *testHarness) {
 	th.changes = false
 	th.fleet.observe = func(context.Context) error {
 		facts := fact.NewSet(fact.Host{State: fact.State{Cluster: "wuxia", Resources: map[string]*fact.Record{"unit:kubelet.service": {}, "unit:containerd.service": {}}}})
 		th.fleet.observed.Leaving = map[string]plan.Observation{"huashan": {Facts: facts}}
-		originals(th.fleet.observed.Leaving["huashan"])
+		addOriginals(th.fleet.observed.Leaving["huashan"])
 		th.fleet.observed.Cluster = fact.NewSet(fact.Host{})
 		th.fleet.observed.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "huashan"}, fact.Node{Exists: true, Ready: true, Pods: []fact.NodePod{{Namespace: "default", Name: "web-0"}}})
 		return nil
 	}
 }
 
-// nothingLeft is a cluster that was reset.
-func nothingLeft(th *theater) {
+// alreadyReset makes all hosts report that they have been reset.
+func alreadyReset(th *testHarness) {
 	th.fleet.observe = func(context.Context) error {
 		for name := range th.fleet.observed.Hosts {
 			facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
@@ -517,28 +517,28 @@ func nothingLeft(th *theater) {
 	}
 }
 
-// crash is what a host says of a program that does not come up.
+// crash returns the error for an etcd process that fails to start on host.
 func crash(host string) error {
 	return &provision.ProcessError{Process: resource.Process{Host: host, Unit: "etcd.service"}, Trouble: "crashes: exit code 1, restarted 4 times", Log: "open /var/lib/etcd: no space left on device\n"}
 }
 
-func noChanges(th *theater) { th.changes = false }
+func noChanges(th *testHarness) { th.changes = false }
 
-func emeiIsDown(th *theater) {
+func emeiIsDown(th *testHarness) {
 	th.fleet.unreachable = map[string]error{"emei": errors.New("emei: connect to 10.27.52.72:22: no route to host")}
 }
 
-func shaolinIsDown(th *theater) {
+func shaolinIsDown(th *testHarness) {
 	th.fleet.unreachable = map[string]error{"shaolin": errors.New("shaolin: connect to 10.27.53.32:22: no route to host")}
 }
 
-func problem(th *theater) {
+func problem(th *testHarness) {
 	write(th.t, "lab.hcl", strings.Replace(labInventory, "wuxia", "jianghu", 1))
 	th.fleet.observe = otherOwner(th)
 }
 
 // otherOwner makes emei belong to another cluster.
-func otherOwner(th *theater) func(context.Context) error {
+func otherOwner(th *testHarness) func(context.Context) error {
 	return func(context.Context) error {
 		o := th.fleet.observed.Hosts["emei"]
 		o.Facts.Host.State.Cluster = "wuxia"
@@ -547,25 +547,25 @@ func otherOwner(th *theater) func(context.Context) error {
 	}
 }
 
-func broken(th *theater) {
+func broken(th *testHarness) {
 	write(th.t, "lab.hcl", strings.Replace(labInventory, `"10.27.52.80"`, `"10.27.52.800"`, 1))
 }
 
-// dockerAlone is an inventory without Kubernetes.
-func dockerAlone(th *theater) {
+// dockerOnly writes an inventory without Kubernetes.
+func dockerOnly(th *testHarness) {
 	write(th.t, "lab.hcl", "cluster \"redis\" {}\n\nruntime \"docker\" {}\n\nhost \"one\" {\n  address = \"10.27.52.80\"\n  roles   = [\"container\"]\n}\n")
 }
 
-func answer(text string) func(*theater) {
-	return func(th *theater) {
+func answer(text string) func(*testHarness) {
+	return func(th *testHarness) {
 		th.console.inTerminal = true
 		th.console.in = strings.NewReader(text)
 	}
 }
 
-// TestHelp keeps what -h prints in sight.
+// TestHelp compares each help text with its golden file, and checks that it fits in 80 columns.
 func TestHelp(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	for name, args := range map[string][]string{
 		"overview": {"-h"}, "init": {"init", "-h"}, "validate": {"validate", "lab.hcl", "--help"}, "plan": {"plan", "-h"},
 		"apply": {"help", "apply"}, "backup": {"backup", "-h"}, "restore": {"restore", "-h"}, "recover": {"recover", "-h"}, "approve": {"approve", "-h"}, "kubeconfig": {"kubeconfig", "-help"}, "bundle": {"bundle", "-h"}, "version": {"version", "-h"}, "show": {"show", "-h"}, "graph": {"graph", "-h"},
@@ -585,7 +585,7 @@ func TestHelp(t *testing.T) {
 }
 
 func TestOptionsReachTheFleet(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	if code := th.run("plan", "-parallelism=7", "lab.hcl", "-trust-on-first-use"); code != exitOK {
 		t.Fatal(th.err.String())
 	}
@@ -605,9 +605,9 @@ func TestOptionsReachTheFleet(t *testing.T) {
 	}
 }
 
-// TestVariablesKeepCommas: a value is one value, whatever is in it.
+// TestVariablesKeepCommas checks that the values of -var and -var-file are not split at commas.
 func TestVariablesKeepCommas(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	var got inventory.Options
 	b := backend{check: check, load: func(_ string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) {
 		got = o
@@ -622,9 +622,9 @@ func TestVariablesKeepCommas(t *testing.T) {
 	}
 }
 
-// TestInterruptWhileObserving: nothing was changed, and the program says so.
+// TestInterruptWhileObserving checks that the program reports that nothing was changed.
 func TestInterruptWhileObserving(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.fleet.observe = func(ctx context.Context) error {
 		th.signals <- os.Interrupt
 		<-ctx.Done()
@@ -638,9 +638,9 @@ func TestInterruptWhileObserving(t *testing.T) {
 	}
 }
 
-// TestInterruptWhileAsking: a prompt does not hold the program up.
-func TestInterruptWhileAsking(t *testing.T) {
-	th := newTheater(t)
+// TestInterruptAtPrompt checks that an open prompt does not block an interrupt.
+func TestInterruptAtPrompt(t *testing.T) {
+	th := newTestHarness(t)
 	r, w := io.Pipe()
 	defer w.Close()
 	th.console.inTerminal, th.console.in = true, r
@@ -653,10 +653,10 @@ func TestInterruptWhileAsking(t *testing.T) {
 	}
 }
 
-// TestInterruptWhileApproving: what was decided stands, and is not denied.
+// TestInterruptWhileApproving checks that the decisions made before the interrupt are reported.
 func TestInterruptWhileApproving(t *testing.T) {
-	th := newTheater(t)
-	requested(fleet.Decision{Request: "csr-a", User: "system:node:emei"}, fleet.Decision{Request: "csr-b", User: "system:node:mallory", Unknown: true})(th)
+	th := newTestHarness(t)
+	withCSRs(fleet.Decision{Request: "csr-a", User: "system:node:emei"}, fleet.Decision{Request: "csr-b", User: "system:node:mallory", Unknown: true})(th)
 	th.fleet.decide = func(ctx context.Context) error {
 		th.signals <- os.Interrupt
 		<-ctx.Done()
@@ -666,11 +666,11 @@ func TestInterruptWhileApproving(t *testing.T) {
 	golden(t, "approve-interrupted.txt", fmt.Sprintf("$ kinstall approve lab.hcl\n%s--- stderr\n%s--- exit code %d\n", th.out.String(), th.err.String(), code))
 }
 
-// TestInterruptWhileApplying: the steps under way finish, the rest is not begun.
+// TestInterruptWhileApplying checks that running steps finish and the remaining steps are skipped.
 func TestInterruptWhileApplying(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.fleet.apply = func(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
-		work := changing(d)
+		work := pendingItems(d)
 		notify(provision.Event{Kind: provision.Started, Item: work[0], Total: len(work)})
 		th.signals <- os.Interrupt
 		<-ctx.Done()
@@ -692,9 +692,9 @@ func TestInterruptWhileApplying(t *testing.T) {
 	golden(t, "apply-interrupted.txt", fmt.Sprintf("%s--- stderr\n%s--- exit code %d\n", th.out.String(), th.err.String(), code))
 }
 
-// TestSecondInterruptAborts: whatever hangs, the second Ctrl-C ends it.
+// TestSecondInterruptAborts checks that a second Ctrl-C ends the program even if a step hangs.
 func TestSecondInterruptAborts(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	hang := make(chan struct{})
 	defer close(hang)
 	th.fleet.apply = func(ctx context.Context, _ *plan.Delta, _ func(provision.Event)) (*provision.Report, error) {
@@ -713,7 +713,7 @@ func TestSecondInterruptAborts(t *testing.T) {
 }
 
 func TestInitWritesTheStarterOnce(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	if code := th.run("init"); code != exitOK {
 		t.Fatal(th.err.String())
 	}
@@ -734,7 +734,7 @@ func TestInitWritesTheStarterOnce(t *testing.T) {
 }
 
 func TestKubeconfigFileIsPrivate(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	check := func() {
 		t.Helper()
 		info, err := os.Stat("kubeconfig")
@@ -769,7 +769,7 @@ func TestKubeconfigFileIsPrivate(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	for _, args := range [][]string{{"version"}, {"-version"}, {"--version"}, {"-v"}} {
 		if code := th.run(args...); code != exitOK || !strings.HasPrefix(th.out.String(), "kinstall ") || !strings.Contains(th.out.String(), "1.36") {
 			t.Errorf("%v: exit code %d: %s", args, code, th.out.String())
@@ -777,10 +777,10 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-func TestArrange(t *testing.T) {
+func TestReorderArgs(t *testing.T) {
 	a := &app{}
 	c := a.planCommand()
-	finish(c)
+	setUpHelp(c)
 	for _, s := range []struct{ args, want string }{
 		{"lab.hcl -limit emei", "-limit emei -- lab.hcl"},
 		{"-limit emei lab.hcl", "-limit emei -- lab.hcl"},
@@ -791,14 +791,14 @@ func TestArrange(t *testing.T) {
 		{"- x", "-- - x"},
 		{"", "--"},
 	} {
-		got, help, err := arrange(c, strings.Fields(s.args))
+		got, help, err := reorderArgs(c, strings.Fields(s.args))
 		if err != nil || help || strings.Join(got, " ") != s.want {
 			t.Errorf("%q: got %q, help %v, %v", s.args, strings.Join(got, " "), help, err)
 		}
 	}
 }
 
-// lockedBuffer is a buffer several goroutines write to.
+// lockedBuffer is a buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu     sync.Mutex
 	buffer bytes.Buffer
@@ -829,7 +829,8 @@ func write(t *testing.T, path, content string) {
 	}
 }
 
-// goldens is where golden files lie, found before any test changes directory.
+// goldens is the directory of the golden files. It is resolved before any test changes the working
+// directory.
 var goldens, goldensErr = filepath.Abs("testdata")
 
 func golden(t *testing.T, name, got string) {

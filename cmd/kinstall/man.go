@@ -37,15 +37,15 @@ func manPage(root *cli.App, version, date string) string {
 			names, value, text := describeFlag(f)
 			fmt.Fprintf(&b, ".TP\n\\fB%s\\fR \\fI%s\\fR\n%s\n", roff(names), roff(value), roff(text))
 		}
-		b.WriteString(".PP\nExamples:\n" + asTyped(c.UsageText))
+		b.WriteString(".PP\nExamples:\n" + preformatted(c.UsageText))
 	}
-	b.WriteString(".SH EXAMPLES\n" + asTyped(overviewExamples))
-	b.WriteString(".SH EXIT STATUS\n" + asTyped(exitCodes))
+	b.WriteString(".SH EXAMPLES\n" + preformatted(overviewExamples))
+	b.WriteString(".SH EXIT STATUS\n" + preformatted(exitCodes))
 	return b.String()
 }
 
-// asTyped formats text as a block that keeps its line breaks.
-func asTyped(text string) string {
+// preformatted formats text as a block that keeps its line breaks.
+func preformatted(text string) string {
 	return ".PP\n.nf\n" + roff(strings.Trim(text, "\n")) + "\n.fi\n"
 }
 

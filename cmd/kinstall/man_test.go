@@ -9,7 +9,7 @@ import (
 
 // The man page lists every command and flag, and groff reports no warnings.
 func TestManPage(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	if code := th.run("man"); code != exitOK {
 		t.Fatal(th.err.String())
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // paged returns a theater with a terminal and the given pager command.
-func paged(t *testing.T, pager string) *theater {
-	th := newTheater(t)
+func paged(t *testing.T, pager string) *testHarness {
+	th := newTestHarness(t)
 	th.console.outTerminal = true
 	th.console.size = func() (int, int, error) { return 80, 24, nil }
 	th.console.environ = append(th.console.environ, "PATH="+os.Getenv("PATH"), "NO_COLOR=1", "PAGER="+pager)
@@ -22,7 +22,7 @@ func TestPager(t *testing.T) {
 	const mark = `echo "paged with $LESS"; cat`
 	for _, s := range []struct {
 		name, pager string
-		setup       func(*theater)
+		setup       func(*testHarness)
 		args        []string
 		want        bool
 	}{
@@ -31,8 +31,8 @@ func TestPager(t *testing.T) {
 		{name: "not asking", pager: mark, args: []string{"apply", "lab.hcl", "-yes"}},
 		{name: "not wanted", pager: mark, args: []string{"plan", "lab.hcl", "-no-pager"}},
 		{name: "json", pager: mark, args: []string{"plan", "lab.hcl", "-json"}},
-		{name: "no terminal", pager: mark, setup: func(th *theater) { th.console.outTerminal = false }, args: []string{"plan", "lab.hcl"}},
-		{name: "dumb terminal", pager: mark, setup: func(th *theater) { th.console.environ = append(th.console.environ, "TERM=dumb") }, args: []string{"plan", "lab.hcl"}},
+		{name: "no terminal", pager: mark, setup: func(th *testHarness) { th.console.outTerminal = false }, args: []string{"plan", "lab.hcl"}},
+		{name: "dumb terminal", pager: mark, setup: func(th *testHarness) { th.console.environ = append(th.console.environ, "TERM=dumb") }, args: []string{"plan", "lab.hcl"}},
 		{name: "none", pager: "", args: []string{"plan", "lab.hcl"}},
 		{name: "not installed", pager: "no-such-pager", args: []string{"plan", "lab.hcl"}},
 	} {

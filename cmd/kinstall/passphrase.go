@@ -94,12 +94,12 @@ func (a *app) askNewPassphrase(of string) (string, error) {
 	return first, nil
 }
 
-// asking holds the terminal's previous state while a passphrase prompt is open.
-var asking atomic.Pointer[term.State]
+// promptState holds the terminal's previous state while a passphrase prompt is open.
+var promptState atomic.Pointer[term.State]
 
-// stopAsking restores the terminal's state.
-func stopAsking() {
-	if before := asking.Swap(nil); before != nil {
+// restoreTerminal restores the terminal's state.
+func restoreTerminal() {
+	if before := promptState.Swap(nil); before != nil {
 		_ = term.Restore(int(os.Stdin.Fd()), before)
 	}
 }
@@ -111,8 +111,8 @@ func readPassword(prompt string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("ask on the terminal: %w", err)
 	}
-	asking.Store(state)
-	defer stopAsking()
+	promptState.Store(state)
+	defer restoreTerminal()
 	fmt.Fprint(os.Stderr, "\r\x1b[K") // erase any status line
 	text, err := term.NewTerminal(struct {
 		io.Reader

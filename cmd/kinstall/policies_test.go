@@ -21,7 +21,7 @@ authorization {
 }
 `
 	const kubeconfig = "clusters: [{name: a, cluster: {server: https://a}}]\ncontexts: [{name: a, context: {cluster: a, user: a}}]\nusers:\n- name: a\n  user: {token: hush, tokenFile: /t}\ncurrent-context: a\n"
-	th := newTheater(t)
+	th := newTestHarness(t)
 	write(t, "lab.hcl", labInventory+blocks)
 	if code := th.run("validate", "lab.hcl"); code != 0 || strings.Count(th.err.String(), "Warning: File not readable") != 2 {
 		t.Errorf("without the files: %d\n%s", code, th.err.String())
@@ -51,7 +51,7 @@ authorization {
 
 // A chart is rendered first, and its images are checked like those of manifests.
 func TestCharts(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	write(t, "lab.hcl", labInventory+"addon \"web\" {\n  chart = \"web\"\n}\n")
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "-yes", "lab.hcl"}} {
 		code := th.run(command...)

@@ -25,7 +25,7 @@ func TestReadme(t *testing.T) {
 	for _, command := range commands {
 		args := strings.Fields(string(command[1]))
 		t.Run(strings.Join(args, " "), func(t *testing.T) {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			th.fleet.apply = succeed
 			if args[0] != "init" {
 				write(t, "inventory.hcl", string(example[1]))

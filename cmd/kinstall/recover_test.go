@@ -15,7 +15,7 @@ import (
 )
 
 // withCopies gives each control-plane node a copy of a new pki directory and a lock file.
-func (th *theater) withCopies(lock string) {
+func (th *testHarness) withCopies(lock string) {
 	t := th.t
 	t.Helper()
 	inv, _, _ := inventory.Load("lab.hcl", inventory.Options{})
@@ -41,7 +41,7 @@ func (th *theater) withCopies(lock string) {
 }
 
 func TestRecoverSkipsNodesThatAreDownOrDamaged(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.withCopies("subnets = {}\n")
 	if code := th.run("kubeconfig", "lab.hcl"); code != exitFailure || !strings.Contains(th.err.String(), "kinstall recover lab.hcl") {
 		t.Errorf("kubeconfig without pki/: exit code %d\n%s", code, th.err.String())
@@ -58,7 +58,7 @@ func TestRecoverSkipsNodesThatAreDownOrDamaged(t *testing.T) {
 }
 
 func TestNoControlPlaneNodeAnswers(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.withCopies("")
 	for name := range th.fleet.pki.Hosts {
 		th.fleet.pki.Hosts[name] = plan.Observation{Err: errors.New("no route to host")}
@@ -78,7 +78,7 @@ func TestRecoverMergesTheLockFile(t *testing.T) {
 		"outdated":               {`subnets = { "emei" = "10.244.9.0/24", "wudang" = "10.244.2.0/24", "removed" = "10.244.7.0/24" }`, ""},
 		"a host added by -limit": {`subnets = { "huashan" = "10.244.3.0/24" }`, `"huashan"="10.244.3.0/24"`},
 	} {
-		th := newTheater(t)
+		th := newTestHarness(t)
 		th.withCopies(inCluster)
 		write(t, "lab.lock.hcl", c.local)
 		code := th.run("recover", "lab.hcl")

@@ -19,9 +19,9 @@ import (
 
 // Limits for the printed output of a failed command and for lists. The JSON report has no limits.
 const (
-	shownStderr  = 20 // lines
-	shownLog     = 8  // log lines of a failing process
-	shownSkipped = 5
+	maxStderrLines = 20 // lines
+	maxLogLines    = 8  // log lines of a failing process
+	maxListedSteps = 5
 )
 
 // printReport prints the result of an apply: success to standard output, failure to standard error.
@@ -32,8 +32,8 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 		if c.Command.Name == "reset" {
 			title = "Reset"
 		}
-		fmt.Fprintln(a.out, paint("1", title+" complete: "+achievements(report)+"."))
-		fmt.Fprint(a.out, leftForLater(delta))
+		fmt.Fprintln(a.out, paint("1", title+" complete: "+summarizeSteps(report)+"."))
+		fmt.Fprint(a.out, skippedHostsText(delta))
 		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" {
 			fmt.Fprintf(a.out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
 		}
@@ -42,14 +42,14 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	if a.outTerminal {
 		fmt.Fprintln(a.out) // blank line after the live progress
 	}
-	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), c.Command.Name, a.goOn, report)
+	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), c.Command.Name, a.resumeCommand, report)
 	if approved != nil {
-		fmt.Fprintf(a.err, "If the inventory changes for that, the saved plan is stale; make it anew:\n%s\n", approved.again())
+		fmt.Fprintf(a.err, "If the inventory changes for that, the saved plan is stale; make it anew:\n%s\n", approved.planCommandLine())
 	}
 }
 
-// leftForLater returns a message that lists the skipped hosts, or "" if there are none.
-func leftForLater(d *plan.Delta) string {
+// skippedHostsText returns a message that lists the skipped hosts, or "" if there are none.
+func skippedHostsText(d *plan.Delta) string {
 	hosts := d.Skipped()
 	if len(hosts) == 0 {
 		return ""
@@ -80,11 +80,11 @@ func painter(color bool) func(style, text string) string {
 	}
 }
 
-// achievements summarizes the finished steps: "212 created, 3 changed, 0 deleted, 1 restarted on 4
+// summarizeSteps summarizes the finished steps: "212 created, 3 changed, 0 deleted, 1 restarted on 4
 // hosts in 58.3 s".
-func achievements(report *provision.Report) string {
+func summarizeSteps(report *provision.Report) string {
 	counts := map[resource.Action]int{}
-	hosts, elsewhere := map[string]bool{}, map[string]bool{}
+	hosts, nonHosts := map[string]bool{}, map[string]bool{}
 	for _, r := range report.Results {
 		if r.Kind != provision.Finished || r.Item.Change.Action == resource.Wait {
 			continue
@@ -93,7 +93,7 @@ func achievements(report *provision.Report) string {
 		if host := r.Item.Step.Host; host != plan.Operator && host != plan.Cluster {
 			hosts[host] = true
 		} else {
-			elsewhere[host] = true
+			nonHosts[host] = true
 		}
 	}
 	text := fmt.Sprintf("%d created, %d changed, %d deleted, %d restarted", counts[resource.Create],
@@ -104,24 +104,24 @@ func achievements(report *provision.Report) string {
 	if n := counts[resource.Deferred]; n > 0 {
 		text += fmt.Sprintf(", %d settled that the plan could not know", n)
 	}
-	where := "on " + plural(len(hosts), "host")
+	location := "on " + plural(len(hosts), "host")
 	switch {
 	case len(hosts) > 0:
-	case elsewhere[plan.Cluster]:
-		where = "in the cluster"
-	case elsewhere[plan.Operator]:
-		where = "on the operator's machine"
+	case nonHosts[plan.Cluster]:
+		location = "in the cluster"
+	case nonHosts[plan.Operator]:
+		location = "on the operator's machine"
 	}
-	return text + fmt.Sprintf(" %s in %.1f s", where, report.Elapsed.Seconds())
+	return text + fmt.Sprintf(" %s in %.1f s", location, report.Elapsed.Seconds())
 }
 
 // printFailures prints each failed step with its cause and the steps that it blocked, and then how
 // to continue.
-func printFailures(w io.Writer, paint func(style, text string) string, command, goOn string, report *provision.Report) {
-	blocked, stopped := consequences(report)
+func printFailures(w io.Writer, paint func(style, text string) string, command, resumeCommand string, report *provision.Report) {
+	blocked, stopped := blockedSteps(report)
 	for _, r := range report.Results {
 		if r.Kind == provision.Failed {
-			printFailure(w, paint, r, putBackWith(report, r), blocked[r.Item.Step.ID()])
+			printFailure(w, paint, r, rolledBackWith(report, r), blocked[r.Item.Step.ID()])
 		}
 	}
 	title := "Apply"
@@ -140,11 +140,11 @@ func printFailures(w io.Writer, paint func(style, text string) string, command, 
 	fmt.Fprintln(w, paint("1", fmt.Sprintf("%s after %.1f s: %d of %s done, %d failed,%s %d not begun.", title, report.Elapsed.Seconds(),
 		report.Count(provision.Finished), plural(len(report.Results), "step"), report.Count(provision.Failed), back, report.Count(provision.Skipped))))
 	if n := len(stopped); n > 0 && report.Interrupted {
-		fmt.Fprintf(w, "%s not begun because of the interrupt.\n", agreeing(n, "step", "was", "were"))
+		fmt.Fprintf(w, "%s not begun because of the interrupt.\n", pluralWithVerb(n, "step", "was", "were"))
 	}
 	switch {
-	case goOn != "":
-		fmt.Fprintf(w, "What is done stays done. When the cause is mended, go on from here with:\n%s\n", goOn)
+	case resumeCommand != "":
+		fmt.Fprintf(w, "What is done stays done. When the cause is mended, go on from here with:\n%s\n", resumeCommand)
 	case onlyStale(report):
 		fmt.Fprintln(w, "Somebody else changed these hosts meanwhile. Run the same command again to\nsee what would be done now.")
 	case allRolledBack(report):
@@ -167,8 +167,8 @@ func allRolledBack(report *provision.Report) bool {
 	return report.Count(provision.Failed) > 0
 }
 
-// putBackWith returns the steps that were rolled back together with a failed step.
-func putBackWith(report *provision.Report, failed provision.Result) []plan.Item {
+// rolledBackWith returns the steps that were rolled back together with a failed step.
+func rolledBackWith(report *provision.Report, failed provision.Result) []plan.Item {
 	var items []plan.Item
 	for _, r := range report.Results {
 		if r.Kind == provision.RolledBack && r.Turn == failed.Turn {
@@ -178,14 +178,14 @@ func putBackWith(report *provision.Report, failed provision.Result) []plan.Item 
 	return items
 }
 
-func printFailure(w io.Writer, paint func(style, text string) string, r provision.Result, putBack, blocked []plan.Item) {
+func printFailure(w io.Writer, paint func(style, text string) string, r provision.Result, rolledBack, blocked []plan.Item) {
 	id := r.Item.Step.Resource.ID()
 	how, err := "failed", r.Err
 	var back *provision.RolledBackError
 	if errors.As(err, &back) {
 		how, err = "failed and was rolled back", back.Cause
 	}
-	fmt.Fprintln(w, paint("31", "! "+render.Clean(fmt.Sprintf("%s: %s %s %s %s", where(r.Item.Step.Host), r.Item.Change.Action, id.Kind(), id.Name(), how))))
+	fmt.Fprintln(w, paint("31", "! "+render.Clean(fmt.Sprintf("%s: %s %s %s %s", location(r.Item.Step.Host), r.Item.Change.Action, id.Kind(), id.Name(), how))))
 	field := func(name, value string) {
 		for i, line := range strings.Split(strings.TrimRight(value, "\n"), "\n") {
 			if i > 0 {
@@ -200,7 +200,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 	case errors.As(err, &exit) && !isStale(err):
 		field("command", exit.Command)
 		field("exit code", fmt.Sprint(exit.ExitCode))
-		field("stderr", lastLines(string(exit.Stderr), shownStderr))
+		field("stderr", lastLines(string(exit.Stderr), maxStderrLines))
 	case errors.As(err, &process):
 		cause := process.Process.Name() + " " + process.Trouble
 		if process.Process.Host != r.Item.Step.Host { // the process is on another host, so the full error is needed
@@ -209,7 +209,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 		field("cause", cause)
 		if process.Log != "" {
 			complaints := fact.Complaints(strings.Split(process.Log, "\n"))
-			field("log", lastLines(strings.Join(complaints, "\n"), shownLog))
+			field("log", lastLines(strings.Join(complaints, "\n"), maxLogLines))
 		}
 	case err != nil:
 		field("cause", progress.Cause(r.Item, err))
@@ -217,17 +217,17 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 	if hint := hintOf(r.Err); hint != "" {
 		field("hint", hint)
 	}
-	if len(putBack) > 0 {
-		field("put back", someSteps(putBack))
+	if len(rolledBack) > 0 {
+		field("put back", listSteps(rolledBack))
 	}
 	if len(blocked) > 0 {
-		field("not begun", someSteps(blocked))
+		field("not begun", listSteps(blocked))
 	}
 	fmt.Fprintln(w)
 }
 
-// where returns the display name of a host, the local machine or the cluster.
-func where(host string) string {
+// location returns the display name of a host, the local machine or the cluster.
+func location(host string) string {
 	switch host {
 	case plan.Operator:
 		return "operator"
@@ -248,11 +248,11 @@ func lastLines(s string, most int) string {
 	return strings.Join(lines, "\n")
 }
 
-// someSteps lists the first few steps, one per line.
-func someSteps(items []plan.Item) string {
+// listSteps lists the first few steps, one per line.
+func listSteps(items []plan.Item) string {
 	lines := []string{plural(len(items), "step") + ":"}
 	for i, item := range items {
-		if i == shownSkipped {
+		if i == maxListedSteps {
 			lines = append(lines, fmt.Sprintf("and %d more", len(items)-i))
 			break
 		}
@@ -262,9 +262,9 @@ func someSteps(items []plan.Item) string {
 	return strings.Join(lines, "\n")
 }
 
-// consequences maps each failed step to the steps that it blocked. stopped lists the steps that
+// blockedSteps maps each failed step to the steps that it blocked. stopped lists the steps that
 // were skipped for another reason, such as an interrupt.
-func consequences(report *provision.Report) (blocked map[plan.StepID][]plan.Item, stopped []plan.Item) {
+func blockedSteps(report *provision.Report) (blocked map[plan.StepID][]plan.Item, stopped []plan.Item) {
 	results := map[plan.StepID]provision.Result{}
 	for _, r := range report.Results {
 		results[r.Item.Step.ID()] = r
@@ -351,7 +351,7 @@ func newReportEvent(delta *plan.Delta, report *provision.Report) reportEvent {
 		Interrupted: report.Interrupted, Connections: report.Connections, Execs: report.Execs, Failures: []failureEvent{},
 		LeftForLater: append([]string{}, delta.Skipped()...),
 	}
-	blocked, _ := consequences(report)
+	blocked, _ := blockedSteps(report)
 	for _, r := range report.Results {
 		if r.Kind != provision.Failed {
 			continue

@@ -10,7 +10,7 @@ import (
 )
 
 // The summary says where the changes were made, even if they were not on a host.
-func TestAchievements(t *testing.T) {
+func TestSummarizeSteps(t *testing.T) {
 	for _, c := range []struct {
 		places []string
 		want   string
@@ -25,7 +25,7 @@ func TestAchievements(t *testing.T) {
 			item := plan.Item{Step: &plan.Step{Host: place}, Change: &resource.Change{Action: resource.Update}}
 			report.Results = append(report.Results, provision.Result{Item: item, Kind: provision.Finished})
 		}
-		if got := achievements(report); got != c.want {
+		if got := summarizeSteps(report); got != c.want {
 			t.Errorf("%v: %q, not %q", c.places, got, c.want)
 		}
 	}

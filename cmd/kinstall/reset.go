@@ -40,22 +40,22 @@ same command goes on.`,
 			&cli.BoolFlag{Name: "packages", Usage: "uninstall the packages that kinstall brought, too"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan, and change nothing"},
 			&cli.StringFlag{Name: "confirm", Usage: "`NAME` the name of the cluster that goes, instead of being asked for it"},
-		}, carryOutFlags(), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
+		}, applyFlags(), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.reset,
 	}
 }
 
-// resetting holds the command-line options of a reset.
-type resetting struct {
+// resetOptions holds the command-line options of a reset.
+type resetOptions struct {
 	hosts    []string // hosts to reset that are still in the inventory
 	whole    bool     // reset the whole cluster
 	packages bool
 }
 
-func (r resetting) how() resource.Reset { return resource.Reset{Packages: r.packages} }
+func (r resetOptions) how() resource.Reset { return resource.Reset{Packages: r.packages} }
 
 // split returns the inventory of the remaining hosts, and the hosts to reset.
-func (r resetting) split(inv *inventory.Inventory) (stays *inventory.Inventory, leaving []inventory.Host, err error) {
+func (r resetOptions) split(inv *inventory.Inventory) (remaining *inventory.Inventory, leaving []inventory.Host, err error) {
 	if len(r.hosts) == 0 {
 		return inv, nil, nil
 	}
@@ -64,11 +64,11 @@ func (r resetting) split(inv *inventory.Inventory) (stays *inventory.Inventory, 
 			leaving = append(leaving, h)
 		}
 	}
-	stays, err = inv.Without(r.hosts)
+	remaining, err = inv.Without(r.hosts)
 	if err != nil {
 		return nil, nil, usageError("give that role to another host in the inventory, and apply first. Without -host, reset deletes the whole cluster and all its data", "kinstall reset: %s", err)
 	}
-	return stays, leaving, nil
+	return remaining, leaving, nil
 }
 
 func (a *app) reset(c *cli.Context) error {
@@ -76,8 +76,8 @@ func (a *app) reset(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	r.resetting = resetting{hosts: list(c.StringSlice("host")), whole: !c.IsSet("host"), packages: c.Bool("packages")}
-	if err := a.mayReset(c, r); err != nil {
+	r.resetOptions = resetOptions{hosts: list(c.StringSlice("host")), whole: !c.IsSet("host"), packages: c.Bool("packages")}
+	if err := a.checkResetFlags(c, r); err != nil {
 		return err
 	}
 	description := "kinstall reset"
@@ -92,7 +92,7 @@ func (a *app) reset(c *cli.Context) error {
 	if err := a.showBeforeApply(c, nil, s); err != nil {
 		return err
 	}
-	if err := obstacle("kinstall reset "+r.file, s.delta); err != nil {
+	if err := blockingError("kinstall reset "+r.file, s.delta); err != nil {
 		return err
 	}
 	if s.delta.Summary().Changes() == 0 && !c.Bool("json") {
@@ -111,8 +111,8 @@ func (a *app) reset(c *cli.Context) error {
 			return err
 		}
 	}
-	report, err := a.carryOut(c, s)
-	if err := a.conclude(c, r.file, nil, s.delta, report, err); err != nil || c.Bool("json") {
+	report, err := a.executePlan(c, s)
+	if err := a.reportResult(c, r.file, nil, s.delta, report, err); err != nil || c.Bool("json") {
 		return err
 	}
 	if r.whole {
@@ -121,8 +121,8 @@ func (a *app) reset(c *cli.Context) error {
 	return a.print(fmt.Sprintf("Remove %s from %s, or the next apply installs it again.\n", strings.Join(r.hosts, ", "), r.file))
 }
 
-// mayReset rejects an incomplete or unconfirmed command line before any host is contacted.
-func (a *app) mayReset(c *cli.Context, r request) error {
+// checkResetFlags rejects an incomplete or unconfirmed command line before any host is contacted.
+func (a *app) checkResetFlags(c *cli.Context, r request) error {
 	name := c.String("confirm")
 	switch {
 	case !r.whole && len(r.hosts) == 0:
@@ -150,7 +150,7 @@ func (a *app) mayReset(c *cli.Context, r request) error {
 }
 
 // checkReset rejects cluster and host names that do not match the inventory.
-func checkReset(c *cli.Context, inv *inventory.Inventory, r resetting) error {
+func checkReset(c *cli.Context, inv *inventory.Inventory, r resetOptions) error {
 	if name := c.String("confirm"); r.whole && name != "" && name != inv.Cluster.Name {
 		return usageError("", "kinstall reset: the cluster of %s is called %q, not %q", inv.Path, inv.Cluster.Name, name)
 	}

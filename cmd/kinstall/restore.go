@@ -121,7 +121,7 @@ func (a *app) restore(c *cli.Context) error {
 	if backup.Cluster != "" && backup.Cluster != inv.Cluster.Name {
 		return usageError("restore it with that cluster's inventory", "%s is a backup of the cluster %q, and %s describes %q", backup.Path, backup.Cluster, r.file, inv.Cluster.Name)
 	}
-	if err := authoritiesThere(s.delta, backup); err != nil {
+	if err := checkCAsExist(s.delta, backup); err != nil {
 		return err
 	}
 	format, err := formatOf(c)
@@ -136,12 +136,12 @@ func (a *app) restore(c *cli.Context) error {
 	if err := a.printPlan(c, format, render.NewDocument(s.delta)); err != nil {
 		return err
 	}
-	if err := obstacle(fmt.Sprintf("kinstall restore %s", strings.Join(args, " ")), s.delta); err != nil {
+	if err := blockingError(fmt.Sprintf("kinstall restore %s", strings.Join(args, " ")), s.delta); err != nil {
 		return err
 	}
-	fmt.Fprint(a.out, "\n"+a.losses(inv, backup))
+	fmt.Fprint(a.out, "\n"+a.dataLossText(inv, backup))
 	if out != "" {
-		a.say(fmt.Sprintf("Saved as %s, nothing was changed. To look at it again: kinstall show %[1]s; at what is run for a step: kinstall explain %[1]s HOST/KIND:NAME", out))
+		a.printNotice(fmt.Sprintf("Saved as %s, nothing was changed. To look at it again: kinstall show %[1]s; at what is run for a step: kinstall explain %[1]s HOST/KIND:NAME", out))
 		return nil
 	}
 	if !c.Bool("yes") {
@@ -149,8 +149,8 @@ func (a *app) restore(c *cli.Context) error {
 			return err
 		}
 	}
-	report, err := a.carryOut(c, s)
-	return a.conclude(c, r.file, nil, s.delta, report, err)
+	report, err := a.executePlan(c, s)
+	return a.reportResult(c, r.file, nil, s.delta, report, err)
 }
 
 // backupOf saves a member's current data, or its data from before the last restore. An
@@ -164,8 +164,8 @@ func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 	if host == "" {
 		whose = "The data from before the last restore"
 	}
-	a.goOn = fmt.Sprintf("kinstall restore %s %s", c.Args().First(), path)
-	fmt.Fprintf(a.err, "%s is saved in %s. If the restore is interrupted, go on with: %s\n", whose, path, a.goOn)
+	a.resumeCommand = fmt.Sprintf("kinstall restore %s %s", c.Args().First(), path)
+	fmt.Fprintf(a.err, "%s is saved in %s. If the restore is interrupted, go on with: %s\n", whose, path, a.resumeCommand)
 	return archive.Open(path, func() (string, error) { return secret, nil })
 }
 
@@ -180,9 +180,9 @@ func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 	return a.password("Passphrase of the backup: ")
 }
 
-// authoritiesThere refuses a restore that would create new CAs or keys. The nodes, tokens and
+// checkCAsExist refuses a restore that would create new CAs or keys. The nodes, tokens and
 // Secrets in the backup depend on the old ones.
-func authoritiesThere(d *plan.Delta, backup *archive.Archive) error {
+func checkCAsExist(d *plan.Delta, backup *archive.Archive) error {
 	for _, item := range d.Items {
 		if authority, ok := item.Step.Resource.(resource.Authority); ok && item.Change.Action == resource.Create {
 			return usageError(fmt.Sprintf("they are in a backup of kinstall's: kinstall restore -unpack DIR %s", filepath.Base(backup.Path)),
@@ -192,11 +192,11 @@ func authoritiesThere(d *plan.Delta, backup *archive.Archive) error {
 	return nil
 }
 
-// losses describes the data loss and the outage that a restore causes.
-func (a *app) losses(inv *inventory.Inventory, backup *archive.Archive) string {
+// dataLossText describes the data loss and the outage that a restore causes.
+func (a *app) dataLossText(inv *inventory.Inventory, backup *archive.Archive) string {
 	age := "It is not known when it was taken."
 	if !backup.Taken.IsZero() {
-		age = fmt.Sprintf("It was taken %s ago.", ago(a.now().Sub(backup.Taken)))
+		age = fmt.Sprintf("It was taken %s ago.", formatAge(a.now().Sub(backup.Taken)))
 	}
 	var members []string
 	for _, h := range inv.With(inventory.RoleEtcd) {
@@ -234,8 +234,8 @@ func (a *app) snapshotOf(c *cli.Context, b *archive.Archive, keys archive.Keys) 
 	return s, err
 }
 
-// ago formats an age in seconds, minutes, hours or days.
-func ago(d time.Duration) string {
+// formatAge formats an age in seconds, minutes, hours or days.
+func formatAge(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:
 		return fmt.Sprintf("%d seconds", int(d.Seconds()))

@@ -16,9 +16,9 @@ import (
 )
 
 // backedUpLab is a theater with a backup of its cluster.
-func backedUpLab(t *testing.T) *theater {
+func backedUpLab(t *testing.T) *testHarness {
 	t.Helper()
-	th := newTheater(t)
+	th := newTestHarness(t)
 	write(t, "lab.hcl", strings.Replace(labInventory, "ssh {", "pki {\n  dir = \"authorities\"\n}\n\nssh {", 1))
 	if err := os.Mkdir("authorities", 0o700); err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestRestoreAsksForTheName(t *testing.T) {
 // -undo saves the data that the last restore moved aside as a backup file, and restores that file.
 func TestRestoreUndo(t *testing.T) {
 	th := backedUpLab(t)
-	const made, goOn = "wuxia-20260314T092653Z.backup", "go on with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"
+	const made, resumeCommand = "wuxia-20260314T092653Z.backup", "go on with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"
 	th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 		return &provision.Report{Interrupted: true}, provision.ErrInterrupted
 	}
@@ -77,7 +77,7 @@ func TestRestoreUndo(t *testing.T) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
 	// Repeating the same command would revert the undo.
-	if said := th.err.String(); !strings.Contains(said, goOn) || strings.Contains(said, "Run the same command again") {
+	if said := th.err.String(); !strings.Contains(said, resumeCommand) || strings.Contains(said, "Run the same command again") {
 		t.Errorf("it does not say how to go on: %s", said)
 	}
 	a, err := archive.Open(made, nil)

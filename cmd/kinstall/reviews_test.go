@@ -29,7 +29,7 @@ func TestReviews(t *testing.T) {
 			within = j
 		}
 		t.Run(file, func(t *testing.T) {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			th.fleet.apply = succeed
 			write(t, "inventory.hcl", labInventory)
 			for _, name := range jobs {

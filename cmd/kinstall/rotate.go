@@ -34,7 +34,7 @@ bring their pods anew before. Interrupted, the same command goes on.`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "dry-run", Usage: "show the next stage's plan, and change nothing"},
 			&cli.BoolFlag{Name: "keep-pods", Usage: "start no pods anew, and stop where that is needed"},
-		}, without(carryOutFlags(), "json"), without(connectionFlags(), "skip-unreachable"), secretFlags(), outputFlags(), inventoryFlags()),
+		}, without(applyFlags(), "json"), without(connectionFlags(), "skip-unreachable"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.rotate,
 	}
 }
@@ -52,7 +52,7 @@ func (a *app) rotate(c *cli.Context) error {
 		return usageError("as in: kinstall rotate lab.hcl kubernetes", "kinstall rotate: which inventory, and which authority?")
 	}
 	if names := plan.AuthorityNames(); !slices.Contains(names, args[1]) {
-		return usageError(orMeant("it is one of "+strings.Join(names, ", "), args[1], names), "kinstall rotate: there is no authority %q", args[1])
+		return usageError(suggestionOr("it is one of "+strings.Join(names, ", "), args[1], names), "kinstall rotate: there is no authority %q", args[1])
 	}
 	if !c.Bool("yes") && !c.Bool("dry-run") && !a.inTerminal {
 		return usageError("add -yes to rotate without being asked", "kinstall rotate: there is no terminal to ask on")
@@ -70,7 +70,7 @@ func (a *app) rotate(c *cli.Context) error {
 		// Advance only after all hosts have the changes of the previous stage.
 		r.advance = false
 		s, err := a.survey(c, r, description)
-		if err == nil && inStep(s.delta) {
+		if err == nil && isConverged(s.delta) {
 			s.close()
 			r.advance = true
 			s, err = a.survey(c, r, description)
@@ -84,16 +84,16 @@ func (a *app) rotate(c *cli.Context) error {
 			return err
 		}
 	}
-	return a.print(fmt.Sprintf("\nThe authority %q is replaced.%s\n", args[1], replaced[args[1]]))
+	return a.print(fmt.Sprintf("\nThe authority %q is replaced.%s\n", args[1], followUps[args[1]]))
 }
 
-// inStep reports whether all hosts are reachable and up to date.
-func inStep(d *plan.Delta) bool {
+// isConverged reports whether all hosts are reachable and up to date.
+func isConverged(d *plan.Delta) bool {
 	return d.Summary().Changes() == 0 && len(d.Problems) == 0 && len(d.Unreachable) == 0
 }
 
-// replaced holds the manual follow-up after each rotation.
-var replaced = map[string]string{
+// followUps holds the manual follow-up after each rotation.
+var followUps = map[string]string{
 	plan.AuthorityKubernetes: " Hand out new kubeconfigs: `kinstall kubeconfig`.",
 	plan.AuthorityEtcd:       " Clients of etcd that are yours need new certificates.",
 	plan.AuthorityServiceAccount: " Tokens in Secrets are good for nothing any more; these have some:\n" +
@@ -123,7 +123,7 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 		return false, &exitError{code: exitUnreachable, err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(n, "host")),
 			hint: "a host that misses a stage could talk to nobody afterwards: start it, or remove its block and apply; then run this again"}
 	}
-	if err := obstacle("", s.delta); err != nil {
+	if err := blockingError("", s.delta); err != nil {
 		return false, err
 	}
 	outdated, err := s.fleet.Outdated(c.Context, r.rotate, stage)
@@ -142,12 +142,12 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 		}
 	}
 	if len(outdated.Workloads) > 0 {
-		if err := s.fleet.Restart(c.Context, outdated.Workloads, a.say); err != nil {
+		if err := s.fleet.Restart(c.Context, outdated.Workloads, a.printNotice); err != nil {
 			return false, err
 		}
 	}
-	report, err := a.carryOut(c, s)
-	return stage == resource.StageForget, a.conclude(c, r.file, nil, s.delta, report, err)
+	report, err := a.executePlan(c, s)
+	return stage == resource.StageForget, a.reportResult(c, r.file, nil, s.delta, report, err)
 }
 
 // outdatedText lists the workloads and pods that may trust only the old CA or key.

@@ -14,7 +14,7 @@ import (
 
 // rotation makes each apply advance a CA rotation by one stage. The first apply only adds a missing
 // file on emei.
-func rotation(th *theater) {
+func rotation(th *testHarness) {
 	th.stage = resource.StageTrust
 	next := map[resource.Stage]resource.Stage{resource.StageTrust: resource.StageSign, resource.StageSign: resource.StageForget}
 	th.fleet.apply = func(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
@@ -28,7 +28,7 @@ func rotation(th *theater) {
 }
 
 func TestRotate(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	rotation(th)
 	if code := th.run("rotate", "lab.hcl", "kubernetes", "-yes"); code != exitOK {
 		t.Fatalf("exit code %d\n%s%s", code, th.out.String(), th.err.String())
@@ -58,7 +58,7 @@ func TestRotate(t *testing.T) {
 func TestRotateStops(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		setup func(*theater)
+		setup func(*testHarness)
 		args  []string
 		code  int
 		want  string
@@ -67,12 +67,12 @@ func TestRotateStops(t *testing.T) {
 		{"another word", nil, []string{"lab.hcl", "kubernets", "-yes"}, exitFailure, "did you mean kubernetes?"},
 		{"no terminal", nil, []string{"lab.hcl", "etcd"}, exitFailure, "add -yes"},
 		{"a dry run", noChanges, []string{"lab.hcl", "etcd", "-dry-run"}, exitOK, "Stage 1 of 3"},
-		{"not confirmed", func(th *theater) { noChanges(th); answer("no\n")(th) }, []string{"lab.hcl", "etcd"}, exitFailure, "nothing was changed"},
+		{"not confirmed", func(th *testHarness) { noChanges(th); answer("no\n")(th) }, []string{"lab.hcl", "etcd"}, exitFailure, "nothing was changed"},
 		{"a host that is down", emeiIsDown, []string{"lab.hcl", "etcd", "-yes"}, exitUnreachable, "a host that misses a stage"},
-		{"pods are to stay", func(th *theater) { noChanges(th); th.stage = resource.StageSign }, []string{"lab.hcl", "kubernetes", "-yes", "-keep-pods"}, exitFailure, "start them anew, then run this again"},
+		{"pods are to stay", func(th *testHarness) { noChanges(th); th.stage = resource.StageSign }, []string{"lab.hcl", "kubernetes", "-yes", "-keep-pods"}, exitFailure, "start them anew, then run this again"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			rotation(th)
 			if tt.setup != nil {
 				tt.setup(th)

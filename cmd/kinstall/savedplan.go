@@ -58,13 +58,13 @@ func variables(r request, environ []string) []saved.Source {
 
 // sourcesOf returns a plan's inputs other than the inventory files: the local files that the
 // inventory references, and the CAs.
-func sourcesOf(inv *inventory.Inventory, authorities plan.Authorities, files map[string][]byte) []saved.Source {
+func sourcesOf(inv *inventory.Inventory, pkiStore plan.Authorities, files map[string][]byte) []saved.Source {
 	var sources []saved.Source
 	for path, content := range files {
 		sources = append(sources, saved.Source{Name: nameFrom(filepath.Dir(inv.Path), path), Content: content})
 	}
 	for _, name := range plan.AuthorityNames() {
-		content := slices.Concat(authorities.Certificate(name), authorities.Chain(name), []byte(authorities.SHA256(name, resource.PartPublicKey)))
+		content := slices.Concat(pkiStore.Certificate(name), pkiStore.Chain(name), []byte(pkiStore.SHA256(name, resource.PartPublicKey)))
 		sources = append(sources, saved.Source{Name: "authority " + name, Content: content})
 	}
 	return sources
@@ -167,8 +167,8 @@ func (p *approvedPlan) request(given request) request {
 	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }
 
-// again returns the command line that recreates the plan with the same options.
-func (p *approvedPlan) again() string {
+// planCommandLine returns the command line that recreates the plan with the same options.
+func (p *approvedPlan) planCommandLine() string {
 	words := []string{"kinstall plan", p.Inventory, "-out", p.path}
 	if len(p.Options.Limit) > 0 {
 		words = append(words, "-limit", strings.Join(p.Options.Limit, ","))
@@ -188,9 +188,9 @@ func (p *approvedPlan) again() string {
 	return strings.Join(words, " ")
 }
 
-// stillHolds prints the remaining work of a saved plan. If the plan is stale, it prints the
+// checkSavedPlan prints the remaining work of a saved plan. If the plan is stale, it prints the
 // differences and returns an error.
-func (a *app) stillHolds(c *cli.Context, approved *approvedPlan, s *survey, doc render.Document) error {
+func (a *app) checkSavedPlan(c *cli.Context, approved *approvedPlan, s *survey, doc render.Document) error {
 	comparison, err := approved.Compare(buildVersion(), s.sources, s.delta)
 	if err != nil {
 		return err
@@ -210,17 +210,17 @@ func (a *app) stillHolds(c *cli.Context, approved *approvedPlan, s *survey, doc 
 			return err
 		}
 	} else {
-		a.say(movedText(comparison))
+		a.printNotice(differencesText(comparison))
 	}
 	return &exitError{code: exitStale, err: fmt.Errorf("%s is stale: it was made for another state of things; nothing was changed", approved.path),
-		hint: approved.again()}
+		hint: approved.planCommandLine()}
 }
 
-// shownMoved is the maximum number of differing changes that are listed.
-const shownMoved = 20
+// maxListedDifferences is the maximum number of differing changes that are listed.
+const maxListedDifferences = 20
 
-// movedText lists the differences since a plan was saved.
-func movedText(comparison saved.Comparison) string {
+// differencesText lists the differences since a plan was saved.
+func differencesText(comparison saved.Comparison) string {
 	lines := []string{"Since the plan was made:"}
 	for _, input := range comparison.Inputs {
 		lines = append(lines, "  ! "+input)
@@ -229,8 +229,8 @@ func movedText(comparison saved.Comparison) string {
 		if len(comparison.Inputs) > 0 {
 			break // the changed inputs explain these differences
 		}
-		if i == shownMoved {
-			lines = append(lines, fmt.Sprintf("  (%d more)", len(comparison.Moved)-shownMoved))
+		if i == maxListedDifferences {
+			lines = append(lines, fmt.Sprintf("  (%d more)", len(comparison.Moved)-maxListedDifferences))
 			break
 		}
 		lines = append(lines, fmt.Sprintf("  ! %s: %s %s", strings.Trim(m.Host, "()"), m.ID.Kind(), m.ID.Name()), "      planned: "+m.Planned, "      now:     "+m.Found)

@@ -24,7 +24,7 @@ func TestSavedPlans(t *testing.T) {
 	for _, s := range []struct {
 		name  string
 		plan  []string // instead of plan lab.hcl -out lab.plan
-		moved func(*theater)
+		moved func(*testHarness)
 		args  []string // instead of apply lab.plan
 		code  int
 		calls []string
@@ -57,29 +57,31 @@ func TestSavedPlans(t *testing.T) {
 			calls: []string{"lock emei for kinstall apply", "observe emei", "apply", "release", "close"}},
 		{name: "saved-limit-again", args: []string{"apply", "lab.plan", "-limit", "emei"}, code: exitFailure, calls: []string{}},
 		{name: "saved-done", moved: noChanges, calls: applied},
-		{name: "saved-inventory-changed", moved: func(th *theater) { write(th.t, "lab.hcl", labInventory+"\n# a word more\n") }, code: exitStale, calls: nothing},
-		{name: "saved-inventory-gone", moved: func(th *theater) {
+		{name: "saved-inventory-changed", moved: func(th *testHarness) { write(th.t, "lab.hcl", labInventory+"\n# a word more\n") }, code: exitStale, calls: nothing},
+		{name: "saved-inventory-gone", moved: func(th *testHarness) {
 			if err := os.Remove("lab.hcl"); err != nil {
 				th.t.Error(err)
 			}
 		}, code: exitFailure, calls: []string{}},
-		{name: "saved-variable-changed", moved: func(th *theater) {
+		{name: "saved-variable-changed", moved: func(th *testHarness) {
 			th.console.environ = append(th.console.environ, "KINSTALL_VAR_version=1.36.2")
 		}, code: exitStale, calls: nothing},
-		{name: "saved-host-moved", moved: func(th *theater) { th.fleet.observe = overwritten(th, "huashan") }, code: exitStale, calls: nothing},
-		{name: "saved-host-moved-json", moved: func(th *theater) { th.fleet.observe = overwritten(th, "huashan") },
+		{name: "saved-host-moved", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "huashan") }, code: exitStale, calls: nothing},
+		{name: "saved-host-moved-json", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "huashan") },
 			args: []string{"apply", "lab.plan", "-yes", "-json"}, code: exitStale, calls: nothing},
-		{name: "saved-other-change", moved: func(th *theater) { th.fleet.observe = overwritten(th, "emei") }, code: exitStale, calls: nothing},
-		{name: "saved-failed", moved: func(th *theater) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exitFailure, calls: applied},
+		{name: "saved-other-change", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "emei") }, code: exitStale, calls: nothing},
+		{name: "saved-failed", moved: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exitFailure, calls: applied},
 		{name: "saved-unreachable", moved: emeiIsDown, code: exitUnreachable, calls: nothing},
-		{name: "saved-format", moved: func(th *theater) { edit(th.t, "lab.plan", `"kinstall_plan": 1,`, `"kinstall_plan": 2,`) }, code: exitFailure, calls: []string{}},
-		{name: "saved-version", moved: func(th *theater) { edit(th.t, "lab.plan", `"version": "development version"`, `"version": "0.1.0"`) }, code: exitStale, calls: nothing},
-		{name: "saved-garbage", moved: func(th *theater) { edit(th.t, "lab.plan", `"salt"`, `"pepper"`) }, code: exitFailure, calls: []string{}},
-		{name: "saved-hostile", moved: func(th *theater) { edit(th.t, "lab.plan", `"emei"`, `"emei\u001b[2J"`) },
+		{name: "saved-format", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"kinstall_plan": 1,`, `"kinstall_plan": 2,`) }, code: exitFailure, calls: []string{}},
+		{name: "saved-version", moved: func(th *testHarness) {
+			edit(th.t, "lab.plan", `"version": "development version"`, `"version": "0.1.0"`)
+		}, code: exitStale, calls: nothing},
+		{name: "saved-garbage", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"salt"`, `"pepper"`) }, code: exitFailure, calls: []string{}},
+		{name: "saved-hostile", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"emei"`, `"emei\u001b[2J"`) },
 			args: []string{"show", "lab.plan"}, calls: []string{}},
 	} {
 		t.Run(s.name, func(t *testing.T) {
-			th := newTheater(t)
+			th := newTestHarness(t)
 			th.fleet.apply = succeed
 			if s.plan == nil {
 				s.plan = []string{"plan", "lab.hcl", "-out", "lab.plan"}
@@ -107,7 +109,7 @@ func TestSavedPlans(t *testing.T) {
 }
 
 // withoutScripts removes the scripts from the plan, as if an older kinstall had written it.
-func withoutScripts(th *theater) {
+func withoutScripts(th *testHarness) {
 	content, err := os.ReadFile("lab.plan")
 	if err != nil {
 		th.t.Fatal(err)
@@ -124,8 +126,8 @@ func withoutScripts(th *theater) {
 }
 
 // show prints the same output as plan did, and only the owner can read the file.
-func TestSavedPlanIsWhatWasPrinted(t *testing.T) {
-	th := newTheater(t)
+func TestSavedPlanMatchesPrintedPlan(t *testing.T) {
+	th := newTestHarness(t)
 	for _, flags := range [][]string{nil, {"-json"}, {"-verbose"}} {
 		if code := th.run(append([]string{"plan", "lab.hcl", "-out", "lab.plan"}, flags...)...); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, th.err.String())
@@ -150,7 +152,7 @@ func TestSavedPlanIsWhatWasPrinted(t *testing.T) {
 // A variable's value may be secret. The plan stores only its digest, so apply needs the value
 // again.
 func TestSavedPlanKeepsNoVariables(t *testing.T) {
-	th := newTheater(t)
+	th := newTestHarness(t)
 	th.fleet.apply = succeed
 	write(t, "lab.hcl", labInventory+"\nvariable \"password\" {\n  type = string\n}\n")
 	if code := th.run("plan", "lab.hcl", "-var", "password=open sesame", "-out", "lab.plan"); code != exitOK {
@@ -171,7 +173,7 @@ func TestSavedPlanKeepsNoVariables(t *testing.T) {
 }
 
 // overwritten simulates a manual edit of a managed file on a host.
-func overwritten(th *theater, host string) func(context.Context) error {
+func overwritten(th *testHarness, host string) func(context.Context) error {
 	return func(context.Context) error {
 		o, ok := th.fleet.observed.Hosts[host]
 		if !ok {

@@ -130,7 +130,7 @@ func TestSchemas(t *testing.T) {
 }
 
 // The schema allows unknown attributes, but validates the known ones.
-func TestSchemaAcceptsWhatComesLater(t *testing.T) {
+func TestSchemaIsForwardCompatible(t *testing.T) {
 	content, err := os.ReadFile("../../plan/render/testdata/no-change.json")
 	if err != nil {
 		t.Fatal(err)

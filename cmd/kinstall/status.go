@@ -39,11 +39,11 @@ not run, and 4 if a host can't be reached.`,
 			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
 			parallelismFlag(), observeTimeoutFlag(),
 		}, becomeFlags(), secretFlags(), inventoryFlags()),
-		Action: a.tellStatus,
+		Action: a.runStatus,
 	}
 }
 
-func (a *app) tellStatus(c *cli.Context) error {
+func (a *app) runStatus(c *cli.Context) error {
 	ctx := c.Context
 	r, err := requestOf(c)
 	if err != nil {
@@ -70,7 +70,7 @@ func (a *app) tellStatus(c *cli.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := s.again(ctx); err != nil {
+		if err := s.refresh(ctx); err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/status"
 )
 
-// works makes the fake etcd and API report a healthy cluster.
-func works(th *theater) {
+// healthyCluster makes the fake etcd and API report a healthy cluster.
+func healthyCluster(th *testHarness) {
 	noChanges(th)
 	th.fleet.observe = func(context.Context) error {
 		cluster := fact.NewSet(fact.Host{})
@@ -36,8 +36,8 @@ func works(th *theater) {
 
 // -watch reuses the loaded configuration and observes again until it is interrupted.
 func TestStatusWatches(t *testing.T) {
-	th := newTheater(t)
-	works(th)
+	th := newTestHarness(t)
+	healthyCluster(th)
 	rounds := 0
 	th.console.after = func(time.Duration) <-chan time.Time {
 		if rounds++; rounds == 3 {

@@ -26,20 +26,20 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// request is what is asked for: by a command line, or by a plan that was saved.
+// request holds the inputs of a plan. They come from the command line or from a saved plan.
 type request struct {
-	file   string // the inventory
+	file   string // path of the inventory
 	vars   map[string]string
-	source string // the directory of -bundle, in place of the inventory's; "" for none
+	source string // the directory of -bundle, which overrides the inventory's artifact source; "" for none
 	saved.Options
-	restore *archive.Archive // what etcd is to begin anew with, nil for what it has
-	rotate  string           // the authority that is replaced by a new one, "" for none
-	advance bool             // with the next stage of that
-	resetting
+	restore *archive.Archive // the backup to restore etcd from; nil for no restore
+	rotate  string           // the name of the CA or key to rotate; "" for no rotation
+	advance bool             // start the next stage of the rotation
+	resetOptions
 	lock func() ([]byte, error) // replaces the lock file on disk if it is not nil
 }
 
-// requestOf reads a command line.
+// requestOf builds a request from a command line whose only argument is the inventory.
 func requestOf(c *cli.Context) (request, error) {
 	file, err := inventoryFile(c)
 	if err != nil {
@@ -48,10 +48,10 @@ func requestOf(c *cli.Context) (request, error) {
 	return requestFor(c, file)
 }
 
-// requestFor reads the flags of a command line that names a file.
+// requestFor builds a request for the inventory in file from the command's flags.
 func requestFor(c *cli.Context, file string) (request, error) {
 	if c.Command.Name == "apply" {
-		// It has read the file already, as either.
+		// apply also accepts a saved plan, and has already checked which kind of file this is.
 	} else if content, err := readSavedPlan(file); err == nil && content != nil {
 		return request{}, usageError(fmt.Sprintf("kinstall show %s prints it, kinstall apply %s carries it out", file, file), "%s is a saved plan, not an inventory", file)
 	}
@@ -66,17 +66,17 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	}}, err
 }
 
-// loaded is an inventory that was read.
+// loaded is the result of reading an inventory.
 type loaded struct {
 	inv     *inventory.Inventory
 	lock    *inventory.Lock
 	diags   hcl.Diagnostics
-	files   map[string]*hcl.File // for messages
-	paths   []string             // of all files that were looked for
-	sources []saved.Source       // what they hold
+	files   map[string]*hcl.File // source text for diagnostics
+	paths   []string             // every file that the loader requested, including missing ones
+	sources []saved.Source       // the contents of those files
 }
 
-// read reads an inventory, and leaves its diagnostics to the caller.
+// read loads an inventory. The caller must print or check the diagnostics.
 func (a *app) read(r request) *loaded {
 	l := &loaded{files: map[string]*hcl.File{}}
 	read := func(path string) ([]byte, error) {
@@ -100,8 +100,8 @@ func (a *app) read(r request) *loaded {
 	return l
 }
 
-// load reads the inventory that a command names. Errors and warnings have
-// been printed when it returns; the error then says nothing more.
+// load reads the inventory that the command line names, and prints its errors and warnings. If the
+// inventory is invalid, the returned error only sets the exit code.
 func (a *app) load(c *cli.Context) (*inventory.Inventory, *inventory.Lock, error) {
 	r, err := requestOf(c)
 	if err != nil {
@@ -111,7 +111,7 @@ func (a *app) load(c *cli.Context) (*inventory.Inventory, *inventory.Lock, error
 	return l.inv, l.lock, a.diagnoseFor(c, l.files, l.diags)
 }
 
-// diagnose prints diagnostics; errors among them end the command.
+// diagnose prints diagnostics as text. It returns an error if any diagnostic is an error.
 func (a *app) diagnose(c *cli.Context, files map[string]*hcl.File, diags hcl.Diagnostics) error {
 	width, _ := a.dimensions()
 	if err := inventory.WriteDiagnostics(a.err, files, diags, width, a.color(a.errTerminal, c.Bool("no-color"))); err != nil {
@@ -129,14 +129,14 @@ func (a *app) diagnose(c *cli.Context, files map[string]*hcl.File, diags hcl.Dia
 	return silently(exitFailure)
 }
 
-// diagnoseFor prints diagnostics for people, or with -json errors as the JSON
-// that `kinstall validate -json` prints, in the place of a plan.
+// diagnoseFor is like diagnose, but with -json it prints errors as JSON instead of the plan. The
+// diagnostics have the same format as in `kinstall validate -json`.
 func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.Diagnostics) error {
 	if !c.Bool("json") || !diags.HasErrors() {
 		return a.diagnose(c, files, diags)
 	}
 	var err error
-	if c.Command.Name == "apply" || c.Command.Name == "reset" { // one object a line
+	if c.Command.Name == "apply" || c.Command.Name == "reset" { // these commands print one JSON object per line
 		err = a.event(diagnosticsEvent{Type: "diagnostics", Diagnostics: inventory.JSONDiagnostics(diags)})
 	} else {
 		err = inventory.WriteDiagnosticsJSON(a.out, diags)
@@ -147,8 +147,7 @@ func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.
 	return silently(exitFailure)
 }
 
-// diagnosticsEvent is the only line of apply -json where the inventory has
-// problems.
+// diagnosticsEvent is the only line that apply -json prints for an invalid inventory.
 type diagnosticsEvent struct {
 	Type        string                     `json:"type"` // "diagnostics"
 	Diagnostics []inventory.JSONDiagnostic `json:"diagnostics"`
@@ -161,23 +160,22 @@ func plural(n int, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// survey is what plan and apply have in common: a delta, and the fleet it was
-// learnt from.
+// survey holds a computed delta and the open connections to the observed hosts.
 type survey struct {
 	delta   *plan.Delta
 	fleet   connectedFleet
-	sources []saved.Source // what the plan was computed from
-	close   func()         // frees locks and connections
+	sources []saved.Source // the inputs of the plan
+	close   func()         // releases the locks and closes the connections
 }
 
-// survey loads, compiles, connects, observes and compares. With a description
-// it takes locks first: see fleet.Fleet.Lock.
+// survey loads and compiles the inventory, observes the hosts and computes the delta. If
+// description is not empty, survey locks the hosts before it observes them; see fleet.Fleet.Lock.
 func (a *app) survey(c *cli.Context, r request, description string) (*survey, error) {
 	ctx := c.Context
 	l := a.read(r)
 	if l.inv != nil {
-		// What API servers would refuse in the files that they are started with. One that
-		// can't be read ends the command when it is needed.
+		// Report invalid manifests and API server configuration files. Drop the warnings about
+		// unreadable files, because prepare fails on such a file later.
 		problems := a.backend.check(ctx, l.inv, l.files)
 		l.diags = append(l.diags, slices.DeleteFunc(problems, func(d *hcl.Diagnostic) bool { return d.Severity == hcl.DiagWarning })...)
 	}
@@ -191,10 +189,10 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err := checkForget(c, inv, r.Forget); err != nil {
 		return nil, err
 	}
-	if err := checkReset(c, inv, r.resetting); err != nil {
+	if err := checkReset(c, inv, r.resetOptions); err != nil {
 		return nil, err
 	}
-	stays, leaving, err := r.split(inv)
+	remaining, leaving, err := r.split(inv)
 	if err != nil {
 		return nil, err
 	}
@@ -206,13 +204,13 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	var prepared *prepared
 	var diags hcl.Diagnostics
 	if r.whole {
-		prepared, err = a.backend.dismantle(inv, r.how(), a.passphrase(c))
+		prepared, err = a.backend.prepareReset(inv, r.how(), a.passphrase(c))
 	} else {
 		advance := ""
 		if r.advance {
 			advance = r.rotate
 		}
-		prepared, diags, err = a.backend.prepare(ctx, stays, l.lock, a.passphrase(c), advance)
+		prepared, diags, err = a.backend.prepare(ctx, remaining, l.lock, a.passphrase(c), advance)
 	}
 	done()
 	if err != nil {
@@ -254,7 +252,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if description != "" {
 		free, err := hosts.Lock(ctx, p.Hosts(), description)
 		if err != nil {
-			return fail(orInterrupted(ctx, notLocked(err)))
+			return fail(orInterrupted(ctx, lockError(err)))
 		}
 		release = free
 	}
@@ -291,7 +289,7 @@ func hasInvalidChart(inv *inventory.Inventory, observed plan.Observed) bool {
 	})
 }
 
-// blockedAddons is the error of a plan or an apply that left out add-ons, or nil.
+// blockedAddons returns an error if the plan skips any add-ons, and otherwise nil.
 func blockedAddons(d *plan.Delta) error {
 	if len(d.BlockedAddons) == 0 {
 		return nil
@@ -300,19 +298,20 @@ func blockedAddons(d *plan.Delta) error {
 		hint: "the plan's health section has the reasons"}
 }
 
-// connect makes the fleet, as the command's flags say. It is closed by the function returned.
+// connect creates the fleet with the options from the command's flags. The returned function closes
+// the fleet.
 func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshots provision.Snapshots) (connectedFleet, func()) {
 	leave := a.enter(remote)
 	f := p.connect(fleet.Options{
 		Parallelism: c.Int("parallelism"), ConfirmTimeout: c.Duration("confirm-timeout"), TrustOnFirstUse: c.Bool("trust-on-first-use"),
 		Charts: p.charts, BecomePassword: become, LockTimeout: c.Duration("lock-timeout"),
-		Deadlines: fleet.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.say,
+		Deadlines: fleet.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.printNotice,
 	}, snapshots)
 	return f, func() { _ = f.Close(); leave() }
 }
 
-// again observes the hosts once more, and compares anew.
-func (s *survey) again(ctx context.Context) error {
+// refresh observes the hosts again and recomputes the delta.
+func (s *survey) refresh(ctx context.Context) error {
 	observed, err := s.fleet.Observe(ctx, s.delta.Plan)
 	if err == nil {
 		err = cmp.Or(panicIn(observed), pkiError(s.delta.Plan.CheckPKI(observed)))
@@ -324,7 +323,7 @@ func (s *survey) again(ctx context.Context) error {
 	return nil
 }
 
-// panicIn returns a fault of kinstall itself that an observation ended with.
+// panicIn returns the error of an observation that panicked, or nil if none did.
 func panicIn(observed plan.Observed) error {
 	for _, observations := range []map[string]plan.Observation{observed.Hosts, observed.Elsewhere, observed.Leaving} {
 		for _, o := range observations {
@@ -336,9 +335,8 @@ func panicIn(observed plan.Observed) error {
 	return nil
 }
 
-// notLocked gives an error of locking the exit code that it has when hosts can't be
-// reached.
-func notLocked(err error) error {
+// lockError adds the exit code for unreachable hosts if too few hosts could be locked.
+func lockError(err error) error {
 	var few *fleet.NoMajorityError
 	if errors.As(err, &few) {
 		return &exitError{code: exitUnreachable, err: fmt.Errorf("nothing was changed: %w", err), hint: few.Hint()}
@@ -346,7 +344,7 @@ func notLocked(err error) error {
 	return err
 }
 
-// orInterrupted prefers the plain reason when the user stopped what failed.
+// orInterrupted returns the context's error if the user interrupted the command, and otherwise err.
 func orInterrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -361,7 +359,7 @@ func checkLimit(c *cli.Context, inv *inventory.Inventory, limit []string) error 
 	return checkHosts(c, inv, "limit", limit)
 }
 
-// checkHosts refuses names in a flag that no host of the inventory has.
+// checkHosts rejects a flag that names a host that is not in the inventory.
 func checkHosts(c *cli.Context, inv *inventory.Inventory, flag string, hosts []string) error {
 	var names []string
 	for _, h := range inv.Hosts {
@@ -375,12 +373,13 @@ func checkHosts(c *cli.Context, inv *inventory.Inventory, flag string, hosts []s
 		if len(names) > 10 {
 			hint += fmt.Sprintf(" and %d more", len(names)-10)
 		}
-		return usageError(orMeant(hint, host, names), "kinstall %s: -%s: no host is called %q", c.Command.Name, flag, host)
+		return usageError(suggestionOr(hint, host, names), "kinstall %s: -%s: no host is called %q", c.Command.Name, flag, host)
 	}
 	return nil
 }
 
-// checkForget refuses to forget what is no host that has left.
+// checkForget rejects a -forget flag that is empty, is combined with -limit, or names a host that
+// is still in the inventory.
 func checkForget(c *cli.Context, inv *inventory.Inventory, forget []string) error {
 	switch {
 	case len(forget) == 0 && c.IsSet("forget"):
@@ -389,14 +388,14 @@ func checkForget(c *cli.Context, inv *inventory.Inventory, forget []string) erro
 		return usageError("leave -limit out", "kinstall %s: -forget is about the cluster as a whole, -limit about some hosts", c.Command.Name)
 	}
 	for _, host := range forget {
-		if _, stays := inv.Host(host); stays {
+		if _, remaining := inv.Host(host); remaining {
 			return usageError("remove its host block first", "kinstall %s: -forget: %q is in the inventory", c.Command.Name, host)
 		}
 	}
 	return nil
 }
 
-// checkForgotten refuses to forget a host that nobody remembers.
+// checkForgotten rejects a -forget flag that names a host of which the cluster has no record.
 func checkForgotten(c *cli.Context, leaving []plan.Departure, forget []string) error {
 	var names []string
 	for _, l := range leaving {
@@ -415,7 +414,7 @@ func checkForgotten(c *cli.Context, leaving []plan.Departure, forget []string) e
 	return nil
 }
 
-// formatOf is the form in which a plan is asked for.
+// formatOf returns the output format that -format or -json selects.
 func formatOf(c *cli.Context) (render.Format, error) {
 	name := c.String("format")
 	switch {
@@ -429,13 +428,12 @@ func formatOf(c *cli.Context) (render.Format, error) {
 	format, ok := render.Lookup(name)
 	if !ok {
 		names := render.FormatNames()
-		return format, usageError(orMeant("it is one of "+strings.Join(names, ", "), name, names), "kinstall %s: -format %q is not known", c.Command.Name, name)
+		return format, usageError(suggestionOr("it is one of "+strings.Join(names, ", "), name, names), "kinstall %s: -format %q is not known", c.Command.Name, name)
 	}
 	return format, nil
 }
 
-// printPlan prints a plan in one of its forms; for people through a pager where
-// somebody reads it.
+// printPlan prints a plan in the given format. On a terminal, it may use the pager.
 func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Document) error {
 	width, _ := a.dimensions()
 	w := &bytes.Buffer{}
@@ -448,27 +446,27 @@ func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Documen
 	if err := format.Write(w, doc, render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width, Verbose: c.Bool("verbose")}); err != nil {
 		return err
 	}
-	// apply -yes is not to wait for anybody.
+	// apply -yes must not wait for the user to close the pager.
 	return a.page(w.Bytes(), format.Pages && !c.Bool("no-pager") && !c.Bool("yes"))
 }
 
-// obstacle is the error that keeps a delta from being applied, nil if nothing does.
-// without is the command line that goes on without hosts, but for the flag.
-func obstacle(without string, d *plan.Delta) error {
+// blockingError returns the reason why a delta cannot be applied, or nil if it can. The hint
+// suggests commandLine with -skip-unreachable appended.
+func blockingError(commandLine string, d *plan.Delta) error {
 	if n := len(d.Problems); n > 0 {
-		return &exitError{code: problemCode(d), err: fmt.Errorf("%s in the way, nothing was changed", agreeing(n, "problem", "stands", "stand"))}
+		return &exitError{code: problemCode(d), err: fmt.Errorf("%s in the way, nothing was changed", pluralWithVerb(n, "problem", "stands", "stand"))}
 	}
 	if d.Blocked() {
 		err := &exitError{code: exitUnreachable, err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(len(d.Unreachable), "host"))}
 		if len(d.Unreachable) < len(d.Plan.Hosts()) {
-			err.hint = fmt.Sprintf("to go on without: %s -skip-unreachable", without)
+			err.hint = fmt.Sprintf("to go on without: %s -skip-unreachable", commandLine)
 		}
 		return err
 	}
 	return nil
 }
 
-// problemCode is the exit code for a delta with problems.
+// problemCode returns the exit code for a delta with problems.
 func problemCode(d *plan.Delta) int {
 	if len(d.TooFew()) == len(d.Problems) {
 		return exitUnreachable
@@ -476,15 +474,15 @@ func problemCode(d *plan.Delta) int {
 	return exitFailure
 }
 
-func isOrAre(n int, noun string) string { return agreeing(n, noun, "is", "are") }
+func isOrAre(n int, noun string) string { return pluralWithVerb(n, noun, "is", "are") }
 
-// agreeing is "1 host is", "2 hosts are".
-func agreeing(n int, noun, one, many string) string {
+// pluralWithVerb returns a count, a noun and the matching verb form: "1 host is", "2 hosts are".
+func pluralWithVerb(n int, noun, one, many string) string {
 	if n == 1 {
 		many = one
 	}
 	return plural(n, noun) + " " + many
 }
 
-// isStale reports whether an error says that a host is no longer as planned.
+// isStale reports whether err means that a host has changed since the plan was computed.
 func isStale(err error) bool { return errors.Is(err, fleet.ErrStale) }

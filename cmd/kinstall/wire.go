@@ -30,31 +30,31 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// backend is what commands need of the other packages; tests put fakes in.
+// backend holds the calls from commands into other packages. Tests replace them with fakes.
 type backend struct {
-	load       func(path string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
-	check      func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
-	prepare    func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ passphrase, advance string) (*prepared, hcl.Diagnostics, error)
-	dismantle  func(*inventory.Inventory, resource.Reset, passphrase) (*prepared, error)
-	kubeconfig func(_ context.Context, _ *inventory.Inventory, _ passphrase, _ login, check func(*plan.Plan) error) ([]byte, error)
-	connect    func(*inventory.Inventory) connector // for commands that only compare or recover the pki directory
-	bundle     func(context.Context, *inventory.Inventory, *inventory.Lock, *bundling) error
+	load         func(path string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
+	check        func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
+	prepare      func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ passphrase, advance string) (*prepared, hcl.Diagnostics, error)
+	prepareReset func(*inventory.Inventory, resource.Reset, passphrase) (*prepared, error)
+	kubeconfig   func(_ context.Context, _ *inventory.Inventory, _ passphrase, _ login, check func(*plan.Plan) error) ([]byte, error)
+	connect      func(*inventory.Inventory) connector // for commands that only compare or recover the pki directory
+	bundle       func(context.Context, *inventory.Inventory, *inventory.Lock, *bundleDir) error
 }
 
-// prepared is a compiled inventory and the way to its hosts.
+// prepared holds a compiled plan and the function that connects to its hosts.
 type prepared struct {
 	plan    *plan.Plan
-	sources []saved.Source         // what it was compiled from besides the files of the inventory
+	sources []saved.Source         // the plan's inputs other than the inventory files
 	charts  map[string]*helm.Chart // by add-on
 	connect connector
 	keys    archive.Keys // the pki directory, against which a backup is checked
 }
 
-// connector makes the fleet. Snapshots are those of a plan that restores one, else nil.
+// connector creates the fleet. The snapshots are nil unless the plan is a restore.
 type connector func(fleet.Options, provision.Snapshots) connectedFleet
 
-// connectedFleet is the hosts of an inventory. Its methods are those of
-// fleet.Fleet and provision.Executor.
+// connectedFleet gives access to the hosts of an inventory. It combines methods of fleet.Fleet and
+// provision.Executor.
 type connectedFleet interface {
 	CheckAccess(ctx context.Context, hosts []string) error
 	Lock(ctx context.Context, hosts []string, description string) (release func(), err error)
@@ -67,20 +67,20 @@ type connectedFleet interface {
 	Snapshot(ctx context.Context, from string) (*fleet.Snapshot, error)
 	Before(context.Context) (*fleet.Snapshot, error)
 	Outdated(ctx context.Context, authority string, next resource.Stage) (cluster.Outdated, error)
-	Restart(ctx context.Context, workloads []cluster.Workload, told func(string)) error
+	Restart(ctx context.Context, workloads []cluster.Workload, log func(string)) error
 	Close() error
 }
 
-// realBackend is the program as users run it.
+// realBackend returns the production backend.
 func realBackend() backend {
-	return backend{load: inventory.Load, check: check, prepare: prepare, dismantle: dismantle, kubeconfig: kubeconfig, bundle: bundleReleases,
+	return backend{load: inventory.Load, check: check, prepare: prepare, prepareReset: prepareReset, kubeconfig: kubeconfig, bundle: bundleReleases,
 		connect: func(inv *inventory.Inventory) connector { return connectTo(inv, nil, nil, false) }}
 }
 
-// check reads the files of this machine that the inventory names, and judges manifests, and
-// what API servers would be started with as they do. What holds no secret of these is added
-// to files, for messages. One that can't be read is warned of: whoever only validates may
-// not have it.
+// check reads the local files that the inventory references, and validates the manifests and the
+// API server's configuration files. It adds the configuration files that contain no secrets to
+// files, so that diagnostics can quote them. An unreadable file is only a warning, because a user
+// who only validates the inventory may not have that file.
 func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	contents := map[string][]byte{}
@@ -97,15 +97,15 @@ func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.
 			continue
 		}
 		contents[path] = content
-		if secret, judged := secrets[path]; judged && !secret {
+		if secret, isPolicy := secrets[path]; isPolicy && !secret {
 			files[path] = &hcl.File{Bytes: content}
 		}
 	}
 	return append(diags, plan.CheckPolicies(inv, contents)...)
 }
 
-// renderCharts reports the charts that can't be rendered without the cluster. It is slow, so
-// plan and apply leave it out until a release is known to be invalid.
+// renderCharts reports the charts that can't be rendered without the cluster. It is slow, so plan
+// and apply call it only after a release has turned out to be invalid.
 func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	for _, a := range inv.Addons {
@@ -120,8 +120,8 @@ func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics
 	return diags
 }
 
-// readOperatorFile returns the content of one of plan.OperatorFiles. For a chart, it adds the
-// chart to charts, and returns its digest and that of its values.
+// readOperatorFile returns the content of one of plan.OperatorFiles. For a chart, it adds the chart
+// to charts, and returns the digests of the chart and its values.
 func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string, charts map[string]*helm.Chart) ([]byte, error) {
 	for _, a := range inv.Addons {
 		if slices.Contains(a.Manifests, path) {
@@ -139,13 +139,12 @@ func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string
 	return inventory.ReadFile(path)
 }
 
-// prepare compiles: with the authorities beside the inventory, and a lock that
-// has the digest of every release. The replacement of an authority that is named is taken
-// a stage further.
+// prepare compiles the inventory with the CAs in the pki directory and a lock that has the digest
+// of every release. If advance names a CA or key, the plan includes the next stage of its rotation.
 func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, secret passphrase, advance string) (*prepared, hcl.Diagnostics, error) {
-	authorities, err := openPKI(inv, secret)
+	pkiStore, err := openPKI(inv, secret)
 	if err == nil && advance != "" {
-		err = authorities.Advance(plan.NewAuthority(inv, advance))
+		err = pkiStore.Advance(plan.NewAuthority(inv, advance))
 	}
 	if err != nil {
 		return nil, nil, err
@@ -164,45 +163,45 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 			return nil, nil, fmt.Errorf("a file that the inventory names: %w", err)
 		}
 	}
-	p, diags := plan.Compile(inv, plan.ProposeLock(inv, *lock, digests), present, authorities, files)
+	p, diags := plan.Compile(inv, plan.ProposeLock(inv, *lock, digests), present, pkiStore, files)
 	if diags.HasErrors() {
 		return nil, diags, nil
 	}
-	return &prepared{plan: p, sources: sourcesOf(inv, authorities, files), charts: charts, connect: connectTo(inv, authorities, releases, false), keys: authorities}, diags, nil
+	return &prepared{plan: p, sources: sourcesOf(inv, pkiStore, files), charts: charts, connect: connectTo(inv, pkiStore, releases, false), keys: pkiStore}, diags, nil
 }
 
-// dismantle prepares the end of a whole cluster, for which nothing is compiled or fetched.
-func dismantle(inv *inventory.Inventory, how resource.Reset, secret passphrase) (*prepared, error) {
-	authorities, err := openPKI(inv, secret)
+// prepareReset prepares the reset of a whole cluster. It compiles and downloads nothing.
+func prepareReset(inv *inventory.Inventory, how resource.Reset, secret passphrase) (*prepared, error) {
+	pkiStore, err := openPKI(inv, secret)
 	if err != nil {
 		return nil, err
 	}
-	return &prepared{plan: plan.Dismantle(inv, how), connect: connectTo(inv, authorities, nil, true)}, nil
+	return &prepared{plan: plan.Dismantle(inv, how), connect: connectTo(inv, pkiStore, nil, true)}, nil
 }
 
-// connectTo returns what makes the fleet of an inventory; see fleet.Options.Standalone.
-func connectTo(inv *inventory.Inventory, authorities *pki.Store, releases *release.Store, standalone bool) connector {
+// connectTo returns the connector for an inventory. For standalone, see fleet.Options.Standalone.
+func connectTo(inv *inventory.Inventory, pkiStore *pki.Store, releases *release.Store, standalone bool) connector {
 	return func(o fleet.Options, snapshots provision.Snapshots) connectedFleet {
 		o.SSHConfig, o.Standalone = sshConfig(o.Log), standalone
-		return &realFleet{Fleet: fleet.New(inv, authorities, o), releases: releases, snapshots: snapshots}
+		return &realFleet{Fleet: fleet.New(inv, pkiStore, o), releases: releases, snapshots: snapshots}
 	}
 }
 
-// sshConfig reads the operator's own configuration of ssh. What is wrong with it is said, and
-// then it counts for nothing: the inventory may well say all that is needed.
-func sshConfig(say func(string)) *ssh.Config {
+// sshConfig reads the user's ~/.ssh/config. If the file is invalid, sshConfig prints a warning and
+// ignores the file, because the inventory may contain all the required settings.
+func sshConfig(printNotice func(string)) *ssh.Config {
 	home, err := os.UserHomeDir()
 	if err != nil {
 		return nil
 	}
 	config, err := ssh.ReadConfig(filepath.Join(home, ".ssh", "config"))
 	if err != nil {
-		say(fmt.Sprintf("Warning: your ssh configuration is left out, as it can't be read: %v", err))
+		printNotice(fmt.Sprintf("Warning: your ssh configuration is left out, as it can't be read: %v", err))
 	}
 	return config
 }
 
-// passphrase returns that of the directory of the authorities; see pki.Encryption.
+// passphrase is a function that returns the passphrase of the pki directory; see pki.Encryption.
 type passphrase = func(isNew bool) (string, error)
 
 func openPKI(inv *inventory.Inventory, secret passphrase) (*pki.Store, error) {
@@ -223,7 +222,7 @@ func pkiOptions(inv *inventory.Inventory, secret passphrase) (pki.Options, error
 		}
 		for _, name := range described.Authorities {
 			if !inv.Kubernetes() && name != plan.AuthorityEtcd {
-				continue // nobody uses it
+				continue // without Kubernetes, only the etcd CA is used
 			}
 			options.Signers[name] = s
 		}
@@ -237,8 +236,8 @@ func pkiOptions(inv *inventory.Inventory, secret passphrase) (pki.Options, error
 	return options, nil
 }
 
-// releasesOf opens the source of artifacts and learns the digests that neither
-// the inventory nor the lock file pins.
+// releasesOf opens the artifact source, and fetches the digests that neither the inventory nor the
+// lock file pins.
 func releasesOf(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock) (*release.Store, map[string]string, error) {
 	images := map[string]release.Image{}
 	var unknown []release.Wanted
@@ -262,26 +261,26 @@ func wanted(r plan.Release) release.Wanted {
 	return release.Wanted{Name: r.PinName(), Version: r.Version, Location: r.Location, ChecksumLocation: r.Checksum.Location}
 }
 
-// realFleet adds to a Fleet the Executor that works on it.
+// realFleet implements connectedFleet with a Fleet and an Executor.
 type realFleet struct {
 	*fleet.Fleet
 	releases  *release.Store
 	snapshots provision.Snapshots
 }
 
-// Apply implements fleet.
+// Apply implements connectedFleet.
 func (f *realFleet) Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 	executor := &provision.Executor{Fleet: f.Fleet, Releases: f.releases, Snapshots: f.snapshots, Notify: notify}
 	return executor.Apply(ctx, d)
 }
 
-// Look implements fleet.
+// Look implements connectedFleet.
 func (f *realFleet) Look(ctx context.Context, d *plan.Delta, checks []resource.Check) map[resource.Check]error {
 	return (&provision.Executor{Fleet: f.Fleet}).Look(ctx, d, checks)
 }
 
-// login is who a kubeconfig is for: by its zero value an administrator, for as long as
-// other certificates are valid.
+// login is the identity in a kubeconfig. The zero value is an administrator whose certificate has
+// the cluster's cert_validity.
 type login struct {
 	user      string
 	groups    []string
@@ -289,9 +288,9 @@ type login struct {
 	namespace string
 }
 
-// kubeconfig has a new certificate and key in it. It leads to the load balancer's address
-// where that is known: the operator's machine need not resolve the name that
-// the hosts do. check compares the pki directory with the cluster first.
+// kubeconfig returns a kubeconfig with a new certificate and key. It uses the endpoint's IP address
+// if that is known, because the local machine may not resolve the endpoint's name. It first calls
+// check to compare the pki directory with the cluster.
 func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase, who login, check func(*plan.Plan) error) ([]byte, error) {
 	store, err := openPKI(inv, secret)
 	if err != nil {

@@ -64,7 +64,7 @@ operator's directory (kinstall kubeconfig -out …/admin.conf INVENTORY).`,
 			if _, err := os.Stat(kubectl); err != nil {
 				return fmt.Errorf("no kubectl in the mirror; run lab components first: %w", err)
 			}
-			return become(l.Exec(c.Context, append([]string{kubectl, "--kubeconfig", filepath.Join(l.OperatorDir(), "admin.conf")}, c.Args().Slice()...)...))
+			return replaceProcess(l.Exec(c.Context, append([]string{kubectl, "--kubeconfig", filepath.Join(l.OperatorDir(), "admin.conf")}, c.Args().Slice()...)...))
 		},
 	}
 }

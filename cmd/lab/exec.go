@@ -26,7 +26,7 @@ names, as variables of an inventory:
 			if err != nil {
 				return err
 			}
-			return become(l.Exec(c.Context, c.Args().Slice()...))
+			return replaceProcess(l.Exec(c.Context, c.Args().Slice()...))
 		},
 	}
 }
@@ -45,14 +45,14 @@ verified. The exit code is the command's.`,
 			if err != nil {
 				return err
 			}
-			return become(l.SSH(c.Context, c.Args().First(), c.Args().Tail()...))
+			return replaceProcess(l.SSH(c.Context, c.Args().First(), c.Args().Tail()...))
 		},
 	}
 }
 
-// become replaces this process with the command, which takes over the terminal, signals and exit
+// replaceProcess replaces this process with the command, which takes over the terminal, signals and exit
 // code.
-func become(cmd *exec.Cmd) error {
+func replaceProcess(cmd *exec.Cmd) error {
 	if cmd.Err != nil {
 		return cmd.Err
 	}

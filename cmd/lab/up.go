@@ -58,9 +58,9 @@ two minutes) and keeps it in the user's cache directory.`,
 
 // setReleases assigns the -release values to machines. HOST=RELEASE overrides a plain RELEASE,
 // which applies to all.
-func setReleases(machines []lab.Machine, said []string) error {
+func setReleases(machines []lab.Machine, values []string) error {
 	one := map[string]string{}
-	for _, word := range said {
+	for _, word := range values {
 		host, release, ok := strings.Cut(word, "=")
 		if !ok {
 			host, release = "", word

@@ -13,25 +13,25 @@ import (
 // Live redraws one line per host in place. The terminal must support the ECMA-48 sequences cursor
 // up, erase line and erase below. All other output must go through Notice while Live is active.
 type Live struct {
-	w      io.Writer
-	size   func() (width, height int)
-	color  bool
-	now    func() time.Time
-	begin  time.Time
-	places *places
-	drawn  int    // number of lines currently drawn
-	last   string // text of those lines
+	w       io.Writer
+	size    func() (width, height int)
+	color   bool
+	now     func() time.Time
+	begin   time.Time
+	tracker *tracker
+	drawn   int    // number of lines currently drawn
+	last    string // text of those lines
 }
 
 // NewLive returns a Live display. Elapsed times count from this call. size is called at each
 // redraw.
 func NewLive(w io.Writer, hosts []Host, size func() (width, height int), color bool, now func() time.Time) *Live {
-	return &Live{w: w, size: size, color: color, now: now, begin: now(), places: newPlaces(hosts)}
+	return &Live{w: w, size: size, color: color, now: now, begin: now(), tracker: newTracker(hosts)}
 }
 
 // Event implements Display: failures are shown at once, the rest at the next Tick.
 func (l *Live) Event(e provision.Event) {
-	l.places.apply(e, l.now())
+	l.tracker.apply(e, l.now())
 	if e.Kind == provision.Failed {
 		l.Notice(l.paint("31", fmt.Sprintf("! %s: %s failed", shortName(e.Item.Step.Host), label(e.Item))) + ": " + oneLine(Cause(e.Item, e.Err)))
 	}
@@ -81,10 +81,10 @@ func (l *Live) lines() []string {
 	room := max(height, 4) - 2
 
 	now := l.now()
-	shown := l.places.order
+	shown := l.tracker.order
 	hidden := 0
 	if len(shown) > room {
-		var busy, idle []*place
+		var busy, idle []*hostProgress
 		for _, at := range shown {
 			if len(at.running) > 0 {
 				busy = append(busy, at)
@@ -96,8 +96,8 @@ func (l *Live) lines() []string {
 		hidden = len(shown) - room
 		shown = shown[:room]
 	}
-	nameWidth, done, total, failed := l.places.nameWidth(), 0, 0, 0
-	for _, at := range l.places.order {
+	nameWidth, done, total, failed := l.tracker.nameWidth(), 0, 0, 0
+	for _, at := range l.tracker.order {
 		done, total, failed = done+at.done, total+at.total, failed+at.failed
 	}
 	countWidth := len(fmt.Sprintf("%d/%d", total, total))
@@ -116,7 +116,7 @@ func (l *Live) lines() []string {
 	return append(lines, l.layout(name, done, total, summary, seconds(now.Sub(l.begin)), nameWidth, countWidth, width, "1"))
 }
 
-func (l *Live) hostLine(at *place, nameWidth, countWidth, width int, now time.Time) string {
+func (l *Live) hostLine(at *hostProgress, nameWidth, countWidth, width int, now time.Time) string {
 	name := shortName(at.name)
 	switch {
 	case len(at.running) > 0:

@@ -100,8 +100,8 @@ type step struct {
 	told  time.Time // when the step was last reported
 }
 
-// place is the progress of one host.
-type place struct {
+// hostProgress is the progress of one host.
+type hostProgress struct {
 	name        string
 	done, total int
 	failed      int
@@ -109,32 +109,32 @@ type place struct {
 	running     []*step // in the order in which they started
 }
 
-// places holds all hosts in display order.
-type places struct {
-	order  []*place
-	byName map[string]*place
+// tracker holds all hosts in display order.
+type tracker struct {
+	order  []*hostProgress
+	byName map[string]*hostProgress
 }
 
-func newPlaces(hosts []Host) *places {
-	p := &places{byName: map[string]*place{}}
+func newTracker(hosts []Host) *tracker {
+	p := &tracker{byName: map[string]*hostProgress{}}
 	for _, h := range hosts {
 		p.get(h.Name).total = h.Total
 	}
 	return p
 }
 
-func (p *places) get(name string) *place {
+func (p *tracker) get(name string) *hostProgress {
 	if found, ok := p.byName[name]; ok {
 		return found
 	}
-	added := &place{name: name}
+	added := &hostProgress{name: name}
 	p.byName[name] = added
 	p.order = append(p.order, added)
 	return added
 }
 
 // apply updates the progress with an event.
-func (p *places) apply(e provision.Event, now time.Time) {
+func (p *tracker) apply(e provision.Event, now time.Time) {
 	at := p.get(e.Item.Step.Host)
 	if e.Total > 0 {
 		at.done, at.total = e.Done, e.Total
@@ -164,7 +164,7 @@ func (p *places) apply(e provision.Event, now time.Time) {
 }
 
 // nameWidth is the width of the longest name.
-func (p *places) nameWidth() int {
+func (p *tracker) nameWidth() int {
 	width := 0
 	for _, at := range p.order {
 		width = max(width, len(shortName(at.name)))

@@ -34,8 +34,8 @@ func item(host string, action resource.Action, r resource.Resource) plan.Item {
 
 var hosts = []progress.Host{{Name: plan.Operator, Total: 1}, {Name: "shaolin", Total: 3}, {Name: "emei", Total: 2}, {Name: plan.Cluster, Total: 1}}
 
-// story sends the events of a short apply to a display, and calls look in between.
-func story(d progress.Display, c *clock, look func(when string)) {
+// playEvents sends the events of a short apply to a display, and calls look in between.
+func playEvents(d progress.Display, c *clock, capture func(when string)) {
 	hostsFile := item("shaolin", resource.Update, resource.File{Path: "/etc/hosts"})
 	etcd := item("shaolin", resource.Create, resource.Artifact{Name: "etcd"})
 	unit := item("shaolin", resource.Restart, resource.Unit{Name: "etcd.service"})
@@ -46,7 +46,7 @@ func story(d progress.Display, c *clock, look func(when string)) {
 
 	pass := func(d time.Duration) { c.time = c.time.Add(d) }
 	d.Tick()
-	look("at the beginning")
+	capture("at the beginning")
 	d.Event(provision.Event{Kind: provision.Started, Item: lock, Total: 1})
 	d.Event(provision.Event{Kind: provision.Finished, Item: lock, Done: 1, Total: 1, Elapsed: 20 * time.Millisecond})
 	d.Event(provision.Event{Kind: provision.Started, Item: hostsFile, Total: 3})
@@ -56,14 +56,14 @@ func story(d progress.Display, c *clock, look func(when string)) {
 	d.Event(provision.Event{Kind: provision.Progress, Item: etcd, Text: "uploading 12.1 of 35.0 MB", Total: 3})
 	d.Event(provision.Event{Kind: provision.Finished, Item: hostsFile, Done: 1, Total: 3, Elapsed: 1200 * time.Millisecond})
 	d.Tick()
-	look("while etcd is uploaded")
+	capture("while etcd is uploaded")
 	pass(9 * time.Second)
 	d.Tick()
 	d.Event(provision.Event{Kind: provision.Failed, Item: pkg, Done: 1, Total: 2, Elapsed: 10200 * time.Millisecond,
 		Err: errors.New("emei: create package:conntrack: exit code 100: E: Unable to\nlocate \x1b[1mconntrack")})
 	d.Event(provision.Event{Kind: provision.Skipped, Item: old, Done: 1, Total: 2})
 	d.Tick()
-	look("after a failure")
+	capture("after a failure")
 	d.Event(provision.Event{Kind: provision.Finished, Item: etcd, Done: 2, Total: 3, Elapsed: 10 * time.Second})
 	d.Event(provision.Event{Kind: provision.Started, Item: unit, Done: 2, Total: 3})
 	d.Event(provision.Event{Kind: provision.Finished, Item: unit, Done: 3, Total: 3, Elapsed: time.Second})
@@ -74,24 +74,24 @@ func story(d progress.Display, c *clock, look func(when string)) {
 		pass(time.Second)
 		d.Tick()
 	}
-	look("after a long wait")
+	capture("after a long wait")
 	d.Event(provision.Event{Kind: provision.Finished, Item: gate, Done: 1, Total: 1, Elapsed: 70 * time.Second})
 	d.Tick()
 	d.Close()
-	look("at the end")
+	capture("at the end")
 }
 
 func TestPlain(t *testing.T) {
 	var out bytes.Buffer
 	c := newClock()
-	story(progress.NewPlain(&out, hosts, c.now), c, func(string) {})
+	playEvents(progress.NewPlain(&out, hosts, c.now), c, func(string) {})
 	golden(t, "plain.txt", out.String())
 }
 
 func TestJSON(t *testing.T) {
 	var out bytes.Buffer
 	c := newClock()
-	story(progress.NewJSON(&out, c.now), c, func(string) {})
+	playEvents(progress.NewJSON(&out, c.now), c, func(string) {})
 	golden(t, "json.txt", out.String())
 }
 
@@ -106,7 +106,7 @@ func TestLive(t *testing.T) {
 			c := newClock()
 			var looks strings.Builder
 			d := progress.NewLive(screen, hosts, func() (int, int) { return s.width, s.height }, s.color, c.now)
-			story(d, c, func(when string) {
+			playEvents(d, c, func(when string) {
 				looks.WriteString("--- " + when + "\n" + screen.String())
 			})
 			golden(t, s.name+".txt", looks.String())
