@@ -251,7 +251,11 @@ func (a *app) print(text string) error {
 // setUpHelp adds the -h flag to a command, and makes its usage errors name the command.
 func setUpHelp(c *cli.Command) {
 	c.HideHelp = true
-	c.Flags = append(c.Flags, &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help"})
+	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help"}
+	if slices.ContainsFunc(c.Flags, isShared) { // -h alone does not justify a second group
+		help.Category = shared
+	}
+	c.Flags = append(c.Flags, help)
 	c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
 		return usageError(seeHelp(c), "kinstall %s: %s", c.Name, parseErrorText(c, err))
 	}

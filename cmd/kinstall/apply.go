@@ -25,29 +25,33 @@ import (
 func (a *app) applyCommand() *cli.Command {
 	return &cli.Command{
 		Name: "apply", ArgsUsage: "FILE",
-		Usage: "change what differs, after showing it and asking",
+		Usage: "install or update the cluster to match the inventory",
 		Description: `
-Show what differs from the inventory, ask, and change exactly that. A step that
-fails stops what depends on it, and nothing else. Ctrl-C stops after the steps
-under way; run apply again to go on. While it works no other apply can: it holds
-the locks of the hosts it changes and, whatever -limit says, of all masters and
-members of etcd, or of a majority of them when some can't be reached.
+Show the plan, ask for confirmation, and make exactly the changes in the plan.
+A failed step stops only the steps that depend on it. Ctrl-C stops the apply
+after the running steps have finished. To resume, run apply again.
 
-FILE may be a plan that was saved (kinstall plan -out): it is carried out
-without asking. If something moved since it was made nothing is (exit code 3).
+Only one apply can run at a time. It locks the hosts that it changes, and all
+control-plane nodes and etcd members, even with -limit. If some of those are
+unreachable, it must lock a majority of them.
 
-A change that may cut you off from a host (routes, firewall rules, kernel
-parameters, its name, the pod network's programs) is marked "(reverts)": the
-host undoes it by itself unless kinstall reaches it again over a new connection.`,
+FILE can also be a plan from 'kinstall plan -out', which is applied without
+confirmation. If that plan is stale, apply changes nothing and exits with
+code 3.
+
+Some changes can make a host unreachable: routes, firewall rules, kernel
+parameters, the hostname and the pod network's daemons. The plan marks them with
+"(reverts)". The host rolls back such a change automatically unless kinstall can
+open a new connection to it.`,
 		UsageText: `
   kinstall apply lab.hcl
-  kinstall apply lab.hcl -yes                   without asking
-  kinstall apply lab.plan                       a saved plan, if it still holds
-  kinstall apply lab.hcl -limit huashan         only this host
-  kinstall apply lab.hcl -skip-unreachable      all but hosts that are down
-  kinstall apply lab.hcl -forget huashan        removed, and gone for good
-  kinstall apply lab.hcl -lock-timeout 10m      after another apply has ended
-  kinstall apply lab.hcl -yes -json > log.json  one JSON event a line`,
+  kinstall apply lab.hcl -yes                   skip the confirmation
+  kinstall apply lab.plan                       apply a saved plan
+  kinstall apply lab.hcl -limit huashan         change only this host
+  kinstall apply lab.hcl -skip-unreachable      skip hosts that are down
+  kinstall apply lab.hcl -forget huashan        remove a permanently lost host
+  kinstall apply lab.hcl -lock-timeout 10m      wait for another apply to finish
+  kinstall apply lab.hcl -yes -json > log.json  log one JSON event per line`,
 		Flags:  joined(applyFlags(), hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.apply,
 	}
@@ -280,10 +284,10 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 // applyFlags returns the flags of commands that change hosts.
 func applyFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` a host waits so long to be reached again before it undoes what is marked (reverts) (default 1m0s)"},
-		&cli.DurationFlag{Name: "step-timeout", Usage: "`DURATION` a step has failed that takes longer on its host (default 10m0s, or 30m0s where files are uploaded or packages fetched)", Action: notNegative("step-timeout")},
-		&cli.BoolFlag{Name: "json", Usage: "print the plan, then what happens, as one JSON object a line (docs/reference/plan-json.md); needs -yes"},
-		&cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` wait for another apply to end, as 90s or 10m; without it, refuse at once", Action: notNegative("lock-timeout")},
+		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
+		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` how long a host waits for a new connection before it rolls back a change marked (reverts) (default 1m0s)"},
+		stepTimeoutFlag(),
+		&cli.BoolFlag{Name: "json", Usage: "print the plan and the progress as one JSON object per line (docs/reference/plan-json.md); requires -yes"},
+		&cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` how long to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},
 	}
 }

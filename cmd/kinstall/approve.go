@@ -17,14 +17,12 @@ func (a *app) approveCommand() *cli.Command {
 		Usage: "approve or deny kubelet serving CSRs",
 		Description: `
 Approve the kubelet serving CSRs whose user, groups, names and addresses match
-the inventory, as apply does. Other CSRs of its nodes are denied and listed, and
-CSRs of other clients are ignored. Nothing else is changed, so a timer can run
-this command. See docs/concepts/node-certificates.md.`,
+the inventory, as apply does. The command denies and lists other CSRs from the
+inventory's nodes, and ignores CSRs from other clients. It changes nothing else,
+so you can run it from a timer. See docs/concepts/node-certificates.md.`,
 		UsageText: `
   kinstall approve lab.hcl`,
-		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
-		}, becomeFlags(), secretFlags(), inventoryFlags()),
+		Flags:  joined([]cli.Flag{trustFlag()}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.approve,
 	}
 }

@@ -23,25 +23,27 @@ import (
 func (a *app) backupCommand() *cli.Command {
 	return &cli.Command{
 		Name: "backup", ArgsUsage: "FILE",
-		Usage: "bring a backup of the cluster to this machine",
+		Usage: "back up the cluster to a file on your workstation",
 		Description: `
-Write one file with all that it takes to have the cluster again: a snapshot of
-etcd, taken now, the authorities (pki/), the inventory with the files that it
-names, and its lock file. It is encrypted with a passphrase that is asked for:
-whoever reads it could do anything in the cluster. No host is changed.
+Write one file that contains everything needed to restore the cluster: a new
+etcd snapshot, the CAs (pki/), the inventory, the files that it references, and
+its lock file. No host is changed.
 
-Members of etcd keep snapshots by themselves, too (block backup): see
-docs/guides/backups.md.`,
+Anyone who can read a backup has full access to the cluster. kinstall therefore
+asks for a passphrase and encrypts the file.
+
+The etcd members also take scheduled snapshots, which the inventory's backup
+block configures. See docs/guides/backups.md.`,
 		UsageText: `
   kinstall backup lab.hcl
   kinstall backup lab.hcl -out /mnt/safe/lab.backup
-  kinstall backup lab.hcl -archive-passphrase-file secret    from a timer
-  kinstall backup lab.hcl -from shaolin         what this member has, also when
-                                                the others are lost`,
+  kinstall backup lab.hcl -archive-passphrase-file secret    for scheduled jobs
+  kinstall backup lab.hcl -from shaolin         back up this member's data, even
+                                                if the other members are lost`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "`FILE` write it there; one that is there is left alone (default CLUSTER-TIME.backup)"},
-			&cli.StringFlag{Name: "from", Usage: "`HOST` take the snapshot from the etcd member on this host; of several hosts (a,b,c), from the one with the latest data"},
-			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
+			&cli.StringFlag{Name: "out", Usage: "`FILE` write the backup to this file, which must not exist (default CLUSTER-TIME.backup)"},
+			&cli.StringFlag{Name: "from", Usage: "`HOST` take the snapshot from the etcd member on this host; with a list (a,b,c), use the member with the latest data"},
+			trustFlag(),
 		}, archiveFlags(), becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: func(c *cli.Context) error {
 			path, _, err := a.backup(c, c.String("from"), c.String("out"))
@@ -56,8 +58,8 @@ docs/guides/backups.md.`,
 // archiveFlags returns the flags that control the encryption of a backup.
 func archiveFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "archive-passphrase-file", Usage: "`FILE` read the backup's passphrase from its first line, instead of asking"},
-		&cli.BoolFlag{Name: "clear", Usage: "write the backup without encryption"},
+		&cli.StringFlag{Name: "archive-passphrase-file", Usage: "`FILE` read the backup's passphrase from the first line of this file instead of prompting"},
+		&cli.BoolFlag{Name: "no-encryption", Aliases: []string{"clear"}, Usage: "do not encrypt the new backup (alias: -clear)"},
 	}
 }
 
@@ -65,9 +67,9 @@ func archiveFlags() []cli.Flag {
 func (a *app) archivePassphrase(c *cli.Context) (string, error) {
 	file := c.String("archive-passphrase-file")
 	switch {
-	case file != "" && c.Bool("clear"):
+	case file != "" && c.Bool("no-encryption"):
 		return "", usageError("keep one of them", "kinstall %s: -archive-passphrase-file and -clear are both given", c.Command.Name)
-	case c.Bool("clear"):
+	case c.Bool("no-encryption"):
 		return "", nil
 	case file != "":
 		return secretFrom("-archive-passphrase-file", file)

@@ -62,11 +62,11 @@ func TestBackup(t *testing.T) {
 		t.Errorf("%+v, %v", a, err)
 	}
 
-	if code := th.run("backup", "lab.hcl", "-clear", "-out", name); code != exitFailure || !strings.Contains(th.err.String(), "is already there and was left as it is") {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", name); code != exitFailure || !strings.Contains(th.err.String(), "is already there and was left as it is") {
 		t.Errorf("exit code %d over a file that is there: %s", code, th.err.String())
 	}
 	th.fleet.snapshotErr = errors.New("emei: connection refused")
-	if code := th.run("backup", "lab.hcl", "-clear", "-out", "other"); code != exitFailure || !strings.Contains(th.err.String(), "connection refused") {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", "other"); code != exitFailure || !strings.Contains(th.err.String(), "connection refused") {
 		t.Errorf("exit code %d without etcd: %s", code, th.err.String())
 	}
 	if entries, _ := os.ReadDir("."); len(entries) != 5 {
@@ -81,8 +81,8 @@ func TestBackupUsageErrors(t *testing.T) {
 		says string
 	}{
 		{nil, "there is no terminal to ask for it on"},
-		{[]string{"-clear", "-from", "huashan"}, `-from: no member of etcd is called "huashan"`},
-		{[]string{"-clear", "-archive-passphrase-file", "x"}, "are both given"},
+		{[]string{"-no-encryption", "-from", "huashan"}, `-from: no member of etcd is called "huashan"`},
+		{[]string{"-no-encryption", "-archive-passphrase-file", "x"}, "are both given"},
 	} {
 		if code := th.run(append([]string{"backup", "lab.hcl"}, test.args...)...); code != exitFailure || !strings.Contains(th.err.String(), test.says) {
 			t.Errorf("%v: exit code %d, %s", test.args, code, th.err.String())
@@ -90,5 +90,20 @@ func TestBackupUsageErrors(t *testing.T) {
 	}
 	if len(th.fleet.calls) > 0 {
 		t.Errorf("hosts were asked: %v", th.fleet.calls)
+	}
+}
+
+// -clear is the older name of -no-encryption. Both write a backup that opens without a passphrase.
+func TestBackupWithoutEncryption(t *testing.T) {
+	for _, flag := range []string{"-no-encryption", "-clear"} {
+		t.Run(flag, func(t *testing.T) {
+			th := backedUpLab(t)
+			if code := th.run("backup", "lab.hcl", flag, "-out", "plain.backup"); code != exitOK {
+				t.Fatal(th.err.String())
+			}
+			if _, err := archive.Open("plain.backup", func() (string, error) { return "", errors.New("the backup is encrypted") }); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }

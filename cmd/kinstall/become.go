@@ -11,9 +11,9 @@ import (
 // becomeFlags returns the flags that supply the sudo password for the hosts.
 func becomeFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "ask-become-password", Usage: "ask once for the password that sudo wants on the hosts (docs/guides/ssh.md)"},
-		&cli.StringFlag{Name: "become-password-file", Usage: "`FILE` read it from its first line, instead of asking"},
-		&cli.StringFlag{Name: "become-password-env", Usage: "`NAME` read it from this variable of the environment, instead of asking"},
+		&cli.BoolFlag{Name: "ask-become-password", Category: shared, Usage: "prompt once for the sudo password of the hosts (docs/guides/ssh.md)"},
+		&cli.StringFlag{Name: "become-password-file", Category: shared, Usage: "`FILE` read the sudo password from the first line of this file"},
+		&cli.StringFlag{Name: "become-password-env", Category: shared, Usage: "`NAME` read the sudo password from this environment variable"},
 	}
 }
 

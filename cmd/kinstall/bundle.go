@@ -24,22 +24,25 @@ import (
 func (a *app) bundleCommand() *cli.Command {
 	return &cli.Command{
 		Name: "bundle", ArgsUsage: "FILE",
-		Usage: "download all that hosts need, for a site without internet",
+		Usage: "download all files for an air-gapped installation",
 		Description: `
 Download the binaries, images, manifests and charts that an inventory needs, for
-each architecture of its hosts, and with -packages-from the packages, too. Take
-the bundle and the inventory's directory to the site, and apply there with
--bundle: nothing is downloaded any more, and a file that was altered on the way
-is refused. Without -out, the directory that the inventory names as its source
-(artifacts { source }) is filled. See docs/guides/air-gapped.md.`,
+each architecture of its hosts. With -packages-from, also download OS packages.
+
+Copy the bundle and the inventory's directory to the air-gapped site, and run
+apply there with -bundle. Apply then downloads nothing, and rejects any file
+that was modified in transit.
+
+Without -out, the files go into the directory that the inventory sets in
+artifacts { source }. See docs/guides/air-gapped.md.`,
 		UsageText: `
   kinstall bundle lab.hcl -out site.tar -packages-from 'docker run -i debian:12'
   kinstall bundle lab.hcl -out update.tar -since site.tar
   kinstall bundle lab.hcl -out /media/usb/site`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "`PATH` write this archive, if the name ends with .tar, or fill this directory"},
-			&cli.StringSliceFlag{Name: "packages-from", Usage: "`COMMAND` download packages on the machine that this leads to, like 'ssh HOST'; once for each distribution and architecture of the hosts"},
-			&cli.StringSliceFlag{Name: "since", Usage: "`PATH` leave out of the archive what this earlier bundle has; may be repeated"},
+			&cli.StringFlag{Name: "out", Usage: "`PATH` write the bundle to this directory, or to an archive if PATH ends with .tar"},
+			&cli.StringSliceFlag{Name: "packages-from", Usage: "`COMMAND` download packages on the machine that this command connects to, such as 'ssh HOST'; repeat for each distribution and architecture of the hosts"},
+			&cli.StringSliceFlag{Name: "since", Usage: "`PATH` omit the files of this earlier bundle from the archive; can be repeated"},
 		}, secretFlags(), inventoryFlags()),
 		Action: a.bundle,
 	}

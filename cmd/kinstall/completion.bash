@@ -1,15 +1,15 @@
-# Completes command lines of kinstall: source <(kinstall completion)
+# Bash completion for kinstall: source <(kinstall completion)
 _kinstall() {
-	# Not COMP_WORDS: names of steps have colons, at which bash breaks words.
+	# COMP_WORDS is split at colons, which step names contain.
 	local line=${COMP_LINE:0:COMP_POINT} word= words candidate
 	read -ra words <<<"$line"
 	[[ $line == *[[:space:]] ]] || { word=${words[-1]}; unset 'words[-1]'; }
 	[[ $word == -* ]] && words+=("$word")
 	COMPREPLY=()
 	while IFS= read -r candidate; do
-		[[ $word == -* && $word != --* ]] && candidate=-${candidate#--} # one dash is as good as two
+		[[ $word == -* && $word != --* ]] && candidate=-${candidate#--} # flags take one dash or two
 		[[ $candidate == "$word"* ]] || continue
-		# Bash replaces what stands behind the last colon alone.
+		# Bash replaces only the text after the last colon.
 		[[ $word == *:* && $COMP_WORDBREAKS == *:* ]] && candidate=${candidate#"${word%:*}:"}
 		COMPREPLY+=("$candidate")
 	done < <("${words[@]}" --generate-bash-completion 2>/dev/null)

@@ -1,10 +1,10 @@
-# Completes command lines of kinstall: kinstall completion fish | source
+# Fish completion for kinstall: kinstall completion fish | source
 function __kinstall_complete
 	set -l line (commandline -opc)
 	set -l word (commandline -ct)
 	string match -q -- '-*' $word; and set -a line $word
 	set -l candidates ($line --generate-bash-completion 2>/dev/null)
-	# One dash is as good as two.
+	# Flags take one dash or two.
 	string match -qr -- '^-($|[^-])' $word; and set candidates (string replace -r -- '^--' - $candidates)
 	printf '%s\n' $candidates
 end

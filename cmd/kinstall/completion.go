@@ -20,12 +20,14 @@ var completionScripts embed.FS
 func (a *app) completionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "completion", ArgsUsage: "[bash|zsh|fish]",
-		Usage: "write what has a shell complete command lines",
+		Usage: "print a shell completion script",
 		Description: `
-Write a script for bash, or the shell named, that completes commands, flags,
-files, and the steps of saved plans. For all shells to come, put its line below
-into ~/.bashrc, ~/.zshrc (after compinit) or ~/.config/fish/config.fish.
-Packages bring the scripts with them.`,
+Print a completion script for bash (the default), zsh or fish. It completes
+commands, flags, file names and the steps of saved plans.
+
+To enable completion permanently, add the matching example below to ~/.bashrc,
+~/.zshrc (after compinit) or ~/.config/fish/config.fish. The kinstall packages
+already include the scripts.`,
 		UsageText: `
   source <(kinstall completion)
   source <(kinstall completion zsh)

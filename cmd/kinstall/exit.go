@@ -21,12 +21,12 @@ const (
 )
 
 // exitCodes is the table as shown in the help.
-const exitCodes = `  0    no change, or success
-  1    error; a check could not run; the cluster is not healthy (status)
+const exitCodes = `  0    success, or no changes
+  1    an error, a check that could not run, or an unhealthy cluster (status)
   2    changes are pending (plan -detailed-exitcode)
-  3    the plan is stale: something moved since it was made
-  4    some hosts are unreachable (not those left out by -skip-unreachable)
-  70   a fault of kinstall itself; a file with its trace is named
+  3    the plan is stale: a host or an input changed after planning
+  4    some hosts are unreachable (and not skipped with -skip-unreachable)
+  70   internal error; the message names a file with the stack trace
   130  interrupted`
 
 // exitError ends the program with an exit code. If err is nil, nothing more is printed.

@@ -20,25 +20,28 @@ import (
 func (a *app) explainCommand() *cli.Command {
 	return &cli.Command{
 		Name: "explain", ArgsUsage: "FILE STEP",
-		Usage: "tell all about one step of a plan",
+		Usage: "describe one step of a plan in detail",
 		Description: `
-Tell of one step of a plan why it is there, what it waits for, what is run on
-the host for it, how it is seen to work and what takes it back. FILE is an
-inventory, whose hosts are observed as by kinstall plan, or a plan that was
-saved with kinstall plan -out: then no host is connected to. Nothing is changed.
+Describe one step of a plan: its reason, its dependencies, the commands that it
+runs on the host, its health check and its rollback. Nothing is changed.
 
-STEP is HOST/KIND:NAME, with the words of the printed plan, or these as words of
-their own. In the place of HOST stand cluster and operator, too.`,
+FILE is an inventory or a plan from 'kinstall plan -out'. For an inventory,
+kinstall inspects the hosts as 'kinstall plan' does. For a saved plan, it does
+not connect to any host.
+
+STEP is HOST/KIND:NAME, with the names from the printed plan. You can also pass
+the three parts as separate arguments. HOST can also be "cluster", or "operator"
+for your workstation.`,
 		UsageText: `
   kinstall explain lab.plan emei/unit:etcd.service
   kinstall explain lab.plan emei unit etcd.service
   kinstall explain lab.hcl cluster/node:emei
   kinstall explain lab.plan emei/file:/etc/hosts -json | jq -r '.scripts[].text'`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "json", Usage: "print it as JSON (docs/reference/plan-json.md)"},
-			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
-			&cli.BoolFlag{Name: "verbose", Usage: "print scripts with what all of them begin with"},
-			&cli.BoolFlag{Name: "no-pager", Usage: "print to the terminal, not through $PAGER or less"},
+			&cli.BoolFlag{Name: "json", Usage: "print the description as JSON (docs/reference/plan-json.md)"},
+			noColorFlag(),
+			&cli.BoolFlag{Name: "verbose", Usage: "also print the header that all scripts share"},
+			noPagerFlag(),
 		}, hostFlags(), secretFlags(), inventoryFlags()),
 		Action:       a.explain,
 		BashComplete: a.completeSteps,

@@ -13,29 +13,33 @@ import (
 // maxParallelism is the limit for -parallelism. It exceeds what one machine's network can use.
 const maxParallelism = 1024
 
+// shared is the category of the flags that many commands have in common. The help lists them below
+// the command's own flags.
+const shared = "Shared flags"
+
 // inventoryFlags returns the flags that set an inventory's variables and artifact source.
 func inventoryFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringSliceFlag{Name: "var", KeepSpace: true, Usage: "`NAME=VALUE` set a variable; may be repeated"},
-		&cli.StringSliceFlag{Name: "var-file", KeepSpace: true, Usage: "`FILE` read variables from a file; may be repeated, the last one wins"},
-		&cli.StringSliceFlag{Name: "bundle", KeepSpace: true, Usage: "`PATH` download nothing, take it from this bundle; may be repeated, oldest first (docs/guides/air-gapped.md)"},
+		&cli.StringSliceFlag{Name: "var", Category: shared, KeepSpace: true, Usage: "`NAME=VALUE` set a variable; can be repeated"},
+		&cli.StringSliceFlag{Name: "var-file", Category: shared, KeepSpace: true, Usage: "`FILE` read variables from a file; can be repeated, and later files take precedence"},
+		&cli.StringSliceFlag{Name: "bundle", Category: shared, KeepSpace: true, Usage: "`PATH` use the files of this bundle instead of downloading them; can be repeated, oldest bundle first (docs/guides/air-gapped.md)"},
 	}
 }
 
 // secretFlags returns the flags that supply the passphrase of the CA keys.
 func secretFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "passphrase-file", Usage: "`FILE` read the passphrase of the keys in pki from its first line, instead of asking"},
-		&cli.StringFlag{Name: "passphrase-env", Usage: "`NAME` read it from this variable of the environment, instead of asking"},
+		&cli.StringFlag{Name: "passphrase-file", Category: shared, Usage: "`FILE` read the passphrase of the keys in pki/ from the first line of this file instead of prompting"},
+		&cli.StringFlag{Name: "passphrase-env", Category: shared, Usage: "`NAME` read the passphrase of the keys in pki/ from this environment variable instead of prompting"},
 	}
 }
 
 // hostFlags returns the flags that select hosts, and the connection flags.
 func hostFlags() []cli.Flag {
 	return append([]cli.Flag{
-		&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` only these hosts"},
-		&cli.StringSliceFlag{Name: "forget", Usage: "`HOST,…` these hosts, which left the inventory, are gone for good: do not ask them (docs/guides/hosts.md)"},
-		&cli.BoolFlag{Name: "reset", Usage: "give hosts that left the inventory back as they were, without their data (docs/guides/uninstall.md)"},
+		&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` limit the plan to these hosts"},
+		&cli.StringSliceFlag{Name: "forget", Usage: "`HOST,…` treat these hosts as permanently lost, and do not connect to them; remove them from the inventory first (docs/guides/hosts.md)"},
+		&cli.BoolFlag{Name: "reset", Usage: "reset the hosts that were removed from the inventory, and delete their data (docs/guides/uninstall.md)"},
 	}, connectionFlags()...)
 }
 
@@ -43,13 +47,21 @@ func hostFlags() []cli.Flag {
 func connectionFlags() []cli.Flag {
 	return append([]cli.Flag{
 		parallelismFlag(), observeTimeoutFlag(),
-		&cli.BoolFlag{Name: "skip-unreachable", Usage: "go on without hosts that can't be reached, as far as a quorum and the others' safety allow; the plan says what is left for later"},
-		&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
+		&cli.BoolFlag{Name: "skip-unreachable", Usage: "continue without unreachable hosts if that is safe for the quorum and the other hosts; the plan lists the postponed changes"},
+		trustFlag(),
 	}, becomeFlags()...)
 }
 
+func trustFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "trust-on-first-use", Category: shared, Usage: "accept the SSH key of a host that is not in known_hosts, and add the key to that file"}
+}
+
+func stepTimeoutFlag() cli.Flag {
+	return &cli.DurationFlag{Name: "step-timeout", Usage: "`DURATION` fail a step that runs longer than this on its host (default 10m0s, or 30m0s for uploads and package downloads)", Action: notNegative("step-timeout")}
+}
+
 func parallelismFlag() cli.Flag {
-	return &cli.IntFlag{Name: "parallelism", Usage: "`N` work on at most so many hosts at a time (default 32)", Action: func(c *cli.Context, n int) error {
+	return &cli.IntFlag{Name: "parallelism", Category: shared, Usage: "`N` maximum number of hosts to work on in parallel (default 32)", Action: func(c *cli.Context, n int) error {
 		if n < 1 || n > maxParallelism {
 			return usageError("", "kinstall %s: -parallelism %d is not between 1 and %d", c.Command.Name, n, maxParallelism)
 		}
@@ -58,7 +70,7 @@ func parallelismFlag() cli.Flag {
 }
 
 func observeTimeoutFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "observe-timeout", Usage: "`DURATION` a host that has not answered all questions by then counts as unreachable (default 2m0s)", Action: notNegative("observe-timeout")}
+	return &cli.DurationFlag{Name: "observe-timeout", Category: shared, Usage: "`DURATION` treat a host as unreachable if inspecting it takes longer than this (default 2m0s)", Action: notNegative("observe-timeout")}
 }
 
 // notNegative returns a validator that rejects a negative duration.
@@ -74,16 +86,24 @@ func notNegative(name string) func(*cli.Context, time.Duration) error {
 // outputFlags returns the flags that control how a plan is printed.
 func outputFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
-		&cli.BoolFlag{Name: "show-addresses", Usage: "print the address plan too: each host's pod subnet, bridge, routes"},
-		&cli.BoolFlag{Name: "verbose", Usage: "show everything: new files, long diffs, what is the same on several hosts, digests in full"},
-		&cli.BoolFlag{Name: "no-pager", Usage: "print to the terminal, not through $PAGER or less"},
+		noColorFlag(),
+		&cli.BoolFlag{Name: "show-addresses", Category: shared, Usage: "also print each host's pod subnet, bridge and routes"},
+		&cli.BoolFlag{Name: "verbose", Category: shared, Usage: "show all details: new files, long diffs, changes that repeat on several hosts, and full digests"},
+		noPagerFlag(),
 	}
+}
+
+func noColorFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "no-color", Category: shared, Usage: "disable color; it is also disabled if NO_COLOR is set or the output is not a terminal"}
+}
+
+func noPagerFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "no-pager", Category: shared, Usage: "do not send the output through $PAGER or less"}
 }
 
 // formatFlag returns the flag that selects a plan's output format.
 func formatFlag() cli.Flag {
-	return &cli.StringFlag{Name: "format", Usage: "`FORM` print the plan as " + strings.Join(render.FormatNames(), ", ") + " (default text)"}
+	return &cli.StringFlag{Name: "format", Usage: "`FORMAT` output format: " + strings.Join(render.FormatNames(), ", ") + " (default text)"}
 }
 
 func joined(sets ...[]cli.Flag) []cli.Flag { return slices.Concat(sets...) }

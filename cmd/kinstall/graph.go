@@ -15,18 +15,20 @@ import (
 func (a *app) graphCommand() *cli.Command {
 	return &cli.Command{
 		Name: "graph", ArgsUsage: "FILE",
-		Usage: "write what waits for what in a saved plan",
+		Usage: "print the dependency graph of a saved plan",
 		Description: `
-Write the changes of a plan that was saved with kinstall plan -out, and which of
-them wait for which, for Graphviz or Mermaid. No host is connected to. Of many
-hosts a picture is of no use: -limit leaves some, and kinstall show FILE -format
-html shows what is around each step.`,
+Print the changes of a saved plan and the dependencies between them, for
+Graphviz or Mermaid. FILE is a plan from 'kinstall plan -out'. The command does
+not connect to any host.
+
+A graph of many hosts is too large to read. Select a few hosts with -limit, or
+browse each step's dependencies with 'kinstall show FILE -format html'.`,
 		UsageText: `
   kinstall graph lab.plan | dot -Tsvg >lab.svg
   kinstall graph lab.plan -limit emei -format mermaid`,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "format", Usage: "`FORM` write it as " + strings.Join(render.GraphFormats(), " or ") + " (default dot)"},
-			&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` only these hosts"},
+			&cli.StringFlag{Name: "format", Usage: "`FORMAT` output format: " + strings.Join(render.GraphFormats(), " or ") + " (default dot)"},
+			&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` include only these hosts"},
 		},
 		Action: a.graph,
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -9,16 +10,16 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-const introduction = `kinstall turns one inventory into a highly available Kubernetes cluster, over
-SSH. It shows what it will change before it changes anything, and a second run
-changes nothing.
+const introduction = `kinstall installs and manages a highly available Kubernetes cluster over SSH.
+You describe the cluster in one file, the inventory. kinstall shows a plan
+before it changes anything, and a second run changes nothing.
 `
 
 const overviewExamples = `
-  kinstall init lab.hcl               write an inventory to start from
-  kinstall validate lab.hcl           find its problems, without any connection
-  kinstall plan lab.hcl               see what would change, where and why
-  kinstall apply lab.hcl              see it again, say yes, and have it done
+  kinstall init lab.hcl               create a starter inventory
+  kinstall validate lab.hcl           check the inventory for errors
+  kinstall plan lab.hcl               preview the changes
+  kinstall apply lab.hcl              confirm and apply the changes
   kinstall kubeconfig lab.hcl -out kubeconfig
   kubectl --kubeconfig kubeconfig get nodes
 `
@@ -30,7 +31,7 @@ func overviewText(root *cli.App) string {
 		fmt.Fprintf(&b, "  %-11s %s\n", c.Name, c.Usage)
 	}
 	b.WriteString("\nExamples:" + overviewExamples)
-	b.WriteString("\n`kinstall COMMAND -h` shows a command's flags and examples. Flags may stand\nbefore or after FILE, with one dash or two.\n\nExit codes:\n" + exitCodes + "\n")
+	b.WriteString("\n`kinstall COMMAND -h` shows a command's flags and examples. Flags can come\nbefore or after FILE, and can start with one dash or two.\n\nExit codes:\n" + exitCodes + "\n")
 	return b.String()
 }
 
@@ -41,25 +42,56 @@ func overviewText(root *cli.App) string {
 func helpText(c *cli.Command) string {
 	var b strings.Builder
 	b.WriteString("Usage: " + synopsis(c) + "\n\n")
-	b.WriteString(strings.TrimSpace(c.Description) + "\n\nFlags:\n")
-	const column = 26
-	for _, f := range c.Flags {
-		names, value, usage := describeFlag(f)
-		head := strings.TrimRight("  "+names+" "+value, " ")
-		lines := render.Wrap(usage, 80-column)
-		if len(head)+2 > column {
-			b.WriteString(head + "\n")
-			head = ""
-		}
-		for _, line := range lines {
-			fmt.Fprintf(&b, "%-*s%s\n", column, head, line)
-			head = ""
+	b.WriteString(strings.TrimSpace(c.Description) + "\n")
+	for _, group := range flagGroups(c) {
+		b.WriteString("\n" + group.title + ":\n")
+		for _, f := range group.flags {
+			writeFlag(&b, f)
 		}
 	}
 	if c.UsageText != "" {
 		b.WriteString("\nExamples:\n" + strings.Trim(c.UsageText, "\n") + "\n")
 	}
 	return b.String()
+}
+
+// writeFlag writes a flag's names, and its description wrapped in a second column.
+func writeFlag(b *strings.Builder, f cli.Flag) {
+	const column = 26
+	names, value, usage := describeFlag(f)
+	head := strings.TrimRight("  "+names+" "+value, " ")
+	if len(head)+2 > column {
+		b.WriteString(head + "\n")
+		head = ""
+	}
+	for _, line := range render.Wrap(usage, 80-column) {
+		fmt.Fprintf(b, "%-*s%s\n", column, head, line)
+		head = ""
+	}
+}
+
+// flagGroup is a section of a command's help.
+type flagGroup struct {
+	title string
+	flags []cli.Flag
+}
+
+// flagGroups returns a command's own flags, followed by its shared flags. It omits an empty group.
+func flagGroups(c *cli.Command) []flagGroup {
+	own, common := flagGroup{title: "Flags"}, flagGroup{title: shared}
+	for _, f := range c.Flags {
+		if isShared(f) {
+			common.flags = append(common.flags, f)
+		} else {
+			own.flags = append(own.flags, f)
+		}
+	}
+	return slices.DeleteFunc([]flagGroup{own, common}, func(g flagGroup) bool { return len(g.flags) == 0 })
+}
+
+func isShared(f cli.Flag) bool {
+	categorized, ok := f.(cli.CategorizableFlag)
+	return ok && categorized.GetCategory() == shared
 }
 
 func synopsis(c *cli.Command) string {
@@ -70,7 +102,7 @@ func synopsis(c *cli.Command) string {
 // the last two from the flag's usage string, "`VALUE` text".
 func describeFlag(f cli.Flag) (names, value, text string) {
 	names = "-" + f.Names()[0]
-	if len(f.Names()) > 1 {
+	if len(f.Names()) > 1 && len(f.Names()[1]) == 1 { // a long alias is an old name, so it is not listed
 		names = "-" + f.Names()[1] + ", " + names
 	}
 	if documented, ok := f.(cli.DocGenerationFlag); ok {

@@ -16,10 +16,10 @@ const starterFile = "inventory.hcl"
 func (a *app) initCommand() *cli.Command {
 	return &cli.Command{
 		Name: "init", ArgsUsage: "[FILE]",
-		Usage: "write a commented inventory to start from",
+		Usage: "create a starter inventory",
 		Description: `
-Write a commented inventory to start from: to FILE, else to inventory.hcl. A
-file that is already there is left alone.`,
+Create a starter inventory, with comments that explain the settings. FILE
+defaults to inventory.hcl. An existing file is never overwritten.`,
 		UsageText: `
   kinstall init
   kinstall init lab.hcl`,

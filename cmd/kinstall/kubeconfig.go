@@ -17,35 +17,37 @@ import (
 func (a *app) kubeconfigCommand() *cli.Command {
 	return &cli.Command{
 		Name: "kubeconfig", ArgsUsage: "FILE",
-		Usage: "print a kubeconfig: an administrator's, or a user's",
+		Usage: "create a kubeconfig for an administrator or a user",
 		Description: `
-Print a kubeconfig for an administrator of the cluster, with a new certificate
-and key in it: keep it to yourself. It points to the cluster's endpoint and is
-signed by the CA in pki/. kinstall first checks over SSH that pki/ is current.
-If no control-plane node answers, it warns and continues.
+Print a kubeconfig for a cluster administrator. Keep it secret: it contains a
+new private key and a certificate signed by the CA in pki/. The kubeconfig
+points to the cluster's endpoint.
+
+kinstall first checks over SSH that pki/ is current. If no control-plane node
+responds, it prints a warning and continues.
 
 With -user, the kubeconfig has only the permissions that RBAC grants to this
-user and its groups (docs/guides/authentication.md). It can't be revoked, and
-expires after -valid.`,
+user and its groups (docs/guides/authentication.md). The certificate can't be
+revoked. It expires after the duration that -valid sets.`,
 		UsageText: `
   kinstall kubeconfig lab.hcl -out kubeconfig
   kubectl --kubeconfig kubeconfig get nodes
 
-  # without leaving a file behind
+  # Use a kubeconfig without saving it.
   kubectl --kubeconfig <(kinstall kubeconfig lab.hcl) get nodes
 
-  # for a developer, who may change what is in one namespace
+  # Give a developer edit access to one namespace.
   kubectl create rolebinding developers -n shop --clusterrole=edit \
       --group=developers
   kinstall kubeconfig lab.hcl -user anna -group developers -valid 8h \
       -namespace shop -out anna.kubeconfig`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "`FILE` write it to a file, readable by you alone; one that is there is left alone"},
-			&cli.BoolFlag{Name: "force", Usage: "replace the file"},
-			&cli.StringFlag{Name: "user", Usage: "`NAME` for this user, who is no administrator"},
-			&cli.StringSliceFlag{Name: "group", Usage: "`GROUP,…` that the user is in"},
-			&cli.DurationFlag{Name: "valid", Usage: "`DURATION` how long it is good for (default 8h0m0s with -user, else cert_validity)"},
-			&cli.StringFlag{Name: "namespace", Usage: "`NAME` the one that kubectl works in unless told otherwise"},
+			&cli.StringFlag{Name: "out", Usage: "`FILE` write the kubeconfig to this file, which only you can read; the file must not exist unless you pass -force"},
+			&cli.BoolFlag{Name: "force", Usage: "overwrite an existing file"},
+			&cli.StringFlag{Name: "user", Usage: "`NAME` create the kubeconfig for this user instead of an administrator"},
+			&cli.StringSliceFlag{Name: "group", Usage: "`GROUP,…` the groups of the user"},
+			&cli.DurationFlag{Name: "valid", Usage: "`DURATION` how long the certificate is valid (default 8h0m0s with -user, otherwise the inventory's cert_validity)"},
+			&cli.StringFlag{Name: "namespace", Usage: "`NAME` kubectl's default namespace"},
 		}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.kubeconfig,
 	}

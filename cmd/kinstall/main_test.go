@@ -245,8 +245,8 @@ func (f *fakeFleet) Look(_ context.Context, _ *plan.Delta, checks []resource.Che
 	return f.failed
 }
 
-func (f *fakeFleet) Outdated(_ context.Context, authority string, next resource.Stage) (cluster.Outdated, error) {
-	if authority != plan.AuthorityKubernetes || next != resource.StageSign {
+func (f *fakeFleet) Outdated(_ context.Context, ca string, next resource.Stage) (cluster.Outdated, error) {
+	if ca != plan.AuthorityKubernetes || next != resource.StageSign {
 		return cluster.Outdated{}, nil
 	}
 	return cluster.Outdated{Workloads: []cluster.Workload{{Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}}, Pods: []string{"shop/import"}}, nil
@@ -569,7 +569,7 @@ func TestHelp(t *testing.T) {
 	for name, args := range map[string][]string{
 		"overview": {"-h"}, "init": {"init", "-h"}, "validate": {"validate", "lab.hcl", "--help"}, "plan": {"plan", "-h"},
 		"apply": {"help", "apply"}, "backup": {"backup", "-h"}, "restore": {"restore", "-h"}, "recover": {"recover", "-h"}, "approve": {"approve", "-h"}, "kubeconfig": {"kubeconfig", "-help"}, "bundle": {"bundle", "-h"}, "version": {"version", "-h"}, "show": {"show", "-h"}, "graph": {"graph", "-h"},
-		"explain": {"explain", "-h"}, "reset": {"reset", "-h"}, "status": {"status", "-h"}, "completion": {"completion", "-h"}, "man": {"man", "-h"},
+		"explain": {"explain", "-h"}, "reset": {"reset", "-h"}, "rotate": {"rotate", "-h"}, "status": {"status", "-h"}, "completion": {"completion", "-h"}, "man": {"man", "-h"},
 	} {
 		if code := th.run(args...); code != exitOK {
 			t.Errorf("%v: exit code %d: %s", args, code, th.err.String())

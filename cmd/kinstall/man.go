@@ -10,10 +10,10 @@ import (
 func (a *app) manCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "man",
-		Usage: "write the man page, which has the help of all commands",
+		Usage: "print the man page",
 		Description: `
-Write the man page, which has the help of all commands. Packages install it:
-then it is shown by man kinstall.`,
+Print the man page, which contains the help of all commands. If you installed
+kinstall from a package, run 'man kinstall' to read it.`,
 		UsageText: `
   kinstall man >kinstall.1 && man ./kinstall.1`,
 		Action: func(c *cli.Context) error { return a.print(manPage(c.App, buildVersion(), date)) },
@@ -30,12 +30,15 @@ func manPage(root *cli.App, version, date string) string {
 	b.WriteString(".SH NAME\nkinstall \\- highly available Kubernetes clusters on your own machines\n")
 	b.WriteString(".SH SYNOPSIS\n.B kinstall\n\\fICOMMAND\\fR [flags] [\\fIFILE\\fR]\n")
 	b.WriteString(".SH DESCRIPTION\n" + roff(introduction))
-	b.WriteString(".PP\nFlags may stand before or after FILE, with one dash or two.\n.SH COMMANDS\n")
+	b.WriteString(".PP\nFlags can come before or after FILE, and can start with one dash or two.\n.SH COMMANDS\n")
 	for _, c := range root.Commands {
 		fmt.Fprintf(&b, ".SS %s\n%s\n", roff(synopsis(c)), roff(strings.TrimSpace(c.Description)))
-		for _, f := range c.Flags {
-			names, value, text := describeFlag(f)
-			fmt.Fprintf(&b, ".TP\n\\fB%s\\fR \\fI%s\\fR\n%s\n", roff(names), roff(value), roff(text))
+		for _, group := range flagGroups(c) {
+			b.WriteString(".PP\n" + group.title + ":\n")
+			for _, f := range group.flags {
+				names, value, text := describeFlag(f)
+				fmt.Fprintf(&b, ".TP\n\\fB%s\\fR \\fI%s\\fR\n%s\n", roff(names), roff(value), roff(text))
+			}
 		}
 		b.WriteString(".PP\nExamples:\n" + preformatted(c.UsageText))
 	}

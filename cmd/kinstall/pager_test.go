@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// paged returns a theater with a terminal and the given pager command.
+// paged returns a harness with a terminal and the given pager command.
 func paged(t *testing.T, pager string) *testHarness {
 	th := newTestHarness(t)
 	th.console.outTerminal = true

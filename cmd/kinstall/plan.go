@@ -11,25 +11,27 @@ import (
 func (a *app) planCommand() *cli.Command {
 	return &cli.Command{
 		Name: "plan", ArgsUsage: "FILE",
-		Usage: "show what apply would change, and change nothing",
+		Usage: "preview the changes that apply would make",
 		Description: `
-Show what apply would change on which host, and why. Nothing is changed, on any
-host or here. docs/concepts/reading-a-plan.md explains what is printed.`,
+Show the changes that apply would make on each host, and the reason for each
+change. The command changes nothing on the hosts or on your workstation.
+
+docs/concepts/reading-a-plan.md explains the output.`,
 		UsageText: `
   kinstall plan lab.hcl
   kinstall plan lab.hcl -limit emei,shaolin
   kinstall plan lab.hcl -skip-unreachable
   kinstall plan lab.hcl -var version=1.36.3 -show-addresses
-  kinstall plan lab.hcl -out lab.plan       to be reviewed, and applied later
+  kinstall plan lab.hcl -out lab.plan       save it to review and apply later
   kinstall plan lab.hcl -json | jq -r '.changes[] | .host + " " + .id'
 
-  # in CI: tell "nothing to do" (0), "would change something" (2) and trouble
+  # In CI: exit with 0 if there is nothing to do, and 2 if changes are pending.
   kinstall plan lab.hcl -detailed-exitcode`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with 2 when something would change, or the cluster is not healthy"},
+			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with code 2 if changes are pending or the cluster is unhealthy"},
 			formatFlag(),
-			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/reference/plan-json.md)"},
-			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall apply (docs/guides/reviews.md)"},
+			&cli.BoolFlag{Name: "json", Usage: "same as -format json (docs/reference/plan-json.md)"},
+			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan for kinstall show and kinstall apply (docs/guides/reviews.md)"},
 		}, hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.plan,
 	}

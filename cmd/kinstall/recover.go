@@ -24,20 +24,18 @@ import (
 func (a *app) recoverCommand() *cli.Command {
 	return &cli.Command{
 		Name: "recover", ArgsUsage: "FILE",
-		Usage: "update a lost or outdated pki/ and lock file from the cluster",
+		Usage: "recover a lost or outdated pki/ and lock file from the cluster",
 		Description: `
-Restore pki/ and the lock file from the copy that the control-plane nodes keep.
-Only missing and outdated files are written. Replaced keys move to a
-subdirectory of pki/, and no host is changed.
+Recover pki/ and the lock file from the copy on the control-plane nodes. The
+command writes only missing and outdated files, and moves replaced keys to a
+subdirectory of pki/. No host is changed.
 
-It is safe to run at any time, also before the first apply: CI jobs run it
-before each plan and apply. See docs/guides/teams.md. To restore the cluster's
-data, use 'kinstall restore'.`,
+You can run it at any time, even before the first apply. CI jobs run it before
+each plan and apply; see docs/guides/teams.md. To restore the cluster's data,
+use 'kinstall restore'.`,
 		UsageText: `
   kinstall recover lab.hcl`,
-		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "trust-on-first-use", Usage: "accept the key of a host that is not in known_hosts yet, and write it down there"},
-		}, becomeFlags(), secretFlags(), inventoryFlags()),
+		Flags:  joined([]cli.Flag{trustFlag()}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.recoverDirectory,
 	}
 }

@@ -15,31 +15,34 @@ import (
 func (a *app) resetCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reset", ArgsUsage: "FILE",
-		Usage: "give hosts, or a whole cluster, back as they were",
+		Usage: "uninstall Kubernetes from some hosts or the whole cluster",
 		Description: `
-Take hosts out of the cluster, or the whole cluster away, and leave the machines
-as they were before kinstall: programs, containers, images, data, network, users
-and kernel parameters. Files that kinstall replaced are put back. The plan names
-what goes, and nothing is done before you say yes; for a whole cluster, you type
-its name. What stays all the same is listed in docs/guides/uninstall.md.
+Uninstall Kubernetes from some hosts or from the whole cluster, and return the
+machines to their original state. This covers components, containers, images,
+data, network settings, users and kernel parameters. Files that kinstall
+replaced are restored. docs/guides/uninstall.md lists what a reset leaves.
 
-With -host, the others learn of it, pods are drained, and what would cost the
-quorum of etcd or the last master is refused. A whole cluster needs no API that
-answers, nor any host but those that are reset.
+A reset deletes all cluster data on these hosts, including the data of etcd and
+of containers. kinstall first shows the plan and asks for confirmation. For a
+whole cluster, you must type the cluster's name.
 
-All data goes with it, etcd's and that of containers included. Interrupted, the
-same command goes on.`,
+With -host, kinstall drains the nodes and updates the remaining hosts. It
+refuses to remove the last control-plane node or to break etcd's quorum. A reset
+of the whole cluster does not need a working API, and connects only to the hosts
+that it resets.
+
+To resume an interrupted reset, run the same command again.`,
 		UsageText: `
-  kinstall reset lab.hcl -host huashan          this host leaves the cluster
-  kinstall reset lab.hcl -dry-run               what a whole cluster would lose
-  kinstall reset lab.hcl                        the whole cluster goes
-  kinstall reset lab.hcl -confirm wuxia         the same without a terminal
-  kinstall reset lab.hcl -packages              and packages that came with it`,
+  kinstall reset lab.hcl -host huashan      remove this host from the cluster
+  kinstall reset lab.hcl -dry-run           preview a reset of the whole cluster
+  kinstall reset lab.hcl                    reset the whole cluster
+  kinstall reset lab.hcl -confirm wuxia     the same, without a prompt
+  kinstall reset lab.hcl -packages          also uninstall packages`,
 		Flags: joined([]cli.Flag{
-			&cli.StringSliceFlag{Name: "host", Usage: "`HOST,…` only these hosts, which leave the cluster"},
-			&cli.BoolFlag{Name: "packages", Usage: "uninstall the packages that kinstall brought, too"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the plan, and change nothing"},
-			&cli.StringFlag{Name: "confirm", Usage: "`NAME` the name of the cluster that goes, instead of being asked for it"},
+			&cli.StringSliceFlag{Name: "host", Usage: "`HOST,…` reset only these hosts, and remove them from the cluster"},
+			&cli.BoolFlag{Name: "packages", Usage: "also uninstall the packages that kinstall installed"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
+			&cli.StringFlag{Name: "confirm", Usage: "`NAME` confirm the reset of a whole cluster with the cluster's name instead of a prompt"},
 		}, applyFlags(), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.reset,
 	}

@@ -23,17 +23,17 @@ func (a *app) restoreCommand() *cli.Command {
 		Name: "restore", ArgsUsage: "FILE [BACKUP]",
 		Usage: "restore the cluster from a backup",
 		Description: `
-Replace everything in etcd with the data of a backup. BACKUP is a file from
+Replace all data in etcd with the data of a backup. BACKUP is a file from
 'kinstall backup', or a snapshot from an etcd member. kinstall checks the
 backup's encryption keys, CAs and versions, shows the plan, and asks for the
 cluster's name. The hosts keep their current CAs and keys.
 
-Missing components are installed, as by apply, so the hosts may be new machines.
-The etcd members stop together, once all have the restored data. Their previous
-data is moved aside, and -undo returns to it. If a restore is interrupted, run
-it again.
+Like apply, restore installs missing components, so the hosts can be new
+machines. The etcd members stop together, after all of them have received the
+restored data. Each member keeps its previous data, and -undo restores that
+data. If a restore is interrupted, run it again.
 
-If most members are lost, or have new addresses, use -from.`,
+If etcd has lost its quorum, or most members have new addresses, use -from.`,
 		UsageText: `
   kinstall restore lab.hcl wuxia-20270102T030405Z.backup
   kinstall restore lab.hcl etcd-20270102T030405Z-r51234.db
@@ -45,13 +45,13 @@ If most members are lost, or have new addresses, use -from.`,
   kinstall restore -unpack restored wuxia-20270102T030405Z.backup
                                  extract the inventory and pki/ from a backup`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "from", Usage: "`HOST` back up the etcd member on this host, and restore that backup; of several hosts (a,b,c), the one with the latest data is used"},
-			&cli.BoolFlag{Name: "undo", Usage: "back up the data that etcd had before the last restore, and restore that backup"},
+			&cli.StringFlag{Name: "from", Usage: "`HOST` back up the etcd member on this host, and restore that backup; with a list (a,b,c), use the member with the latest data"},
+			&cli.BoolFlag{Name: "undo", Usage: "undo the last restore: back up etcd's data from before that restore, and restore that backup"},
 			&cli.BoolFlag{Name: "allow-other-cluster", Usage: "accept a backup that shares no CA with this cluster"},
-			&cli.StringFlag{Name: "unpack", Usage: "`DIR` write the files of a backup there, and do nothing else"},
-			&cli.StringFlag{Name: "out", Usage: "`FILE` save the plan, for kinstall show and kinstall explain, and change nothing"},
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
-			&cli.DurationFlag{Name: "step-timeout", Usage: "`DURATION` a step has failed that takes longer on its host (default 10m0s, or 30m0s where files are uploaded or packages fetched)", Action: notNegative("step-timeout")},
+			&cli.StringFlag{Name: "unpack", Usage: "`DIR` only extract the files of a backup into this new directory"},
+			&cli.StringFlag{Name: "out", Usage: "`FILE` only save the plan, for kinstall show and kinstall explain"},
+			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
+			stepTimeoutFlag(),
 		}, archiveFlags(), without(hostFlags(), "limit", "forget", "reset"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.restore,
 	}
@@ -184,9 +184,9 @@ func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 // Secrets in the backup depend on the old ones.
 func checkCAsExist(d *plan.Delta, backup *archive.Archive) error {
 	for _, item := range d.Items {
-		if authority, ok := item.Step.Resource.(resource.Authority); ok && item.Change.Action == resource.Create {
+		if ca, ok := item.Step.Resource.(resource.Authority); ok && item.Change.Action == resource.Create {
 			return usageError(fmt.Sprintf("they are in a backup of kinstall's: kinstall restore -unpack DIR %s", filepath.Base(backup.Path)),
-				"%s lacks the authority %q, which all that the cluster has relies on", d.Plan.Inventory.PKI.Dir, authority.Name)
+				"%s lacks the authority %q, which all that the cluster has relies on", d.Plan.Inventory.PKI.Dir, ca.Name)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/archive"
 )
 
-// backedUpLab is a theater with a backup of its cluster.
+// backedUpLab returns a harness with a backup of its cluster.
 func backedUpLab(t *testing.T) *testHarness {
 	t.Helper()
 	th := newTestHarness(t)
@@ -24,7 +24,7 @@ func backedUpLab(t *testing.T) *testHarness {
 		t.Fatal(err)
 	}
 	write(t, "authorities/ca.key", "the key of everything")
-	if code := th.run("backup", "lab.hcl", "-clear", "-out", "lab.backup"); code != exitOK {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", "lab.backup"); code != exitOK {
 		t.Fatal(th.err.String())
 	}
 	th.fleet.calls = nil
@@ -67,7 +67,7 @@ func TestRestoreUndo(t *testing.T) {
 		return &provision.Report{Interrupted: true}, provision.ErrInterrupted
 	}
 	answer("wuxia\n")(th)
-	if code := th.run("restore", "lab.hcl", "-undo", "-clear"); code != exitInterrupted {
+	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption"); code != exitInterrupted {
 		t.Fatalf("exit code %d: %s", code, th.err.String())
 	}
 	if diff := cmp.Diff([]string{"snapshot before", "close"}, th.fleet.calls[:2]); diff != "" {
@@ -89,7 +89,7 @@ func TestRestoreUndo(t *testing.T) {
 	if err := os.Remove(made); err != nil {
 		t.Fatal(err)
 	}
-	if code := th.run("restore", "lab.hcl", "-undo", "-clear", "-yes"); code != exitFailure || !strings.Contains(th.err.String(), "has data of before a restoration") {
+	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption", "-yes"); code != exitFailure || !strings.Contains(th.err.String(), "has data of before a restoration") {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
 }

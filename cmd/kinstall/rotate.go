@@ -15,25 +15,29 @@ import (
 
 func (a *app) rotateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rotate", ArgsUsage: "FILE AUTHORITY",
-		Usage: "replace an authority by a new one",
+		Name: "rotate", ArgsUsage: "FILE CA",
+		Usage: "rotate a CA or the service account signing key",
 		Description: `
-Replace an authority and all that it has signed, while the cluster goes on.
-AUTHORITY is one of kubernetes, etcd, front-proxy and service-account (the key
-that signs tokens). That takes three stages, each with a plan and a question:
-all hosts trust a new authority beside the old one; the new one signs; the old
-one is trusted no longer.
+Replace a CA and reissue its certificates while the cluster keeps running. CA is
+kubernetes, etcd or front-proxy. Use service-account to rotate the key that
+signs service account tokens.
 
-Programs in pods that know the old one alone would lose the API: their workloads
-bring their pods anew before. Interrupted, the same command goes on.`,
+A rotation has three stages. Each stage shows a plan and asks for confirmation.
+
+  1. All hosts trust the new CA in addition to the old one.
+  2. The new CA signs all certificates.
+  3. The hosts stop trusting the old CA.
+
+Pods that know only the old CA or key would lose access to the API, so kinstall
+restarts their workloads first. To resume an interrupted rotation, run the same
+command again.`,
 		UsageText: `
   kinstall rotate lab.hcl kubernetes
-  kinstall rotate lab.hcl etcd -dry-run         the plan of the next stage
-  kinstall rotate lab.hcl kubernetes -keep-pods
-                                 stop where pods must be started anew: you do it`,
+  kinstall rotate lab.hcl etcd -dry-run           preview the next stage
+  kinstall rotate lab.hcl kubernetes -keep-pods   restart workloads yourself`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "dry-run", Usage: "show the next stage's plan, and change nothing"},
-			&cli.BoolFlag{Name: "keep-pods", Usage: "start no pods anew, and stop where that is needed"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan of the next stage"},
+			&cli.BoolFlag{Name: "keep-pods", Usage: "do not restart workloads; stop if any pods need a restart"},
 		}, without(applyFlags(), "json"), without(connectionFlags(), "skip-unreachable"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.rotate,
 	}

@@ -13,17 +13,18 @@ func (a *app) showCommand() *cli.Command {
 		Name: "show", ArgsUsage: "FILE",
 		Usage: "print a saved plan",
 		Description: `
-Print a plan that was saved with kinstall plan -out, as it was printed then. No
-host is connected to, and nothing but the file is needed.`,
+Print a plan that was saved with 'kinstall plan -out'. The output is the same as
+when the plan was saved. The command needs only that file, and does not connect
+to any host.`,
 		UsageText: `
   kinstall show lab.plan
   kinstall show lab.plan -verbose
   kinstall show lab.plan -json | jq .summary
-  kinstall show lab.plan -format markdown   for a comment of a pull request
+  kinstall show lab.plan -format markdown         for a pull request comment
   kinstall show lab.plan -format html >lab.html   for a browser`,
 		Flags: joined([]cli.Flag{
 			formatFlag(),
-			&cli.BoolFlag{Name: "json", Usage: "the same as -format json (docs/reference/plan-json.md)"},
+			&cli.BoolFlag{Name: "json", Usage: "same as -format json (docs/reference/plan-json.md)"},
 		}, outputFlags()),
 		Action: a.show,
 	}

@@ -17,7 +17,7 @@ const watchInterval = 5 * time.Second
 func (a *app) statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", ArgsUsage: "FILE",
-		Usage: "show the health of the cluster on one page",
+		Usage: "show the health of the cluster",
 		Description: `
 Show the health of the cluster. The first line says "healthy" if a new pod would
 start, and shows the worst finding otherwise. A check that could not run is
@@ -31,12 +31,12 @@ not run, and 4 if a host can't be reached.`,
   kinstall status lab.hcl -watch
   kinstall status lab.hcl -json | jq -r '.findings[].text'
 
-  # from cron, which mails what is printed: only when something is wrong
+  # In a cron job: print, and therefore send mail, only if there is a problem.
   out=$(kinstall status lab.hcl 2>&1) || echo "$out"`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "watch", Usage: "look again every 5 seconds, until it is interrupted"},
-			&cli.BoolFlag{Name: "json", Usage: "print it as JSON (docs/status.schema.json); with -watch an object a line"},
-			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
+			&cli.BoolFlag{Name: "watch", Usage: "refresh every 5 seconds until you press Ctrl-C"},
+			&cli.BoolFlag{Name: "json", Usage: "print the status as JSON (docs/status.schema.json); with -watch, print one object per line"},
+			noColorFlag(),
 			parallelismFlag(), observeTimeoutFlag(),
 		}, becomeFlags(), secretFlags(), inventoryFlags()),
 		Action: a.runStatus,

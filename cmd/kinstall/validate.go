@@ -11,20 +11,22 @@ import (
 func (a *app) validateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "validate", ArgsUsage: "FILE",
-		Usage: "find an inventory's problems, without any connection",
+		Usage: "check an inventory without connecting to any host",
 		Description: `
-Report all problems of an inventory at once, each with its line and a hint. It
-also checks manifests, charts and the API server's policy files, and connects to
-no host. docs/reference/inventory.md describes every block and attribute.`,
+Check an inventory and report all of its errors, each with a line number and a
+hint. The command also checks manifests, charts and the API server's policy
+files. It does not connect to any host.
+
+docs/reference/inventory.md describes every block and attribute.`,
 		UsageText: `
   kinstall validate lab.hcl
-  kinstall validate lab.hcl -resolved       with everything filled in
+  kinstall validate lab.hcl -resolved       show the default values too
   kinstall validate lab.hcl -json           for editors and CI
   KINSTALL_VAR_version=1.36.3 kinstall validate lab.hcl`,
 		Flags: joined([]cli.Flag{
-			&cli.BoolFlag{Name: "resolved", Usage: "print the inventory with every default filled in"},
+			&cli.BoolFlag{Name: "resolved", Usage: "print the inventory with all default values filled in"},
 			&cli.BoolFlag{Name: "json", Usage: "print the diagnostics as JSON"},
-			&cli.BoolFlag{Name: "no-color", Usage: "no color, as with NO_COLOR set or without a terminal"},
+			noColorFlag(),
 		}, inventoryFlags()),
 		Action: a.validate,
 	}

@@ -14,8 +14,8 @@ import (
 func (a *app) versionCommand() *cli.Command {
 	return &cli.Command{
 		Name:        "version",
-		Usage:       "print the version, and the Kubernetes versions it installs",
-		Description: "Print the version of kinstall, and the Kubernetes versions it installs.",
+		Usage:       "print the version and the supported Kubernetes versions",
+		Description: "Print the version of kinstall and the Kubernetes versions that it supports.",
 		UsageText:   "  kinstall version",
 		Action: func(*cli.Context) error {
 			return a.print(fmt.Sprintf("kinstall %s (%s, %s/%s)\nKubernetes %s\n", buildVersion(), runtime.Version(), runtime.GOOS, runtime.GOARCH,

@@ -66,7 +66,7 @@ type connectedFleet interface {
 	ApproveRequests(context.Context, *plan.Plan) ([]fleet.Decision, error)
 	Snapshot(ctx context.Context, from string) (*fleet.Snapshot, error)
 	Before(context.Context) (*fleet.Snapshot, error)
-	Outdated(ctx context.Context, authority string, next resource.Stage) (cluster.Outdated, error)
+	Outdated(ctx context.Context, ca string, next resource.Stage) (cluster.Outdated, error)
 	Restart(ctx context.Context, workloads []cluster.Workload, log func(string)) error
 	Close() error
 }

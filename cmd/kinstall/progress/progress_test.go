@@ -34,7 +34,7 @@ func item(host string, action resource.Action, r resource.Resource) plan.Item {
 
 var hosts = []progress.Host{{Name: plan.Operator, Total: 1}, {Name: "shaolin", Total: 3}, {Name: "emei", Total: 2}, {Name: plan.Cluster, Total: 1}}
 
-// playEvents sends the events of a short apply to a display, and calls look in between.
+// playEvents sends the events of a short apply to a display, and calls capture in between.
 func playEvents(d progress.Display, c *clock, capture func(when string)) {
 	hostsFile := item("shaolin", resource.Update, resource.File{Path: "/etc/hosts"})
 	etcd := item("shaolin", resource.Create, resource.Artifact{Name: "etcd"})
