@@ -20,16 +20,16 @@ func newBuilder(c *cli.Context) *components.Builder {
 
 func componentsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "components", Usage: "build the real components into a local mirror",
+		Name: "components", Usage: "build the cluster components into a local mirror",
 		UsageText: "lab components [-flannel] [-kubernetes VERSION]",
-		Description: `Kubernetes, etcd, containerd, the CNI plugins and CoreDNS are built from their
-Go modules, runc and the toolbox taken from Debian packages, into a folder with
-the layout of the official download locations: what an inventory names as
-artifacts { source = … }. The first run takes 10 to 20 minutes; after that only
-what has changed is built.`,
+		Description: `Builds Kubernetes, etcd, containerd, the CNI plugins and CoreDNS from their Go
+modules, and takes runc and the toolbox from Debian packages. The mirror is a
+directory with the layout of the official download locations. An inventory uses
+it with artifacts { source = … }. The first run takes 10 to 20 minutes. Later
+runs build only the components that have changed.`,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "flannel", Usage: "build flannel, too (needs gcc)"},
-			&cli.StringFlag{Name: "kubernetes", Usage: "build this `VERSION` of Kubernetes, too, to upgrade from (" + components.PreviousKubernetes + ")"},
+			&cli.BoolFlag{Name: "flannel", Usage: "also build flannel (requires gcc)"},
+			&cli.StringFlag{Name: "kubernetes", Usage: "also build this `VERSION` of Kubernetes, for upgrade tests (such as " + components.PreviousKubernetes + ")"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 0 {
@@ -50,10 +50,10 @@ what has changed is built.`,
 
 func kubectlCommand() *cli.Command {
 	return &cli.Command{
-		Name: "kubectl", Usage: "run kubectl on the operator's side of the lab", ArgsUsage: "ARGUMENTS…",
+		Name: "kubectl", Usage: "run kubectl against the lab's cluster", ArgsUsage: "ARGUMENTS…",
 		UsageText: "lab kubectl ARGUMENTS…\n\n   lab kubectl get pods -A -o wide",
-		Description: `The kubectl of the mirror, with the kubeconfig that make lab left in the
-operator's directory (kinstall kubeconfig -out …/admin.conf INVENTORY).`,
+		Description: `Runs the mirror's kubectl with admin.conf in the lab's workstation directory.
+"make lab" creates that file with kinstall kubeconfig -out …/admin.conf.`,
 		SkipFlagParsing: true,
 		Action: func(c *cli.Context) error {
 			l, err := open(c)

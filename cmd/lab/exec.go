@@ -11,13 +11,13 @@ import (
 
 func execCommand() *cli.Command {
 	return &cli.Command{
-		Name: "exec", Usage: "run a command on the operator's side of the network", ArgsUsage: "-- CMD [ARGUMENTS]",
+		Name: "exec", Usage: "run a local command with access to the lab's network", ArgsUsage: "-- CMD [ARGUMENTS]",
 		UsageText: "lab exec -- CMD [ARGUMENTS]\n\n   lab exec -- kinstall plan inventories/lab.hcl\n   lab exec -- bash",
-		Description: `The command gets this terminal, and its exit code is lab's. Its environment
-names, as variables of an inventory:
+		Description: `The command uses this terminal, and lab exits with the command's exit code.
+These environment variables set inventory variables:
 
-   KINSTALL_VAR_lab      folder with id_ed25519, known_hosts and ssh_config
-   KINSTALL_VAR_mirror   folder with the component mirror`,
+   KINSTALL_VAR_lab      directory with id_ed25519, known_hosts and ssh_config
+   KINSTALL_VAR_mirror   directory of the component mirror`,
 		Action: func(c *cli.Context) error {
 			if !c.Args().Present() {
 				return errors.New("exec: no command given")
@@ -33,10 +33,10 @@ names, as variables of an inventory:
 
 func sshCommand() *cli.Command {
 	return &cli.Command{
-		Name: "ssh", Usage: "open an SSH session with a machine", ArgsUsage: "[USER@]HOST [CMD]",
+		Name: "ssh", Usage: "open an SSH session on a machine", ArgsUsage: "[USER@]HOST [CMD]",
 		UsageText: "lab ssh [USER@]HOST [CMD]\n\n   lab ssh shaolin\n   lab ssh shaolin journalctl -u kubelet -n 20\n   lab ssh operator@shaolin sudo id",
-		Description: `USER is root, or "operator", who may use sudo. The machine's host key is
-verified. The exit code is the command's.`,
+		Description: `USER is root or "operator", a user with sudo rights. The machine's host key is
+verified. lab exits with the command's exit code.`,
 		Action: func(c *cli.Context) error {
 			if !c.Args().Present() {
 				return errors.New("ssh: no HOST given")

@@ -39,20 +39,21 @@ func exitCode(err error) int {
 func newApp() *cli.App {
 	return &cli.App{
 		Name:      "lab",
-		Usage:     "boot real machines for an inventory on this one",
+		Usage:     "run test machines for an inventory on this Linux host",
 		UsageText: "lab [-name NAME] COMMAND [ARGUMENTS]",
-		Description: `Each host block of an inventory becomes a Debian machine of its own (systemd,
-sshd, host name, network namespace) at its address, on a network that reaches
-nothing outside. Needs root; installs what it needs on a Debian host.
+		Description: `lab boots a Debian machine for each host of an inventory, with the host's
+address. Each machine has its own systemd, sshd, hostname and network namespace.
+The lab's network is isolated from all other networks. lab requires root. On a
+Debian host, it installs its own dependencies.
 
-   lab up inventories/lab.hcl      boot the machines, or bring them up to date
+   lab up inventories/lab.hcl      boot or update the machines
    lab exec -- kinstall apply inventories/lab.hcl
    lab ssh shaolin systemctl --failed
-   lab cut wudang                  pull its cable; "lab heal wudang" plugs it in
-   lab stop emei                   cut its power; "lab start emei" boots it
-   lab down                        remove it all
+   lab cut wudang                  disconnect it; "lab heal wudang" reconnects it
+   lab stop emei                   power it off; "lab start emei" boots it
+   lab down                        remove the lab
 
-Several labs can be up at once, each under its own -name.`,
+To run several labs at once, give each a different -name.`,
 		HideVersion:     true,
 		HideHelpCommand: true,
 		Flags: []cli.Flag{
@@ -61,11 +62,11 @@ Several labs can be up at once, each under its own -name.`,
 		Commands: []*cli.Command{
 			componentsCommand(), upCommand(), downCommand(), statusCommand(),
 			execCommand(), sshCommand(), kubectlCommand(),
-			machineCommand("cut", "pull a machine's cable", "Its eth0 loses the carrier. The cable stays pulled, also over reboots,\nuntil heal or up.", (*lab.Lab).Cut),
-			machineCommand("heal", "plug a machine's cable in again", "", (*lab.Lab).Heal),
-			machineCommand("stop", "cut a machine's power", "Every process on it ends at once; nothing is shut down. Its disk stays.", (*lab.Lab).Stop),
-			machineCommand("start", "boot a stopped machine", "It has the disk it had. Ends when its sshd answers.", (*lab.Lab).Start),
-			machineCommand("reboot", "shut a machine down cleanly and boot it", "Ends when its sshd answers.", (*lab.Lab).Reboot),
+			machineCommand("cut", "disconnect a machine from the network", "The machine's eth0 loses its carrier. The machine stays disconnected, even\nafter a reboot, until you run lab heal or lab up.", (*lab.Lab).Cut),
+			machineCommand("heal", "reconnect a machine to the network", "", (*lab.Lab).Heal),
+			machineCommand("stop", "power off a machine", "Kills all processes immediately, without a clean shutdown. The disk is kept.", (*lab.Lab).Stop),
+			machineCommand("start", "boot a stopped machine", "The machine boots from its existing disk. Waits until sshd responds.", (*lab.Lab).Start),
+			machineCommand("reboot", "reboot a machine cleanly", "Waits until sshd responds.", (*lab.Lab).Reboot),
 		},
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
@@ -89,7 +90,7 @@ func open(c *cli.Context) (*lab.Lab, error) {
 	return l, nil
 }
 
-// machineCommand makes a command that does one thing to one machine.
+// machineCommand returns a command that runs one action on one machine.
 func machineCommand(name, usage, description string, do func(*lab.Lab, context.Context, string) error) *cli.Command {
 	return &cli.Command{
 		Name: name, Usage: usage, Description: description, ArgsUsage: "HOST",

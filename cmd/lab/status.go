@@ -14,11 +14,11 @@ import (
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "list the machines and what they are doing",
+		Name: "status", Usage: "list the machines and their states",
 		UsageText: "lab status [-json]\n\n   lab status\n   lab status -json | jq -r '.machines[].name'",
-		Description: `States: running; cut (running, its cable pulled); stopped. The uptime counts
-from the machine's latest boot.`,
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print a JSON document for programs"}},
+		Description: `A machine's state is running, cut (running, but disconnected from the network)
+or stopped. The uptime counts from the machine's last boot.`,
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the status as JSON"}},
 		Action: func(c *cli.Context) error {
 			l, err := open(c)
 			if err != nil {

@@ -16,21 +16,24 @@ func upCommand() *cli.Command {
 	return &cli.Command{
 		Name: "up", Usage: "boot a machine for each host of an inventory", ArgsUsage: "INVENTORY",
 		UsageText: "lab up [-release [HOST=]RELEASE]… INVENTORY\n\n   lab up inventories/lab.hcl\n   lab -name trial up trial.hcl\n   lab up -release trixie inventories/lab.hcl\n   lab up -release huashan=trixie inventories/lab.hcl",
-		Description: `Machines that run stay as they are, stopped ones boot, cut cables are plugged
-in, missing machines boot with a fresh disk, and ones the inventory no longer
-has are removed. Ends when every sshd answers. A lab that is up for another
-checkout is left alone: its machines hold that one's cluster.
+		Description: `Makes the lab match the inventory, and waits until every sshd responds. Running
+machines are not restarted. Stopped machines boot, disconnected machines are
+reconnected, and new machines boot with a fresh disk. Machines that are no
+longer in the inventory are removed. The command does not change a lab that
+belongs to another checkout, because that lab runs the other checkout's cluster.
 
-New machines run Debian 12. With -release, all of them or one run another
-release; one that runs something else is replaced, with its disk. rhel9-like is
-Debian under the name of Rocky Linux 9, with dnf, rpm, firewalld and RHEL's paths;
-ubuntu-like has the name of Ubuntu 26.04, its coreutils and sudo in Rust, and ufw.
+New machines run Debian 12. -release selects another release for all machines or
+for one. A machine that runs a different release is replaced, and loses its
+disk. Two releases are Debian systems that imitate another distribution:
 
-The first run builds the release's root file system from Debian packages (one to
-two minutes) and keeps it in the user's cache directory.`,
+   rhel9-like    Rocky Linux 9: dnf, rpm, firewalld and RHEL's paths
+   ubuntu-like   Ubuntu 26.04: ufw, and the Rust versions of coreutils and sudo
+
+The first run builds the release's root file system from Debian packages, which
+takes one to two minutes. The result is kept in your cache directory.`,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "debian-mirror", EnvVars: []string{"KINSTALL_DEBIAN_MIRROR"}, Usage: "`URL` to build the root file system from (default: debootstrap's)"},
-			&cli.StringSliceFlag{Name: "release", Usage: "`RELEASE` that the machines run, or HOST=RELEASE for one: bookworm, trixie, rhel9-like or ubuntu-like"},
+			&cli.StringFlag{Name: "debian-mirror", EnvVars: []string{"KINSTALL_DEBIAN_MIRROR"}, Usage: "`URL` of the Debian mirror for the root file system (default: debootstrap's mirror)"},
+			&cli.StringSliceFlag{Name: "release", Usage: "`RELEASE` for all machines, or HOST=RELEASE for one machine: bookworm, trixie, rhel9-like or ubuntu-like"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
@@ -77,10 +80,10 @@ func setReleases(machines []lab.Machine, values []string) error {
 
 func downCommand() *cli.Command {
 	return &cli.Command{
-		Name: "down", Usage: "remove the lab: machines, disks, network",
+		Name: "down", Usage: "remove the lab's machines, disks and network",
 		UsageText: "lab down\n\n   lab -name trial down",
-		Description: `The root file system and the component mirror stay in the user's cache
-directory, so that the next up is quick.`,
+		Description: `The root file system and the component mirror stay in your cache directory, so
+the next "lab up" is fast.`,
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 0 {
 				return errors.New("down: takes no arguments")
