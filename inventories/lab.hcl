@@ -81,17 +81,17 @@ dns {
 
 host "shaolin" {
   address = "10.88.0.11"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "wudang" {
   address = "10.88.0.12"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "emei" {
   address = "10.88.0.13"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "huashan" {

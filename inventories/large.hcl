@@ -79,7 +79,7 @@ api_server {
 host "master" {
   for_each = var.zones
   address  = cidrhost(each.value, 10)
-  roles    = ["etcd", "master"]
+  roles    = ["etcd", "control-plane"]
   labels   = { "topology.kubernetes.io/zone" = each.key }
 }
 

@@ -53,7 +53,7 @@ pool "small" {
 
 host "master" {
   address = "192.168.10.11"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "gpu" {

@@ -11,6 +11,6 @@ ssh {
 
 host "solo" {
   address = "192.168.10.5"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
   taints  = [] # allow pods on the control-plane node
 }

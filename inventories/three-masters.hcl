@@ -45,17 +45,17 @@ kubelet {
 # Three etcd members have a quorum as long as two of them are up.
 host "master-1" {
   address = "192.168.10.11"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "master-2" {
   address = "192.168.10.12"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "master-3" {
   address = "192.168.10.13"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "worker-1" {

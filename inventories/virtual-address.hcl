@@ -41,17 +41,17 @@ host "balancer-2" {
 
 host "master-1" {
   address = "192.168.10.11"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "master-2" {
   address = "192.168.10.12"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "master-3" {
   address = "192.168.10.13"
-  roles   = ["etcd", "master"]
+  roles   = ["etcd", "control-plane"]
 }
 
 host "worker-1" {

@@ -44,7 +44,7 @@ host "master" {
   for_each = { for i, name in local.masters : name => cidrhost(local.network, 11 + i) }
   name     = each.key
   address  = each.value
-  roles    = ["etcd", "master"]
+  roles    = ["etcd", "control-plane"]
 
   ssh {
     key_file = ".vagrant/machines/${each.key}/${var.provider}/private_key"
