@@ -1,6 +1,7 @@
 package ssh
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -268,7 +269,7 @@ func (c *Config) settings(alias string) (Settings, bool) {
 		host = s.HostName
 	}
 	local := localUser()
-	tokens := strings.NewReplacer("%%", "%", "%d", c.home, "%h", host, "%n", alias, "%p", strconv.Itoa(max(s.Port, defaultPort)), "%r", s.User, "%u", local)
+	tokens := strings.NewReplacer("%%", "%", "%d", c.home, "%h", host, "%n", alias, "%p", strconv.Itoa(cmp.Or(s.Port, defaultPort)), "%r", s.User, "%u", local)
 	for _, file := range identities {
 		if !strings.EqualFold(file, "none") {
 			s.Identities = append(s.Identities, c.expand(tokens.Replace(file)))

@@ -143,3 +143,16 @@ Host gate*
 		t.Errorf("%+v", first)
 	}
 }
+
+func TestConfigExpandsPortToken(t *testing.T) {
+	for line, want := range map[string]string{"": "key-22", "Port 21": "key-21", "Port 2222": "key-2222"} {
+		dir := writeConfig(t, map[string]string{"config": "Host huashan\n  IdentityFile DIR/key-%p\n  " + line + "\n"})
+		c, err := ssh.ReadConfig(filepath.Join(dir, "config"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff([]string{filepath.Join(dir, want)}, c.Lookup("huashan").Identities); diff != "" {
+			t.Errorf("%q (-want +got)\n%s", line, diff)
+		}
+	}
+}
