@@ -7,12 +7,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// applier carries out a task and returns what the host's state is to remember
-// of its resource.
+// applier applies a task's resource and returns its record for the host's state.
 type applier func(context.Context, *task) (fact.Record, error)
 
-// appliers is how each kind of resource is made as it should be. Every kind of
-// package resource has a line; which one it is, its function's argument says.
+// appliers maps each resource kind to its applier. Every kind in package resource has an entry. The
+// type of the function's last parameter determines the kind.
 var appliers = byKind(
 	// on a host
 	apply(applyFile),
@@ -52,11 +51,11 @@ var appliers = byKind(
 	apply(applyEncryptionConfig),
 	apply(applyEncryptionStage),
 	apply(applyPKICopy),
-	// on the operator's machine
+	// on the workstation
 	apply(applyAuthority),
 	apply(applyLockFile),
 	apply(applyEncryptionKey),
-	// on the cluster's API and its etcd
+	// through the Kubernetes API or etcd
 	apply(applyNode),
 	apply(applyObject),
 	apply(applyRelease),
@@ -69,12 +68,12 @@ var appliers = byKind(
 	apply(applyDrain),
 	apply(applyRewrite),
 	apply(applyWorkloadRestart),
-	// nowhere
+	// only recorded in the state
 	apply(applyNothing[resource.Host]),
 )
 
-// removers is how each kind goes that is removed when it leaves the inventory
-// (see resource.Descriptor.Removable).
+// removers has the appliers that delete a resource after it is removed from the inventory. See
+// resource.Descriptor.Removable.
 var removers = map[resource.Kind]applier{
 	resource.KindFile:               remove(removeFiles),
 	resource.KindAuthorityFile:      remove(removeFiles),
@@ -95,24 +94,24 @@ var removers = map[resource.Kind]applier{
 	resource.KindLink:               remove(removeLink),
 	resource.KindDynamicRoutes:      remove(removeDynamicRoutes),
 	resource.KindPolicyRules:        remove(removePolicyRules),
-	// on the cluster's API and its etcd
+	// through the Kubernetes API or etcd
 	resource.KindNode:     remove(removeNode),
 	resource.KindObject:   remove(removeObject),
 	resource.KindRelease:  remove(removeRelease),
 	resource.KindEtcdKeys: remove(removeEtcdKeys),
-	// of what is only remembered
+	// only recorded in the state
 	resource.KindHost: remove(removeHost),
 }
 
-// kindApplier is a kind and how it is applied.
+// kindApplier pairs a resource kind with its applier.
 type kindApplier struct {
 	kind  resource.Kind
 	apply applier
 }
 
-// apply registers a function for the kind of resource that it takes.
+// apply turns a function into the applier for the kind of its resource parameter.
 func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record, error)) kindApplier {
-	var kind R // an ID begins with the kind, whatever the resource's name
+	var kind R // even the zero value's ID has the kind
 	return kindApplier{kind.ID().Kind(), func(ctx context.Context, t *task) (fact.Record, error) {
 		r, err := wanted[R](t)
 		if err != nil {
@@ -122,8 +121,7 @@ func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record,
 	}}
 }
 
-// remove makes an applier of what deletes an orphan. Nothing is remembered of
-// one that is gone.
+// remove turns a function that deletes an orphan into an applier, which returns an empty record.
 func remove(do func(context.Context, *task, resource.Orphan) error) applier {
 	return func(ctx context.Context, t *task) (fact.Record, error) {
 		o, err := wanted[resource.Orphan](t)
@@ -145,7 +143,8 @@ func byKind(all ...kindApplier) map[resource.Kind]applier {
 	return table
 }
 
-// applyNothing is for what a program makes by itself.
+// applyNothing only returns the planned record. It is for resources that kinstall tracks but does
+// not create, such as a daemon's routes.
 func applyNothing[R resource.Resource](_ context.Context, t *task, _ R) (fact.Record, error) {
 	return t.item.Change.Record, nil
 }

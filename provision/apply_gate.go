@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// gateTimeout bounds how long a gate is waited for. A first start pulls
-	// nothing and takes seconds; slow disks and a busy machine take minutes.
+	// gateTimeout limits the wait for a gate. A first start pulls no images and takes seconds, but
+	// it can take minutes on slow disks or a busy machine.
 	gateTimeout = 5 * time.Minute
-	// askInterval lies between two looks at what is waited for.
+	// askInterval is the pause between two attempts of a check.
 	askInterval = 300 * time.Millisecond
 )
 
@@ -52,7 +52,7 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	return err
 }
 
-// tryGate looks once whether a gate's condition holds.
+// tryGate checks a gate's condition once.
 func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 	if len(g.Without) == 0 {
 		return e.try(ctx, g.Check, anyProcesses, nil)
@@ -64,8 +64,7 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 	return err
 }
 
-// until tries again and again until an attempt succeeds, it fails for good, or
-// the context ends.
+// until calls try repeatedly until it succeeds, it fails permanently, or ctx is canceled.
 func (e clusterChecks) until(ctx context.Context, report func(string), try func(context.Context) error) error {
 	var last error
 	for {
@@ -95,8 +94,8 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 	}
 }
 
-// latestCause returns why a wait goes on, and reports a new cause. An attempt that the end of
-// the wait has cut off tells less than the one before it.
+// latestCause returns the reason why a wait continues, and reports the reason if it is new. Once
+// ctx has ended, it prefers the previous reason, because a canceled attempt says little.
 func latestCause(ctx context.Context, before, now error, report func(string)) error {
 	if ctx.Err() != nil {
 		return cmp.Or(before, now)
@@ -107,8 +106,8 @@ func latestCause(ctx context.Context, before, now error, report func(string)) er
 	return now
 }
 
-// await tries until an attempt succeeds, one of the programs that it takes can't
-// come up any more, or the context ends. Its error says what is the matter with them.
+// await is like until, but also ends when a watched process fails permanently. Its error includes
+// any problem of the watched processes.
 func (e clusterChecks) await(ctx context.Context, w *watch, report func(string), try func(context.Context) error) error {
 	var program *ProcessError
 	because := func(err error) error { return fmt.Errorf("%w: on %s, %w", err, program.Process.Host, program) }

@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// The last attempt is cut off when the time is over: the cause is what the one before saw.
+// The timeout cancels the last attempt, so the error reports the cause from the previous attempt.
 func TestWaitingInVainKeepsTheCause(t *testing.T) {
 	checks := clusterChecks{Executor: newFleet(t, fleet.Options{}, "shaolin").executor()}
 	ctx, end := context.WithCancelCause(t.Context())
@@ -32,7 +32,7 @@ func TestWaitingInVainKeepsTheCause(t *testing.T) {
 	}
 }
 
-// What sshd forbids stays forbidden: nobody waits for what is behind it.
+// If sshd prohibits port forwarding, the wait ends at once, because retries can't succeed.
 func TestWaitEndsWithProhibitedForwarding(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{NoForwarding: true})
 	host := inventory.Host{Name: "emei", Address: netip.MustParseAddr(s.Host),
@@ -43,7 +43,7 @@ func TestWaitEndsWithProhibitedForwarding(t *testing.T) {
 	err := clusterChecks{Executor: &Executor{Fleet: f}}.until(t.Context(), func(string) {}, func(ctx context.Context) error {
 		tries++
 		_, err := f.DialFrom("emei")(ctx, "tcp", "127.0.0.1:2379")
-		return errors.New("0 of 1 members healthy: " + err.Error()) // whatever becomes of the cause
+		return errors.New("0 of 1 members healthy: " + err.Error()) // the wait ends even if the cause is not wrapped
 	})
 	if tries != 1 || err == nil || !strings.Contains(ssh.Hint(err), "AllowTcpForwarding") {
 		t.Errorf("%d tries: %v; hint %q", tries, err, ssh.Hint(err))

@@ -14,39 +14,39 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// tryTimeout bounds one look of many. One that is not repeated has the time that
-// observing a host has: a slow host must not keep a member from being put back.
+// tryTimeout limits one attempt of a repeated check. A query that is not repeated uses the longer
+// timeout for observing a host, so that a slow host does not prevent a rollback.
 const tryTimeout = 10 * time.Second
 
-// checker asks hosts and the cluster how what serves is.
+// checker runs health checks on hosts and on the cluster.
 type checker interface {
-	// processes returns those that a rollout's checks are about, as they run now,
-	// and which checks hold now.
+	// processes returns the running processes that a rollout's checks refer to, and which of those
+	// checks pass now.
 	processes(ctx context.Context, r plan.Rollout) (processes, error)
-	// before waits until what must hold before a member is touched does.
+	// before waits until the checks that must pass before a member is changed do pass.
 	before(ctx context.Context, r plan.Rollout, report func(string)) error
-	// after waits until a member is seen to work with processes that are others
-	// than those from before, and goes on working. It ends early when that can't
-	// come about any more, with what the host says.
+	// after waits until a member passes its health checks and stays up, with processes other than
+	// those in before. If the member fails permanently, after returns early with the host's
+	// diagnosis.
 	after(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error)
-	// hasRead asks an API server whether it encrypts by a file of that digest, which
-	// was put on its host at that time; nil, or what is in the way.
+	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
+	// given digest. since is when the file was written.
 	hasRead(ctx context.Context, host, digest string, since time.Time) error
-	// gate waits until a gate's condition holds.
+	// gate waits until a gate's condition is met.
 	gate(ctx context.Context, g resource.Gate, report func(string)) error
 }
 
-// clusterChecks asks the real hosts and the real cluster.
+// clusterChecks implements checker with the real hosts and the real cluster.
 type clusterChecks struct {
 	*Executor
-	reached *UnreachedError // of an external load balancer, while a gate waits for it
+	reached *UnreachedError // progress of the external load balancer check while a gate waits for it
 }
 
-// try looks once whether a check holds.
+// try runs a check once.
 func (e clusterChecks) try(ctx context.Context, c resource.Check, before processes, statuses map[resource.Process]status) error {
 	switch c.Kind {
 	case resource.CheckProcess:
-		return nil // seen to by after, for all processes of a host at a time
+		return nil // the caller checks all processes of a host in one query
 	case resource.CheckEtcd, resource.CheckEtcdWithout:
 		return e.tryEtcd(ctx, c)
 	case resource.CheckAPIServer:
@@ -90,12 +90,11 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	return fmt.Errorf("check %q: no such check", c.Kind)
 }
 
-// takingUp is how long a kubelet has after its start to end static pods which it
-// takes for others than those that its predecessor began. It does so in the first
-// seconds.
+// takingUp is how long after its start a kubelet may still restart the previous kubelet's static
+// pods, because it considers them different from its own. It does that within the first seconds.
 const takingUp = 15 * time.Second
 
-// takenUp returns nil once a kubelet has decided on a static pod.
+// takenUp returns nil once a new kubelet has either kept or restarted a static pod.
 func takenUp(kubelet, pod status) error {
 	switch {
 	case kubelet.identity == "":
@@ -106,8 +105,8 @@ func takenUp(kubelet, pod status) error {
 	return errors.New("the kubelet may yet end the static pods of the one before")
 }
 
-// containerdCheck asks containerd itself, and whether the part of it that
-// kubelets talk to has come up.
+// containerdCheck verifies that containerd responds and that its CRI plugin, which the kubelet
+// uses, has started.
 const containerdCheck = `timeout 10 ctr version >/dev/null
 state=$(timeout 10 ctr plugins ls | awk '$2 == "cri" || ($1 == "io.containerd.grpc.v1" && $2 == "cri") { print $NF }')
 case "$state" in
@@ -115,7 +114,7 @@ case "$state" in
 esac
 `
 
-// hostScript runs a script that changes nothing.
+// hostScript runs a read-only script on a host.
 func (e clusterChecks) hostScript(ctx context.Context, host, label, script string) error {
 	m, err := e.Fleet.Connect(ctx, host)
 	if err != nil {
@@ -125,8 +124,8 @@ func (e clusterChecks) hostScript(ctx context.Context, host, label, script strin
 	return err
 }
 
-// servesCertificate checks that an API server serves the certificate that was
-// written to its host last, not one it still has in memory.
+// servesCertificate returns a check that an API server serves the certificate last written to its
+// host, and not an older one from memory.
 func (e clusterChecks) servesCertificate(host string) func(context.Context, []*x509.Certificate) error {
 	wanted := e.latest(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]
 	return func(_ context.Context, served []*x509.Certificate) error {
@@ -137,9 +136,9 @@ func (e clusterChecks) servesCertificate(host string) func(context.Context, []*x
 	}
 }
 
-// Look looks once whether checks hold, all at the same time, and returns what is in the
-// way of those that don't. It changes nothing and needs no lock; the delta says which
-// hosts can be reached. Checks of etcd are not for it: they disarm an alarm.
+// Look runs each check once, concurrently, and returns the errors of the failed checks. It changes
+// nothing and needs no lock. The delta determines which hosts are reachable. Don't pass etcd
+// checks, because they may disarm an alarm.
 func (e *Executor) Look(ctx context.Context, d *plan.Delta, checks []resource.Check) map[resource.Check]error {
 	e.delta = d
 	failed := map[resource.Check]error{}

@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// kubernetes returns the client of the cluster's API, made on first use.
+// kubernetes returns the Kubernetes API client, which it creates on first use.
 func (e *Executor) kubernetes(ctx context.Context) (*cluster.Client, error) {
 	e.clientMu.Lock()
 	defer e.clientMu.Unlock()
@@ -25,22 +25,22 @@ func (e *Executor) kubernetes(ctx context.Context) (*cluster.Client, error) {
 	return client, nil
 }
 
-// etcd lists the members that can be reached.
+// etcd returns the reachable etcd members and the TLS configuration for them.
 func (e *Executor) etcd(ctx context.Context) ([]cluster.Member, *tls.Config, error) {
 	return e.Fleet.Etcd(ctx, e.Fleet.HostsWith(inventory.RoleEtcd))
 }
 
-// instance adds an administrator's short-lived certificate to a server.
+// instance combines an API server with a short-lived administrator certificate.
 func (e clusterChecks) instance(server cluster.Server) (cluster.Instance, error) {
 	config, err := e.Fleet.ClientTLS(plan.AuthorityKubernetes)
 	return cluster.Instance{Server: server, TLS: config}, err
 }
 
-// patchTimeout bounds one change of a node, on an API server that may just have
-// lost its leader.
+// patchTimeout limits one change of a node. It allows for an etcd leader election behind the API
+// server.
 const patchTimeout = time.Minute
 
-// api is a client to change the cluster with, while enough locks are held.
+// api returns a client for changing the cluster. It fails unless enough locks are held.
 func (e *Executor) api(ctx context.Context) (*cluster.Client, error) {
 	if err := e.Fleet.MayChangeCluster(); err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (e *Executor) api(ctx context.Context) (*cluster.Client, error) {
 	return e.kubernetes(ctx)
 }
 
-// patch makes one change of the cluster.
+// patch makes one change through the Kubernetes API, within patchTimeout.
 func (e *Executor) patch(ctx context.Context, do func(context.Context, *cluster.Client) error) error {
 	client, err := e.api(ctx)
 	if err != nil {

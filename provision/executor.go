@@ -1,6 +1,6 @@
-// Package provision carries a delta out on a fleet, and nothing else: before it overwrites a
-// file it checks that the file is still what the delta was computed from. How a kind of
-// resource is carried out stands in one table, in appliers.go.
+// Package provision applies a delta to a fleet of hosts. Before it overwrites a file, it checks
+// that the file has not changed since the delta was computed. The table in appliers.go maps each
+// resource kind to the function that applies it.
 package provision
 
 import (
@@ -15,31 +15,31 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Executor carries out deltas, one at a time.
+// Executor applies deltas, one at a time.
 type Executor struct {
 	Fleet     *fleet.Fleet
 	Releases  Releases
-	Snapshots Snapshots // nil unless the delta restores one
-	// Notify is told what happens, from many goroutines but never concurrently.
+	Snapshots Snapshots // nil unless the delta restores a snapshot
+	// Notify receives progress events. It is called from many goroutines, but never concurrently.
 	Notify func(Event)
 
 	delta        *plan.Delta
-	originals    map[string][]fact.Original // what it takes over, by host
-	mirrors      map[string]*mirror         // by the host that is served
-	repositories map[string]need            // of a bundle, by the host that installs from it
-	// reverts has the hosts undo by themselves what cuts them off.
+	originals    map[string][]fact.Original // the resources that this run takes over, by host
+	mirrors      map[string]*mirror         // by the host that downloads from the mirror
+	repositories map[string]need            // a bundle's package repositories, by the host that installs from them
+	// reverts manages the automatic rollback of steps that may break SSH access.
 	reverts *reverts
 
-	// stopping ends when no further step is to begin: what only waits gives up then.
+	// stopping is canceled when no further step may start. Steps that only wait then end early.
 	stopping context.Context
-	// nodes cordons and drains nodes; nil stands for the real ones.
+	// nodes cordons and drains nodes. If it is nil, Apply uses the real cluster.
 	nodes nodes
-	// tokens are what kubelets join with; nil stands for the real ones.
+	// tokens manages the kubelets' bootstrap tokens. If it is nil, Apply uses the real cluster.
 	tokens tokens
-	// checks asks hosts and the cluster; nil stands for the real ones.
+	// checks runs the health checks. If it is nil, Apply uses the real hosts and cluster.
 	checks checker
 	paths  podPaths
-	// patience with pods' hosts that don't reach each other; 0 stands for reachableTimeout.
+	// patience limits the wait for pod connectivity between hosts. 0 selects reachableTimeout.
 	patience time.Duration
 
 	notify   sync.Mutex
@@ -56,16 +56,16 @@ type Executor struct {
 	claimsWritten bool // see claimAddons
 
 	pendingMu sync.Mutex
-	pending   map[plan.StepID]fact.Record // of turns under way
+	pending   map[plan.StepID]fact.Record // records of rolling updates in progress
 }
 
-// hostWork is what the steps of one host share.
+// hostWork is the state that the steps of one host share.
 type hostWork struct {
 	packages  packageManager
-	transfers chan struct{} // one for each that runs
+	transfers chan struct{} // semaphore with one element for each running transfer
 
 	noting sync.Mutex
-	noted  bool // what was there before, see noteOriginals
+	noted  bool // the host's originals are saved; see noteOriginals
 }
 
 func (e *Executor) work(host string) *hostWork {
@@ -74,27 +74,25 @@ func (e *Executor) work(host string) *hostWork {
 	return w
 }
 
-// facts are those the delta was computed from.
+// facts returns the facts of a host at plan time.
 func (e *Executor) facts(host string) fact.Set { return e.delta.Observed.Facts(host) }
 
-// Apply carries out the delta: in parallel, each step after those it depends
-// on. A failed step stops what depends on it; everything else goes on. When
-// ctx ends, or the lock of a host is lost, no further step begins and those
-// under way are finished.
+// Apply executes the delta. Steps run in parallel, each after its dependencies. When a step fails,
+// its dependents are skipped and the other steps continue. When ctx is canceled or a host's lock is
+// lost, no further step starts, and the running steps finish.
 //
-// Members of what serves are changed in turns, as package rollout decides: one
-// that is not seen to work gets its previous bytes back, and stops its group.
+// Running services get a rolling update, in the order that package rollout decides. A member that
+// fails its health check is rolled back, and the update of its group stops.
 //
-// What was started beside that is looked at once more when all else is done.
+// Processes that were started outside a rolling update get a health check at the end.
 //
-// What is as desired already is adopted: the hosts' states say from then on that
-// it is managed. That is all there is to a delta without changes, and costs
-// nothing on hosts whose state says so already.
+// A resource that is already in the desired state is adopted: the host's state records it as
+// managed. For a delta without changes, Apply does nothing else, and it does not write to a host
+// whose state is already up to date.
 //
-// First of all, what is needed on this machine is checked (see checkLocal). If that
-// fails, the report is nil and the error a *LocalError. Else the report is complete, and
-// the error is nil when every step finished, or ErrInterrupted, a *FailedError, a
-// *LockLostError, or both of these joined.
+// Apply first checks the workstation (see checkLocal). If that fails, the report is nil and the
+// error is a *LocalError. Otherwise the report is complete. The error is then nil if every step
+// finished, or else ErrInterrupted, a *FailedError, a *LockLostError, or the last two joined.
 func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error) {
 	if len(delta.Problems) > 0 {
 		return &Report{}, fmt.Errorf("%d problems stand in the way; nothing was changed", len(delta.Problems))

@@ -11,20 +11,19 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// adopt records a resource that is as desired already, so that it counts as
-// managed from now on.
+// adopt records a resource that is already in the desired state, so that it counts as managed.
 func (e *Executor) adopt(item plan.Item) {
 	id := item.Step.Resource.ID()
 	_, orphan := item.Step.Resource.(resource.Orphan)
 	record := item.Change.Record
 	if o, ok := item.Step.Resource.(resource.Object); ok && o.Release != "" && item.Change.Action != resource.Deferred {
-		orphan = true // the release has it now, so any record of its own is dropped
+		orphan = true // the Helm release now owns the object, so its separate record is dropped
 	}
 	if !orphan && record.Empty() {
 		return
 	}
 	if orphan && item.Step.Host == plan.Cluster {
-		for _, host := range e.Fleet.Inventory.Hosts { // one may have been a control plane host before
+		for _, host := range e.Fleet.Inventory.Hosts { // any host may once have been a control-plane node
 			if m := e.known(host.Name); m != nil {
 				m.State.Remove(id)
 			}
@@ -40,11 +39,11 @@ func (e *Executor) adopt(item plan.Item) {
 	}
 }
 
-// rememberHosts writes the list of hosts to the state of each control plane host before
-// anything else is done. So a host on which a run died is still known when it leaves the
-// inventory. If that fails, the end of the run tries again, and reports it.
+// rememberHosts writes the list of hosts to the state of each control-plane node before any step
+// runs. If the run then crashes, a later run still knows a host that was removed from the
+// inventory. If the write fails, the end of the run retries it and reports the error.
 //
-// In a cluster that is being founded, the list is written with the first record.
+// On a first installation, the list is written with the first record.
 func (e *Executor) rememberHosts(ctx context.Context) {
 	for _, item := range e.delta.Items {
 		if _, host := item.Step.Resource.(resource.Host); host {
@@ -61,9 +60,8 @@ func (e *Executor) rememberHosts(ctx context.Context) {
 	_ = e.flush(ctx, lived)
 }
 
-// stateHosts are the machines whose state remembers what belongs to a host: the
-// host itself, and for what belongs to the cluster each of its control plane hosts whose
-// state is known.
+// stateHosts returns the machines that store a host's records. That is the host itself or, for
+// plan.Cluster, each control-plane node whose state was observed.
 func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	if host == plan.Cluster {
 		var all []*fleet.Machine
@@ -80,7 +78,7 @@ func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	return nil
 }
 
-// known returns the machine of a host whose state is known, else nil.
+// known returns a host's machine if its state was observed, and nil otherwise.
 func (e *Executor) known(host string) *fleet.Machine {
 	if o, ok := e.delta.Observed.Hosts[host]; ok && o.Err == nil {
 		return e.Fleet.Machines[host]
@@ -88,7 +86,7 @@ func (e *Executor) known(host string) *fleet.Machine {
 	return nil
 }
 
-// flush writes the states of hosts where they differ from what the hosts have.
+// flush writes the state file of each host whose state has changed.
 func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	errs := make([]error, len(hosts))
 	var group panics.Group
@@ -96,10 +94,10 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	for i, host := range hosts {
 		m, ok := e.Fleet.Machines[host]
 		if !ok || m.SSH() == nil {
-			continue // the operator's machine and the cluster's API have no state
+			continue // the workstation and the Kubernetes API have no state file
 		}
 		group.Go(func() error {
-			if m.State.Changed() { // also where nothing was done, but counts as managed now
+			if m.State.Changed() { // adoption also changes the state, although no step ran
 				errs[i] = e.noteOriginals(ctx, m)
 			}
 			if errs[i] == nil {
@@ -112,7 +110,7 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	return errors.Join(errs...)
 }
 
-// pend remembers what was done to a resource that is not recorded yet.
+// pend stores the record of an applied step until the record is written to the host's state.
 func (e *Executor) pend(id plan.StepID, record fact.Record) {
 	e.pendingMu.Lock()
 	defer e.pendingMu.Unlock()
@@ -127,8 +125,7 @@ func (e *Executor) forgetPending(n *graphNode) {
 	}
 }
 
-// latest is what is known last of a resource of a host: what was just done to
-// it, or what is recorded.
+// latest returns a resource's pending record, or else the record in the host's state.
 func (e *Executor) latest(host string, id resource.ID) fact.Record {
 	e.pendingMu.Lock()
 	record, ok := e.pending[plan.NewStepID(host, id)]

@@ -26,16 +26,17 @@ import (
 	"github.com/kinstall/kinstall/provision/release"
 )
 
-// Fetch returns a local file with what the source has at a location, verified.
+// Fetch downloads the file at a location, verifies its digest and returns its local path.
 type Fetch func(ctx context.Context, location, sha256 string) (path string, err error)
 
-// ExpandFolders puts the files of each plain folder among the manifests in its place, by
-// name, so that messages name the file. A folder without any stays, for Read to refuse.
+// ExpandFolders replaces each folder in a.Manifests with its manifest files, sorted by name, so
+// that messages can name the file. It keeps kustomizations. It also keeps a folder without
+// manifests, which Read then rejects.
 func ExpandFolders(a *inventory.Addon) {
 	var all []string
 	for _, path := range a.Manifests {
 		var files []string
-		entries, _ := os.ReadDir(path) // none of what is no folder
+		entries, _ := os.ReadDir(path) // empty if path is not a folder
 		for _, entry := range entries {
 			if name := entry.Name(); !entry.IsDir() && name[0] != '.' && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
 				files = append(files, filepath.Join(path, name))
@@ -49,7 +50,7 @@ func ExpandFolders(a *inventory.Addon) {
 	a.Manifests = all
 }
 
-// FetchFrom returns the Fetch of an inventory's source of artifacts.
+// FetchFrom returns a Fetch that uses the inventory's artifact source.
 func FetchFrom(inv *inventory.Inventory) Fetch {
 	return func(ctx context.Context, location, sha256 string) (string, error) {
 		store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile})
@@ -67,7 +68,8 @@ func refuse(a *inventory.Addon, source, hint string, cause error) error {
 	}
 }
 
-// verified is local, with a diagnostic for a download that is not what the inventory names.
+// verified is like local, but returns a diagnostic if a download has the wrong digest or is not a
+// chart.
 func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetch) (string, error) {
 	path, err := local(ctx, source, fetch)
 	if errors.As(err, new(*release.MismatchError)) || errors.Is(err, errNoChart) {
@@ -85,8 +87,9 @@ func LoadChart(ctx context.Context, a *inventory.Addon, kubernetes string, fetch
 	return chart.Load(a, path, kubernetes)
 }
 
-// Read returns one of an add-on's plan.ManifestsOf; a chart is rendered without the cluster. A
-// mistake of the user's is an *hcl.Diagnostic. Any other error means that a file is unavailable.
+// Read returns the content of one manifest in plan.ManifestsOf(a). It renders a chart without
+// contacting the cluster. A mistake in the user's input is an *hcl.Diagnostic. Any other error
+// means that a file is unavailable.
 func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, fetch Fetch) ([]byte, error) {
 	source := manifest
 	if manifest == plan.Rendered(a) {
@@ -116,7 +119,7 @@ const chartLayer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 
 var errNoChart = errors.New("it is no Helm chart")
 
-// local returns a path of this machine for a path or an inventory.Remote.
+// local returns the local path of a source. It first fetches a source that is an inventory.Remote.
 func local(ctx context.Context, source string, fetch Fetch) (string, error) {
 	remote, is := inventory.ParseRemote(source)
 	switch {
@@ -150,7 +153,7 @@ func isKustomization(dir string) bool {
 	})
 }
 
-// kustomize does what `kubectl kustomize` does, and tells which files it has read.
+// kustomize builds a directory like `kubectl kustomize`, and also returns the files that it read.
 func kustomize(dir string) (manifest []byte, files []string, err error) {
 	disk := &recordingDisk{FileSystem: filesys.MakeFsOnDisk()}
 	options := krusty.MakeDefaultOptions()
@@ -175,8 +178,8 @@ func (d *recordingDisk) ReadFile(path string) ([]byte, error) {
 	return content, err
 }
 
-// Files are those of this machine that an add-on's chart and kustomizations are made of, as
-// far as they can be read.
+// Files returns the local files of an add-on's chart, values and kustomizations. The list may be
+// incomplete if some of them can't be read.
 func Files(a *inventory.Addon) []string {
 	files := slices.Clone(a.ValuesFiles)
 	_ = filepath.WalkDir(a.Chart, func(path string, entry fs.DirEntry, err error) error {

@@ -40,7 +40,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// read returns an add-on's first manifest, or why it is refused.
+// read returns an add-on's first manifest, or the reason why it is rejected.
 func read(t *testing.T, a inventory.Addon, fetch Fetch) string {
 	t.Helper()
 	a.Name = "north"
@@ -76,7 +76,7 @@ func TestFoldersAndKustomizations(t *testing.T) {
 	}
 }
 
-// What is named by a URL is the same from its server, and from a bundle when that is gone.
+// A remote source has the same content online and, after its server is gone, from a bundle.
 func TestRemote(t *testing.T) {
 	packed := must(os.ReadFile(must(chartutil.Save(must(loader.Load("../chart/testdata/shop")), t.TempDir()))))
 	mux := http.NewServeMux()

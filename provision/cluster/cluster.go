@@ -1,18 +1,16 @@
-// Package cluster asks and changes what is not a host's own: the members of
-// etcd and the objects of the Kubernetes API.
+// Package cluster reads and changes cluster-wide state: etcd's members and the objects in the
+// Kubernetes API.
 //
-// Contract. Every connection is opened by a DialFunc of the caller, an SSH
-// tunnel as a rule, so that the operator's machine needs no route to the
-// cluster. TLS is always verified end to end; the tunnel is not trusted.
-// Whatever waits does so until its context ends, with short tries of its own,
-// and then says what it was still waiting for. Nothing is written to standard
-// error, no environment variable, kubeconfig file or proxy setting is looked at.
+// The caller's DialFunc opens every connection, usually as an SSH tunnel, so the workstation needs
+// no route to the cluster. The tunnel is not trusted: TLS is always verified end to end. A function
+// that waits makes short attempts until its context ends, and then reports what it was waiting for.
+// The package never writes to standard error, and it ignores environment variables, kubeconfig
+// files and proxy settings.
 //
-// What callers owe: a DialFunc that fails when nothing listens should give an
-// error that matches syscall.ECONNREFUSED or is an *ssh.OpenChannelError, or
-// has the system's words "connection refused" in it: that is how a cluster that
-// does not exist yet is told from one that is broken (see ErrNoAPI). One that
-// fails on its way to the host gives a *PathError.
+// When nothing listens on a port, the DialFunc should return an error that matches
+// syscall.ECONNREFUSED, is an *ssh.OpenChannelError, or contains "connection refused". That
+// distinguishes a cluster that does not exist yet from a broken one (see ErrNoAPI). When the host
+// itself is unreachable, the DialFunc returns a *PathError.
 package cluster
 
 import (
@@ -29,22 +27,21 @@ import (
 // DialFunc opens a connection to addr ("HOST:PORT"), as net.Dialer.DialContext does.
 type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// PathError says that the host itself could not be reached, so that nothing is
-// known of what listens there.
+// PathError reports that the host itself was unreachable, so the state of its services is unknown.
 type PathError struct{ Err error }
 
 func (e *PathError) Error() string { return e.Err.Error() }
 func (e *PathError) Unwrap() error { return e.Err }
 
 const (
-	// interval lies between two tries of whatever is waited for.
+	// interval is the pause between two attempts.
 	interval = 300 * time.Millisecond
-	// tryTimeout bounds one try, so that a host that is silent is asked again.
+	// tryTimeout limits one attempt, so that an unresponsive host is retried.
 	tryTimeout = 5 * time.Second
 )
 
-// refused reports whether a dial failed because nothing listens at the other
-// end. sshd passes the system's reason on in words only.
+// refused reports whether a dial failed because nothing listens on the port. sshd forwards the
+// operating system's error only as text.
 func refused(err error) bool {
 	var channel *gossh.OpenChannelError
 	var path *PathError
@@ -56,7 +53,7 @@ func refused(err error) bool {
 		err != nil && strings.Contains(strings.ToLower(err.Error()), "connection refused")
 }
 
-// pause waits for the next try; it returns false when ctx ends first.
+// pause waits before the next attempt. It returns false if ctx ends first.
 func pause(ctx context.Context) bool {
 	timer := time.NewTimer(interval)
 	defer timer.Stop()

@@ -14,12 +14,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// errNoKind says that the API server does not have a kind (yet).
+// errNoKind means that the API server does not serve a kind, or not yet.
 var errNoKind = errors.New("the API server has no such kind")
 
-// kinds knows under which path each kind is served. It asks for one API group
-// at a time, when it is first needed: groups that other servers provide, and
-// that may be out of order, are of no concern.
+// kinds maps kinds to API resources. It discovers each API group only when the group is first
+// needed, so an unavailable aggregated API does not affect the other groups.
 type kinds struct {
 	client rest.Interface
 
@@ -27,7 +26,7 @@ type kinds struct {
 	groups map[schema.GroupVersion][]metav1.APIResource
 }
 
-// find returns where a kind is served, and whether its objects have namespaces.
+// find returns a kind's API resource, and whether the resource is namespaced.
 func (k *kinds) find(ctx context.Context, kind schema.GroupVersionKind) (where schema.GroupVersionResource, namespaced bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -35,7 +34,7 @@ func (k *kinds) find(ctx context.Context, kind schema.GroupVersionKind) (where s
 	if r, ok := lookUp(k.groups[group], kind.Kind); ok {
 		return group.WithResource(r.Name), r.Namespaced, nil
 	}
-	// Also when the group was read before: a definition may have come since.
+	// Read a cached group again, because a CRD may have been created since.
 	resources, err := k.read(ctx, group)
 	if err != nil {
 		return where, false, err
@@ -58,7 +57,7 @@ func lookUp(resources []metav1.APIResource, kind string) (metav1.APIResource, bo
 	return metav1.APIResource{}, false
 }
 
-// read asks for the resources of a group; an unknown group has none.
+// read returns the resources of an API group. An unknown group has none.
 func (k *kinds) read(ctx context.Context, group schema.GroupVersion) ([]metav1.APIResource, error) {
 	path := "/apis/" + group.String()
 	if group.Group == "" {

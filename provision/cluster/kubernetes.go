@@ -27,24 +27,23 @@ import (
 // FieldManager is the name under which kinstall owns fields of objects.
 const FieldManager = "kinstall"
 
-// ErrNoAPI says that there is no API server yet: every candidate refused the
-// connection. What depends on one is deferred.
+// ErrNoAPI means that no API server exists yet: every candidate refused the connection. Steps that
+// need the API are deferred.
 var ErrNoAPI = errors.New("no API server answers yet")
 
-// Server is one way to an API server.
+// Server describes how to connect to one API server.
 type Server struct {
-	Name    string // for messages: the host's name
-	Address string // "HOST:PORT" as seen from where Dial ends
+	Name    string // the host's name, for messages
+	Address string // "HOST:PORT", as seen from the far end of Dial's tunnel
 	Dial    DialFunc
 }
 
 // Config says how to reach the Kubernetes API.
 type Config struct {
-	// Servers are tried in order; the one that answered last comes first.
+	// Servers are tried in order, starting with the one that answered last.
 	Servers []Server
-	// TLS holds the authorities and the administrator's certificate. Its
-	// ServerName is the name every API server's certificate has;
-	// "kubernetes.default.svc" if it is empty.
+	// TLS holds the CAs and the administrator's certificate. Its ServerName must be in every API
+	// server's certificate, and defaults to "kubernetes.default.svc".
 	TLS *tls.Config
 }
 
@@ -79,7 +78,7 @@ func New(config Config) (*Client, error) {
 		TLSHandshakeTimeout: 10 * time.Second,
 		ForceAttemptHTTP2:   true,
 		IdleConnTimeout:     time.Minute,
-		// A host that lost its power never says so: ask.
+		// Pings detect a host that lost power, which never closes its connections.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
 	}
 	restConfig := &rest.Config{
@@ -126,7 +125,7 @@ func New(config Config) (*Client, error) {
 	}, nil
 }
 
-// Close ends idle connections; requests under way go on.
+// Close closes idle connections. Running requests continue.
 func (c *Client) Close() { c.transport.CloseIdleConnections() }
 
 func cloneTLS(config *tls.Config) *tls.Config {
@@ -136,7 +135,7 @@ func cloneTLS(config *tls.Config) *tls.Config {
 	return config.Clone()
 }
 
-// candidates dials whichever server answers, the last good one first.
+// candidates dials the first server that answers, starting with the one that answered last.
 type candidates struct {
 	servers []Server
 
@@ -174,8 +173,8 @@ func (c *candidates) dial(ctx context.Context, network, _ string) (net.Conn, err
 	return nil, errors.Join(errs...)
 }
 
-// transient reports whether a request may succeed when it is simply made again:
-// the API server, or the way to it, is not up yet or any more.
+// transient reports whether a retry may succeed, because the API server or the connection to it is
+// temporarily unavailable.
 func transient(err error) bool {
 	if status := apierrors.APIStatus(nil); errors.As(err, &status) {
 		return apierrors.IsServerTimeout(err) || apierrors.IsTimeout(err) || apierrors.IsTooManyRequests(err) ||
@@ -184,22 +183,22 @@ func transient(err error) bool {
 	if untrusted := (*tls.CertificateVerificationError)(nil); errors.As(err, &untrusted) {
 		return false
 	}
-	request := (*url.Error)(nil) // what http.Client wraps every failure of a connection in
+	request := (*url.Error)(nil) // http.Client wraps every connection error in this type
 	return errors.As(err, &request) || errors.As(err, new(notYetError)) ||
 		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// notYetError is a reason to try again.
+// notYetError marks an error as temporary, so that the request is retried.
 type notYetError struct{ error }
 
 func (e notYetError) Unwrap() error { return e.error }
 
-// settlePatience bounds how long an API server may say no that has just
-// started: its own roles and namespaces come a few seconds after it answers.
+// settlePatience limits how long a newly started API server may reject requests. It creates its
+// default roles and namespaces a few seconds after it starts to answer.
 const settlePatience = time.Minute
 
-// retry runs try until it succeeds, fails for good, or ctx ends. settling
-// reports errors that last only while a new API server sets itself up.
+// retry calls try until it succeeds, it fails permanently, or ctx ends. settling, if not nil,
+// identifies errors that occur only while a new API server initializes.
 func retry(ctx context.Context, what string, settling func(error) bool, try func(context.Context) error) error {
 	started := time.Now()
 	for {

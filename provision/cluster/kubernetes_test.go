@@ -30,8 +30,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// serve runs an HTTPS server whose certificate has the names, and returns a
-// way to it.
+// serve runs an HTTPS server whose certificate has the given names, and returns a Server that
+// connects to it.
 func serve(t *testing.T, ca *authority, handler http.Handler, sans ...string) Server {
 	t.Helper()
 	server := httptest.NewUnstartedServer(handler)
@@ -43,10 +43,10 @@ func serve(t *testing.T, ca *authority, handler http.Handler, sans ...string) Se
 	return Server{Name: "shaolin", Address: server.Listener.Addr().String(), Dial: direct}
 }
 
-// gone is a server that is not there.
+// gone returns a Server that refuses connections.
 func gone(name string) Server {
 	return Server{Name: name, Address: "10.0.0.1:6443", Dial: func(context.Context, string, string) (net.Conn, error) {
-		return nil, errors.New(name + ": open tunnel to 10.0.0.1:6443: connection failed: Connection refused") // as provision/ssh has it
+		return nil, errors.New(name + ": open tunnel to 10.0.0.1:6443: connection failed: Connection refused") // the wording of package ssh
 	}}
 }
 
@@ -111,7 +111,7 @@ func TestNoAPI(t *testing.T) {
 		if err == nil || errors.Is(err, ErrNoAPI) {
 			t.Errorf("got error %v", err)
 		}
-		// No use in trying again.
+		// The error is permanent, so the request is not retried.
 		if err := client.ApplyNode(testContext(t), resource.Node{Name: "emei"}); err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got error %v", err)
 		}
@@ -126,12 +126,12 @@ func TestNoAPI(t *testing.T) {
 	}
 }
 
-// nodeServer is the part of an API server that nodes need.
+// nodeServer is a fake API server for one node.
 type nodeServer struct {
 	mu        sync.Mutex
 	node      *corev1.Node // nil until it registers
 	gets      int
-	conflicts int // patches to refuse
+	conflicts int // number of patches to reject
 	patches   []string
 	onGet     func(n int, s *nodeServer)
 }
@@ -176,7 +176,7 @@ func TestApplyNode(t *testing.T) {
 	api := &nodeServer{conflicts: 2}
 	api.onGet = func(n int, s *nodeServer) {
 		switch n {
-		case 3: // registers while it is waited for
+		case 3: // the node registers during the wait
 			s.node = &corev1.Node{
 				TypeMeta:   metav1.TypeMeta{Kind: "Node", APIVersion: "v1"},
 				ObjectMeta: metav1.ObjectMeta{Name: "emei", ResourceVersion: "7", Labels: map[string]string{"zone": "south", "old": "1", "others": "x"}, Annotations: map[string]string{resource.ManagedLabelsAnnotation: "old,zone", resource.ManagedTaintsAnnotation: "gone:NoSchedule"}},
@@ -209,7 +209,7 @@ func TestApplyNode(t *testing.T) {
 	}
 }
 
-// A node's heartbeat is that of its lease, and of its status without one.
+// A node's heartbeat comes from its lease, or from its status if it has no lease.
 func TestNode(t *testing.T) {
 	ca := newAuthority(t)
 	said := time.Date(2026, 3, 14, 9, 20, 0, 0, time.UTC)
@@ -238,7 +238,7 @@ func TestNode(t *testing.T) {
 	}{
 		{"", said},
 		{"2026-03-14T09:26:53.500000Z", said.Add(6*time.Minute + 53*time.Second + 500*time.Millisecond)},
-		{"2026-03-14T09:10:00.000000Z", said}, // one that is not renewed any more
+		{"2026-03-14T09:10:00.000000Z", said}, // the lease is no longer renewed
 	} {
 		renewed, want.Heartbeat = tt.renewed, tt.heartbeat
 		got, err := client.Node(testContext(t), "emei")
@@ -298,7 +298,7 @@ func TestNodeReadySince(t *testing.T) {
 		case 2, 3:
 			s.node = &corev1.Node{TypeMeta: metav1.TypeMeta{Kind: "Node", APIVersion: "v1"}, ObjectMeta: metav1.ObjectMeta{Name: "emei"}, Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{condition}}}
 		case 4:
-			// Ready, but from before the restart.
+			// The node is Ready, but the status predates the restart.
 			s.node.Status.Conditions[0].Status = corev1.ConditionTrue
 			s.node.Status.Conditions[0].LastHeartbeatTime = metav1.Date(2026, 5, 4, 3, 2, 0, 0, time.UTC)
 		case 5:
@@ -319,7 +319,7 @@ func TestNodeReadySince(t *testing.T) {
 	}
 }
 
-// TestApplyObjectSettles: what a new API server says no to at first.
+// ApplyObject retries the errors that a newly started API server returns at first.
 func TestApplyObjectSettles(t *testing.T) {
 	ca := newAuthority(t)
 	var mu sync.Mutex
@@ -369,13 +369,12 @@ func TestApplyObjectSettles(t *testing.T) {
 	}
 }
 
-// configMap is the part of an API server that one ConfigMap needs: an apply
-// sets the keys of data that it names.
+// configMap is a fake API server for one ConfigMap. An apply sets the keys that it lists.
 type configMap struct {
 	mu      sync.Mutex
-	data    map[string]string // nil: not there
+	data    map[string]string // nil if the ConfigMap does not exist
 	version int
-	// between is called before an apply that is no dry run, once.
+	// between is called once, before an apply that is not a dry run.
 	between func(*configMap)
 	applied int
 }
@@ -424,9 +423,9 @@ func TestApplyObjectMoved(t *testing.T) {
 		Manifest: []byte(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"x","namespace":"kube-system"},"data":{"a":"new","b":"same"}}`)}
 	for _, tt := range []struct {
 		name    string
-		planned map[string]string // what was there
-		found   map[string]string // and is now
-		between func(*configMap)  // happens between the last look and the apply
+		planned map[string]string // the data at plan time
+		found   map[string]string // the data at apply time
+		between func(*configMap)  // runs between the last read and the apply
 		want    map[string]string
 		moved   string
 	}{
@@ -477,7 +476,7 @@ func TestApplyObjectMoved(t *testing.T) {
 	}
 }
 
-// What differs in a Secret is told without its values.
+// The differences of a Secret don't reveal its values.
 func TestDifferences(t *testing.T) {
 	of := func(password string, names ...any) *unstructured.Unstructured {
 		return &unstructured.Unstructured{Object: map[string]any{"kind": "Secret", "metadata": map[string]any{"resourceVersion": password},
@@ -579,8 +578,8 @@ func TestInstanceReady(t *testing.T) {
 	}
 }
 
-// An object that the server would not take is an answer about that object, and
-// no reason to know nothing of the others.
+// If the API server rejects one object, Observe reports that for the object and still observes the
+// others.
 func TestObserveRefusedObject(t *testing.T) {
 	ca := newAuthority(t)
 	api := http.NewServeMux()

@@ -48,8 +48,7 @@ func decodeManifest(manifest []byte) (*unstructured.Unstructured, error) {
 	return object, nil
 }
 
-// ErrMoved says that an object, or etcd's list of members, is not what the plan
-// was made of.
+// ErrMoved means that an object, or etcd's member list, has changed since the plan.
 var ErrMoved = errors.New("changed on the cluster since it was planned; plan again")
 
 // ApplyObject applies an object on the server, and takes over conflicting fields. It retries
@@ -99,8 +98,8 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 	}))
 }
 
-// checkUnmoved compares an object with what the plan saw, and then takes over the fields that
-// the plan said it would. It returns the live object, nil if there is none.
+// checkUnmoved returns ErrMoved if an object has changed since the plan. Otherwise it takes over
+// the fields that the plan announced. It returns the live object, or nil if there is none.
 func checkUnmoved(ctx context.Context, endpoint dynamic.ResourceInterface, live, want *unstructured.Unstructured, seen fact.Object, manager string) (*unstructured.Unstructured, error) {
 	now := comparison{live: live}
 	if live != nil {
@@ -118,8 +117,8 @@ func checkUnmoved(ctx context.Context, endpoint dynamic.ResourceInterface, live,
 	return renameManager(ctx, endpoint, live, seen.TakenFrom, manager)
 }
 
-// renameManager gives the fields of one manager to another that has none yet. The new
-// manager's next apply then removes the fields that it does not set.
+// renameManager transfers the fields of one field manager to another that has no fields yet. The
+// new manager's next apply then removes the fields that it does not set.
 func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live *unstructured.Unstructured, from, to string) (*unstructured.Unstructured, error) {
 	if currentManager(live, to, from) == to {
 		return live, nil
@@ -137,8 +136,8 @@ func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live
 	return endpoint.Patch(ctx, live.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: to})
 }
 
-// moved names what an apply would change now and the plan did not show, "" if
-// there is nothing.
+// moved describes the changes that an apply would make now but that the plan did not show. It
+// returns "" if there are none.
 func moved(seen fact.Object, now comparison) string {
 	switch {
 	case now.live == nil && seen.Exists:
@@ -156,19 +155,18 @@ func moved(seen fact.Object, now comparison) string {
 	return few(paths, ", ")
 }
 
-// settlingObject: roles, namespaces and kinds that come soon after a start. A
-// "not found" in answer to an apply is always about the namespace.
+// settlingObject reports whether an apply may have failed because a new API server still lacks a
+// role, a namespace or a kind. For an apply, "not found" always refers to the namespace.
 func settlingObject(err error) bool {
 	if apierrors.IsInvalid(err) {
-		// A service's fixed address can't be had until the API server has
-		// written down its service network.
+		// The API server rejects a Service's fixed address until it has stored its service CIDR.
 		return strings.Contains(err.Error(), "the provided network does not match the current range")
 	}
 	return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) || errors.Is(err, errNoKind)
 }
 
-// parseObjectID reads [GROUP/]VERSION/KIND/NAMESPACE/NAME; the namespace of a
-// cluster's own object is empty.
+// parseObjectID parses [GROUP/]VERSION/KIND/NAMESPACE/NAME. The namespace of a cluster-scoped
+// object is empty.
 func parseObjectID(id resource.ID) (kind schema.GroupVersionKind, namespace, name string, err error) {
 	parts := strings.Split(id.Name(), "/")
 	if id.Kind() == resource.KindObject && len(parts) == 4 {

@@ -12,14 +12,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// parallelObjects bounds how many objects are asked about at a time.
+// parallelObjects limits how many objects are queried concurrently.
 const parallelObjects = 8
 
-// Observe answers the queries about nodes, pods, objects and network policies; others are
-// left alone. All nodes cost one request, the pods of a workload or of a node that is to be
-// drained another, an object two, network policies one, or two where there are some. The error matches ErrNoAPI when
-// there is no API server yet. Nothing is changed: objects are applied as a dry
-// run.
+// Observe answers the queries that need the Kubernetes API, such as those about nodes, pods,
+// objects and network policies. It ignores other queries. It changes nothing: objects are applied
+// as a dry run. The error matches ErrNoAPI if no API server exists yet.
+//
+// All nodes together take one request. The pods of a workload, or of a node to be drained, take one
+// more. Each object takes two. Network policies take one, or two if any exist.
 func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, error) {
 	set := fact.NewSet(fact.Host{})
 	var nodes, objects []fact.Query

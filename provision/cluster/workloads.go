@@ -24,12 +24,11 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// Outdated are the pods that were started before a time, with what they were given then
-// to talk to the API: a token and the certificates of its authority. Many programs read
-// both just once.
+// Outdated lists the pods that started before a given time. They received their service account
+// token and CA certificates at that time, and many applications read both only once.
 type Outdated struct {
-	Workloads []Workload // that can bring all of their pods anew
-	Pods      []string   // "NAMESPACE/NAME" of the others
+	Workloads []Workload // workloads whose pods a rolling restart replaces
+	Pods      []string   // the other pods, as "NAMESPACE/NAME"
 }
 
 // Workload is a Deployment, DaemonSet or StatefulSet.
@@ -41,11 +40,11 @@ func (c *Client) endpointOf(w Workload) dynamic.ResourceInterface {
 	return c.dynamic.Resource(appsv1.SchemeGroupVersion.WithResource(strings.ToLower(w.Kind) + "s")).Namespace(w.Namespace)
 }
 
-// rootConfigMap is where pods are told of the API's authority, in each namespace.
+// rootConfigMap is the ConfigMap in each namespace that gives pods the API server's CA.
 const rootConfigMap = "kube-root-ca.crt"
 
-// BeforeAuthority returns the pods that were started before their namespace was told of
-// the given certificates. It waits until all namespaces were.
+// BeforeAuthority returns the pods that started before the given CA certificates were published in
+// their namespace. It first waits until all namespaces have the certificates.
 func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outdated, error) {
 	told := map[string]time.Time{}
 	err := retry(ctx, "namespaces are told of the API's authority", nil, func(ctx context.Context) error {
@@ -78,7 +77,7 @@ func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outd
 	return c.outdated(ctx, func(namespace string) time.Time { return told[namespace] })
 }
 
-// holds reports whether a text has all certificates of another one, in any order.
+// holds reports whether text contains all the PEM certificates, in any order.
 func holds(text string, certificates []byte) bool {
 	for block, rest := pem.Decode(certificates); block != nil; block, rest = pem.Decode(rest) {
 		if !strings.Contains(text, string(pem.EncodeToMemory(block))) {
@@ -88,8 +87,8 @@ func holds(text string, certificates []byte) bool {
 	return true
 }
 
-// BeforeAPIServers returns the pods that were started before the API server which was
-// started last: their tokens may be signed with a key that no API server has any more.
+// BeforeAPIServers returns the pods that started before the most recently started API server. Their
+// tokens may be signed with a key that no API server has any more.
 func (c *Client) BeforeAPIServers(ctx context.Context) (Outdated, error) {
 	list, err := c.pods.Pods(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{LabelSelector: "component=kube-apiserver"})
 	if err != nil {
@@ -112,7 +111,7 @@ func (c *Client) outdated(ctx context.Context, since func(namespace string) time
 		return Outdated{}, fmt.Errorf("pods: %w", err)
 	}
 	var found Outdated
-	owners := map[types.UID]*Workload{} // nil: it can't bring its pods anew
+	owners := map[types.UID]*Workload{} // nil if a rolling restart can't replace the owner's pods
 	for i := range list.Items {
 		pod := &list.Items[i]
 		ended := pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
@@ -148,8 +147,8 @@ func hasToken(pod *corev1.Pod) bool {
 	})
 }
 
-// workloadOf returns the workload whose pods a controller looks after, nil if there is
-// none that brings them anew when its template changes.
+// workloadOf returns the workload that a pod's controller belongs to. It returns nil if there is
+// none, or if a template change would not replace the workload's pods.
 func (c *Client) workloadOf(ctx context.Context, namespace string, owner *metav1.OwnerReference) (*Workload, error) {
 	if owner.Kind == "ReplicaSet" {
 		set, err := c.metadata.Resource(appsv1.SchemeGroupVersion.WithResource("replicasets")).Namespace(namespace).Get(ctx, owner.Name, metav1.GetOptions{})
@@ -176,11 +175,10 @@ func (c *Client) workloadOf(ctx context.Context, namespace string, owner *metav1
 	return &w, nil
 }
 
-// restarts is how many workloads bring their pods anew at a time.
+// restarts limits how many workloads restart concurrently.
 const restarts = 4
 
-// Restart has workloads bring their pods anew, as `kubectl rollout restart` does, and
-// waits until they have.
+// Restart restarts workloads like `kubectl rollout restart`, and waits for their new pods.
 func (c *Client) Restart(ctx context.Context, workloads []Workload, told func(string)) error {
 	failures := make([]error, len(workloads))
 	var group panics.Group
