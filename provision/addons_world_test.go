@@ -96,7 +96,7 @@ func newAddonWorld(t *testing.T) *addonWorld {
 		"--tls-cert-file", "server.crt", "--tls-private-key-file", "server.key", "--client-ca-file", "ca.crt",
 		"--service-account-issuer", "https://kubernetes.default.svc", "--service-account-key-file", "server.crt", "--service-account-signing-key-file", "server.key",
 		"--service-cluster-ip-range", "10.96.0.0/16", "--disable-admission-plugins", "ServiceAccount", "--allow-privileged", "--endpoint-reconciler-type", "none")
-	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(askInterval) {
+	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(checkInterval) {
 		if out, err := w.command(w.kubernetes("kubectl"), "get", "--raw", "/readyz").CombinedOutput(); err == nil {
 			break
 		} else if t.Failed() || time.Now().After(deadline) {

@@ -113,7 +113,7 @@ type kindApplier struct {
 func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record, error)) kindApplier {
 	var kind R // even the zero value's ID has the kind
 	return kindApplier{kind.ID().Kind(), func(ctx context.Context, t *task) (fact.Record, error) {
-		r, err := wanted[R](t)
+		r, err := resourceAs[R](t)
 		if err != nil {
 			return fact.Record{}, err
 		}
@@ -124,7 +124,7 @@ func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record,
 // remove turns a function that deletes an orphan into an applier, which returns an empty record.
 func remove(do func(context.Context, *task, resource.Orphan) error) applier {
 	return func(ctx context.Context, t *task) (fact.Record, error) {
-		o, err := wanted[resource.Orphan](t)
+		o, err := resourceAs[resource.Orphan](t)
 		if err != nil {
 			return fact.Record{}, err
 		}

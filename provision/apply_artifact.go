@@ -27,14 +27,14 @@ if [ "$got" != %[2]s ]; then echo "the upload has SHA-256 $got, expected "%[2]s"
 
 // stageArtifact transfers an artifact to a staging directory on the host.
 func (t *task) stageArtifact(ctx context.Context, a resource.Artifact) (remote string, err error) {
-	ctx, cancel := t.limited(ctx)
+	ctx, cancel := t.withStepTimeout(ctx)
 	defer cancel()
-	return t.bring(ctx, need{a.Location, a.SHA256})
+	return t.transferRelease(ctx, neededRelease{a.Location, a.SHA256})
 }
 
-// bringFunction defines a shell function that queues a file for the next rename. The file is moved,
+// queueRenameFunction defines a shell function that queues a file for the next rename. The file is moved,
 // usually within one file system, because a binary can be 100 MB.
-const bringFunction = `bring() { # FILE PLACE
+const queueRenameFunction = `bring() { # FILE PLACE
 	directory "${2%/*}"
 	temporary "${2%/*}"
 	new=$new$made$nl files=$files$2$nl
@@ -76,7 +76,7 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 	for _, mode := range slices.Sorted(maps.Keys(modes)) {
 		fmt.Fprintf(&b, "chown -- root:root %[2]s\nchmod -- %[1]s %[2]s\n", mode, strings.Join(modes[mode], " "))
 	}
-	b.WriteString(bringFunction + strings.Join(moves, "") + "rename\n")
+	b.WriteString(queueRenameFunction + strings.Join(moves, "") + "rename\n")
 	remember, err := probe.RecordDigests(paths)
 	if err != nil {
 		return fact.Record{}, err

@@ -154,7 +154,7 @@ func TestArtifacts(t *testing.T) {
 
 	// An installed artifact is not fetched, uploaded or hashed again, because its digest is
 	// recorded.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	fetched := len(releases.fetched)
 	h.program(t, "sha256sum", "echo \"$@\" >>\"$HOST/hashed\"\nexec /usr/bin/sha256sum \"$@\"\n")
 	delta := f.survey(t)
@@ -173,7 +173,7 @@ func TestArtifacts(t *testing.T) {
 
 	// The host rejects and removes an upload with the wrong digest, and keeps the installed
 	// version.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	describe(strings.Repeat("0", 64))
 	_, err := f.withReleases(releases).Apply(t.Context(), f.survey(t))
 	var exit *ssh.ExitError

@@ -48,7 +48,7 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 	}
 	before := t.item.Change.Evidence
 	if c.Before != nil {
-		if before, err = t.expected(ctx, c); err != nil {
+		if before, err = t.checkedDigest(ctx, c); err != nil {
 			return fact.Record{}, err
 		}
 	}
@@ -61,7 +61,7 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 	if !c.Read {
 		return record, nil
 	}
-	failure := t.awaitRead(ctx, c.Path, digest)
+	failure := t.waitConfigLoaded(ctx, c.Path, digest)
 	if failure == nil {
 		return record, nil
 	}
@@ -78,9 +78,9 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 	return fact.Record{}, fmt.Errorf("%w; the former file was put back", failure)
 }
 
-// expected returns the current digest of the file. It returns ErrStale unless the file holds the
+// checkedDigest returns the current digest of the file. It returns ErrStale unless the file holds the
 // previous or the desired keyring.
-func (t *task) expected(ctx context.Context, c resource.EncryptionConfig) (string, error) {
+func (t *task) checkedDigest(ctx context.Context, c resource.EncryptionConfig) (string, error) {
 	facts, _, err := t.machine.Ask(ctx, c.Queries())
 	if err != nil {
 		return "", err
@@ -96,8 +96,8 @@ func (t *task) expected(ctx context.Context, c resource.EncryptionConfig) (strin
 	return file.SHA256, err
 }
 
-// awaitRead waits until the host's API server has read the file.
-func (t *task) awaitRead(ctx context.Context, path, digest string) error {
+// waitConfigLoaded waits until the host's API server has read the file.
+func (t *task) waitConfigLoaded(ctx context.Context, path, digest string) error {
 	facts, _, err := t.machine.Ask(ctx, []fact.Query{{Kind: fact.KindFile, Name: path}})
 	if err != nil {
 		return err

@@ -90,7 +90,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	if text := h.read(t, path); !strings.Contains(text, secret) || !strings.Contains(text, "name: old") {
 		t.Errorf("the file:\n%s", text)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("a second plan changes %v", found)
 	}
@@ -116,7 +116,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	stage := resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("old", "new"), Before: ring("old"), Read: true}, Stage: "read"}
 	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // makes the probe query the file
 
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", stage)
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -143,7 +143,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 	if text := h.read(t, path); !strings.Contains(text, "name: new") {
 		t.Errorf("the file:\n%s", text)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", shown)
 	facts := f.survey(t).Observed.Facts("shaolin")

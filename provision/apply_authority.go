@@ -25,6 +25,6 @@ func applyAuthorityFile(ctx context.Context, t *task, f resource.AuthorityFile) 
 	}
 	own := f.Own()
 	return own.Record(map[string]string{f.Path: resource.SHA256(content)}), t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: f.Path, Content: content, Own: own, Before: t.item.Change.Evidence, AnyBefore: t.brought(f.Packages),
+		Label: t.label(), Path: f.Path, Content: content, Own: own, Before: t.item.Change.Evidence, AnyBefore: t.packageWasMissing(f.Packages),
 	})
 }

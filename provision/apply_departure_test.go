@@ -16,16 +16,16 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// settled returns an applied fleet of two hosts, each with a file and a unit. The first host stores
+// appliedFleet returns an applied fleet of two hosts, each with a file and a unit. The first host stores
 // the cluster-wide state.
-func settled(t *testing.T) *testFleet {
+func appliedFleet(t *testing.T) *testFleet {
 	t.Helper()
 	needRoot(t)
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.inventory.SSH = f.inventory.Hosts[1].SSH
 	f.inventory.SSH.KnownHosts = "" // the recorded host key must be used
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	for name, h := range f.hosts {
 		h.program(t, "systemctl", systemctl)
 		f.step(plan.Cluster, resource.Host{Name: name})
@@ -50,13 +50,13 @@ func (f *testFleet) leave(t *testing.T, name string) {
 		}
 	}
 	f.steps = steps
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 }
 
 // A host that was removed from the inventory is reached at its recorded address. Its services are
 // stopped, its files are deleted, and then its record is dropped.
 func TestHostLeaves(t *testing.T) {
-	f := settled(t)
+	f := appliedFleet(t)
 	h := f.hosts["huashan"]
 	file := h.path("/etc/member.env")
 	record := f.hosts["shaolin"].stateFile(t).Resources["host:huashan"].Host
@@ -90,7 +90,7 @@ func TestHostLeaves(t *testing.T) {
 	if f.hosts["shaolin"].stateFile(t).Resources["host:huashan"] != nil {
 		t.Error("the host is still remembered")
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	if delta := f.survey(t); len(changes(delta)) > 0 || len(delta.Leaving) > 0 {
 		t.Errorf("once more: %v, %v", changes(delta), delta.Leaving)
 	}
@@ -99,7 +99,7 @@ func TestHostLeaves(t *testing.T) {
 // A dead run's unconfirmed changes are confirmed on a removed host too. A rollback during the
 // removal would leave files behind.
 func TestHostLeavesAfterARunThatDied(t *testing.T) {
-	f := settled(t)
+	f := appliedFleet(t)
 	h := f.hosts["huashan"]
 	h.revertible(t)
 	m, err := f.Connect(t.Context(), "huashan")
@@ -128,7 +128,7 @@ func TestHostLeavesUnreached(t *testing.T) {
 		}, "SHA256:"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := settled(t)
+			f := appliedFleet(t)
 			file := f.hosts["huashan"].path("/etc/member.env")
 			c.edit(t, f)
 			f.leave(t, "huashan")
@@ -181,14 +181,14 @@ func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 // In a running cluster, a new host is recorded before it is changed, so an interrupted run leaves
 // no untracked host.
 func TestHostsAreRememberedFirst(t *testing.T) {
-	f := settled(t)
+	f := appliedFleet(t)
 	next := newHost(t)
 	next.program(t, "systemctl", systemctl)
 	f.hosts["hengshan"] = next
 	added := f.inventory.Hosts[1]
 	added.Name, added.SSH.Port, added.SSH.KnownHosts, added.SSH.KeyFiles = "hengshan", next.Port, next.KnownHosts, []string{next.ClientKey}
 	f.inventory.Hosts = append(f.inventory.Hosts, added)
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.step(plan.Cluster, resource.Host{Name: "hengshan"})
 	f.step("hengshan", resource.File{Path: next.path("/etc/x"), Content: "x", Ownership: self(t, 0o600)})
 	delta := f.survey(t)

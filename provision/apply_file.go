@@ -13,13 +13,13 @@ import (
 func applyFile(ctx context.Context, t *task, f resource.File) (fact.Record, error) {
 	f = f.On(t.facts())
 	return t.item.Change.Record, t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.item.Change.Evidence, AnyBefore: t.brought(f.Packages), Test: f.Test, Renew: readDropIn(f.Path),
+		Label: t.label(), Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.item.Change.Evidence, AnyBefore: t.packageWasMissing(f.Packages), Test: f.Test, Renew: daemonReloadForDropIn(f.Path),
 	})
 }
 
-// brought reports whether any of the packages was missing at plan time. Such a package may since
+// packageWasMissing reports whether any of the packages was missing at plan time. Such a package may since
 // have installed its own version of the file.
-func (t *task) brought(packages []string) bool {
+func (t *task) packageWasMissing(packages []string) bool {
 	return slices.ContainsFunc(packages, func(name string) bool {
 		found, err := t.facts().Package(name)
 		return err == nil && !found.Installed

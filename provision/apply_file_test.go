@@ -89,7 +89,7 @@ esac
 			if diff := cmp.Diff(want, strings.Join(h.journal(t), "\n")); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
-			f.connectAnew(t, fleet.Options{})
+			f.reconnect(t, fleet.Options{})
 			if found := changes(f.survey(t)); len(found) > 0 {
 				t.Errorf("the second plan changes %v", found)
 			}
@@ -97,7 +97,7 @@ esac
 			if err := os.Chown(data+"/member", 0, 0); err != nil {
 				t.Fatal(err)
 			}
-			f.connectAnew(t, fleet.Options{})
+			f.reconnect(t, fleet.Options{})
 			if found := changes(f.survey(t)); len(found) != 1 {
 				t.Errorf("a directory of root's in it is not seen: %v", found)
 			}
@@ -120,7 +120,7 @@ func TestDirectoryGoesBackToANumber(t *testing.T) {
 	const number = 424242
 	sh := exec.Command("sh", "-eu")
 	sh.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
-	sh.Stdin = strings.NewReader(fleet.ScriptHeader + handOverScript(resource.Directory{
+	sh.Stdin = strings.NewReader(fleet.ScriptHeader + changeOwnerScript(resource.Directory{
 		Path: data, Ownership: resource.Ownership{Mode: 0o700, Owner: fmt.Sprint(number), Group: fmt.Sprint(number)}, Unit: "etcd.service",
 	}))
 	if out, err := sh.CombinedOutput(); err != nil {

@@ -16,8 +16,8 @@ const (
 	// gateTimeout limits the wait for a gate. A first start pulls no images and takes seconds, but
 	// it can take minutes on slow disks or a busy machine.
 	gateTimeout = 5 * time.Minute
-	// askInterval is the pause between two attempts of a check.
-	askInterval = 300 * time.Millisecond
+	// checkInterval is the pause between two attempts of a check.
+	checkInterval = 300 * time.Millisecond
 )
 
 func applyGate(ctx context.Context, t *task, g resource.Gate) (fact.Record, error) {
@@ -27,7 +27,7 @@ func applyGate(ctx context.Context, t *task, g resource.Gate) (fact.Record, erro
 // gate implements checker.
 func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(string)) error {
 	limit := gateTimeout
-	if g.Kind == resource.CheckEndpoint && external(e.Fleet.Inventory) {
+	if g.Kind == resource.CheckEndpoint && hasExternalBalancer(e.Fleet.Inventory) {
 		limit, e.reached = externalTimeout, &UnreachedError{}
 	}
 	if g.Kind == resource.CheckAddon {
@@ -41,7 +41,7 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	case resource.CheckAddon:
 		return e.waitAddon(ctx, g, report)
 	case resource.CheckLearnt:
-		return e.waitLearnt(ctx, report)
+		return e.waitRoutesLearned(ctx, report)
 	case resource.CheckUsable:
 		return e.waitUsable(ctx, report)
 	}
@@ -58,8 +58,8 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 		return e.try(ctx, g.Check, anyProcesses, nil)
 	}
 	health, err := e.etcdHealth(ctx)
-	if err == nil && !serves(health, g.Without) {
-		err = etcdUnwell(health)
+	if err == nil && !healthyWithout(health, g.Without) {
+		err = etcdHealthError(health)
 	}
 	return err
 }
@@ -84,7 +84,7 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 		}
 		last = latestCause(ctx, last, err, report)
 		select {
-		case <-time.After(askInterval):
+		case <-time.After(checkInterval):
 		case <-ctx.Done():
 			if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
 				return fmt.Errorf("not seen in time: %w", last)
@@ -113,7 +113,7 @@ func (e clusterChecks) await(ctx context.Context, w *watch, report func(string),
 	because := func(err error) error { return fmt.Errorf("%w: on %s, %w", err, program.Process.Host, program) }
 	err := e.until(ctx, report, func(attempt context.Context) error {
 		err := try(attempt)
-		if err != nil && !errors.As(err, &program) && errors.As(w.look(ctx), &program) {
+		if err != nil && !errors.As(err, &program) && errors.As(w.poll(ctx), &program) {
 			return because(err)
 		}
 		return err

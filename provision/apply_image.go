@@ -14,7 +14,7 @@ import (
 )
 
 func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, error) {
-	local, err := t.executor.Releases.Fetch(ctx, i.Location, i.SHA256, t.transfer("fetching"))
+	local, err := t.executor.Releases.Fetch(ctx, i.Location, i.SHA256, t.transferProgress("fetching"))
 	if err != nil {
 		return fact.Record{}, err
 	}
@@ -25,15 +25,15 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	if len(names) == 0 {
 		return fact.Record{}, fmt.Errorf("the archive %s names no image", i.Location)
 	}
-	remote, err := t.bring(ctx, need{i.Location, i.SHA256})
+	remote, err := t.transferRelease(ctx, neededRelease{i.Location, i.SHA256})
 	if err != nil {
 		return fact.Record{}, err
 	}
 	t.report("importing")
 	if t.item.Change.RepairsLayers() {
-		return t.imported(ctx, removeBrokenSnapshots+importScript(i, remote, names))
+		return t.runImport(ctx, removeBrokenSnapshots+importScript(i, remote, names))
 	}
-	return t.imported(ctx, importScript(i, remote, names))
+	return t.runImport(ctx, importScript(i, remote, names))
 }
 
 // importScript imports an image from an uploaded archive and prints the digest of i.Reference.
@@ -63,9 +63,9 @@ func importScript(i resource.Image, remote string, names []string) string {
 	return b.String()
 }
 
-// imported runs an import script and returns a state record with the digest that the script
+// runImport runs an import script and returns a state record with the digest that the script
 // printed.
-func (t *task) imported(ctx context.Context, script string) (fact.Record, error) {
+func (t *task) runImport(ctx context.Context, script string) (fact.Record, error) {
 	record := t.item.Change.Record
 	printed, err := t.machine.Output(ctx, t.label(), script)
 	record.Content = ""

@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// etcdSeats returns the hosts that run or will run an etcd member, including members that are being
+// etcdMemberHosts returns the hosts that run or will run an etcd member, including members that are being
 // removed.
-func (e *Executor) etcdSeats() []string {
+func (e *Executor) etcdMemberHosts() []string {
 	names := e.Fleet.HostsWith(inventory.RoleEtcd)
 	for _, host := range e.Fleet.Inventory.Hosts {
 		if e.delta.MovesInEtcd(host.Name) && !slices.Contains(names, host.Name) {
@@ -33,10 +33,10 @@ func (e *Executor) etcdSeats() []string {
 	return names
 }
 
-// listChange makes one change to etcd's member list, within gateTimeout. Package cluster verifies
+// changeMemberList makes one change to etcd's member list, within gateTimeout. Package cluster verifies
 // the list first, and retries while etcd temporarily rejects the change.
-func (t *task) listChange(ctx context.Context, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
-	members, config, err := t.executor.Fleet.Etcd(ctx, t.executor.etcdSeats())
+func (t *task) changeMemberList(ctx context.Context, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
+	members, config, err := t.executor.Fleet.Etcd(ctx, t.executor.etcdMemberHosts())
 	if err != nil {
 		return fact.Record{}, err
 	}
@@ -46,7 +46,7 @@ func (t *task) listChange(ctx context.Context, change func(context.Context, []cl
 }
 
 func applyEtcdLearner(ctx context.Context, t *task, l resource.EtcdLearner) (fact.Record, error) {
-	return t.listChange(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
+	return t.changeMemberList(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		return cluster.AddLearner(ctx, members, config, l, t.report)
 	})
 }
@@ -54,7 +54,7 @@ func applyEtcdLearner(ctx context.Context, t *task, l resource.EtcdLearner) (fac
 // applyEtcdVoter promotes a learner once it has caught up. It fails early if the learner is in a
 // crash loop.
 func applyEtcdVoter(ctx context.Context, t *task, v resource.EtcdVoter) (fact.Record, error) {
-	return t.listChange(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
+	return t.changeMemberList(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
 		t.executor.Fleet.Options.OnPanic.Go(func() { t.endOnCrashLoop(ctx, end, v.Entry.Name) })
@@ -75,7 +75,7 @@ func (t *task) endOnCrashLoop(ctx context.Context, end context.CancelCauseFunc, 
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			if err := w.look(ctx); err != nil {
+			if err := w.poll(ctx); err != nil {
 				end(err)
 				return
 			}
@@ -84,7 +84,7 @@ func (t *task) endOnCrashLoop(ctx context.Context, end context.CancelCauseFunc, 
 }
 
 func applyEtcdRemoval(ctx context.Context, t *task, r resource.EtcdRemoval) (fact.Record, error) {
-	return t.listChange(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
+	return t.changeMemberList(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		return cluster.Remove(ctx, members, config, r, t.report)
 	})
 }

@@ -44,7 +44,7 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 	if diff := cmp.Diff([]string{"stop etcd.service"}, h.journal(t)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("a second plan changes %v", found)
 	}

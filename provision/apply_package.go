@@ -73,8 +73,8 @@ func (i installation) run(ctx context.Context) error {
 			links = append(links, p.Disables)
 		}
 	}
-	script := packages.APTScript(names, links, t.heldBack())
-	if t.executor.dnf(t.item.Step.Host) {
+	script := packages.APTScript(names, links, t.servicesNotToStart())
+	if t.executor.usesDNF(t.item.Step.Host) {
 		script = packages.DNFScript(names)
 	}
 	script, err := t.fromBundle(ctx, script)
@@ -93,8 +93,8 @@ func (i installation) run(ctx context.Context) error {
 	}
 }
 
-// locksAsked is the polling interval for the package manager's locks.
-const locksAsked = time.Second
+// lockPollInterval is the polling interval for the package manager's locks.
+const lockPollInterval = time.Second
 
 // awaitLocks waits until no process holds a package manager lock.
 func (i installation) awaitLocks(ctx context.Context) error {
@@ -109,7 +109,7 @@ func (i installation) awaitLocks(ctx context.Context) error {
 			p.task.report("waiting for " + holder)
 		}
 		select {
-		case <-time.After(locksAsked):
+		case <-time.After(lockPollInterval):
 		case <-ctx.Done():
 			return &busyError{holder: holder, after: time.Since(begin), err: context.Cause(ctx)}
 		}
@@ -119,10 +119,10 @@ func (i installation) awaitLocks(ctx context.Context) error {
 	}
 }
 
-// heldBack returns the services that must not start when their package is installed, because a
+// servicesNotToStart returns the services that must not start when their package is installed, because a
 // later step starts them once they are configured. A service that is already running is left to its
 // package.
-func (t *task) heldBack() []string {
+func (t *task) servicesNotToStart() []string {
 	var units []string
 	for _, item := range t.executor.delta.Items {
 		unit, ok := item.Step.Resource.(resource.Unit)

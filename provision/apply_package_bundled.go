@@ -13,7 +13,7 @@ import (
 
 // findRepositories looks up the bundled package repository of each host that installs packages.
 func (e *Executor) findRepositories(ctx context.Context) error {
-	e.repositories = map[string]need{}
+	e.repositories = map[string]neededRelease{}
 	for _, item := range e.delta.Items {
 		if _, ok := item.Step.Resource.(resource.Package); !ok || !item.Change.Changes() || e.Releases == nil {
 			continue
@@ -26,7 +26,7 @@ func (e *Executor) findRepositories(ctx context.Context) error {
 			return &LocalError{Err: err}
 		}
 		if digest != "" {
-			e.repositories[host.Name] = need{release.PackagesLocation(system), digest}
+			e.repositories[host.Name] = neededRelease{release.PackagesLocation(system), digest}
 		}
 	}
 	return nil
@@ -41,14 +41,14 @@ func (t *task) fromBundle(ctx context.Context, install string) (script string, e
 	}
 	m := &t.executor.work(t.item.Step.Host).packages
 	if m.repository == "" {
-		if m.repository, err = t.bring(ctx, n); err != nil {
+		if m.repository, err = t.transferRelease(ctx, n); err != nil {
 			m.repository = ""
 			return "", err
 		}
 	}
 	t.report("installing from " + n.location)
 	only := packages.OnlyForAPT
-	if t.executor.dnf(t.item.Step.Host) {
+	if t.executor.usesDNF(t.item.Step.Host) {
 		only = packages.OnlyForDNF
 	}
 	return fmt.Sprintf(`upload=%s

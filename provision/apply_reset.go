@@ -22,7 +22,7 @@ func applyReset(ctx context.Context, t *task, r resource.Reset) (fact.Record, er
 	uninstall := ""
 	if r.Packages {
 		uninstall = "uninstall"
-		if t.executor.dnf(t.item.Step.Host) {
+		if t.executor.usesDNF(t.item.Step.Host) {
 			uninstall = "uninstall_rpms"
 		}
 	}

@@ -45,9 +45,9 @@ func (h *testHost) contents(t *testing.T) map[string]string {
 	return found
 }
 
-// used returns a control-plane node and a worker with existing customizations: a file that kinstall
+// customizedFleet returns a control-plane node and a worker with existing customizations: a file that kinstall
 // replaces, a disk for etcd and a kernel parameter.
-func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
+func customizedFleet(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	t.Helper()
 	needRoot(t)
 	f = newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
@@ -75,7 +75,7 @@ func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 		f.step(name, resource.Sysctl{Key: "net.ipv4.ip_forward", Value: "1"})
 		f.member(t, name, "x\n")
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	e := f.executor()
 	e.checks = &fakeChecks{}
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
@@ -94,7 +94,7 @@ func used(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 // dismantle runs `kinstall reset` for the whole cluster.
 func (f *testFleet) dismantle(t *testing.T) (*plan.Delta, error) {
 	t.Helper()
-	f.connectAnew(t, fleet.Options{Standalone: true})
+	f.reconnect(t, fleet.Options{Standalone: true})
 	p := plan.Dismantle(f.inventory, resource.Reset{})
 	observed, err := f.Observe(t.Context(), p)
 	if err != nil {
@@ -111,7 +111,7 @@ func (f *testFleet) dismantle(t *testing.T) (*plan.Delta, error) {
 // A reset restores every host. A second reset has nothing to do, and an apply installs the cluster
 // again.
 func TestResetCluster(t *testing.T) {
-	f, before := used(t)
+	f, before := customizedFleet(t)
 	if _, err := f.dismantle(t); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestResetCluster(t *testing.T) {
 	if err != nil || len(changes(delta)) > 0 {
 		t.Errorf("once more: %v, %v", changes(delta), err)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	e := f.executor()
 	e.checks = &fakeChecks{}
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
@@ -137,7 +137,7 @@ func TestResetCluster(t *testing.T) {
 
 // The next reset resumes one that was killed at any point.
 func TestResetKilled(t *testing.T) {
-	f, before := used(t)
+	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]
 	for round := 1; ; round++ {
 		points := &failpoints{on: h, at: 6 * round, fault: func(h *testHost) { h.faults.cutPower(h) }}
@@ -162,7 +162,7 @@ func TestResetKilled(t *testing.T) {
 
 // One host is reset while its block is still in the inventory, and the other host drops its record.
 func TestResetHost(t *testing.T) {
-	f, before := used(t)
+	f, before := customizedFleet(t)
 	block := f.inventory.Hosts[1]
 	f.leave(t, "huashan")
 	p := f.plan().Reset([]inventory.Host{block}, resource.Reset{})
@@ -184,7 +184,7 @@ func TestResetHost(t *testing.T) {
 	if master.stateFile(t).Resources["host:huashan"] != nil || master.read(t, master.path("/disk/wal")) != "data" {
 		t.Error("the host is still remembered, or the other one has lost data")
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	p = f.plan().Reset([]inventory.Host{block}, resource.Reset{})
 	if observed, err = f.Observe(t.Context(), p); err != nil {
 		t.Fatal(err)
@@ -197,7 +197,7 @@ func TestResetHost(t *testing.T) {
 // kinstall's own files are never saved as originals, even if an installation died before it wrote
 // any state and the inventory then changed.
 func TestOriginalsAreNotedOnce(t *testing.T) {
-	f, before := used(t)
+	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]
 	if err := os.Remove(h.path(fact.StatePath)); err != nil {
 		t.Fatal(err)
@@ -205,7 +205,7 @@ func TestOriginalsAreNotedOnce(t *testing.T) {
 	f.inventory.Hosts[1].Roles = nil
 	f.steps = nil
 	f.step("huashan", resource.File{Path: h.path("/etc/new/deep/er.conf"), Content: "another\n"})
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	if _, err := f.dismantle(t); err != nil {
 		t.Fatal(err)
@@ -253,7 +253,7 @@ esac`)
 	}
 	e := f.executor()
 	e.delta, e.originals = &plan.Delta{}, map[string][]fact.Original{"huashan": things}
-	if err := e.noteOriginals(t.Context(), f.Machines["huashan"]); err != nil {
+	if err := e.saveOriginals(t.Context(), f.Machines["huashan"]); err != nil {
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
@@ -317,7 +317,7 @@ esac`)
 	e.delta = &plan.Delta{Observed: plan.Observed{Hosts: map[string]plan.Observation{}}}
 	e.delta.Observed.Hosts["huashan"] = plan.Observation{Facts: fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})}
 	e.originals = map[string][]fact.Original{"huashan": {{Kind: fact.OriginalPackage, Name: "kmod"}, {Kind: fact.OriginalPackage, Name: "socat"}, {Kind: fact.OriginalPackage, Name: "gone"}}}
-	if err := e.noteOriginals(t.Context(), f.Machines["huashan"]); err != nil {
+	if err := e.saveOriginals(t.Context(), f.Machines["huashan"]); err != nil {
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))

@@ -25,13 +25,13 @@ func firstPair(link string) string { return strings.TrimSuffix(link, currentPair
 // failed to renew it.
 func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCertificate) (fact.Record, error) {
 	link, file := c.Wanted.Path, firstPair(c.Wanted.Path)
-	write := fleet.FileWrite{Label: t.label(), Path: file, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true, Then: leadTo(link, file)}
+	write := fleet.FileWrite{Label: t.label(), Path: file, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true, Then: symlinkScript(link, file)}
 	change, restart := t.item.Change, ""
 	if len(change.Reasons) > 0 { // otherwise the kubelet has never run, or its rolling update restarts it
 		restart = fmt.Sprintf("if systemctl is-active --quiet -- %[1]s; then systemctl restart -- %[1]s; fi\n", shell.Quote(c.Unit))
 	}
 	if change.Action == resource.Create && change.Evidence != "" {
-		return change.Record, t.machine.Write(ctx, fleet.Command(write.Label, fleet.ScriptHeader+takeOver(write, c.Takes, change.Evidence)))
+		return change.Record, t.machine.Write(ctx, fleet.Command(write.Label, fleet.ScriptHeader+combinePairScript(write, c.Takes, change.Evidence)))
 	}
 	switch {
 	case c.Requested && change.Action == resource.Deferred: // the kubelet requests it after its rolling update
@@ -40,7 +40,7 @@ func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCer
 		return change.Record, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(c.Wanted.Path)+"\n"+restart)
 	}
 	if c.Join != nil {
-		return change.Record, letJoin(ctx, t, c, restart)
+		return change.Record, bootstrapKubelet(ctx, t, c, restart)
 	}
 	write.Then += restart
 	certificate, key, err := t.executor.Fleet.Authorities.Issue(ctx, c.Wanted)
@@ -51,15 +51,15 @@ func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCer
 	return change.Record, t.machine.WriteFile(ctx, write)
 }
 
-// takeOver returns a script that combines the node's existing certificate and key into one file.
+// combinePairScript returns a script that combines the node's existing certificate and key into one file.
 // The key never leaves the host.
-func takeOver(write fleet.FileWrite, taken resource.Pair, evidence string) string {
+func combinePairScript(write fleet.FileWrite, taken resource.Pair, evidence string) string {
 	return fleet.GuardScript(taken.Path, evidence) + fmt.Sprintf("temporary %[1]s; tmp=$made\ncat -- %[2]s > \"$tmp\"\nsync -- \"$tmp\"; mv -fT -- \"$tmp\" %[3]s; relabel %[3]s\ntmp=\n",
 		shell.Quote(fleet.StagingDirectory(write.Path)), shell.Join(taken.Path, taken.KeyPath), shell.Quote(write.Path)) + write.Then
 }
 
-// leadTo returns a script that atomically points link at file.
-func leadTo(link, file string) string {
+// symlinkScript returns a script that atomically points link at file.
+func symlinkScript(link, file string) string {
 	return fmt.Sprintf("ln -sfn -- %[1]s %[2]s\nmv -fT -- %[2]s %[3]s\nrelabel %[3]s\nsync -- %[4]s\n",
 		shell.Quote(file), shell.Quote(link+".kinstall"), shell.Quote(link), shell.Quote(path.Dir(link)))
 }

@@ -41,7 +41,7 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		return f.step("shaolin", resource.RotatedCertificate{Wanted: wanted, Takes: resource.Pair{Path: planned.Path, KeyPath: planned.KeyPath}, Unit: "kubelet.service"}, created)
 	}
 	again := func(rotated bool) plan.StepID {
-		f.connectAnew(t, fleet.Options{})
+		f.reconnect(t, fleet.Options{})
 		return describe(rotated)
 	}
 	whole := func(what string) string {
@@ -131,7 +131,7 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 		t.Fatal(err)
 	}
 	link := h.path("/a-current.pem")
-	err := m.Write(t.Context(), fleet.Command("take over", fleet.ScriptHeader+takeOver(fleet.FileWrite{Path: firstPair(link), Then: leadTo(link, firstPair(link))}, taken, resource.SHA256([]byte("planned")))))
+	err := m.Write(t.Context(), fleet.Command("take over", fleet.ScriptHeader+combinePairScript(fleet.FileWrite{Path: firstPair(link), Then: symlinkScript(link, firstPair(link))}, taken, resource.SHA256([]byte("planned")))))
 	if _, there := os.Lstat(link); err == nil || there == nil {
 		t.Errorf("%v, %v", err, there)
 	}
@@ -156,7 +156,7 @@ func TestRequestedCertificate(t *testing.T) {
 	if err := os.Symlink(h.path("/pair.pem"), wanted.Path); err != nil {
 		t.Fatal(err)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	if told := h.read(t, h.path("/systemctl")); !strings.Contains(told, "restart -- kubelet.service") {
 		t.Errorf("systemctl was told %q", told)

@@ -26,13 +26,13 @@ import (
 // oldPodTimeout limits the wait for the old pod, in seconds. The pod's grace period is 30 s.
 const oldPodTimeout = 40
 
-// oldPod returns a script that finds the cgroup of a running static pod. It runs before the
-// manifest is replaced, and renewPod runs after. The process must have the same name as the pod.
+// findOldPodScript returns a script that finds the cgroup of a running static pod. It runs before the
+// manifest is replaced, and replacePodScript runs after. The process must have the same name as the pod.
 // system is the root directory.
 //
 // Only pods with a log directory of this host's kubelet are considered, because a machine may
 // contain other hosts with their own kubelets.
-func oldPod(p resource.StaticPod, system string) string {
+func findOldPodScript(p resource.StaticPod, system string) string {
 	return fmt.Sprintf(`# The cgroup of the pod that runs now: the parent of its container's.
 pod=
 for old in $(pidof %[1]s 2>/dev/null || true); do
@@ -51,7 +51,7 @@ done
 `, shell.Quote(p.Name), system)
 }
 
-func renewPod(p resource.StaticPod) string {
+func replacePodScript(p resource.StaticPod) string {
 	// Use the naming scheme of temporary (see fleet.ScriptHeader), so that the next run removes the
 	// file if the host loses power between the two renames.
 	aside := shell.Quote(fleet.StagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
@@ -69,14 +69,14 @@ fi
 `, oldPodTimeout*10, shell.Quote(p.Path), aside)
 }
 
-// killOldPod kills the processes of the pod that oldPod found. An API server without etcd does not
+// killOldPod kills the processes of the pod that findOldPodScript found. An API server without etcd does not
 // exit on SIGTERM, and would keep its port.
 const killOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
 `
 
-// restartPod stops a static pod's process without changing the manifest, and the kubelet starts a
+// restartPodScript stops a static pod's process without changing the manifest, and the kubelet starts a
 // new one. It does nothing if the process has exited since it was observed.
-func restartPod(p resource.StaticPod, pid string) string {
+func restartPodScript(p resource.StaticPod, pid string) string {
 	return fmt.Sprintf(`case " $(pidof %[1]s || true) " in
 *' %[2]s '*)
 	kill %[2]s
@@ -90,14 +90,14 @@ esac
 
 func applyStaticPod(ctx context.Context, t *task, p resource.StaticPod) (fact.Record, error) {
 	if t.item.Change.Action == resource.Restart {
-		return fact.Record{}, t.machine.Script(ctx, t.label(), restartPod(p, t.item.Change.Evidence))
+		return fact.Record{}, t.machine.Script(ctx, t.label(), restartPodScript(p, t.item.Change.Evidence))
 	}
 	digests, err := t.inputDigests(p.Inputs)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	content := []byte(p.RenderWith(digests))
-	write := fleet.FileWrite{Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence, First: oldPod(p, ""), Renew: renewPod(p)}
+	write := fleet.FileWrite{Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence, First: findOldPodScript(p, ""), Renew: replacePodScript(p)}
 	if p.WithKubelet {
 		write.First, write.Renew, write.Then = "systemctl stop "+plan.KubeletUnit+"\n"+write.First, "", killOldPod+"systemctl start "+plan.KubeletUnit+"\n"
 	}

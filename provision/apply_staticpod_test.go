@@ -71,7 +71,7 @@ func TestRenewPod(t *testing.T) {
 case $3 in */.kinstall.*) echo put back ;; *) echo taken ;; esac >>`+journal+`
 exec /bin/mv "$@"
 `, 0o755)
-			script := fleet.ScriptHeader + oldPod(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + renewPod(pod)
+			script := fleet.ScriptHeader + findOldPodScript(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + replacePodScript(pod)
 			command := exec.CommandContext(t.Context(), "/bin/sh")
 			command.Stdin = strings.NewReader(script)
 			command.Env = []string{"PATH=" + filepath.Join(dir, "bin") + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
@@ -110,7 +110,7 @@ func TestRenewPodLosesPower(t *testing.T) {
 		return command.Run()
 	}
 	const cut = "mv() { command mv \"$@\"; kill -KILL $$; }\n"
-	if err := run("ABCDEFGHIJKL", cut+"pod=/nowhere\n"+renewPod(pod)); err == nil {
+	if err := run("ABCDEFGHIJKL", cut+"pod=/nowhere\n"+replacePodScript(pod)); err == nil {
 		t.Fatal("the script was not killed")
 	}
 	if left, _ := os.ReadDir(dir); len(left) != 1 || left[0].Name() == filepath.Base(pod.Path) {
@@ -143,7 +143,7 @@ func TestRestartPod(t *testing.T) {
 			t.Fatal(err)
 		}
 		command := exec.CommandContext(t.Context(), "/bin/sh")
-		command.Stdin = strings.NewReader(fleet.ScriptHeader + restartPod(resource.StaticPod{Name: "kube-scheduler"}, pid))
+		command.Stdin = strings.NewReader(fleet.ScriptHeader + restartPodScript(resource.StaticPod{Name: "kube-scheduler"}, pid))
 		command.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
 		if out, err := command.CombinedOutput(); err != nil || len(out) > 0 {
 			t.Fatalf("%v: %s", err, out)

@@ -27,19 +27,19 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 	case resource.Update: // the unit is running and only needs to be enabled
 		verb = ""
 	}
-	read := readUnits
+	read := daemonReload
 	// systemd loads a packaged unit before its drop-ins are written, and some versions don't notice
 	// them (https://github.com/systemd/systemd/issues/31752).
 	packaged := slices.ContainsFunc(u.Inputs, func(i resource.Input) bool { _, is := i.(resource.Package); return is })
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
-		read = readNewUnit(u.Name)
+		read = daemonReloadForNewUnit(u.Name)
 	}
 	script := u.BeforeStart + restartScript(u.Name, verb, u.NoBlock, read)
 	if t.item.Change.RestartsContainers() {
 		script = stopContainers + script
 	}
 	for _, idle := range u.Idle {
-		script = idleScript(idle) + script
+		script = disableScript(idle) + script
 	}
 	for _, old := range u.Replaces {
 		script = replaceScript(script, u.Name, old)
@@ -51,12 +51,12 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		}
 	}
 	record := fact.Record{Inputs: digests}
-	return record, t.startAndRecord(ctx, allowScript(u.Allowed)+script, record)
+	return record, t.startAndRecord(ctx, selinuxScript(u.Allowed)+script, record)
 }
 
-// allowScript sets the SELinux booleans and port labels that a service needs. It skips those
+// selinuxScript sets the SELinux booleans and port labels that a service needs. It skips those
 // already set, because each policy change takes seconds.
-func allowScript(a resource.Allowed) string {
+func selinuxScript(a resource.Allowed) string {
 	if len(a.Booleans)+len(a.Ports) == 0 {
 		return ""
 	}
@@ -75,24 +75,24 @@ func allowScript(a resource.Allowed) string {
 	return b.String()
 }
 
-// readUnits reloads all systemd unit files. NeedDaemonReload is not reliable enough to skip this:
+// daemonReload reloads all systemd unit files. NeedDaemonReload is not reliable enough to skip this:
 // it misses a file that was restored with its old modification time.
-const readUnits = "systemctl daemon-reload || exit\n"
+const daemonReload = "systemctl daemon-reload || exit\n"
 
-// readNewUnit is readUnits for a unit that did not exist when the host was observed. It skips
+// daemonReloadForNewUnit is daemonReload for a unit that did not exist when the host was observed. It skips
 // daemon-reload if systemd has already loaded the unit's current files, because a reload with a
 // dozen generators costs as much as starting the unit.
-func readNewUnit(unit string) string {
+func daemonReloadForNewUnit(unit string) string {
 	started := ""
 	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
 		// systemd refuses to start a timer while it has the timer's service cached as not found.
-		started = fmt.Sprintf("[ \"$(systemctl show --property=LoadState --value -- %s)\" = loaded ] || %s", shell.Quote(name+".service"), readUnits)
+		started = fmt.Sprintf("[ \"$(systemctl show --property=LoadState --value -- %s)\" = loaded ] || %s", shell.Quote(name+".service"), daemonReload)
 	}
 	return started + fmt.Sprintf(`known=0
 for said in $(systemctl show --property=LoadState,UnitFileState,NeedDaemonReload -- %s); do
 	case $said in LoadState=loaded | UnitFileState=enabled | NeedDaemonReload=no) known=$((known+1)) ;; esac
 done
-[ "$known" = 3 ] || %s`, shell.Quote(unit), readUnits)
+[ "$known" = 3 ] || %s`, shell.Quote(unit), daemonReload)
 }
 
 // restartScript enables a unit, runs the script read to reload unit files, and runs verb on the
@@ -106,7 +106,7 @@ func restartScript(unit, verb string, noBlock bool, read string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "systemctl enable --no-reload --quiet -- %s || exit\n%s", name, read)
 	if verb != "" {
-		if read == readUnits { // an existing unit may have hit its start limit
+		if read == daemonReload { // an existing unit may have hit its start limit
 			fmt.Fprintf(&b, "systemctl reset-failed -- %s 2>/dev/null || true\n", name)
 		}
 		fmt.Fprintf(&b, "if ! systemctl %s %s -- %s; then\n", block, verb, name)
@@ -117,8 +117,8 @@ func restartScript(unit, verb string, noBlock bool, read string) string {
 	return b.String()
 }
 
-// idleScript stops and disables a unit.
-func idleScript(unit string) string {
+// disableScript stops and disables a unit.
+func disableScript(unit string) string {
 	return fmt.Sprintf("systemctl disable --now --quiet -- %s || exit\n", shell.Quote(unit))
 }
 
@@ -178,11 +178,11 @@ func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 		"if [ \"$(systemctl show -p LoadState --value -- %[1]s)\" != not-found ]; then systemctl disable --now --quiet -- %[1]s; systemctl reset-failed -- %[1]s 2>/dev/null || true; fi\n", name))
 }
 
-// readDropIn returns a script that reloads systemd after writing a drop-in that restarts no unit.
+// daemonReloadForDropIn returns a script that reloads systemd after writing a drop-in that restarts no unit.
 // Without the reload, systemd would report a running unit as out of date. The script tests
 // systemd's invocation symlink to see whether the unit runs, which saves a process. For other
-// files, readDropIn returns "".
-func readDropIn(file string) string {
+// files, daemonReloadForDropIn returns "".
+func daemonReloadForDropIn(file string) string {
 	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn}, path.Base(file)) {
 		return ""
 	}

@@ -37,7 +37,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if diff := cmp.Diff([]string{"restart nginx.service"}, h.journal(t)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Fatalf("the second plan changes %v", found)
 	}
@@ -45,7 +45,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	// Simulate a crash after the file was written, before the restart and the state update.
 	describe("two\n")
 	h.file(t, "/etc/nginx.conf", "two\n")
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	delta := f.survey(t)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
@@ -58,7 +58,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 		t.Errorf("Apply: %v", err)
 	}
 	os.Remove(h.path("/broken"))
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	delta = f.survey(t)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
@@ -69,13 +69,13 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if !strings.Contains(last, fact.StatePath) {
 		t.Errorf("the last script was %q", last)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("the last plan changes %v", found)
 	}
 
 	// When the unit is removed from the inventory, it is stopped before its file is deleted.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/etc")})
 	f.mustApply(t, f.survey(t))
@@ -124,7 +124,7 @@ func TestUnitReload(t *testing.T) {
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	for _, content := range []string{"one\n", "two\n"} {
-		f.connectAnew(t, fleet.Options{})
+		f.reconnect(t, fleet.Options{})
 		f.steps = nil
 		file := resource.File{Path: h.path("/etc/nginx.conf"), Content: content}
 		written := f.step("shaolin", file)
@@ -278,7 +278,7 @@ func TestReplaceSeesEveryFailure(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\nif [ \"$1\" = "+fails+" ]; then exit 4; fi\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		script := idleScript("haproxy.service") + restartScript("kinstall-haproxy.service", "restart", false, readUnits)
+		script := disableScript("haproxy.service") + restartScript("kinstall-haproxy.service", "restart", false, daemonReload)
 		sh := exec.Command("sh", "-eu")
 		sh.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
 		sh.Stdin = strings.NewReader(replaceScript(script, "kinstall-haproxy.service", resource.Replaced{Unit: "nginx.service", Quit: "QUIT"}))

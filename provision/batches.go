@@ -20,12 +20,12 @@ const (
 	batchImages
 )
 
-// uploadsPerBatch limits how many large files wait unused on a host. See checkRoom.
+// uploadsPerBatch limits how many large files wait unused on a host. See checkDiskSpace.
 const uploadsPerBatch = 8
 
-// beside reports whether a batch of kind k may start while a batch of kind other runs on the same
+// mayRunWith reports whether a batch of kind k may start while a batch of kind other runs on the same
 // host.
-func (k batchKind) beside(other batchKind) bool {
+func (k batchKind) mayRunWith(other batchKind) bool {
 	if k == batchBinaries {
 		return other > batchBinaries && other < batchPrograms
 	}

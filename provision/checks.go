@@ -23,12 +23,12 @@ type checker interface {
 	// processes returns the running processes that a rollout's checks refer to, and which of those
 	// checks pass now.
 	processes(ctx context.Context, r plan.Rollout) (processes, error)
-	// before waits until the checks that must pass before a member is changed do pass.
-	before(ctx context.Context, r plan.Rollout, report func(string)) error
-	// after waits until a member passes its health checks and stays up, with processes other than
+	// waitBeforeChange waits until the checks that must pass before a member is changed do pass.
+	waitBeforeChange(ctx context.Context, r plan.Rollout, report func(string)) error
+	// waitAfterChange waits until a member passes its health checks and stays up, with processes other than
 	// those in before. If the member fails permanently, after returns early with the host's
 	// diagnosis.
-	after(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error)
+	waitAfterChange(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error)
 	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
 	// given digest. since is when the file was written.
 	hasRead(ctx context.Context, host, digest string, since time.Time) error
@@ -43,7 +43,7 @@ type clusterChecks struct {
 }
 
 // try runs a check once.
-func (e clusterChecks) try(ctx context.Context, c resource.Check, before processes, statuses map[resource.Process]status) error {
+func (e clusterChecks) try(ctx context.Context, c resource.Check, before processes, statuses map[resource.Process]processStatus) error {
 	switch c.Kind {
 	case resource.CheckProcess:
 		return nil // the caller checks all processes of a host in one query
@@ -57,11 +57,11 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 		return instance.Ready(ctx, e.servesCertificate(c.Host))
 	case resource.CheckTakenUp:
 		kubelet := resource.Process{Host: c.Host, Unit: plan.KubeletUnit}
-		found, err := e.look(ctx, c.Host, []resource.Process{kubelet, c.Process})
+		found, err := e.processStatuses(ctx, c.Host, []resource.Process{kubelet, c.Process})
 		if err != nil {
 			return err
 		}
-		return takenUp(found[kubelet], found[c.Process])
+		return checkPodAdopted(found[kubelet], found[c.Process])
 	case resource.CheckHealthz:
 		return cluster.Healthz(ctx, e.Fleet.DialFrom(c.Host), c.URL)
 	case resource.CheckDocker:
@@ -71,9 +71,9 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	case resource.CheckEndpoint:
 		return e.tryEndpoint(ctx, c)
 	case resource.CheckVirtualAddress:
-		return e.tryVirtualAddress(ctx, c.Host == "")
+		return e.tryVIP(ctx, c.Host == "")
 	case resource.CheckVirtualAddressWithout:
-		return e.tryVirtualAddressWithout(ctx, c.Host)
+		return e.tryVIPWithout(ctx, c.Host)
 	case resource.CheckNode:
 		client, err := e.kubernetes(ctx)
 		if err != nil {
@@ -90,16 +90,16 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	return fmt.Errorf("check %q: no such check", c.Kind)
 }
 
-// takingUp is how long after its start a kubelet may still restart the previous kubelet's static
+// podAdoptionTime is how long after its start a kubelet may still restart the previous kubelet's static
 // pods, because it considers them different from its own. It does that within the first seconds.
-const takingUp = 15 * time.Second
+const podAdoptionTime = 15 * time.Second
 
-// takenUp returns nil once a new kubelet has either kept or restarted a static pod.
-func takenUp(kubelet, pod status) error {
+// checkPodAdopted returns nil once a new kubelet has either kept or restarted a static pod.
+func checkPodAdopted(kubelet, pod processStatus) error {
 	switch {
 	case kubelet.identity == "":
 		return errors.New("the kubelet does not run")
-	case kubelet.age >= takingUp, pod.identity != "" && !pod.since.Before(kubelet.since):
+	case kubelet.age >= podAdoptionTime, pod.identity != "" && !pod.since.Before(kubelet.since):
 		return nil
 	}
 	return errors.New("the kubelet may yet end the static pods of the one before")
@@ -127,7 +127,7 @@ func (e clusterChecks) hostScript(ctx context.Context, host, label, script strin
 // servesCertificate returns a check that an API server serves the certificate last written to its
 // host, and not an older one from memory.
 func (e clusterChecks) servesCertificate(host string) func(context.Context, []*x509.Certificate) error {
-	wanted := e.latest(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]
+	wanted := e.latestRecord(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]
 	return func(_ context.Context, served []*x509.Certificate) error {
 		if wanted != "" && digestOf(served) != wanted {
 			return errors.New("still serves its previous certificate")

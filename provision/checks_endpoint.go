@@ -20,7 +20,7 @@ func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error 
 		return err
 	}
 	if c.Host == "" {
-		if external(e.Fleet.Inventory) {
+		if hasExternalBalancer(e.Fleet.Inventory) {
 			return e.tryExternal(ctx, endpoint)
 		}
 		return endpoint.Ready(ctx, nil)

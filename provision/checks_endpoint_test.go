@@ -15,13 +15,13 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// trusting is an Authorities that trusts a test server.
-type trusting struct {
+// trustingAuthorities is an Authorities that trusts a test server.
+type trustingAuthorities struct {
 	fleet.Authorities
 	roots *x509.CertPool
 }
 
-func (a trusting) ClientTLS(string, string, []string, time.Duration) (*tls.Config, error) {
+func (a trustingAuthorities) ClientTLS(string, string, []string, time.Duration) (*tls.Config, error) {
 	return &tls.Config{RootCAs: a.roots, MinVersion: tls.VersionTLS12}, nil
 }
 
@@ -40,7 +40,7 @@ func TestEndpointAtTheOldPort(t *testing.T) {
 	e := f.executor()
 	roots := x509.NewCertPool()
 	roots.AddCert(server.Certificate())
-	e.Fleet.Authorities, e.delta = trusting{e.Fleet.Authorities, roots}, &plan.Delta{}
+	e.Fleet.Authorities, e.delta = trustingAuthorities{e.Fleet.Authorities, roots}, &plan.Delta{}
 	for _, c := range []struct {
 		name     string
 		now, old int

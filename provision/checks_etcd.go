@@ -19,27 +19,27 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 	case err != nil:
 		return err
 	case c.Kind == resource.CheckEtcdWithout:
-		if !canDoWithout(health, c.Host) {
-			return etcdUnwell(health)
+		if !mayStopMember(health, c.Host) {
+			return etcdHealthError(health)
 		}
 	case c.Host == "" && !health.Healthy():
 		if health.OnlyFull() { // the plan has already raised the quota
-			return errors.Join(etcdUnwell(health), e.disarmFull(ctx))
+			return errors.Join(etcdHealthError(health), e.disarmNoSpaceAlarm(ctx))
 		}
-		return etcdUnwell(health)
-	case c.Host != "" && !worksAgain(health, c.Host):
-		return etcdUnwell(health)
+		return etcdHealthError(health)
+	case c.Host != "" && !memberHealthy(health, c.Host):
+		return etcdHealthError(health)
 	}
 	return nil
 }
 
-// disarmFull disarms etcd's NOSPACE alarm through the first member.
-func (e clusterChecks) disarmFull(ctx context.Context) error {
+// disarmNoSpaceAlarm disarms etcd's NOSPACE alarm through the first member.
+func (e clusterChecks) disarmNoSpaceAlarm(ctx context.Context) error {
 	config, err := e.Fleet.ClientTLS(plan.AuthorityEtcd)
 	if err != nil {
 		return err
 	}
-	return cluster.DisarmFull(ctx, e.Fleet.EtcdMember(e.etcdSeats()[0]), config)
+	return cluster.DisarmFull(ctx, e.Fleet.EtcdMember(e.etcdMemberHosts()[0]), config)
 }
 
 // etcdHealth queries all members. An unreachable member counts as unhealthy.
@@ -49,7 +49,7 @@ func (e clusterChecks) etcdHealth(ctx context.Context) (cluster.Health, error) {
 		return cluster.Health{}, err
 	}
 	var members []cluster.Member
-	for _, name := range e.etcdSeats() {
+	for _, name := range e.etcdMemberHosts() {
 		m := e.Fleet.EtcdMember(name)
 		m.Moves = e.delta.MovesInEtcd(name)
 		members = append(members, m)
@@ -57,14 +57,14 @@ func (e clusterChecks) etcdHealth(ctx context.Context) (cluster.Health, error) {
 	return cluster.EtcdHealth(ctx, members, config)
 }
 
-func etcdUnwell(health cluster.Health) error {
+func etcdHealthError(health cluster.Health) error {
 	return fmt.Errorf("%s: %s", health, strings.Join(health.Problems(), "; "))
 }
 
-// canDoWithout reports whether a member may be stopped: all others are healthy and agree on a
+// mayStopMember reports whether a member may be stopped: all others are healthy and agree on a
 // leader. The member itself may be unhealthy, since the change may fix it. The member of a
 // single-member cluster may always be stopped.
-func canDoWithout(health cluster.Health, host string) bool {
+func mayStopMember(health cluster.Health, host string) bool {
 	others := 0
 	for _, m := range health.Members {
 		if m.Name == host {
@@ -77,9 +77,9 @@ func canDoWithout(health cluster.Health, host string) bool {
 	return others == 0 || health.Leader != "" && !health.Damaged()
 }
 
-// serves reports whether all members except those in without are healthy, agree on a leader and
+// healthyWithout reports whether all members except those in without are healthy, agree on a leader and
 // form a quorum.
-func serves(health cluster.Health, without []string) bool {
+func healthyWithout(health cluster.Health, without []string) bool {
 	healthy := 0
 	for _, m := range health.Members {
 		switch {
@@ -92,8 +92,8 @@ func serves(health cluster.Health, without []string) bool {
 	return 2*healthy > len(health.Members) && health.Leader != "" && !health.Damaged()
 }
 
-// worksAgain reports whether a member is healthy and has a leader. It ignores the other members,
+// memberHealthy reports whether a member is healthy and has a leader. It ignores the other members,
 // which may still need their own update or a manual repair.
-func worksAgain(health cluster.Health, host string) bool {
+func memberHealthy(health cluster.Health, host string) bool {
 	return slices.ContainsFunc(health.Members, func(m cluster.MemberHealth) bool { return m.Name == host && m.Problem == "" })
 }

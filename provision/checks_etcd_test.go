@@ -27,7 +27,7 @@ func TestCanDoWithout(t *testing.T) {
 		{"a database is full", cluster.Health{Members: well("shaolin", "wudang"), Leader: "wudang", Alarms: []string{"NOSPACE on wudang"}}, true},
 		{"the only one", cluster.Health{Members: []cluster.MemberHealth{{Name: "shaolin", Problem: "timeout"}}}, true},
 	} {
-		if got := canDoWithout(c.health, "shaolin"); got != c.want {
+		if got := mayStopMember(c.health, "shaolin"); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}
@@ -60,7 +60,7 @@ func TestServesWithout(t *testing.T) {
 		{"no leader", health("", "emei"), []string{"emei"}, false},
 		{"no quorum", health("shaolin", "wudang", "emei"), []string{"wudang", "emei"}, false},
 	} {
-		if got := serves(c.health, c.without); got != c.want {
+		if got := healthyWithout(c.health, c.without); got != c.want {
 			t.Errorf("%s: %t", c.name, got)
 		}
 	}

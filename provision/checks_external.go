@@ -57,8 +57,8 @@ func (e *UnreachedError) Hint() string {
 	return "look in the load balancer whether it has these servers, at port 6443, and takes them for healthy; if it sends each client to one server by design, remove the block load_balancer \"external\": without it, kinstall asks only whether the endpoint answers"
 }
 
-// external reports whether the inventory declares an external load balancer.
-func external(inv *inventory.Inventory) bool {
+// hasExternalBalancer reports whether the inventory declares an external load balancer.
+func hasExternalBalancer(inv *inventory.Inventory) bool {
 	return inv.LoadBalancer != nil && inv.LoadBalancer.Kind == inventory.BalancerExternal
 }
 
@@ -134,7 +134,7 @@ func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting 
 // servedDigest returns the digest of an API server's serving certificate. It uses the certificate
 // last written to the host, or else queries the server directly.
 func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, error) {
-	if known := e.latest(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]; known != "" {
+	if known := e.latestRecord(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]; known != "" {
 		return known, nil
 	}
 	instance, err := e.instance(e.Fleet.APIServer(host))

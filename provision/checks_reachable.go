@@ -25,17 +25,17 @@ const (
 	pingHeaders = 28
 )
 
-// reach is the level of connectivity between the pods of two hosts.
-type reach int
+// connectivity is the level of connectivity between the pods of two hosts.
+type connectivity int
 
 const (
-	reachNothing reach = iota
-	reachSmall         // only small packets
-	reachFull          // packets as large as the pod MTU
+	connectivityNone  connectivity = iota
+	connectivitySmall              // only small packets
+	connectivityFull               // packets as large as the pod MTU
 )
 
-// reachWords maps the ping script's output to reach values.
-var reachWords = map[string]reach{"nothing": reachNothing, "small": reachSmall, "full": reachFull}
+// connectivityByWord maps the ping script's output to reach values.
+var connectivityByWord = map[string]connectivity{"nothing": connectivityNone, "small": connectivitySmall, "full": connectivityFull}
 
 // podPaths records the pod connectivity between hosts before a network change, in both directions.
 // The change must preserve it. Pairs without connectivity are omitted.
@@ -44,22 +44,22 @@ var reachWords = map[string]reach{"nothing": reachNothing, "small": reachSmall, 
 // the pod subnet, and is reached by the same route.
 type podPaths struct {
 	mu     sync.Mutex
-	before map[string]map[string]reach
+	before map[string]map[string]connectivity
 }
 
 // of returns the recorded connectivity between a host and its peers.
-func (p *podPaths) of(host string) map[string]reach {
+func (p *podPaths) of(host string) map[string]connectivity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.before[host]
 }
 
-func (p *podPaths) put(a, b string, found reach) {
+func (p *podPaths) put(a, b string, found connectivity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for range 2 {
 		if p.before[a] == nil {
-			p.before[a] = map[string]reach{}
+			p.before[a] = map[string]connectivity{}
 		}
 		p.before[a][b] = found
 		a, b = b, a
@@ -71,13 +71,13 @@ func (p *podPaths) put(a, b string, found reach) {
 // empty, it records the current connectivity.
 func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, report func(string)) error {
 	if g.Host == "" {
-		return e.survey(ctx, report)
+		return e.probePodPaths(ctx, report)
 	}
-	wanted := map[string]reach{}
+	wanted := map[string]connectivity{}
 	var peers []string
 	for peer, before := range e.paths.of(g.Host) {
 		if g.Kind == resource.CheckStillReachable {
-			before = reachFull
+			before = connectivityFull
 		}
 		wanted[peer] = before
 		peers = append(peers, peer)
@@ -87,13 +87,13 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 		return nil
 	}
 	slices.Sort(peers)
-	silent, err := e.untilNone(ctx, func() ([]string, error) {
-		found, err := e.reaches(ctx, g.Host, peers)
+	silent, err := e.untilNoneMissing(ctx, func() ([]string, error) {
+		found, err := e.pingPeers(ctx, g.Host, peers)
 		var missing []string
 		for _, peer := range peers {
 			switch {
 			case err != nil || found[peer] >= wanted[peer]:
-			case found[peer] == reachSmall:
+			case found[peer] == connectivitySmall:
 				missing = append(missing, fmt.Sprintf("%s with packets of %d bytes", peer, e.delta.Plan.Inventory.Network.PodMTU()))
 			default:
 				missing = append(missing, peer)
@@ -110,11 +110,11 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 }
 
 // timeLimit returns how long to wait for connectivity between hosts.
-func (e clusterChecks) timeLimit() time.Duration { return cmp.Or(e.patience, reachableTimeout) }
+func (e clusterChecks) timeLimit() time.Duration { return cmp.Or(e.reachableLimit, reachableTimeout) }
 
-// untilNone calls ask until no host is missing. On timeout, it returns the missing hosts from the
+// untilNoneMissing calls ask until no host is missing. On timeout, it returns the missing hosts from the
 // last answer, an error, or both.
-func (e clusterChecks) untilNone(ctx context.Context, ask func() ([]string, error), report func(string)) (missing []string, err error) {
+func (e clusterChecks) untilNoneMissing(ctx context.Context, ask func() ([]string, error), report func(string)) (missing []string, err error) {
 	over := time.After(e.timeLimit())
 	for {
 		var found []string
@@ -135,29 +135,29 @@ func (e clusterChecks) untilNone(ctx context.Context, ask func() ([]string, erro
 	}
 }
 
-// rows returns the address plan's rows for the reachable hosts that are being changed and have a
+// addressRows returns the address plan's rows for the reachable hosts that are being changed and have a
 // pod subnet.
-func (e clusterChecks) rows() []plan.AddressRow {
+func (e clusterChecks) addressRows() []plan.AddressRow {
 	changing := e.delta.Plan.Hosts()
 	return slices.DeleteFunc(slices.Clone(e.delta.Plan.Addresses), func(row plan.AddressRow) bool {
 		return row.Bridge == "" || !slices.Contains(changing, row.Host) || e.delta.Unreachable[row.Host] != nil
 	})
 }
 
-// survey fills in podPaths, with one probe for each pair of hosts.
-func (e clusterChecks) survey(ctx context.Context, report func(string)) error {
+// probePodPaths fills in podPaths, with one probe for each pair of hosts.
+func (e clusterChecks) probePodPaths(ctx context.Context, report func(string)) error {
 	var hosts []string
-	for _, row := range e.rows() {
+	for _, row := range e.addressRows() {
 		hosts = append(hosts, row.Host)
 	}
-	e.paths.before = map[string]map[string]reach{}
+	e.paths.before = map[string]map[string]connectivity{}
 	var group panics.Group
 	group.SetLimit(e.Fleet.Options.Parallelism)
 	for i, host := range hosts {
 		group.Go(func() error {
-			found, err := e.reaches(ctx, host, hosts[i+1:])
+			found, err := e.pingPeers(ctx, host, hosts[i+1:])
 			for peer, r := range found {
-				if r != reachNothing {
+				if r != connectivityNone {
 					e.paths.put(host, peer, r)
 				}
 			}
@@ -169,8 +169,8 @@ func (e clusterChecks) survey(ctx context.Context, report func(string)) error {
 	return err
 }
 
-// reaches pings the bridges of peers from the bridge of host.
-func (e clusterChecks) reaches(ctx context.Context, host string, peers []string) (map[string]reach, error) {
+// pingPeers pings the bridges of peers from the bridge of host.
+func (e clusterChecks) pingPeers(ctx context.Context, host string, peers []string) (map[string]connectivity, error) {
 	if len(peers) == 0 {
 		return nil, nil
 	}
@@ -200,10 +200,10 @@ func (e clusterChecks) reaches(ctx context.Context, host string, peers []string)
 	if err != nil {
 		return nil, err
 	}
-	found := map[string]reach{}
+	found := map[string]connectivity{}
 	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
 		peer, word, _ := strings.Cut(line, " ")
-		r, known := reachWords[word]
+		r, known := connectivityByWord[word]
 		if !known {
 			return nil, fmt.Errorf("look which pods answer: unexpected %q", line)
 		}
@@ -212,21 +212,21 @@ func (e clusterChecks) reaches(ctx context.Context, host string, peers []string)
 	return found, nil
 }
 
-// waitLearnt waits until the network's routing daemon on every host has set a route to each other
+// waitRoutesLearned waits until the network's routing daemon on every host has set a route to each other
 // host's subnet.
-func (e clusterChecks) waitLearnt(ctx context.Context, report func(string)) error {
+func (e clusterChecks) waitRoutesLearned(ctx context.Context, report func(string)) error {
 	metric, learnt := plan.LearntRouteMetric(e.delta.Plan.Inventory)
 	if !learnt {
 		return nil
 	}
-	rows := e.rows()
+	rows := e.addressRows()
 	var mu sync.Mutex
 	var group panics.Group
 	group.SetLimit(e.Fleet.Options.Parallelism)
 	for _, row := range rows {
 		group.Go(func() error {
-			unknown, err := e.untilNone(ctx, func() ([]string, error) {
-				return e.notLearnt(ctx, row, rows, metric)
+			unknown, err := e.untilNoneMissing(ctx, func() ([]string, error) {
+				return e.missingRoutes(ctx, row, rows, metric)
 			}, func(missing string) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -242,8 +242,8 @@ func (e clusterChecks) waitLearnt(ctx context.Context, report func(string)) erro
 	return group.Wait()
 }
 
-// notLearnt returns the hosts to whose pod subnet of.Host has no route with the given metric.
-func (e clusterChecks) notLearnt(ctx context.Context, of plan.AddressRow, rows []plan.AddressRow, metric int) ([]string, error) {
+// missingRoutes returns the hosts to whose pod subnet of.Host has no route with the given metric.
+func (e clusterChecks) missingRoutes(ctx context.Context, of plan.AddressRow, rows []plan.AddressRow, metric int) ([]string, error) {
 	m, err := e.Fleet.Connect(ctx, of.Host)
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ func podNetwork(t *testing.T, names ...string) (*testFleet, clusterChecks) {
 	}
 	e := f.executor()
 	e.delta = delta
-	e.patience = 100 * time.Millisecond
+	e.reachableLimit = 100 * time.Millisecond
 	return f, clusterChecks{Executor: e}
 }
 
@@ -62,8 +62,8 @@ func TestReachable(t *testing.T) {
 	if err := wait(resource.CheckReachable, ""); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(map[string]map[string]reach{
-		"emei": {"huashan": reachFull, "wudang": reachSmall}, "huashan": {"emei": reachFull}, "wudang": {"emei": reachSmall},
+	if diff := cmp.Diff(map[string]map[string]connectivity{
+		"emei": {"huashan": connectivityFull, "wudang": connectivitySmall}, "huashan": {"emei": connectivityFull}, "wudang": {"emei": connectivitySmall},
 	}, gates.paths.before); diff != "" {
 		t.Errorf("before (-want +got):\n%s", diff)
 	}

@@ -18,16 +18,16 @@ const (
 	// beforeTimeout limits the wait for the other members to be healthy. A member that is still
 	// unhealthy then needs manual repair.
 	beforeTimeout = time.Minute
-	// settling is how long a process must run before it counts as healthy. A daemon that rejects
+	// minUptime is how long a process must run before it counts as healthy. A daemon that rejects
 	// its configuration exits within two seconds, and systemd restarts it two seconds later.
-	settling = 3 * time.Second
+	minUptime = 3 * time.Second
 )
 
 // processes implements checker.
 func (e clusterChecks) processes(ctx context.Context, r plan.Rollout) (processes, error) {
 	p := processes{identity: map[resource.Process]string{}, pod: map[resource.Process]string{}}
 	for host, wanted := range processesOf(r.After) {
-		found, err := e.look(ctx, host, wanted)
+		found, err := e.processStatuses(ctx, host, wanted)
 		if err != nil {
 			return p, err
 		}
@@ -35,17 +35,17 @@ func (e clusterChecks) processes(ctx context.Context, r plan.Rollout) (processes
 			p.identity[process], p.pod[process] = s.identity, s.pod
 		}
 	}
-	p.held = map[resource.Check]bool{}
+	p.passing = map[resource.Check]bool{}
 	for _, c := range r.After {
 		attempt, cancel := context.WithTimeout(ctx, tryTimeout)
-		p.held[c] = e.try(attempt, c, anyProcesses, nil) == nil
+		p.passing[c] = e.try(attempt, c, anyProcesses, nil) == nil
 		cancel()
 	}
 	return p, nil
 }
 
-// before implements checker.
-func (e clusterChecks) before(ctx context.Context, r plan.Rollout, report func(string)) error {
+// waitBeforeChange implements checker.
+func (e clusterChecks) waitBeforeChange(ctx context.Context, r plan.Rollout, report func(string)) error {
 	ctx, cancel := context.WithTimeout(ctx, beforeTimeout)
 	defer cancel()
 	for _, g := range r.Before {
@@ -56,8 +56,8 @@ func (e clusterChecks) before(ctx context.Context, r plan.Rollout, report func(s
 	return nil
 }
 
-// after implements checker.
-func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error) {
+// waitAfterChange implements checker.
+func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error) {
 	limit := cmp.Or(r.Timeout, gateTimeout)
 	if before.reloaded {
 		limit = reloadTimeout
@@ -66,20 +66,20 @@ func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before process
 	defer cancel()
 	byHost := processesOf(r.After)
 	var now processes
-	waiting, crashes := backOff{}, turnCrashes
+	waiting, crashes := backOff{}, turnCrashLimit
 	first := before.any || before.restarted
 	err := e.await(ctx, newWatch(e, kubeletsOf(byHost)).toleratingChanged(), report, func(ctx context.Context) error {
 		seen := processes{identity: map[resource.Process]string{}}
-		statuses := map[resource.Process]status{}
+		statuses := map[resource.Process]processStatus{}
 		for host, wanted := range byHost {
-			found, err := e.look(ctx, host, wanted)
+			found, err := e.processStatuses(ctx, host, wanted)
 			if err != nil {
 				return err
 			}
 			maps.Copy(statuses, found)
 		}
 		if first {
-			first, crashes = false, seenCrashes(statuses)
+			first, crashes = false, newCrashLimit(statuses)
 		}
 		if err := crashLoop(waiting.counts(statuses, time.Now()), before, crashes); err != nil {
 			return err
@@ -102,8 +102,8 @@ func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before process
 			}
 		}
 		for _, s := range statuses {
-			if s.age < settling || s.trouble != "" { // it may have just crashed
-				return errSettling
+			if s.age < minUptime || s.trouble != "" { // it may have just crashed
+				return errCheckingUptime
 			}
 		}
 		now = seen
@@ -112,4 +112,4 @@ func (e clusterChecks) after(ctx context.Context, r plan.Rollout, before process
 	return now, err
 }
 
-var errSettling = errors.New("it works; watching whether it stays up")
+var errCheckingUptime = errors.New("it works; watching whether it stays up")

@@ -14,11 +14,11 @@ func TestChecksOfARollback(t *testing.T) {
 	runs := resource.Check{Kind: resource.CheckProcess, Process: resource.Process{Host: "emei", Unit: "nginx.service"}}
 	held, newPort := resource.Check{Kind: resource.CheckHealthz, URL: "http://127.0.0.1:1/"}, resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}
 	r := plan.Rollout{After: []resource.Check{runs, held, newPort}}
-	before := processes{held: map[resource.Check]bool{runs: true, held: true, newPort: false}}
+	before := processes{passing: map[resource.Check]bool{runs: true, held: true, newPort: false}}
 	if diff := cmp.Diff([]resource.Check{runs, held}, before.rollback(r).After); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	before.held[runs] = false
+	before.passing[runs] = false
 	if diff := cmp.Diff([]resource.Check{runs, held}, before.rollback(r).After); diff != "" {
 		t.Errorf("its process is asked for in any case (-want +got):\n%s", diff)
 	}

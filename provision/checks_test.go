@@ -18,21 +18,21 @@ import (
 // After a version change, a kubelet may restart static pods shortly after its node becomes Ready.
 func TestStaticPodsAreTakenUp(t *testing.T) {
 	begun := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
-	kubelet := status{identity: "1", since: begun, age: 2 * time.Second}
+	kubelet := processStatus{identity: "1", since: begun, age: 2 * time.Second}
 	old := kubelet
 	old.age = 15 * time.Second
 	for _, c := range []struct {
 		name         string
-		kubelet, pod status
+		kubelet, pod processStatus
 		want         bool
 	}{
-		{"the pod of the kubelet before", kubelet, status{identity: "a", since: begun.Add(-time.Minute)}, false},
-		{"it has ended", kubelet, status{since: begun.Add(-time.Minute)}, false},
-		{"begun anew", kubelet, status{identity: "b", since: begun.Add(time.Second)}, true},
-		{"left as it was", old, status{identity: "a", since: begun.Add(-time.Minute)}, true},
-		{"no kubelet", status{age: time.Hour}, status{identity: "a"}, false},
+		{"the pod of the kubelet before", kubelet, processStatus{identity: "a", since: begun.Add(-time.Minute)}, false},
+		{"it has ended", kubelet, processStatus{since: begun.Add(-time.Minute)}, false},
+		{"begun anew", kubelet, processStatus{identity: "b", since: begun.Add(time.Second)}, true},
+		{"left as it was", old, processStatus{identity: "a", since: begun.Add(-time.Minute)}, true},
+		{"no kubelet", processStatus{age: time.Hour}, processStatus{identity: "a"}, false},
 	} {
-		if err := takenUp(c.kubelet, c.pod); (err == nil) != c.want {
+		if err := checkPodAdopted(c.kubelet, c.pod); (err == nil) != c.want {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
@@ -91,7 +91,7 @@ func TestLook(t *testing.T) {
 	e := f.executor()
 	roots := x509.NewCertPool()
 	roots.AddCert(server.Certificate())
-	e.Fleet.Authorities = trusting{e.Fleet.Authorities, roots}
+	e.Fleet.Authorities = trustingAuthorities{e.Fleet.Authorities, roots}
 	answers, gone := resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}, resource.Check{Kind: resource.CheckEndpoint, Host: "songshan"}
 	failed := e.Look(t.Context(), &plan.Delta{}, []resource.Check{answers, gone})
 	if len(failed) != 1 || failed[gone] == nil {

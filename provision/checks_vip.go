@@ -45,8 +45,8 @@ func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 	return found
 }
 
-// holder returns the only host that holds the VIP.
-func holder(peers []peer, vip netip.Addr) (string, error) {
+// vipHolder returns the only host that holds the VIP.
+func vipHolder(peers []peer, vip netip.Addr) (string, error) {
 	var holders []string
 	var unknown []error
 	for _, s := range peers {
@@ -67,13 +67,13 @@ func holder(peers []peer, vip netip.Addr) (string, error) {
 	return "", fmt.Errorf("no host has %s", vip)
 }
 
-// tryVirtualAddress checks that a host holds the VIP and, if alone is set, that no other host does.
+// tryVIP checks that a host holds the VIP and, if alone is set, that no other host does.
 // It then probes the API at the VIP, preferably from another host.
-func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error {
+func (e clusterChecks) tryVIP(ctx context.Context, alone bool) error {
 	inv := e.Fleet.Inventory
 	vip := inv.VirtualAddress()
 	peers := e.peers(ctx, vip)
-	_, err := holder(peers, vip)
+	_, err := vipHolder(peers, vip)
 	i := slices.IndexFunc(peers, func(s peer) bool { return s.has })
 	if err != nil && (alone || i < 0) {
 		return err
@@ -105,8 +105,8 @@ func (e clusterChecks) tryVirtualAddress(ctx context.Context, alone bool) error 
 	return instance.Ready(ctx, nil)
 }
 
-// tryVirtualAddressWithout checks that another host could take over the VIP from host.
-func (e clusterChecks) tryVirtualAddressWithout(ctx context.Context, host string) error {
+// tryVIPWithout checks that another host could take over the VIP from host.
+func (e clusterChecks) tryVIPWithout(ctx context.Context, host string) error {
 	vip := e.Fleet.Inventory.VirtualAddress()
 	var others []string
 	for _, s := range e.peers(ctx, vip) {

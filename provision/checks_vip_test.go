@@ -28,7 +28,7 @@ func TestHolder(t *testing.T) {
 		{"one, and who knows of the other", []peer{{host: "wudang", err: down}, {host: "emei", has: true}}, "emei", true},
 		{"nobody can be asked", []peer{{host: "wudang", err: down}}, "", true},
 	} {
-		got, err := holder(c.peers, vip)
+		got, err := vipHolder(c.peers, vip)
 		if got != c.want || (err != nil) != c.err {
 			t.Errorf("%s: %q, %v", c.name, got, err)
 		}

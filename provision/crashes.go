@@ -13,7 +13,7 @@ import (
 
 // crashLoop returns an error if a process has failed permanently: systemd has stopped restarting
 // it, or it has reached its crash limit. Pods from before the change are ignored.
-func crashLoop(found map[resource.Process]status, before processes, crashes func(resource.Process) int) error {
+func crashLoop(found map[resource.Process]processStatus, before processes, crashes func(resource.Process) int) error {
 	for _, p := range sortedProcesses(found) {
 		s := found[p]
 		if before.previous(p, s) {
@@ -26,21 +26,21 @@ func crashLoop(found map[resource.Process]status, before processes, crashes func
 	return nil
 }
 
-// turnCrashes is the crash limit during a member's rolling update. One crash is tolerated, because
+// turnCrashLimit is the crash limit during a member's rolling update. One crash is tolerated, because
 // another process that starts at the same time may cause it. The kubelet delays each further
 // restart; see backOff.
-func turnCrashes(resource.Process) int { return 2 }
+func turnCrashLimit(resource.Process) int { return 2 }
 
-// seenCrashes returns the crash limit for members that are checked but not changed. Earlier crashes
+// newCrashLimit returns the crash limit for members that are checked but not changed. Earlier crashes
 // don't count, because their cause, such as a restarting API server, may be gone. The limit is one
 // more crash, or two for a member that is waiting to be restarted; see backOff.
-func seenCrashes(first map[resource.Process]status) func(resource.Process) int {
+func newCrashLimit(first map[resource.Process]processStatus) func(resource.Process) int {
 	return func(p resource.Process) int {
 		s, more := first[p], 1
 		if s.identity == "" {
 			more = 2
 		}
-		return max(turnCrashes(p), s.crashes+more)
+		return max(turnCrashLimit(p), s.crashes+more)
 	}
 }
 
@@ -55,8 +55,8 @@ type backOff map[resource.Process]struct {
 }
 
 // counts returns the statuses, adding the crash that the restart count does not include yet.
-func (b backOff) counts(found map[resource.Process]status, now time.Time) map[resource.Process]status {
-	counted := map[resource.Process]status{}
+func (b backOff) counts(found map[resource.Process]processStatus, now time.Time) map[resource.Process]processStatus {
+	counted := map[resource.Process]processStatus{}
 	for p, s := range found {
 		last, known := b[p]
 		switch {
@@ -65,7 +65,7 @@ func (b backOff) counts(found map[resource.Process]status, now time.Time) map[re
 		case !known || last.pod != s.pod || last.restarts != s.crashes:
 			last.since, last.pod, last.restarts = now, s.pod, s.crashes
 			b[p] = last
-		case now.Sub(last.since) >= settling:
+		case now.Sub(last.since) >= minUptime:
 			s.crashes++
 		}
 		counted[p] = s
@@ -95,13 +95,13 @@ type watch struct {
 // still reports their status.
 func (w *watch) toleratingChanged() *watch {
 	if len(w.byHost) > 0 { // changed scans the whole delta
-		w.tolerated = w.checks.changed()
+		w.tolerated = w.checks.changedProcesses()
 	}
 	return w
 }
 
-// look returns an error if a watched process has failed permanently. Between polls it returns nil.
-func (w *watch) look(ctx context.Context) error {
+// poll returns an error if a watched process has failed permanently. Between polls it returns nil.
+func (w *watch) poll(ctx context.Context) error {
 	if time.Now().Before(w.next) || ctx.Err() != nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (w *watch) look(ctx context.Context) error {
 	before := w.trouble
 	w.trouble = nil
 	for _, host := range slices.Sorted(maps.Keys(w.byHost)) {
-		found, err := w.checks.look(ctx, host, w.byHost[host])
+		found, err := w.checks.processStatuses(ctx, host, w.byHost[host])
 		if ctx.Err() != nil { // timed out: keep the previous result
 			w.trouble = cmp.Or(w.trouble, before)
 			return nil
@@ -133,7 +133,7 @@ func (w *watch) look(ctx context.Context) error {
 				w.trouble = &ProcessError{Process: p, Trouble: s.trouble, Log: s.log, hint: s.hint}
 			}
 		}
-		maps.DeleteFunc(found, func(p resource.Process, _ status) bool { return w.tolerated[p] })
+		maps.DeleteFunc(found, func(p resource.Process, _ processStatus) bool { return w.tolerated[p] })
 		if err := crashLoop(found, anyProcesses, func(p resource.Process) int { return w.first[p] + gateCrashes }); err != nil {
 			return err
 		}
@@ -149,8 +149,8 @@ func newWatch(e clusterChecks, watched []resource.Process) *watch {
 	return w
 }
 
-// changed returns the processes that this run changes. The change may fix them.
-func (e clusterChecks) changed() map[resource.Process]bool {
+// changedProcesses returns the processes that this run changes. The change may fix them.
+func (e clusterChecks) changedProcesses() map[resource.Process]bool {
 	changed := map[resource.Process]bool{}
 	if e.delta == nil {
 		return changed

@@ -20,17 +20,17 @@ import (
 // still visible until the kubelet picks up the good manifest.
 func TestCrashesOfThePodBefore(t *testing.T) {
 	p := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}
-	bad := status{pod: "b", crashes: 7, trouble: "does not run: restarted 7 times"}
-	found := map[resource.Process]status{p: bad}
+	bad := processStatus{pod: "b", crashes: 7, trouble: "does not run: restarted 7 times"}
+	found := map[resource.Process]processStatus{p: bad}
 	before := processes{pod: map[resource.Process]string{p: "b"}}
-	if err := crashLoop(found, before, turnCrashes); err != nil {
+	if err := crashLoop(found, before, turnCrashLimit); err != nil {
 		t.Errorf("the pod before: %v", err)
 	}
 	for name, before := range map[string]processes{
 		"another pod": {pod: map[resource.Process]string{p: "a"}}, "none before": {}, "whichever runs": {any: true, pod: before.pod},
 	} {
 		var crash *ProcessError
-		if err := crashLoop(found, before, turnCrashes); !errors.As(err, &crash) || crash.Process != p {
+		if err := crashLoop(found, before, turnCrashLimit); !errors.As(err, &crash) || crash.Process != p {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -45,20 +45,20 @@ func TestBackOffCounts(t *testing.T) {
 	var got []int
 	for _, look := range []struct {
 		at     time.Duration
-		status status
+		status processStatus
 	}{
-		{0, status{pod: "a", crashes: 0}},                                 // not started yet
-		{5 * time.Second, status{pod: "a", crashes: 0}},                   // slow to start
-		{6 * time.Second, status{pod: "a", crashes: 1}},                   // restarted, or about to be
-		{8 * time.Second, status{pod: "a", crashes: 1}},                   //
-		{8500 * time.Millisecond, status{pod: "a", crashes: 1}},           //
-		{9 * time.Second, status{pod: "a", crashes: 1}},                   // in back-off
-		{10 * time.Second, status{pod: "a", crashes: 1, identity: "a 1"}}, // runs
-		{11 * time.Second, status{pod: "a", crashes: 1}},                  //
-		{13 * time.Second, status{pod: "b", crashes: 1}},                  // another pod
-		{15 * time.Second, status{pod: "b", crashes: 1}},                  //
+		{0, processStatus{pod: "a", crashes: 0}},                                 // not started yet
+		{5 * time.Second, processStatus{pod: "a", crashes: 0}},                   // slow to start
+		{6 * time.Second, processStatus{pod: "a", crashes: 1}},                   // restarted, or about to be
+		{8 * time.Second, processStatus{pod: "a", crashes: 1}},                   //
+		{8500 * time.Millisecond, processStatus{pod: "a", crashes: 1}},           //
+		{9 * time.Second, processStatus{pod: "a", crashes: 1}},                   // in back-off
+		{10 * time.Second, processStatus{pod: "a", crashes: 1, identity: "a 1"}}, // runs
+		{11 * time.Second, processStatus{pod: "a", crashes: 1}},                  //
+		{13 * time.Second, processStatus{pod: "b", crashes: 1}},                  // another pod
+		{15 * time.Second, processStatus{pod: "b", crashes: 1}},                  //
 	} {
-		statuses := map[resource.Process]status{p: look.status, unit: {crashes: 1}}
+		statuses := map[resource.Process]processStatus{p: look.status, unit: {crashes: 1}}
 		counted := b.counts(statuses, begin.Add(look.at))
 		got = append(got, counted[p].crashes)
 		if counted[unit].crashes != 1 {
@@ -73,24 +73,24 @@ func TestBackOffCounts(t *testing.T) {
 // A member that is only verified fails on a new crash, not on earlier ones.
 func TestCrashesBeforeALook(t *testing.T) {
 	p := resource.Process{Host: "emei", Pod: "kube-scheduler"}
-	runs := func(crashes int) map[resource.Process]status {
-		return map[resource.Process]status{p: {pod: "a", identity: "a 1", crashes: crashes, trouble: "runs, but not for long: restarted 2 times"}}
+	runs := func(crashes int) map[resource.Process]processStatus {
+		return map[resource.Process]processStatus{p: {pod: "a", identity: "a 1", crashes: crashes, trouble: "runs, but not for long: restarted 2 times"}}
 	}
-	waits := func(crashes int) map[resource.Process]status {
-		return map[resource.Process]status{p: {pod: "a", crashes: crashes, trouble: "does not run: restarted 2 times"}}
+	waits := func(crashes int) map[resource.Process]processStatus {
+		return map[resource.Process]processStatus{p: {pod: "a", crashes: crashes, trouble: "does not run: restarted 2 times"}}
 	}
 	for _, c := range []struct {
 		name       string
-		first, now map[resource.Process]status
+		first, now map[resource.Process]processStatus
 		hopeless   bool
 	}{
 		{"it runs on", runs(2), runs(2), false},
 		{"it crashed once more", runs(2), runs(3), true},
 		{"it waits to be started again", waits(3), waits(3 + 1), false}, // as backOff counts
 		{"it was started again, and crashed", waits(3), waits(4 + 1), true},
-		{"it never crashed", map[resource.Process]status{p: {pod: "a", identity: "a 1"}}, runs(1), false},
+		{"it never crashed", map[resource.Process]processStatus{p: {pod: "a", identity: "a 1"}}, runs(1), false},
 	} {
-		if err := crashLoop(c.now, anyProcesses, seenCrashes(c.first)); (err != nil) != c.hopeless {
+		if err := crashLoop(c.now, anyProcesses, newCrashLimit(c.first)); (err != nil) != c.hopeless {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
@@ -114,10 +114,10 @@ func TestWaitingEndsWithAProgram(t *testing.T) {
 	for name, wait := range map[string]func(context.Context) error{
 		"a gate": func(ctx context.Context) error { return checks.gate(ctx, gate, silent) },
 		"before a member's turn": func(ctx context.Context) error {
-			return checks.before(ctx, plan.Rollout{Before: []resource.Gate{gate}}, silent)
+			return checks.waitBeforeChange(ctx, plan.Rollout{Before: []resource.Gate{gate}}, silent)
 		},
 		"a static pod whose kubelet is dead": func(ctx context.Context) error {
-			_, err := checks.after(ctx, plan.Rollout{After: []resource.Check{{Kind: resource.CheckProcess, Process: resource.Process{Host: "wudang", Pod: "kube-apiserver"}}}}, processes{}, silent)
+			_, err := checks.waitAfterChange(ctx, plan.Rollout{After: []resource.Check{{Kind: resource.CheckProcess, Process: resource.Process{Host: "wudang", Pod: "kube-apiserver"}}}}, processes{}, silent)
 			return err
 		},
 	} {

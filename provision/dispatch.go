@@ -31,12 +31,12 @@ func (r *run) dispatch() {
 	r.queue = slices.DeleteFunc(r.queue, func(n *graphNode) (started bool) {
 		switch {
 		case n.batch != nil: // already started with its batch
-		case n.batchKind != unbatched && !r.isNext(n.hostBatch(), ready), !r.take(n):
+		case n.batchKind != unbatched && !r.isNext(n.hostBatch(), ready), !r.reserveSlot(n):
 			return false
 		case n.staging:
 			r.start(n, r.stage)
 		case n.batchKind == unbatched:
-			r.start(n, r.carryOut)
+			r.start(n, r.runStep)
 		default:
 			r.startBatch(ready[n.hostBatch()])
 		}
@@ -56,7 +56,7 @@ func (n *graphNode) hostBatch() hostBatch { return hostBatch{n.host(), n.batchKi
 func (r *run) isNext(b hostBatch, ready map[hostBatch][]*graphNode) bool {
 	for kind := batchDirectories; kind <= batchImages; kind++ {
 		other := hostBatch{b.host, kind}
-		if !b.kind.beside(kind) && (r.batches[other] > 0 || kind < b.kind && len(ready[other]) > 0) {
+		if !b.kind.mayRunWith(kind) && (r.batches[other] > 0 || kind < b.kind && len(ready[other]) > 0) {
 			return false
 		}
 	}
@@ -75,15 +75,15 @@ func (r *run) startBatch(steps []*graphNode) {
 		n := steps[i]
 		part.Repeatable = repeatable(n)
 		n.slot, n.batch = true, part
-		r.start(n, r.carryOut)
+		r.start(n, r.runStep)
 	}
 }
 
-// take reserves a slot for a step and reports whether the step may start.
+// reserveSlot reserves a slot for a step and reports whether the step may start.
 //
 // Gates need no slot, because they only wait. Rolling updates take none either: package rollout
 // limits them, and they may wait for a step that needs a slot.
-func (r *run) take(n *graphNode) bool {
+func (r *run) reserveSlot(n *graphNode) bool {
 	if n.gate() {
 		return true
 	}
@@ -104,8 +104,8 @@ func (r *run) take(n *graphNode) bool {
 	return true
 }
 
-// release frees a step's slot. A batch's slot is freed by its last step.
-func (r *run) release(n *graphNode) {
+// releaseSlot frees a step's slot. A batch's slot is freed by its last step.
+func (r *run) releaseSlot(n *graphNode) {
 	if !n.slot {
 		return
 	}

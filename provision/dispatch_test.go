@@ -25,7 +25,7 @@ func TestSlots(t *testing.T) {
 		r := newRun(t.Context(), e)
 		taken := map[string]int{}
 		for _, n := range r.nodes {
-			if n.item().Step.Host == "shaolin" && r.take(n) {
+			if n.item().Step.Host == "shaolin" && r.reserveSlot(n) {
 				taken["shaolin"]++
 			}
 		}
@@ -35,10 +35,10 @@ func TestSlots(t *testing.T) {
 		all := taken["shaolin"]
 		for _, n := range r.nodes {
 			if host := n.item().Step.Host; host == plan.Cluster {
-				if !r.take(n) {
+				if !r.reserveSlot(n) {
 					t.Errorf("parallelism %d: no place for a gate", c.parallelism)
 				}
-			} else if !n.slot && r.take(n) {
+			} else if !n.slot && r.reserveSlot(n) {
 				all++
 			}
 		}
@@ -46,8 +46,8 @@ func TestSlots(t *testing.T) {
 			t.Errorf("parallelism %d: %d slots on three hosts, not %d", c.parallelism, all, c.onThree)
 		}
 		for _, n := range r.nodes {
-			r.release(n)
-			r.release(n)
+			r.releaseSlot(n)
+			r.releaseSlot(n)
 		}
 		if r.total != 0 || r.busy["shaolin"] != 0 {
 			t.Errorf("parallelism %d: %d slots are left taken", c.parallelism, r.total)

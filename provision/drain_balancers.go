@@ -26,7 +26,7 @@ func (r *run) drain(t *turn) {
 	member := t.member()
 	for _, d := range t.drains {
 		r.reporter(member)("taking it out of the load balancer on " + d.Host)
-		if err := r.executor.balance(r.work, d, []byte(d.File.Content), d.Without); err == nil {
+		if err := r.executor.reconfigureBalancer(r.work, d, []byte(d.File.Content), d.Without); err == nil {
 			t.drained = append(t.drained, d)
 		}
 	}
@@ -36,15 +36,15 @@ func (r *run) drain(t *turn) {
 // changed configuration and fixes it.
 func (r *run) undrain(t *turn) {
 	for _, d := range t.drained {
-		if err := r.executor.balance(r.work, d, d.Without, []byte(d.File.Content)); err != nil {
+		if err := r.executor.reconfigureBalancer(r.work, d, d.Without, []byte(d.File.Content)); err != nil {
 			r.reporter(t.member())(fmt.Sprintf("the load balancer on %s still leaves it out: %v", d.Host, err))
 		}
 	}
 	t.drained = nil
 }
 
-// balance replaces a load balancer's configuration and reloads it.
-func (e *Executor) balance(ctx context.Context, d plan.Drain, from, to []byte) error {
+// reconfigureBalancer replaces a load balancer's configuration and reloads it.
+func (e *Executor) reconfigureBalancer(ctx context.Context, d plan.Drain, from, to []byte) error {
 	m, err := e.Fleet.Connect(ctx, d.Host)
 	if err != nil {
 		return err

@@ -44,9 +44,9 @@ func (n *fakeNodes) remove(_ context.Context, node string) error {
 	return nil
 }
 
-// evacuated returns a fleet with one member per host, and a delta that drains and changes each of
+// fleetToDrain returns a fleet with one member per host, and a delta that drains and changes each of
 // them.
-func evacuated(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.Delta) {
+func fleetToDrain(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.Delta) {
 	t.Helper()
 	f := newFleet(t, fleet.Options{}, hosts...)
 	s := fakes(f)
@@ -91,7 +91,7 @@ func TestTurnEvacuatesItsNode(t *testing.T) {
 			want: []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f, s, delta := evacuated(t, "huashan")
+			f, s, delta := fleetToDrain(t, "huashan")
 			looks := 0
 			checks := &fakeChecks{works: func(plan.Rollout, processes) error {
 				looks++
@@ -133,7 +133,7 @@ func TestTurnEvacuatesItsNode(t *testing.T) {
 
 // A node that is down is not drained, because its kubelet could not stop its pods.
 func TestTurnEvacuatesNoNodeThatIsDown(t *testing.T) {
-	f, _, delta := evacuated(t, "huashan")
+	f, _, delta := fleetToDrain(t, "huashan")
 	delta.Turns[0].Down = true
 	checks := &fakeChecks{}
 	e := f.executor()
@@ -148,7 +148,7 @@ func TestTurnEvacuatesNoNodeThatIsDown(t *testing.T) {
 
 // An interrupt cancels a waiting drain. The node is uncordoned and nothing is changed.
 func TestDrainIsGivenUp(t *testing.T) {
-	f, s, delta := evacuated(t, "huashan", "hengshan")
+	f, s, delta := fleetToDrain(t, "huashan", "hengshan")
 	ctx, interrupt := context.WithCancel(t.Context())
 	checks := &fakeChecks{}
 	e := f.executor()
@@ -180,7 +180,7 @@ func TestDrainIsGivenUp(t *testing.T) {
 
 // A drained node is uncordoned if its update is skipped because another member failed.
 func TestDrainedInVain(t *testing.T) {
-	f, s, delta := evacuated(t, "huashan", "hengshan", "songshan")
+	f, s, delta := fleetToDrain(t, "huashan", "hengshan", "songshan")
 	f.inventory.Rollout.Workers = inventory.Batch{Hosts: 2}
 	failed := make(chan struct{})
 	checks := &fakeChecks{}

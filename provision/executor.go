@@ -26,7 +26,7 @@ type Executor struct {
 	delta        *plan.Delta
 	originals    map[string][]fact.Original // the resources that this run takes over, by host
 	mirrors      map[string]*mirror         // by the host that downloads from the mirror
-	repositories map[string]need            // a bundle's package repositories, by the host that installs from them
+	repositories map[string]neededRelease   // a bundle's package repositories, by the host that installs from them
 	// reverts manages the automatic rollback of steps that may break SSH access.
 	reverts *reverts
 
@@ -39,8 +39,8 @@ type Executor struct {
 	// checks runs the health checks. If it is nil, Apply uses the real hosts and cluster.
 	checks checker
 	paths  podPaths
-	// patience limits the wait for pod connectivity between hosts. 0 selects reachableTimeout.
-	patience time.Duration
+	// reachableLimit limits the wait for pod connectivity between hosts. 0 selects reachableTimeout.
+	reachableLimit time.Duration
 
 	notify   sync.Mutex
 	progress map[string]*hostProgress
@@ -48,8 +48,8 @@ type Executor struct {
 	clientMu sync.Mutex
 	client   *cluster.Client
 
-	joining *joining
-	hosts   sync.Map // *hostWork by name
+	bootstrapTokens *bootstrapTokens
+	hosts           sync.Map // *hostWork by name
 
 	releases      sync.Map // the *cluster.Release that was applied, by add-on
 	claimsMu      sync.Mutex
@@ -64,8 +64,8 @@ type hostWork struct {
 	packages  packageManager
 	transfers chan struct{} // semaphore with one element for each running transfer
 
-	noting sync.Mutex
-	noted  bool // the host's originals are saved; see noteOriginals
+	originalsMu    sync.Mutex
+	originalsSaved bool // the host's originals are saved; see saveOriginals
 }
 
 func (e *Executor) work(host string) *hostWork {
@@ -117,9 +117,9 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	}
 	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
-	e.joining, e.mirrors = &joining{}, e.assignMirrors(serving)
+	e.bootstrapTokens, e.mirrors = &bootstrapTokens{}, e.assignMirrors(serving)
 	defer func() {
-		e.joining.forget(context.WithoutCancel(ctx), e)
+		e.bootstrapTokens.deleteAll(context.WithoutCancel(ctx), e)
 		if e.client != nil {
 			e.client.Close()
 		}

@@ -351,7 +351,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 		t.Errorf("the directory is not in the state: %+v", h.stateFile(t))
 	}
 
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	delta = f.survey(t)
 	before = len(h.ran())
 	f.mustApply(t, delta)
@@ -362,7 +362,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 	// It also drops the records of resources that left the inventory and need no removal.
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run"), Ownership: self(t, 0o755)})
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	resources := h.stateFile(t).Resources
 	if resources["directory:"+h.path("/etc")] != nil || len(resources) != 1 {
@@ -394,7 +394,7 @@ func TestEtcdLeavesWithItsKeys(t *testing.T) {
 	keys := resource.NewID("etcd", "/coreos.com/network/")
 	state.Resources[string(keys)] = &fact.Record{Digest: "written"}
 	h.file(t, fact.StatePath, string(state.Format()))
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	delta := f.survey(t)
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{plan.NewStepID(plan.Cluster, keys): resource.Delete}, changes(delta)); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)

@@ -22,8 +22,8 @@ func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
 // drawFaults returns the faults to test with a story, and the number of boundaries for each. The
 // default is three faults at one boundary. KINSTALL_FAULTS=all tests every fault at every boundary,
 // and a number tests every fault at that many.
-func drawFaults(random *rand.Rand, boundaries int) (kinds []mishap, points int) {
-	kinds = slices.Clone(mishaps)
+func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, points int) {
+	kinds = slices.Clone(injectedFaults)
 	if allFaults() {
 		return kinds, boundaries
 	}
@@ -34,8 +34,8 @@ func drawFaults(random *rand.Rand, boundaries int) (kinds []mishap, points int) 
 	return kinds[:3], 1
 }
 
-// figures holds the suite's statistics.
-type figures struct {
+// faultStatistics holds the suite's statistics.
+type faultStatistics struct {
 	mu         sync.Mutex
 	begin      time.Time
 	boundaries map[string]int    // by story
@@ -45,26 +45,26 @@ type figures struct {
 	unexpected int // files that were neither old nor new, or not in the delta
 }
 
-func newFigures() *figures {
-	return &figures{begin: time.Now(), boundaries: map[string]int{}, tried: map[[2]string]int{}, recovered: map[[2]string]int{}}
+func newFaultStatistics() *faultStatistics {
+	return &faultStatistics{begin: time.Now(), boundaries: map[string]int{}, tried: map[[2]string]int{}, recovered: map[[2]string]int{}}
 }
 
 // story records a story's number of boundaries.
-func (f *figures) story(s story, boundaries int) {
+func (f *faultStatistics) story(s scenario, boundaries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.boundaries[s.name] = boundaries
 }
 
 // begun counts a combination before it runs, so that a fatal one counts too.
-func (f *figures) begun(s story, m mishap) {
+func (f *faultStatistics) begun(s scenario, m injectedFault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tried[[2]string{s.name, m.name}]++
 }
 
 // add records the result of a combination.
-func (f *figures) add(s story, m mishap, w *faultWorld) {
+func (f *faultStatistics) add(s scenario, m injectedFault, w *faultWorld) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	cell := [2]string{s.name, m.name}
@@ -76,20 +76,20 @@ func (f *figures) add(s story, m mishap, w *faultWorld) {
 }
 
 // String has a row for each story and a column for each mishap.
-func (f *figures) String() string {
+func (f *faultStatistics) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var b strings.Builder
 	b.WriteString("| story | boundaries |")
-	for _, m := range mishaps {
+	for _, m := range injectedFaults {
 		b.WriteString(" " + m.name + " |")
 	}
-	b.WriteString("\n|---|---|" + strings.Repeat("---|", len(mishaps)) + "\n")
+	b.WriteString("\n|---|---|" + strings.Repeat("---|", len(injectedFaults)) + "\n")
 	tried, recovered, all := 0, 0, 0
-	for _, s := range stories {
+	for _, s := range scenarios {
 		fmt.Fprintf(&b, "| %s | %d |", s.name, f.boundaries[s.name])
-		all += len(mishaps) * f.boundaries[s.name]
-		for _, m := range mishaps {
+		all += len(injectedFaults) * f.boundaries[s.name]
+		for _, m := range injectedFaults {
 			cell := [2]string{s.name, m.name}
 			tried, recovered = tried+f.tried[cell], recovered+f.recovered[cell]
 			if f.recovered[cell] == f.tried[cell] {

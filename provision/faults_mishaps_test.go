@@ -13,12 +13,12 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mishap is a fault that hits a host during an apply.
-type mishap struct {
+// injectedFault is a fault that hits a host during an apply.
+type injectedFault struct {
 	name   string
-	strike func(t *testing.T, w *faultWorld, h *testHost)
-	// mend undoes strike after the apply has ended.
-	mend func(t *testing.T, w *faultWorld)
+	inject func(t *testing.T, w *faultWorld, h *testHost)
+	// undo undoes strike after the apply has ended.
+	undo func(t *testing.T, w *faultWorld)
 	// keepAlive, if set, is the apply's keepalive interval, for faults that it must detect by
 	// itself.
 	keepAlive time.Duration
@@ -26,60 +26,60 @@ type mishap struct {
 	kills bool
 }
 
-var mishaps = []mishap{
-	{name: "killed", kills: true, strike: func(_ *testing.T, w *faultWorld, _ *testHost) {
+var injectedFaults = []injectedFault{
+	{name: "killed", kills: true, inject: func(_ *testing.T, w *faultWorld, _ *testHost) {
 		_ = w.apply.Process.Kill()
 	}},
-	{name: "connection", strike: func(_ *testing.T, _ *faultWorld, h *testHost) {
+	{name: "connection", inject: func(_ *testing.T, _ *faultWorld, h *testHost) {
 		h.DropConnections()
 	}},
-	{name: "black hole", keepAlive: time.Second, strike: func(_ *testing.T, _ *faultWorld, h *testHost) {
+	{name: "black hole", keepAlive: time.Second, inject: func(_ *testing.T, _ *faultWorld, h *testHost) {
 		h.SwallowConnections()
-	}, mend: func(_ *testing.T, w *faultWorld) {
+	}, undo: func(_ *testing.T, w *faultWorld) {
 		w.hosts[faultHosts[0]].DropConnections()
 	}},
-	{name: "power", strike: func(t *testing.T, w *faultWorld, h *testHost) {
+	{name: "power", inject: func(t *testing.T, w *faultWorld, h *testHost) {
 		w.points.cutPower(h)
 		h.DropConnections()
 		h.boot(t)
 	}},
-	{name: "disk full", strike: func(t *testing.T, _ *faultWorld, h *testHost) {
+	{name: "disk full", inject: func(t *testing.T, _ *faultWorld, h *testHost) {
 		err := os.WriteFile(h.path("/ballast"), make([]byte, 2*diskSize), 0o600)
 		if !errors.Is(err, unix.ENOSPC) {
 			t.Errorf("the disk is not full: %v", err)
 		}
-	}, mend: func(_ *testing.T, w *faultWorld) {
+	}, undo: func(_ *testing.T, w *faultWorld) {
 		for _, h := range w.hosts {
 			_ = os.Remove(h.path("/ballast"))
 		}
 	}},
-	{name: "disk read-only", strike: func(t *testing.T, w *faultWorld, h *testHost) {
+	{name: "disk read-only", inject: func(t *testing.T, w *faultWorld, h *testHost) {
 		err := unix.Mount("", h.dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, "")
 		if errors.Is(err, unix.EBUSY) { // a file is being written
 			w.points.postpone()
 		} else if err != nil {
 			t.Error(err)
 		}
-	}, mend: func(t *testing.T, w *faultWorld) {
+	}, undo: func(t *testing.T, w *faultWorld) {
 		for _, h := range w.hosts {
 			if err := unix.Mount("", h.dir, "", unix.MS_REMOUNT, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}},
-	{name: "clock", strike: func(t *testing.T, _ *faultWorld, h *testHost) {
+	{name: "clock", inject: func(t *testing.T, _ *faultWorld, h *testHost) {
 		h.program(t, "date", `exec /bin/date -d "@$(($(/bin/date +%s) + 3600))" "$@"`+"\n")
-	}, mend: func(_ *testing.T, w *faultWorld) {
+	}, undo: func(_ *testing.T, w *faultWorld) {
 		for _, h := range w.hosts {
 			_ = os.Remove(filepath.Join(h.bin, "date"))
 		}
 	}},
-	{name: "lock", strike: func(t *testing.T, _ *faultWorld, h *testHost) {
+	{name: "lock", inject: func(t *testing.T, _ *faultWorld, h *testHost) {
 		if err := os.WriteFile(h.path(fleet.LockPath), []byte("apply by somebody else\nanother token\n"), 0o644); err != nil {
 			t.Error(err)
 		}
 	}},
-	{name: "second apply", strike: func(t *testing.T, w *faultWorld, _ *testHost) {
+	{name: "second apply", inject: func(t *testing.T, w *faultWorld, _ *testHost) {
 		other := fleet.New(w.inventory, w.authorities, fleet.Options{})
 		defer other.Close()
 		release, err := other.Lock(t.Context(), faultHosts, "apply")

@@ -20,8 +20,8 @@ import (
 // lockText is the desired content of the lock file.
 var lockText = []byte(strings.Repeat("digest = \"0123456789abcdef\"\n", 1000))
 
-// describeOperator adds the steps that write local files next to the inventory.
-func (f *testFleet) describeOperator(t *testing.T) {
+// describeWorkstation adds the steps that write local files next to the inventory.
+func (f *testFleet) describeWorkstation(t *testing.T) {
 	t.Helper()
 	for name, commonName := range map[string]string{"kubernetes": "kubernetes", "etcd": "etcd", "service-account": ""} {
 		f.step(plan.Operator, resource.Authority{

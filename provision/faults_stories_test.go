@@ -58,15 +58,15 @@ var versions = map[version]desired{
 	"given back":          {givenBack: true},
 }
 
-// story is a change into which faults are injected.
-type story struct {
+// scenario is a change into which faults are injected.
+type scenario struct {
 	name      string
 	from, to  version
 	upgrade   bool // large files are transferred to all hosts first
 	rollsBack bool
 }
 
-var stories = []story{
+var scenarios = []scenario{
 	{name: "installation", from: bare, to: "first"},
 	{name: "change of files, certificates and members, in turns", from: "first", to: "second"},
 	{name: "a configuration that a member does not work with, and its rollback", from: "second", to: "second, broken", rollsBack: true},
@@ -84,7 +84,7 @@ func (f *testFleet) describe(t *testing.T, v version) {
 	t.Helper()
 	f.steps = nil
 	if v == founding {
-		f.describeOperator(t)
+		f.describeWorkstation(t)
 		return
 	}
 	w, known := versions[v]

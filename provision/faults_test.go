@@ -27,14 +27,14 @@ func TestFaults(t *testing.T) {
 		seed = given
 	}
 	t.Logf("KINSTALL_FAULTS_SEED=%d", seed)
-	counted := newFigures()
+	counted := newFaultStatistics()
 	t.Cleanup(func() { publish(t, counted.String()) })
-	for i, s := range stories {
+	for i, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, uint64(i)))
 			w := newFaultWorld(t, s.from)
-			if err := w.strike(t, s, 0, mishap{}); (err != nil) != s.rollsBack {
+			if err := w.strike(t, s, 0, injectedFault{}); (err != nil) != s.rollsBack {
 				t.Fatalf("without a fault: %v", err)
 			}
 			wanted, boundaries := w.trees(t), w.points.count()
@@ -58,13 +58,13 @@ func TestFaults(t *testing.T) {
 }
 
 // recover injects a fault at a boundary and applies again.
-func (w *faultWorld) recover(t *testing.T, s story, kind mishap, at int, wanted map[string]map[string]string) {
+func (w *faultWorld) recover(t *testing.T, s scenario, kind injectedFault, at int, wanted map[string]map[string]string) {
 	t.Helper()
 	w.trouble, w.unexpected = 0, 0
 	struck := w.strike(t, s, at, kind)
 	at = min(at, w.points.count())
-	if kind.mend != nil {
-		kind.mend(t, w)
+	if kind.undo != nil {
+		kind.undo(t, w)
 	}
 	here := kind.name + " at boundary " + strconv.Itoa(at) + ", before " + strconv.Quote(w.points.where(at))
 	for _, h := range w.hosts {

@@ -39,7 +39,7 @@ type memberChecks struct {
 	hosts map[string]*testHost
 }
 
-func (c *memberChecks) after(_ context.Context, r plan.Rollout, _ processes, _ func(string)) (processes, error) {
+func (c *memberChecks) waitAfterChange(_ context.Context, r plan.Rollout, _ processes, _ func(string)) (processes, error) {
 	for _, check := range r.After {
 		h, member := c.hosts[check.Host], memberUnit
 		runs, err := os.ReadFile(h.path("/run/units/" + memberUnit))
@@ -240,11 +240,11 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 
 // strike applies a story and injects a fault at a boundary. With 0, it injects none and records the
 // hosts' intermediate states. It returns when the apply has ended.
-func (w *faultWorld) strike(t *testing.T, s story, at int, kind mishap) (err error) {
+func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault) (err error) {
 	t.Helper()
 	w.Close()
 	w.restore(t)
-	w.points = &failpoints{on: w.hosts[faultHosts[0]], at: at, fault: func(h *testHost) { kind.strike(t, w, h) }}
+	w.points = &failpoints{on: w.hosts[faultHosts[0]], at: at, fault: func(h *testHost) { kind.inject(t, w, h) }}
 	w.points.look = func() {
 		w.oneAtATime(t, s)
 		if at == 0 {
@@ -345,7 +345,7 @@ func (h *testHost) endsAll() bool {
 
 // oneAtATime checks that no member is changed while another member of its group has not passed its
 // health check.
-func (w *faultWorld) oneAtATime(t *testing.T, s story) {
+func (w *faultWorld) oneAtATime(t *testing.T, s scenario) {
 	if s.from == bare || s.to == leaving || versions[s.to].givenBack {
 		return
 	}

@@ -364,7 +364,7 @@ func TestFilesEndToEnd(t *testing.T) {
 		t.Errorf("certificate and key: %v", err)
 	}
 
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	describe()
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("the second plan changes %v", found)
@@ -387,7 +387,7 @@ func TestFilesEndToEnd(t *testing.T) {
 	}
 
 	// Remove everything from the inventory.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run")})
 	f.mustApply(t, f.survey(t))
@@ -452,7 +452,7 @@ func TestSecretsStayInThePayload(t *testing.T) {
 	secrets = append(secrets, h.read(t, h.path("/etc/cookie")))
 
 	// Repeat with existing files, and with every write failing.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	for _, name := range []string{"/etc/pki/ca.key", "/etc/token"} {
 		if err := os.WriteFile(h.path(name), []byte("tampered"), 0o600); err != nil {
 			t.Fatal(err)
@@ -506,7 +506,7 @@ func TestStateFile(t *testing.T) {
 		t.Errorf("%v, %v", info, err)
 	}
 	// A failure to write the state is an error, even if all steps succeeded.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.step("shaolin", resource.File{Path: h.path("/etc/y"), Content: "y"})
 	delta := f.survey(t)
 	h.answer = func(script string, _, stderr io.Writer) (int, bool) {

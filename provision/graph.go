@@ -56,15 +56,15 @@ func (n *graphNode) needs(before *graphNode) bool {
 	return kind != resource.KindObject && kind != resource.KindRelease || other.ID().Kind() != resource.KindImage
 }
 
-// measure computes the height of a node and of its dependents. It stops at a cycle, whose nodes
+// computeHeight computes the height of a node and of its dependents. It stops at a cycle, whose nodes
 // never become ready.
-func (n *graphNode) measure() int {
+func (n *graphNode) computeHeight() int {
 	if n.measured {
 		return n.height
 	}
 	n.measured = true
 	for _, next := range n.next {
-		n.height = max(n.height, next.measure())
+		n.height = max(n.height, next.computeHeight())
 	}
 	if n.item().Change.Action != resource.NoOp {
 		n.height++
@@ -87,7 +87,7 @@ func buildGraph(delta *plan.Delta) []*graphNode {
 		}
 	}
 	for _, n := range nodes {
-		n.measure()
+		n.computeHeight()
 	}
 	return nodes
 }

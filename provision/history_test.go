@@ -40,7 +40,7 @@ func TestAppliesAreRecordedOnHosts(t *testing.T) {
 	h := f.hosts["shaolin"]
 	var warnings []string
 	survey := func(zone string) *plan.Delta {
-		f.connectAnew(t, fleet.Options{Log: func(line string) { warnings = append(warnings, line) }})
+		f.reconnect(t, fleet.Options{Log: func(line string) { warnings = append(warnings, line) }})
 		f.withSettings(t, zone)
 		f.steps = nil
 		f.step("shaolin", resource.File{Path: h.path("/etc/zone"), Content: zone + "\n", Ownership: self(t, 0o644)})

@@ -158,7 +158,7 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	}
 	begin := fmt.Sprintf("%s %d %d\n%s", mark, len(moved), payload, moved)
 	if h.node != "" {
-		cmd.Args[2], begin = atOnce(mark, payload, moved), ""
+		cmd.Args[2], begin = withoutBootstrap(mark, payload, moved), ""
 	}
 	if cmd.Start() != nil {
 		return 127
@@ -181,9 +181,9 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	return 255
 }
 
-// atOnce returns a script that bypasses the SSH bootstrap, for hosts that run very many scripts.
+// withoutBootstrap returns a script that bypasses the SSH bootstrap, for hosts that run very many scripts.
 // The bootstrap takes four processes and is tested in package ssh.
-func atOnce(mark string, payload int, script string) string {
+func withoutBootstrap(mark string, payload int, script string) string {
 	return fmt.Sprintf("echo \"%[1]s $$\"; echo %[1]s >&2; kinstall_stdin=%[2]d\nss() { :; }\n%[3]s\n# kinstall_script\n", mark, payload, script)
 }
 
@@ -305,8 +305,8 @@ func newUnlockedFleet(t *testing.T, options fleet.Options, names ...string) *tes
 	return f
 }
 
-// connectAnew simulates a new run of kinstall. Only the hosts keep their state.
-func (f *testFleet) connectAnew(t *testing.T, options fleet.Options) {
+// reconnect simulates a new run of kinstall. Only the hosts keep their state.
+func (f *testFleet) reconnect(t *testing.T, options fleet.Options) {
 	t.Helper()
 	f.Close()
 	f.Fleet = fleet.New(f.inventory, f.authorities, options)

@@ -41,8 +41,8 @@ func honestAnswer(t *testing.T) string {
 	return "BEGIN kinstall probe" + text[:end+1] + last + "\n"
 }
 
-// retold replaces the text of one label in a probe output.
-func retold(t *testing.T, answer, label, text string) string {
+// replaceAnswer replaces the text of one label in a probe output.
+func replaceAnswer(t *testing.T, answer, label, text string) string {
 	t.Helper()
 	before, rest, found := strings.Cut(answer, "\n"+label+" ok ")
 	var size int
@@ -136,9 +136,9 @@ func TestHostileHosts(t *testing.T) {
 		{"early close", sshtest.Options{Misbehave: sshtest.DropAfter(half)}, "connection lost"},
 		{"sessions refused", sshtest.Options{RefuseSessions: true}, "refuses to open a session"},
 		{"escapes", sshtest.Options{Misbehave: sshtest.Say(escapes, escapes, 0)}, "incomplete"},
-		{"escapes in an answer", sshtest.Options{Misbehave: sshtest.Say(retold(t, honest, "host.uname", escapes), "", 0)}, "host uname"},
+		{"escapes in an answer", sshtest.Options{Misbehave: sshtest.Say(replaceAnswer(t, honest, "host.uname", escapes), "", 0)}, "host uname"},
 		{"escapes in an error", sshtest.Options{Misbehave: sshtest.Say(honest, strings.Repeat(escapes+"\n", 9), 1)}, "exit code 1"},
-		{"a long failure", sshtest.Options{Misbehave: sshtest.Say(strings.Replace(retold(t, honest, "host.uname", strings.Repeat(escapes, 50000)), "host.uname ok", "host.uname failed", 1), "", 0)}, "host uname"},
+		{"a long failure", sshtest.Options{Misbehave: sshtest.Say(strings.Replace(replaceAnswer(t, honest, "host.uname", strings.Repeat(escapes, 50000)), "host.uname ok", "host.uname failed", 1), "", 0)}, "host uname"},
 		{"many answers", sshtest.Options{Misbehave: sshtest.Say(strings.Replace(honest, "host.time ok", strings.Join(labels(20000), "")+"host.time ok", 1), "", 0)}, "incomplete"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -214,7 +214,7 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 	for i := 0; sysctls.Len() < probe.MaxOutput*9/10; i++ {
 		fmt.Fprintf(&sysctls, "/etc/sysctl.d/a.conf:a.b%d = 1\n", i)
 	}
-	lie := retold(t, honest, "host.sysctls", strings.TrimSuffix(sysctls.String(), "\n"))
+	lie := replaceAnswer(t, honest, "host.sysctls", strings.TrimSuffix(sysctls.String(), "\n"))
 	most := []byte(lie)
 	modes := []sshtest.Misbehaviour{
 		sshtest.Flood(false, false), sshtest.Flood(false, true), sshtest.Flood(true, true),
@@ -357,7 +357,7 @@ func TestScriptsBoundDaemons(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "timeout", `echo "$*" >>"$HOST/timeouts"; [ "$1" = --foreground ] || exec /usr/bin/timeout "$@"; exit 124`)
-	for _, script := range []string{restartScript("x.service", "restart", false, readUnits), "docker stop x\n", "ctr images ls\n"} {
+	for _, script := range []string{restartScript("x.service", "restart", false, daemonReload), "docker stop x\n", "ctr images ls\n"} {
 		if err := f.Machines["emei"].Script(t.Context(), "try", script); err == nil || !strings.Contains(err.Error(), "exit code 124") {
 			t.Errorf("%.20q: got error %v", script, err)
 		}

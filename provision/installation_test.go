@@ -165,8 +165,8 @@ func (h *bareHost) processes(t *testing.T) int {
 	return n
 }
 
-// about returns a script's first line and its number of steps.
-func about(script string) string {
+// summarizeScript returns a script's first line and its number of steps.
+func summarizeScript(script string) string {
 	script = sentText.ReplaceAllString(script, "")
 	if steps := len(joinedStep.FindAllString(script, -1)); steps > 0 {
 		_, script, _ = strings.Cut(script, "step0() {\nkinstall_text=\n")
@@ -256,7 +256,7 @@ func TestInstallationTakesFewScripts(t *testing.T) {
 		defer h.mu.Unlock()
 		t.Logf("%s: %d scripts, %d processes", name, len(h.scripts), processes)
 		for _, script := range h.scripts {
-			t.Log(about(script))
+			t.Log(summarizeScript(script))
 		}
 		if len(h.scripts) > mostScripts || processes > mostProcesses {
 			t.Errorf("%s: more than %d scripts or %d processes", name, mostScripts, mostProcesses)

@@ -49,16 +49,16 @@ const (
 	tokenUse = 5 * time.Minute
 )
 
-// joining holds the bootstrap tokens of one apply. The tokens are stored only in the cluster, and
+// bootstrapTokens holds the bootstrap tokens of one apply. The tokens are stored only in the cluster, and
 // on each node until it has its certificate.
-type joining struct {
+type bootstrapTokens struct {
 	mu     sync.Mutex
 	tokens []cluster.Token // newest last
 	made   time.Time       // creation time of the newest token
 }
 
 // token returns a recent bootstrap token. Nodes that join at about the same time share one.
-func (j *joining) token(ctx context.Context, e *Executor) (cluster.Token, error) {
+func (j *bootstrapTokens) token(ctx context.Context, e *Executor) (cluster.Token, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if n := len(j.tokens); n > 0 && time.Since(j.made) < tokenUse {
@@ -72,8 +72,8 @@ func (j *joining) token(ctx context.Context, e *Executor) (cluster.Token, error)
 	return token, nil
 }
 
-// forget deletes the tokens. A token that can't be deleted expires.
-func (j *joining) forget(ctx context.Context, e *Executor) {
+// deleteAll deletes the tokens. A token that can't be deleted expires.
+func (j *bootstrapTokens) deleteAll(ctx context.Context, e *Executor) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, token := range j.tokens {
@@ -97,10 +97,10 @@ func bootstrapConfig(join resource.Join, token cluster.Token) ([]byte, error) {
 	})
 }
 
-// letJoin gives a kubelet a bootstrap token to request its certificate. It deletes the existing
+// bootstrapKubelet gives a kubelet a bootstrap token to request its certificate. It deletes the existing
 // certificates, which are unusable but which the kubelet would prefer to the token.
-func letJoin(ctx context.Context, t *task, c resource.RotatedCertificate, restart string) error {
-	token, err := t.executor.joining.token(ctx, t.executor)
+func bootstrapKubelet(ctx context.Context, t *task, c resource.RotatedCertificate, restart string) error {
+	token, err := t.executor.bootstrapTokens.token(ctx, t.executor)
 	if err != nil {
 		return err
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// fetches is the number of releases fetched concurrently before the first step.
-const fetches = 4
+// parallelFetches is the number of releases fetched concurrently before the first step.
+const parallelFetches = 4
 
 // LocalError reports why apply can't start: a problem on the local machine, or too little disk
 // space for the releases. No host was changed.
@@ -59,7 +59,7 @@ func (e *Executor) checkLocal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return e.checkRoom(sizes)
+	return e.checkDiskSpace(sizes)
 }
 
 // checkWritable checks the local directories that steps will write to.
@@ -79,7 +79,7 @@ func (e *Executor) checkWritable() error {
 		}
 	}
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
-		if err := mayWrite(dir); err != nil {
+		if err := checkWritableDir(dir); err != nil {
 			return &LocalError{fmt.Errorf("%s can't be written to %s: %w", dirs[dir], dir, err),
 				"apply writes them before it changes a host; make the directory writable, or run kinstall on a copy of the inventory's directory"}
 		}
@@ -107,9 +107,9 @@ func (e *Executor) checkSigners() error {
 	return nil
 }
 
-// mayWrite returns an error if no file can be created in dir, or in its nearest existing ancestor.
+// checkWritableDir returns an error if no file can be created in dir, or in its nearest existing ancestor.
 // It uses access(2), because a killed process would leave a test file behind.
-func mayWrite(dir string) error {
+func checkWritableDir(dir string) error {
 	for above := filepath.Dir(dir); above != dir; above = filepath.Dir(dir) {
 		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 			break
@@ -125,49 +125,49 @@ func mayWrite(dir string) error {
 	return nil
 }
 
-// need identifies a release that steps transfer to hosts.
-type need struct{ location, sha256 string }
+// neededRelease identifies a release that steps transfer to hosts.
+type neededRelease struct{ location, sha256 string }
 
-// needOf returns the release that an item transfers to its host. A deferred image counts only if
+// releaseNeededBy returns the release that an item transfers to its host. A deferred image counts only if
 // the host never had it.
-func (e *Executor) needOf(item plan.Item) (need, bool) {
+func (e *Executor) releaseNeededBy(item plan.Item) (neededRelease, bool) {
 	if !item.Change.Changes() {
-		return need{}, false
+		return neededRelease{}, false
 	}
 	if _, had := e.facts(item.Step.Host).Host.State.Record(string(item.Step.Resource.ID())); had && item.Change.Action == resource.Deferred {
-		return need{}, false
+		return neededRelease{}, false
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Package:
 		n, bundled := e.repositories[item.Step.Host]
 		return n, bundled
 	case resource.Artifact:
-		return need{r.Location, r.SHA256}, true
+		return neededRelease{r.Location, r.SHA256}, true
 	case resource.Image:
-		return need{r.Location, r.SHA256}, true
+		return neededRelease{r.Location, r.SHA256}, true
 	}
-	return need{}, false
+	return neededRelease{}, false
 }
 
 // fetchReleases fetches every release that a host needs and returns the sizes. The error lists all
 // failures.
-func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
+func (e *Executor) fetchReleases(ctx context.Context) (map[neededRelease]int64, error) {
 	var wanted []plan.Item // one for each release
-	seen := map[need]bool{}
+	seen := map[neededRelease]bool{}
 	for _, item := range e.delta.Items {
-		if n, ok := e.needOf(item); ok && !seen[n] {
+		if n, ok := e.releaseNeededBy(item); ok && !seen[n] {
 			seen[n] = true
 			wanted = append(wanted, item)
 		}
 	}
 	var mu sync.Mutex
-	sizes, failures := map[need]int64{}, make([]error, len(wanted))
+	sizes, failures := map[neededRelease]int64{}, make([]error, len(wanted))
 	var group panics.Group
-	group.SetLimit(fetches)
+	group.SetLimit(parallelFetches)
 	for i, item := range wanted {
 		group.Go(func() error {
 			failures[i] = panics.Recover(func() error {
-				n, _ := e.needOf(item)
+				n, _ := e.releaseNeededBy(item)
 				size, err := e.fetch(ctx, item, n)
 				mu.Lock()
 				defer mu.Unlock()
@@ -189,7 +189,7 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[need]int64, error) {
 
 // fetch fetches one release and returns its size. A download is reported as a local step; a cache
 // hit is not reported.
-func (e *Executor) fetch(ctx context.Context, item plan.Item, n need) (int64, error) {
+func (e *Executor) fetch(ctx context.Context, item plan.Item, n neededRelease) (int64, error) {
 	step := *item.Step // copy, to leave the delta unchanged
 	step.Host = plan.Operator
 	item.Step = &step
@@ -197,17 +197,17 @@ func (e *Executor) fetch(ctx context.Context, item plan.Item, n need) (int64, er
 	t := &task{executor: e, item: item, report: func(text string) {
 		if !told {
 			told = true
-			e.tell(Event{Kind: Started, Item: item})
+			e.emit(Event{Kind: Started, Item: item})
 		}
-		e.tell(Event{Kind: Progress, Item: item, Text: text})
+		e.emit(Event{Kind: Progress, Item: item, Text: text})
 	}}
-	file, err := e.Releases.Fetch(ctx, n.location, n.sha256, t.transfer("fetching"))
+	file, err := e.Releases.Fetch(ctx, n.location, n.sha256, t.transferProgress("fetching"))
 	if told {
 		kind := Finished
 		if err != nil {
 			kind = Failed
 		}
-		e.tell(Event{Kind: kind, Item: item, Err: err, Elapsed: time.Since(begin)})
+		e.emit(Event{Kind: kind, Item: item, Err: err, Elapsed: time.Since(begin)})
 	}
 	if err != nil {
 		return 0, err
@@ -228,14 +228,14 @@ const (
 	uploadFactor = 2
 )
 
-// checkRoom checks that each host has enough disk space for its releases, both at their destination
+// checkDiskSpace checks that each host has enough disk space for its releases, both at their destination
 // and in the upload directory. Uploads are deleted right after use.
-func (e *Executor) checkRoom(sizes map[need]int64) error {
-	sent := map[string]map[need]int64{}
+func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
+	sent := map[string]map[neededRelease]int64{}
 	for _, item := range e.delta.Items {
-		if n, ok := e.needOf(item); ok {
+		if n, ok := e.releaseNeededBy(item); ok {
 			if sent[item.Step.Host] == nil {
-				sent[item.Step.Host] = map[need]int64{}
+				sent[item.Step.Host] = map[neededRelease]int64{}
 			}
 			sent[item.Step.Host][n] = sizes[n]
 		}
@@ -246,13 +246,13 @@ func (e *Executor) checkRoom(sizes map[need]int64) error {
 			mirrored[host] += size
 		}
 		if sent[host] == nil {
-			sent[host] = map[need]int64{}
+			sent[host] = map[neededRelease]int64{}
 		}
 	}
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
-		var all, atOnce int64 // the space for atOnce also covers uploadsPerBatch files, which are unpacked one at a time
+		var all, atOnce int64 // the space for withoutBootstrap also covers uploadsPerBatch files, which are unpacked one at a time
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {
 				atOnce += size

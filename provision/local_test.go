@@ -62,10 +62,10 @@ func TestApplyWantsToWriteFirst(t *testing.T) {
 	}
 }
 
-// mayWrite leaves nothing behind and creates no directory.
+// checkWritableDir leaves nothing behind and creates no directory.
 func TestMayWrite(t *testing.T) {
 	dir := t.TempDir()
-	if err := mayWrite(filepath.Join(dir, "a", "b")); err != nil {
+	if err := checkWritableDir(filepath.Join(dir, "a", "b")); err != nil {
 		t.Error(err)
 	}
 	entries, err := os.ReadDir(dir)
@@ -76,7 +76,7 @@ func TestMayWrite(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := mayWrite(file); err == nil {
+	if err := checkWritableDir(file); err == nil {
 		t.Error("a file is no directory to write to")
 	}
 }
@@ -142,19 +142,19 @@ func TestApplyInterruptedWhileFetching(t *testing.T) {
 	f.step("shaolin", resource.Artifact{Name: "etcd", Location: "example.org/etcd", SHA256: strings.Repeat("0", 64), Members: []resource.Member{{To: "/test/etcd"}}})
 	ctx, cancel := context.WithCancel(t.Context())
 	e := f.executor()
-	e.Releases = cancelling(cancel)
+	e.Releases = interruptedReleases(cancel)
 	report, err := e.Apply(ctx, f.everything(t))
 	if !errors.Is(err, ErrInterrupted) || report.Count(Skipped) != 2 || len(s.begun()) > 0 {
 		t.Errorf("Apply: %v, %+v", err, report)
 	}
 }
 
-// cancelling is a Releases that is interrupted during a fetch.
-type cancelling func()
+// interruptedReleases is a Releases that is interrupted during a fetch.
+type interruptedReleases func()
 
-func (cancelling) URL(string) string { return "" }
+func (interruptedReleases) URL(string) string { return "" }
 
-func (c cancelling) Fetch(ctx context.Context, _, _ string, progress func(done, total int64)) (string, error) {
+func (c interruptedReleases) Fetch(ctx context.Context, _, _ string, progress func(done, total int64)) (string, error) {
 	progress(1, 100)
 	c()
 	return "", ctx.Err()
@@ -178,12 +178,12 @@ func TestNothingWithoutTheLockFile(t *testing.T) {
 	}
 }
 
-// silent is an Authorities whose external signer does not answer.
-type silent struct{ fleet.Authorities }
+// silentSigner is an Authorities whose external signer does not answer.
+type silentSigner struct{ fleet.Authorities }
 
-func (silent) Exists(string) bool { return true }
+func (silentSigner) Exists(string) bool { return true }
 
-func (silent) ClientTLS(authority, _ string, _ []string, _ time.Duration) (*tls.Config, error) {
+func (silentSigner) ClientTLS(authority, _ string, _ []string, _ time.Duration) (*tls.Config, error) {
 	return nil, fmt.Errorf("the signer of %s gave no answer", authority)
 }
 
@@ -193,11 +193,11 @@ func TestApplyAsksSignersFirst(t *testing.T) {
 	f.step("shaolin", named("a"))
 	f.inventory.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{plan.AuthorityEtcd}}}
 	e := f.executor()
-	e.Fleet.Authorities = silent{e.Fleet.Authorities}
+	e.Fleet.Authorities = silentSigner{e.Fleet.Authorities}
 	err := wantUntouched(t, f, e, f.everything(t), "the signer of etcd gave no answer")
 	if strings.Contains(err.Error(), "kubernetes") {
 		t.Errorf("somebody was asked who signs nothing: %v", err)
 	}
 }
 
-func (cancelling) Packages(context.Context, string) (string, error) { return "", nil }
+func (interruptedReleases) Packages(context.Context, string) (string, error) { return "", nil }

@@ -47,7 +47,7 @@ func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	var all []*mirror
 	byHost := map[string]*mirror{}
 	for _, name := range e.Fleet.Inventory.Artifacts.MirrorHosts {
-		if machine := e.known(name); machine != nil {
+		if machine := e.observedMachine(name); machine != nil {
 			m := &mirror{host: machine.Host}
 			m.serving, m.stop = context.WithCancelCause(ctx)
 			all, byHost[name] = append(all, m), m
@@ -61,9 +61,9 @@ func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	return byHost
 }
 
-// pass downloads a release from the mirror to the task's host. After a failure it logs a warning,
+// downloadTo downloads a release from the mirror to the task's host. After a failure it logs a warning,
 // and that host no longer uses the mirror.
-func (m *mirror) pass(ctx context.Context, t *task, n need, name string) (remote string, ok bool) {
+func (m *mirror) downloadTo(ctx context.Context, t *task, n neededRelease, name string) (remote string, ok bool) {
 	host := t.machine.Host.Name
 	failed := func() bool { _, is := m.failed.Load(host); return is }
 	if failed() {
@@ -97,7 +97,7 @@ func (m *mirror) address() string {
 
 // fill transfers a release to the mirror if it is missing, and starts the server after the first
 // transfer. It takes a copy of the task to report progress.
-func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
+func (m *mirror) fill(ctx context.Context, t task, n neededRelease) (err error) {
 	settled := func() bool { _, has := m.has.Load(n.sha256); return has || m.serving.Err() != nil }
 	if !settled() {
 		m.filling.Lock()
@@ -114,7 +114,7 @@ func (m *mirror) fill(ctx context.Context, t task, n need) (err error) {
 	if t.machine, err = t.executor.Fleet.Connect(ctx, m.host.Name); err != nil {
 		return err
 	}
-	remote, err := t.bringDirectly(ctx, n, n.sha256)
+	remote, err := t.transferWithoutMirror(ctx, n, n.sha256)
 	if err != nil {
 		return err
 	}

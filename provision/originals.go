@@ -12,15 +12,15 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// noteOriginals saves the original state of everything that this run takes over on a host, before
+// saveOriginals saves the original state of everything that this run takes over on a host, before
 // the first change. See plan.Delta.Originals. It runs once per host, and concurrent callers wait
 // for it.
-func (e *Executor) noteOriginals(ctx context.Context, m *fleet.Machine) error {
+func (e *Executor) saveOriginals(ctx context.Context, m *fleet.Machine) error {
 	w := e.work(m.Host.Name)
-	w.noting.Lock()
-	defer w.noting.Unlock()
+	w.originalsMu.Lock()
+	defer w.originalsMu.Unlock()
 	things := e.originals[m.Host.Name]
-	if len(things) == 0 || w.noted {
+	if len(things) == 0 || w.originalsSaved {
 		return nil
 	}
 	var list strings.Builder
@@ -34,13 +34,13 @@ func (e *Executor) noteOriginals(ctx context.Context, m *fleet.Machine) error {
 		}
 		fmt.Fprintf(&list, "%s\t%s\n", o.Kind, o.Name)
 	}
-	_, err := m.Change(ctx, ssh.Command{Label: "note what was there before", Script: fleet.ScriptHeader + e.packagesScript(m.Host.Name) + noteScript, Stdin: []byte(list.String()), Root: true})
-	w.noted = err == nil
+	_, err := m.Change(ctx, ssh.Command{Label: "note what was there before", Script: fleet.ScriptHeader + e.packagesScript(m.Host.Name) + saveOriginalsScript, Stdin: []byte(list.String()), Root: true})
+	w.originalsSaved = err == nil
 	return err
 }
 
-// dnf reports whether a host uses dnf.
-func (e *Executor) dnf(host string) bool {
+// usesDNF reports whether a host uses dnf.
+func (e *Executor) usesDNF(host string) bool {
 	facts := e.facts(host)
 	release, _ := distribution.Of(&facts.Host)
 	return release.Installs(distribution.DNF)
@@ -48,16 +48,16 @@ func (e *Executor) dnf(host string) bool {
 
 // packagesScript defines a shell function that prints the installed packages, one per line.
 func (e *Executor) packagesScript(host string) string {
-	if e.dnf(host) {
+	if e.usesDNF(host) {
 		return "packages() { rpm -qa --qf '%{NAME}\\n'; }\n"
 	}
 	return "packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\\n' | sed -n 's/^installed //p'; }\n"
 }
 
-// noteScript reads lines of the form KIND NAME and adds each new entry, with its current value, to
+// saveOriginalsScript reads lines of the form KIND NAME and adds each new entry, with its current value, to
 // the list of originals. It replaces the list atomically after all files are copied, so the next
 // run repeats an interrupted one.
-const noteScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
+const saveOriginalsScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
 how_units_are() { # a line for each
 	systemctl show --property=ActiveState,UnitFileState -- "$@" | awk -v RS= '
 		{ on = /UnitFileState=enabled/ ? "enabled" : "disabled" }

@@ -61,7 +61,7 @@ func TestPanicsBesideSteps(t *testing.T) {
 	r := newRun(t.Context(), withDelta(e, f.everything(t)))
 	r.started.add(plan.Item{Step: &plan.Step{Host: "shaolin", Resource: resource.Unit{Name: "x.service"}, Rollout: &plan.Rollout{}}})
 	err := panics.Recover(func() error {
-		r.seeStarted()
+		r.verifyStarted()
 		return nil
 	})
 	wantFault(t, err)

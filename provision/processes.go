@@ -21,8 +21,8 @@ type processes struct {
 	// pod is the UID of each static pod, whether it is running or not. Each version of a manifest
 	// has a different UID.
 	pod map[resource.Process]string
-	// held records which of the rollout's checks passed. It is nil if they were not run.
-	held     map[resource.Check]bool
+	// passing records which of the rollout's checks passed. It is nil if they were not run.
+	passing  map[resource.Check]bool
 	any      bool // any running process is acceptable
 	reloaded bool // the processes are reloaded, not restarted
 	// restarted is true if only the container of a static pod is replaced, and not the pod.
@@ -45,26 +45,26 @@ func (p processes) isNew(process resource.Process, identity string) bool {
 // rollback returns r with only the checks that passed before the change. Other checks may require
 // the new version, for example a new port, or may test something that was already broken.
 func (p processes) rollback(r plan.Rollout) plan.Rollout {
-	if p.held == nil {
+	if p.passing == nil {
 		return r
 	}
 	r.After = slices.DeleteFunc(slices.Clone(r.After), func(c resource.Check) bool {
-		return c.Kind != resource.CheckProcess && !p.held[c]
+		return c.Kind != resource.CheckProcess && !p.passing[c]
 	})
 	return r
 }
 
 // previous reports whether s describes the static pod from before the change. The kubelet picks up
 // a new manifest after a delay.
-func (p processes) previous(process resource.Process, s status) bool {
+func (p processes) previous(process resource.Process, s processStatus) bool {
 	return !p.any && !p.restarted && s.pod != "" && s.pod == p.pod[process]
 }
 
 // anyProcesses is used when no earlier processes were recorded.
 var anyProcesses = processes{any: true}
 
-// status is the state of one process on a host.
-type status struct {
+// processStatus is the state of one process on a host.
+type processStatus struct {
 	identity string        // "" while the process is not running
 	pod      string        // UID of a static pod
 	since    time.Time     // start time, by the host's clock
@@ -76,9 +76,9 @@ type status struct {
 	hint     string // the next step, if it depends on the state of the cluster
 }
 
-// look queries a host for the status of processes.
-func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.Process) (map[resource.Process]status, error) {
-	found := map[resource.Process]status{}
+// processStatuses queries a host for the status of processes.
+func (e clusterChecks) processStatuses(ctx context.Context, host string, wanted []resource.Process) (map[resource.Process]processStatus, error) {
+	found := map[resource.Process]processStatus{}
 	if len(wanted) == 0 {
 		return found, nil
 	}
@@ -100,7 +100,7 @@ func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.
 			if err != nil {
 				return nil, err
 			}
-			s := status{crashes: u.NRestarts, trouble: u.Trouble(), failed: u.ActiveState == "failed", log: u.Log, since: u.StartedTime, age: u.Age}
+			s := processStatus{crashes: u.NRestarts, trouble: u.Trouble(), failed: u.ActiveState == "failed", log: u.Log, since: u.StartedTime, age: u.Age}
 			if e.delta != nil && "unit:"+p.Unit == plan.EtcdUnit {
 				s.hint = e.delta.EtcdCrashHint(host, u.Log)
 			}
@@ -116,7 +116,7 @@ func (e clusterChecks) look(ctx context.Context, host string, wanted []resource.
 		if err != nil {
 			return nil, err
 		}
-		s := status{pod: pod.UID, crashes: pod.Attempt, trouble: pod.Trouble(), log: pod.Log, since: pod.StartedTime, age: pod.Age}
+		s := processStatus{pod: pod.UID, crashes: pod.Attempt, trouble: pod.Trouble(), log: pod.Log, since: pod.StartedTime, age: pod.Age}
 		if pod.Running {
 			s.identity = pod.UID + " " + pod.Started
 		}
@@ -145,7 +145,7 @@ func (e *ProcessError) Error() string {
 // Hint returns advice for known failures.
 func (e *ProcessError) Hint() string { return cmp.Or(e.hint, fact.Hint(e.Trouble+"\n"+e.Log)) }
 
-func sortedProcesses(found map[resource.Process]status) []resource.Process {
+func sortedProcesses(found map[resource.Process]processStatus) []resource.Process {
 	return slices.SortedFunc(maps.Keys(found), func(a, b resource.Process) int {
 		return strings.Compare(a.Host+"/"+a.Name(), b.Host+"/"+b.Name())
 	})

@@ -24,7 +24,7 @@ func (e *Executor) adopt(item plan.Item) {
 	}
 	if orphan && item.Step.Host == plan.Cluster {
 		for _, host := range e.Fleet.Inventory.Hosts { // any host may once have been a control-plane node
-			if m := e.known(host.Name); m != nil {
+			if m := e.observedMachine(host.Name); m != nil {
 				m.State.Remove(id)
 			}
 		}
@@ -39,12 +39,12 @@ func (e *Executor) adopt(item plan.Item) {
 	}
 }
 
-// rememberHosts writes the list of hosts to the state of each control-plane node before any step
+// recordHostList writes the list of hosts to the state of each control-plane node before any step
 // runs. If the run then crashes, a later run still knows a host that was removed from the
 // inventory. If the write fails, the end of the run retries it and reports the error.
 //
 // On a first installation, the list is written with the first record.
-func (e *Executor) rememberHosts(ctx context.Context) {
+func (e *Executor) recordHostList(ctx context.Context) {
 	for _, item := range e.delta.Items {
 		if _, host := item.Step.Resource.(resource.Host); host {
 			e.adopt(item)
@@ -66,7 +66,7 @@ func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	if host == plan.Cluster {
 		var all []*fleet.Machine
 		for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
-			if m := e.known(host.Name); m != nil {
+			if m := e.observedMachine(host.Name); m != nil {
 				all = append(all, m)
 			}
 		}
@@ -78,8 +78,8 @@ func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	return nil
 }
 
-// known returns a host's machine if its state was observed, and nil otherwise.
-func (e *Executor) known(host string) *fleet.Machine {
+// observedMachine returns a host's machine if its state was observed, and nil otherwise.
+func (e *Executor) observedMachine(host string) *fleet.Machine {
 	if o, ok := e.delta.Observed.Hosts[host]; ok && o.Err == nil {
 		return e.Fleet.Machines[host]
 	}
@@ -98,7 +98,7 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 		}
 		group.Go(func() error {
 			if m.State.Changed() { // adoption also changes the state, although no step ran
-				errs[i] = e.noteOriginals(ctx, m)
+				errs[i] = e.saveOriginals(ctx, m)
 			}
 			if errs[i] == nil {
 				errs[i] = m.Flush(ctx)
@@ -110,8 +110,8 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	return errors.Join(errs...)
 }
 
-// pend stores the record of an applied step until the record is written to the host's state.
-func (e *Executor) pend(id plan.StepID, record fact.Record) {
+// setPendingRecord stores the record of an applied step until the record is written to the host's state.
+func (e *Executor) setPendingRecord(id plan.StepID, record fact.Record) {
 	e.pendingMu.Lock()
 	defer e.pendingMu.Unlock()
 	e.pending[id] = record
@@ -125,8 +125,8 @@ func (e *Executor) forgetPending(n *graphNode) {
 	}
 }
 
-// latest returns a resource's pending record, or else the record in the host's state.
-func (e *Executor) latest(host string, id resource.ID) fact.Record {
+// latestRecord returns a resource's pending record, or else the record in the host's state.
+func (e *Executor) latestRecord(host string, id resource.ID) fact.Record {
 	e.pendingMu.Lock()
 	record, ok := e.pending[plan.NewStepID(host, id)]
 	e.pendingMu.Unlock()

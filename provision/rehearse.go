@@ -64,7 +64,7 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	host.Name = item.Step.Host // a removed host is not in the inventory
 	authorities := &rehearsedAuthorities{}
 	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, authorities, host)
-	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, delta: r.delta, joining: &joining{}, pending: map[plan.StepID]fact.Record{}}
+	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, delta: r.delta, bootstrapTokens: &bootstrapTokens{}, pending: map[plan.StepID]fact.Record{}}
 	e.checks, e.nodes, e.tokens = clusterChecks{Executor: e}, clusterNodes{e}, authorities
 	t := &task{executor: e, machine: rehearsed.Machines[host.Name], item: item, report: func(string) {}, staged: uploaded}
 	unknown := t.placeholders()
@@ -88,8 +88,8 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 // guessed from its digest, and the digest of generated content is not known yet.
 var digests = regexp.MustCompile(`\b[0-9a-f]{64}\b`)
 
-// mostInput limits how many bytes of a script's standard input are shown.
-const mostInput = 4096
+// maxShownInput limits how many bytes of a script's standard input are shown.
+const maxShownInput = 4096
 
 func shownScript(item plan.Item, command ssh.Command, private bool) render.Script {
 	s := render.Script{Text: strings.TrimPrefix(command.Script, fleet.ScriptHeader)}
@@ -100,8 +100,8 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	if text := item.Change.Text; len(command.Stdin) == 0 || text != nil && text.After == string(command.Stdin) || !utf8.Valid(command.Stdin) {
 		return s
 	}
-	if s.Input = string(command.Stdin); len(s.Input) > mostInput {
-		s.Input = s.Input[:strings.LastIndexByte(s.Input[:mostInput], '\n')+1] + "…\n"
+	if s.Input = string(command.Stdin); len(s.Input) > maxShownInput {
+		s.Input = s.Input[:strings.LastIndexByte(s.Input[:maxShownInput], '\n')+1] + "…\n"
 	}
 	return s
 }
@@ -113,7 +113,7 @@ func (t *task) placeholders() bool {
 	for _, input := range resource.InputsOf(t.item.Step.Resource) {
 		id := input.ID()
 		if _, known := input.InputDigest(t.facts()); !known {
-			t.executor.pend(plan.NewStepID(t.item.Step.Host, id), fact.Record{Files: map[string]string{id.Name(): "SHA-256"}})
+			t.executor.setPendingRecord(plan.NewStepID(t.item.Step.Host, id), fact.Record{Files: map[string]string{id.Name(): "SHA-256"}})
 			unknown = true
 		}
 	}
@@ -137,7 +137,7 @@ type rehearsedAuthorities struct{ asked bool }
 
 var _ fleet.Authorities = (*rehearsedAuthorities)(nil)
 
-func (s *rehearsedAuthorities) made() []byte {
+func (s *rehearsedAuthorities) placeholder() []byte {
 	s.asked = true
 	return []byte("made then\n")
 }
@@ -154,18 +154,20 @@ func (*rehearsedAuthorities) Create(resource.Authority) error                   
 func (*rehearsedAuthorities) Encrypt(string) error                                  { return fleet.ErrAnswer }
 func (*rehearsedAuthorities) CreateEncryptionKey(string, []byte) error              { return fleet.ErrAnswer }
 func (*rehearsedAuthorities) EncryptEncryptionKey(string) error                     { return fleet.ErrAnswer }
-func (s *rehearsedAuthorities) EncryptionKey(string) ([]byte, error)                { return s.made(), nil }
-func (s *rehearsedAuthorities) Bytes(string, resource.Part) ([]byte, error)         { return s.made(), nil }
+func (s *rehearsedAuthorities) EncryptionKey(string) ([]byte, error)                { return s.placeholder(), nil }
+func (s *rehearsedAuthorities) Bytes(string, resource.Part) ([]byte, error) {
+	return s.placeholder(), nil
+}
 func (s *rehearsedAuthorities) Issue(context.Context, resource.Certificate) (certificate, key []byte, err error) {
-	return s.made(), s.made(), nil
+	return s.placeholder(), s.placeholder(), nil
 }
 
 // Copy implements pkiCopier.
 func (s *rehearsedAuthorities) Copy(_ resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error) {
 	if recipient == nil {
-		newKey = s.made()
+		newKey = s.placeholder()
 	}
-	return s.made(), newKey, nil
+	return s.placeholder(), newKey, nil
 }
 
 // create implements tokens.

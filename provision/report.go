@@ -90,8 +90,8 @@ var ErrInterrupted = errors.New("interrupted; the steps under way were finished,
 // hostProgress counts a host's steps that make a change.
 type hostProgress struct{ done, total int }
 
-// tell updates the host's progress and calls Notify. Calls are serialized.
-func (e *Executor) tell(event Event) {
+// emit updates the host's progress and calls Notify. Calls are serialized.
+func (e *Executor) emit(event Event) {
 	e.notify.Lock()
 	defer e.notify.Unlock()
 	p := e.progress[event.Item.Step.Host]

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/probe"
 )
 
-// putBackShown limits how many rolled-back changes an error lists.
-const putBackShown = 8
+// maxListedRollbacks limits how many rolled-back changes an error lists.
+const maxListedRollbacks = 8
 
 // UndoneError reports that a host rolled back revertible steps, because kinstall could not open a
 // new connection to it in time.
@@ -44,8 +44,8 @@ func (e *UndoneError) Error() string {
 		return text + ", and still can't be: the host was to undo it by itself, and whether it has is not known"
 	}
 	done := e.PutBack
-	if len(done) > putBackShown {
-		done = append(slices.Clone(done[:putBackShown]), fmt.Sprintf("and %d more", len(done)-putBackShown))
+	if len(done) > maxListedRollbacks {
+		done = append(slices.Clone(done[:maxListedRollbacks]), fmt.Sprintf("and %d more", len(done)-maxListedRollbacks))
 	}
 	if len(done) == 0 {
 		done = []string{"there was nothing left to put back"}
@@ -99,7 +99,7 @@ func newReverts(delta *plan.Delta, timeout time.Duration) *reverts {
 		if r.touched[host] == nil {
 			r.touched[host] = &confirm.Touched{}
 		}
-		touch(r.touched[host], item)
+		addTouched(r.touched[host], item)
 		if unit, ok := item.Step.Resource.(resource.Unit); ok {
 			for _, input := range unit.Inputs {
 				file, ok := input.(resource.File)
@@ -127,8 +127,8 @@ func newReverts(delta *plan.Delta, timeout time.Duration) *reverts {
 	return r
 }
 
-// touch adds everything that one step may change to t.
-func touch(t *confirm.Touched, item plan.Item) {
+// addTouched adds everything that one step may change to t.
+func addTouched(t *confirm.Touched, item plan.Item) {
 	id := item.Step.Resource.ID()
 	switch r := item.Step.Resource.(type) {
 	case resource.Hostname:

@@ -51,7 +51,7 @@ func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSess
 			if s.refused == nil {
 				working, stop := context.WithCancel(ctx)
 				s.working = stop
-				t.executor.Fleet.Options.OnPanic.Go(func() { postpone(working, t.machine, s.Session) })
+				t.executor.Fleet.Options.OnPanic.Go(func() { extendRollbackTimer(working, t.machine, s.Session) })
 			} else {
 				h.mu.Lock()
 				s.ending, h.session = true, nil
@@ -119,9 +119,9 @@ func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touc
 	return fmt.Errorf("not begun, because it may cut the host off and could not be prepared to undo it: %w", err)
 }
 
-// postpone extends the rollback timer while the session's steps run, since they may outlast the
+// extendRollbackTimer extends the rollback timer while the session's steps run, since they may outlast the
 // timeout. It uses the existing connection, so a host that loses that connection still rolls back.
-func postpone(ctx context.Context, m *fleet.Machine, s confirm.Session) {
+func extendRollbackTimer(ctx context.Context, m *fleet.Machine, s confirm.Session) {
 	ticker := time.NewTicker(s.Timeout / 3)
 	defer ticker.Stop()
 	for {

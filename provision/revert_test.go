@@ -69,8 +69,8 @@ func (h *testHost) sessions(t *testing.T) []string {
 	return marks
 }
 
-// comesAbout waits up to 30 s for a condition.
-func comesAbout(ctx context.Context, holds func() bool) bool {
+// eventually waits up to 30 s for a condition.
+func eventually(ctx context.Context, holds func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -92,7 +92,7 @@ func (h *testHost) cutOff(t *testing.T, text string) {
 		if strings.Contains(script, text) && !strings.Contains(script, "systemd-run") {
 			h.RefuseDials(1 << 30)
 			go func() {
-				if comesAbout(t.Context(), func() bool {
+				if eventually(t.Context(), func() bool {
 					found, _ := filepath.Glob(h.path(confirm.Directory + "/*/reverted"))
 					return len(found) > 0
 				}) {
@@ -207,7 +207,7 @@ func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 		}
 		h.RefuseDials(many)
 		h.DropConnections()
-		if !comesAbout(t.Context(), func() bool { return slices.Contains(h.sessions(t), "reverted") }) {
+		if !eventually(t.Context(), func() bool { return slices.Contains(h.sessions(t), "reverted") }) {
 			t.Error("the host still waits")
 		}
 		h.RefuseDials(0)
@@ -314,13 +314,13 @@ func TestCrashBeforeConfirming(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, 2*time.Second)
-	if !comesAbout(t.Context(), func() bool {
+	if !eventually(t.Context(), func() bool {
 		sessions := h.sessions(t)
 		return h.read(t, h.path(ipForward)) == "0\n" && len(sessions) == 1 && sessions[0] == "reverted"
 	}) {
 		t.Fatalf("ip_forward is %q, sessions are %v", h.read(t, h.path(ipForward)), h.sessions(t))
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.mustApply(t, f.everything(t))
 	if got := h.read(t, h.path(ipForward)); got != "1\n" {
 		t.Errorf("after that, ip_forward is %q", got)
@@ -334,7 +334,7 @@ func TestNextRunConfirms(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, time.Minute)
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.mustApply(t, f.everything(t))
 	if got := h.read(t, h.path(ipForward)); got != "1\n" {
 		t.Errorf("ip_forward is %q", got)
@@ -353,7 +353,7 @@ func TestNextRunConfirmsBeforeItLooks(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, time.Minute)
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	if diff := cmp.Diff([]string{"confirmed"}, h.sessions(t)); diff != "" {
 		t.Errorf("sessions (-want +got):\n%s", diff)
 	}

@@ -133,7 +133,7 @@ fi
 // restart the member. Both are empty for a certificate, which is reloaded automatically.
 func aroundRollback(item plan.Item) (first, then string) {
 	if pod, ok := item.Step.Resource.(resource.StaticPod); ok {
-		return oldPod(pod, ""), renewPod(pod)
+		return findOldPodScript(pod, ""), replacePodScript(pod)
 	}
 	u, ok := item.Step.Resource.(resource.Unit)
 	if !ok {
@@ -143,7 +143,7 @@ func aroundRollback(item plan.Item) (first, then string) {
 	if item.Change.Action == resource.Reload {
 		verb = "reload-or-restart"
 	}
-	script := restartScript(u.Name, verb, u.Docker == nil, readUnits)
+	script := restartScript(u.Name, verb, u.Docker == nil, daemonReload)
 	if u.Docker != nil {
 		script += startContainers
 	}

@@ -14,25 +14,25 @@ import (
 // decide passes an event to the rollout state machine and executes the resulting commands.
 func (r *run) decide(e rollout.Event) {
 	for _, c := range r.machine.Step(e) {
-		r.carryOutCommand(c)
+		r.runRolloutCommand(c)
 	}
 }
 
-func (r *run) carryOutCommand(c rollout.Command) {
+func (r *run) runRolloutCommand(c rollout.Command) {
 	n := r.members[c.Member]
 	switch c.Kind {
 	case rollout.Ask:
-		r.answer(n, rollout.Asked, r.ask)
+		r.runRolloutStage(n, rollout.Asked, r.precheckAndDrain)
 	case rollout.Change:
 		n.turn.drains = r.drainable(n.turn.member())
-		r.answer(n, rollout.Changed, r.changeMember)
+		r.runRolloutStage(n, rollout.Changed, r.changeMember)
 	case rollout.See:
-		r.answer(n, rollout.Seen, r.see)
+		r.runRolloutStage(n, rollout.Seen, r.waitHealthy)
 	case rollout.RollBack:
-		r.groupStops(n)
-		r.answer(n, rollout.RolledBack, r.rollBack)
+		r.recordGroupFailure(n)
+		r.runRolloutStage(n, rollout.RolledBack, r.rollBack)
 	case rollout.Record:
-		r.answer(n, rollout.Recorded, r.record)
+		r.runRolloutStage(n, rollout.Recorded, r.record)
 	default:
 		if !n.turn.cordoned || c.Stands == rollout.Unrestored {
 			r.endTurn(n, c)
@@ -47,8 +47,8 @@ func (r *run) carryOutCommand(c rollout.Command) {
 	}
 }
 
-// answer runs one stage of a rolling update in a goroutine and sends the result to r.done.
-func (r *run) answer(n *graphNode, kind rollout.EventKind, do func(*turn) error) {
+// runRolloutStage runs one stage of a rolling update in a goroutine and sends the result to r.done.
+func (r *run) runRolloutStage(n *graphNode, kind rollout.EventKind, do func(*turn) error) {
 	r.running++
 	go func() {
 		err := panics.Recover(func() error { return do(n.turn) })
@@ -77,7 +77,7 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 			kind, err = Failed, n.stageErr
 		}
 	case rollout.Failed:
-		r.groupStops(n)
+		r.recordGroupFailure(n)
 		kind, parts = Failed, Skipped
 		switch c.Stands {
 		case rollout.PutBack:
@@ -103,14 +103,14 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 			continue // an earlier run wrote it
 		}
 		r.report.Results = append(r.report.Results, result)
-		r.executor.tell(Event{Kind: result.Kind, Item: item, Err: result.Err, Elapsed: elapsed})
+		r.executor.emit(Event{Kind: result.Kind, Item: item, Err: result.Err, Elapsed: elapsed})
 	}
 	r.executor.forgetPending(n)
 	r.settle(n, kind == Finished)
 }
 
-// groupStops records the first member whose failure stopped a group.
-func (r *run) groupStops(n *graphNode) {
+// recordGroupFailure records the first member whose failure stopped a group.
+func (r *run) recordGroupFailure(n *graphNode) {
 	program := plan.ProgramTitle(n.turnPlan.Group)
 	if r.stoppedBy[program] == "" {
 		r.stoppedBy[program] = n.item().Step.ID()

@@ -92,7 +92,7 @@ func newRun(ctx context.Context, e *Executor) *run {
 // execute runs the graph to its end.
 func (r *run) execute() (*Report, error) {
 	begin := time.Now()
-	r.executor.rememberHosts(r.work)
+	r.executor.recordHostList(r.work)
 	if r.executor.delta.Upgrade != nil {
 		r.stageFirst()
 	}
@@ -122,17 +122,17 @@ func (r *run) execute() (*Report, error) {
 		}
 		r.dispatch()
 	}
-	r.seeStarted()
+	r.verifyStarted()
 	if err := r.executor.flush(r.work, slices.Sorted(maps.Keys(r.executor.progress))); r.firstErr == nil {
 		r.firstErr = err
 	}
 	r.report.Elapsed = time.Since(begin)
 	r.report.Connections, r.report.Execs = r.executor.Fleet.Counts()
-	return r.report, r.verdict()
+	return r.report, r.overallError()
 }
 
-// verdict returns the overall error of the run.
-func (r *run) verdict() error {
+// overallError returns the overall error of the run.
+func (r *run) overallError() error {
 	skipped := r.report.Count(Skipped)
 	var failed error
 	if r.firstErr != nil {
@@ -204,7 +204,7 @@ func (r *run) skip(n *graphNode) {
 		return
 	}
 	r.report.Results = append(r.report.Results, Result{Item: n.item(), Kind: Skipped})
-	r.executor.tell(Event{Kind: Skipped, Item: n.item()})
+	r.executor.emit(Event{Kind: Skipped, Item: n.item()})
 	r.settle(n, false)
 }
 
@@ -235,7 +235,7 @@ func (r *run) finish(o outcome) {
 		r.endTurn(n, *o.end)
 		return
 	}
-	r.release(n)
+	r.releaseSlot(n)
 	if o.kind == Failed && r.firstErr == nil {
 		r.firstErr = o.err
 	}
@@ -244,19 +244,19 @@ func (r *run) finish(o outcome) {
 		return
 	}
 	r.report.Results = append(r.report.Results, Result{Item: n.item(), Kind: o.kind, Err: o.err, Elapsed: o.elapsed})
-	r.executor.tell(Event{Kind: o.kind, Item: n.item(), Err: o.err, Elapsed: o.elapsed})
+	r.executor.emit(Event{Kind: o.kind, Item: n.item(), Err: o.err, Elapsed: o.elapsed})
 	r.settle(n, o.kind == Finished)
 }
 
-// carryOut does a step's work. It runs in the step's goroutine.
-func (r *run) carryOut(n *graphNode) error {
+// runStep does a step's work. It runs in the step's goroutine.
+func (r *run) runStep(n *graphNode) error {
 	item := n.item()
 	defer n.batch.Leave()
-	r.executor.tell(Event{Kind: Started, Item: item})
-	task, err := r.executor.begin(r.work, item)
+	r.executor.emit(Event{Kind: Started, Item: item})
+	task, err := r.executor.newTask(r.work, item)
 	if err == nil {
 		task.batch = n.batch
-		err = task.carryOut(r.work)
+		err = task.applyAndRecord(r.work)
 	}
 	if err == nil && task.started {
 		r.started.add(item)

@@ -65,11 +65,11 @@ func (r *run) stage(n *graphNode) error {
 		if !ok || !item.Change.Changes() {
 			continue
 		}
-		task, err := r.executor.begin(r.work, item)
+		task, err := r.executor.newTask(r.work, item)
 		if err != nil {
 			return failedStep(item, err)
 		}
-		r.executor.tell(Event{Kind: Started, Item: item})
+		r.executor.emit(Event{Kind: Started, Item: item})
 		staged, err := task.stageArtifact(r.work, artifact)
 		if err != nil {
 			return failedStep(item, err)

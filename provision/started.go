@@ -26,10 +26,10 @@ func (s *startedItems) add(item plan.Item) {
 	s.byHost[item.Step.Host] = append(s.byHost[item.Step.Host], item)
 }
 
-// seeStarted runs last. It checks that the started processes are healthy and stay up, and records
+// verifyStarted runs last. It checks that the started processes are healthy and stay up, and records
 // that. After a failure or an interrupt, the check is left to the next run. An UnusableError is an
 // exception, because it only occurs after all processes have started.
-func (r *run) seeStarted() {
+func (r *run) verifyStarted() {
 	if r.firstErr != nil && !errors.As(r.firstErr, new(*UnusableError)) || r.ctx.Err() != nil {
 		return
 	}
@@ -39,7 +39,7 @@ func (r *run) seeStarted() {
 	for _, host := range slices.Sorted(maps.Keys(r.started.byHost)) {
 		group.Go(func() error {
 			items := r.started.byHost[host]
-			failed, err := r.seeHost(items)
+			failed, err := r.verifyStartedOnHost(items)
 			if err == nil {
 				return nil
 			}
@@ -52,9 +52,9 @@ func (r *run) seeStarted() {
 	_ = group.Wait()
 }
 
-// seeHost checks the processes that were started on one host. On failure, it returns the
+// verifyStartedOnHost checks the processes that were started on one host. On failure, it returns the
 // responsible item.
-func (r *run) seeHost(items []plan.Item) (failed plan.Item, err error) {
+func (r *run) verifyStartedOnHost(items []plan.Item) (failed plan.Item, err error) {
 	var all plan.Rollout
 	for _, item := range items {
 		for _, check := range item.Step.Rollout.After {
@@ -63,7 +63,7 @@ func (r *run) seeHost(items []plan.Item) (failed plan.Item, err error) {
 			}
 		}
 	}
-	now, err := r.executor.checks.after(r.work, all, anyProcesses, func(string) {})
+	now, err := r.executor.checks.waitAfterChange(r.work, all, anyProcesses, func(string) {})
 	if err != nil {
 		var process *ProcessError
 		if errors.As(err, &process) {

@@ -37,8 +37,8 @@ func label(item plan.Item) string {
 	return fmt.Sprintf("%s %s", item.Change.Action, item.Step.Resource.ID())
 }
 
-// wanted returns the task's resource as its concrete type.
-func wanted[R resource.Resource](t *task) (R, error) {
+// resourceAs returns the task's resource as its concrete type.
+func resourceAs[R resource.Resource](t *task) (R, error) {
 	r, ok := t.item.Step.Resource.(R)
 	if !ok {
 		return r, fmt.Errorf("%s: the step holds a %T", t.label(), t.item.Step.Resource)
@@ -46,9 +46,9 @@ func wanted[R resource.Resource](t *task) (R, error) {
 	return r, nil
 }
 
-// begin returns the task of an item, connected to its host.
-func (e *Executor) begin(ctx context.Context, item plan.Item) (*task, error) {
-	t := &task{executor: e, item: item, report: func(text string) { e.tell(Event{Kind: Progress, Item: item, Text: text}) }}
+// newTask returns the task of an item, connected to its host.
+func (e *Executor) newTask(ctx context.Context, item plan.Item) (*task, error) {
+	t := &task{executor: e, item: item, report: func(text string) { e.emit(Event{Kind: Progress, Item: item, Text: text}) }}
 	switch item.Step.Host {
 	case plan.Operator:
 		return t, nil
@@ -58,7 +58,7 @@ func (e *Executor) begin(ctx context.Context, item plan.Item) (*task, error) {
 	m, err := e.Fleet.Connect(ctx, item.Step.Host)
 	t.machine = m
 	if err == nil {
-		err = e.noteOriginals(ctx, m)
+		err = e.saveOriginals(ctx, m)
 	}
 	return t, err
 }
@@ -76,7 +76,7 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	}
 	var record fact.Record
 	err := t.revertible(ctx, func(ctx context.Context) (err error) {
-		ctx, cancel := t.limited(ctx)
+		ctx, cancel := t.withStepTimeout(ctx)
 		defer cancel()
 		record, err = apply(batch.With(ctx, t.batch), t)
 		if t.item.RevertsItself() { // this step waits for the others to confirm the session, so they must not wait for it
@@ -87,8 +87,8 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 	return record, err
 }
 
-// carryOut applies the task's resource and records it in the host's state.
-func (t *task) carryOut(ctx context.Context) error {
+// applyAndRecord applies the task's resource and records it in the host's state.
+func (t *task) applyAndRecord(ctx context.Context) error {
 	if t.item.Change.Action == resource.Verify && t.item.Step.Rollout == nil {
 		return nil // the gate that depends on this step verifies it
 	}
@@ -171,7 +171,7 @@ func (t *task) inputDigests(inputs []resource.Input) (map[string]string, error) 
 			digests[string(id)] = digest
 			continue
 		}
-		digest, applied := t.executor.latest(t.item.Step.Host, id).Files[id.Name()]
+		digest, applied := t.executor.latestRecord(t.item.Step.Host, id).Files[id.Name()]
 		if !applied {
 			missing = append(missing, fmt.Errorf("%s: its input %s was not applied", t.label(), id))
 			continue
@@ -202,8 +202,8 @@ func failedStep(item plan.Item, err error) error {
 	return &stepError{item.Step.Host, label(item), err}
 }
 
-// limited applies the step timeout to ctx.
-func (t *task) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+// withStepTimeout applies the step timeout to ctx.
+func (t *task) withStepTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if t.machine == nil {
 		return context.WithCancel(ctx) // local steps and API steps have their own timeouts
 	}

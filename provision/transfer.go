@@ -25,22 +25,22 @@ type Releases interface {
 	Packages(ctx context.Context, system string) (sha256 string, err error)
 }
 
-// bring transfers a release to a private directory on the host and returns its path. The script
+// transferRelease transfers a release to a private directory on the host and returns its path. The script
 // that uses the file must verify it; see verifyScript.
-func (t *task) bring(ctx context.Context, n need) (remote string, err error) {
+func (t *task) transferRelease(ctx context.Context, n neededRelease) (remote string, err error) {
 	// Two steps of one host may need the same file; each has its own copy.
 	name := resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(n.location)
 	if m := t.executor.mirrors[t.machine.Host.Name]; m != nil {
-		if remote, ok := m.pass(ctx, t, n, name); ok {
+		if remote, ok := m.downloadTo(ctx, t, n, name); ok {
 			return remote, nil
 		}
 	}
-	return t.bringDirectly(ctx, n, name)
+	return t.transferWithoutMirror(ctx, n, name)
 }
 
-// bringDirectly uploads a release. If the inventory enables downloads on hosts, it tries a download
+// transferWithoutMirror uploads a release. If the inventory enables downloads on hosts, it tries a download
 // first.
-func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote string, err error) {
+func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name string) (remote string, err error) {
 	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.Inventory.Artifacts.HostsDownload {
 		t.report("the host downloads it")
 		if remote, err = t.download(ctx, url, n.sha256, name, nil); err == nil || ctx.Err() != nil {
@@ -48,7 +48,7 @@ func (t *task) bringDirectly(ctx context.Context, n need, name string) (remote s
 		}
 		t.report(fmt.Sprintf("it is sent to the host, which could not download it: %v", err))
 	}
-	local, err := t.executor.Releases.Fetch(ctx, n.location, n.sha256, t.transfer("fetching"))
+	local, err := t.executor.Releases.Fetch(ctx, n.location, n.sha256, t.transferProgress("fetching"))
 	if err != nil {
 		return "", err
 	}
@@ -130,7 +130,7 @@ func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name
 	if err != nil {
 		return "", err
 	}
-	report := t.transfer("uploading")
+	report := t.transferProgress("uploading")
 	file := ssh.File{Path: path.Join(staging, name), Content: content, Size: size, Progress: func(sent int64) { report(sent, size) }}
 	return file.Path, batch.Together(ctx, file, func(ctx context.Context, files []ssh.File) error {
 		defer t.transferSlot()()
@@ -152,9 +152,9 @@ func (t *task) transferSlot() (release func()) {
 // kilobytes, which is too fast to read.
 const transferInterval = 200 * time.Millisecond
 
-// transfer returns a function that reports a transfer's progress periodically and at the end. The
+// transferProgress returns a function that reports a transfer's progress periodically and at the end. The
 // function is not safe for concurrent use.
-func (t *task) transfer(doing string) func(done, total int64) {
+func (t *task) transferProgress(doing string) func(done, total int64) {
 	var last time.Time
 	return func(done, total int64) {
 		if now := time.Now(); done == total || now.Sub(last) >= transferInterval {

@@ -36,12 +36,12 @@ type changedItem struct {
 func (t *turn) member() plan.Item { return t.node.item() }
 
 func (r *run) reporter(item plan.Item) func(string) {
-	return func(text string) { r.executor.tell(Event{Kind: Progress, Item: item, Text: text}) }
+	return func(text string) { r.executor.emit(Event{Kind: Progress, Item: item, Text: text}) }
 }
 
-// goesOn reports whether a change keeps the member's process running: the unit is only reloaded or
+// keepsProcess reports whether a change keeps the member's process running: the unit is only reloaded or
 // enabled.
-func goesOn(member plan.Item) bool {
+func keepsProcess(member plan.Item) bool {
 	_, unit := member.Step.Resource.(resource.Unit)
 	return unit && (member.Change.Action == resource.Reload || member.Change.Action == resource.Update)
 }
@@ -52,12 +52,12 @@ func keepsPod(member plan.Item) bool {
 	return pod && member.Change.Action == resource.Restart
 }
 
-// ask waits until the other members can tolerate the member's downtime. It then drains the node if
+// precheckAndDrain waits until the other members can tolerate the member's downtime. It then drains the node if
 // the rollout requires that.
-func (r *run) ask(t *turn) error {
+func (r *run) precheckAndDrain(t *turn) error {
 	item := t.member()
-	r.executor.tell(Event{Kind: Started, Item: item})
-	why, err := "not touched, because the others can't do without it", r.executor.checks.before(r.ctx, *item.Step.Rollout, r.reporter(item))
+	r.executor.emit(Event{Kind: Started, Item: item})
+	why, err := "not touched, because the others can't do without it", r.executor.checks.waitBeforeChange(r.ctx, *item.Step.Rollout, r.reporter(item))
 	if err == nil && r.ctx.Err() == nil {
 		why, err = "not touched", r.drainNode(t)
 	}
@@ -79,7 +79,7 @@ func (r *run) changeMember(t *turn) error {
 		return untouchedError{err}
 	}
 	t.before = before
-	t.before.reloaded, t.before.restarted = goesOn(member), keepsPod(member)
+	t.before.reloaded, t.before.restarted = keepsProcess(member), keepsPod(member)
 	m, err := e.Fleet.Connect(r.work, host)
 	if err == nil {
 		err = keepFiles(r.work, m, t.node.turnPlan.Kept)
@@ -91,10 +91,10 @@ func (r *run) changeMember(t *turn) error {
 		r.drain(t)
 	}
 	for _, item := range t.node.items {
-		task, err := e.begin(r.work, item)
+		task, err := e.newTask(r.work, item)
 		t.started = item.Step.ID() == member.Step.ID()
 		if err == nil && item.Change.Action != resource.NoOp {
-			e.tell(Event{Kind: Started, Item: item})
+			e.emit(Event{Kind: Started, Item: item})
 			task.staged = t.node.staged[item.Step.ID()]
 			var record fact.Record
 			if record, err = task.perform(r.work); err == nil {
@@ -112,23 +112,23 @@ func (r *run) changeMember(t *turn) error {
 			return err
 		}
 		t.changed = append(t.changed, changedItem{item, item.Change.Record})
-		e.pend(item.Step.ID(), item.Change.Record)
+		e.setPendingRecord(item.Step.ID(), item.Change.Record)
 	}
 	return nil
 }
 
-// see waits until the member passes its health check and stays up.
-func (r *run) see(t *turn) error {
+// waitHealthy waits until the member passes its health check and stays up.
+func (r *run) waitHealthy(t *turn) error {
 	member := t.member()
 	if t.node.begun.IsZero() { // the member was not changed and is only verified
 		t.node.begun = time.Now()
-		r.executor.tell(Event{Kind: Started, Item: member})
+		r.executor.emit(Event{Kind: Started, Item: member})
 		t.before, t.started = anyProcesses, true
 		for _, item := range t.node.items {
 			t.changed = append(t.changed, changedItem{item, item.Change.Record})
 		}
 	}
-	now, err := r.executor.checks.after(r.work, *member.Step.Rollout, t.before, r.reporter(member))
+	now, err := r.executor.checks.waitAfterChange(r.work, *member.Step.Rollout, t.before, r.reporter(member))
 	t.now = now
 	if err == nil {
 		r.undrain(t)
@@ -152,7 +152,7 @@ func (r *run) rollBack(t *turn) error {
 	if err != nil {
 		return fmt.Errorf("putting back %s failed: %w", pathsOf(files), err)
 	}
-	before.reloaded = goesOn(member)
+	before.reloaded = keepsProcess(member)
 	first, then := "", ""
 	if len(files) == 0 || !t.started || keepsPod(member) {
 		// The member is not restarted, so any healthy process is acceptable.
@@ -161,7 +161,7 @@ func (r *run) rollBack(t *turn) error {
 		first, then = aroundRollback(member)
 	}
 	for _, d := range t.node.turnPlan.Owned {
-		first = handOverScript(d) + first
+		first = changeOwnerScript(d) + first
 	}
 	m, err := e.Fleet.Connect(r.work, member.Step.Host)
 	if err == nil && len(files) > 0 {
@@ -170,7 +170,7 @@ func (r *run) rollBack(t *turn) error {
 	if err != nil {
 		return fmt.Errorf("putting back %s failed: %w", pathsOf(files), err)
 	}
-	if _, err := e.checks.after(r.work, t.before.rollback(*member.Step.Rollout), before, report); err != nil {
+	if _, err := e.checks.waitAfterChange(r.work, t.before.rollback(*member.Step.Rollout), before, report); err != nil {
 		return fmt.Errorf("%s was put back, but still: %w", pathsOf(files), err)
 	}
 	r.uncordon(t)

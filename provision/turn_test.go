@@ -39,12 +39,12 @@ func (c *fakeChecks) processes(_ context.Context, _ plan.Rollout) (processes, er
 	return processes{identity: c.runs}, nil
 }
 
-func (c *fakeChecks) before(_ context.Context, r plan.Rollout, _ func(string)) error {
+func (c *fakeChecks) waitBeforeChange(_ context.Context, r plan.Rollout, _ func(string)) error {
 	c.note("before " + r.Group)
 	return c.ill
 }
 
-func (c *fakeChecks) after(_ context.Context, r plan.Rollout, before processes, _ func(string)) (processes, error) {
+func (c *fakeChecks) waitAfterChange(_ context.Context, r plan.Rollout, before processes, _ func(string)) (processes, error) {
 	what := "after " + r.Group
 	if !before.any {
 		for p, identity := range before.identity {
@@ -271,7 +271,7 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 		good[host] = f.hosts[host].stateFile(t)
 	}
 
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.steps = nil
 	units := map[string]plan.StepID{}
 	for _, host := range hosts {
@@ -361,7 +361,7 @@ func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
 	}
 
 	// The next plan sees an inventory change, not drift.
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	for _, item := range f.survey(t).Items {
 		for _, reason := range item.Change.Reasons {
 			if reason.Cause == resource.Drift {
@@ -397,7 +397,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 		{"bad 3\n", true, "bad 3\n"},
 		{"bad 4\n", false, "good\n"},
 	} {
-		f.connectAnew(t, fleet.Options{})
+		f.reconnect(t, fleet.Options{})
 		f.steps = nil
 		f.member(t, "shaolin", c.content)
 		delta := f.survey(t)
@@ -433,7 +433,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 			t.Errorf("%d: recorded without having been seen (-want +got):\n%s", i, diff)
 		}
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	f.steps = nil
 	f.member(t, "shaolin", "good\n")
 	if found := changes(f.survey(t)); len(found) > 0 {
@@ -585,7 +585,7 @@ func TestGoesOn(t *testing.T) {
 		{resource.Update, unit, true},
 		{resource.Update, pod, false},
 	} {
-		if got := goesOn(plan.Item{Step: &plan.Step{Resource: c.of}, Change: &resource.Change{Action: c.action}}); got != c.want {
+		if got := keepsProcess(plan.Item{Step: &plan.Step{Resource: c.of}, Change: &resource.Change{Action: c.action}}); got != c.want {
 			t.Errorf("%s of %T: %v", c.action, c.of, got)
 		}
 	}
@@ -647,7 +647,7 @@ func TestRollBackOfWhatWasNotStarted(t *testing.T) {
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
 		t.Fatal(err)
 	}
-	f.connectAnew(t, fleet.Options{})
+	f.reconnect(t, fleet.Options{})
 	member("new\n")
 	delta := f.survey(t)
 	for i := range delta.Items { // the second file can't be written

@@ -195,7 +195,7 @@ func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 		if err != nil {
 			return nil, a.problem("can't be read without a passphrase", "")
 		}
-		a.identity = &remembering{Identity: identity}
+		a.identity = &cachingIdentity{Identity: identity}
 	case bytes.HasPrefix(start, []byte{0x1f, 0x8b}):
 	case len(start) >= 20 && bytes.Equal(start[16:20], []byte{0xed, 0xda, 0x0c, 0xed}): // bbolt's magic number
 		a.plain = true
@@ -205,16 +205,16 @@ func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 	return a, a.verify()
 }
 
-// remembering caches the key derived from the passphrase. Deriving it takes a second and 256 MB,
+// cachingIdentity caches the key derived from the passphrase. Deriving it takes a second and 256 MB,
 // and the archive is read once for each host.
-type remembering struct {
+type cachingIdentity struct {
 	age.Identity
 	mu  sync.Mutex
 	key []byte
 }
 
 // Unwrap implements age.Identity.
-func (r *remembering) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
+func (r *cachingIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.key == nil {

@@ -45,15 +45,15 @@ func VerifyStoredObjects(ctx context.Context, members []Member, tlsConfig *tls.C
 	var found fact.Stored
 	var prefixes []string
 	for page := (storedPage{next: []byte(prefix)}); page.next != nil; {
-		err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
-			return page.advance(ctx, pb.NewKVClient(conn), endOf(prefix))
+		err := onFirstMember(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
+			return page.advance(ctx, pb.NewKVClient(conn), prefixRangeEnd(prefix))
 		})
 		if err != nil {
 			return fact.Stored{}, fmt.Errorf("check how %s are encrypted in etcd: %w", name, err)
 		}
 		found.Count += page.count
 		for _, value := range page.extremes {
-			prefixes = append(prefixes, beginning(value))
+			prefixes = append(prefixes, storedPrefix(value))
 			key := resource.KeyOf(value)
 			if secret, err := secrets(key.Name); err == nil && key.Secret() {
 				if _, ok := key.Decrypt(secret, value); !ok {
@@ -100,8 +100,8 @@ func (p *storedPage) advance(ctx context.Context, kv pb.KVClient, end []byte) er
 	return nil
 }
 
-// beginning returns the prefix of a stored value. See fact.Stored.
-func beginning(value []byte) string {
+// storedPrefix returns the prefix of a stored value. See fact.Stored.
+func storedPrefix(value []byte) string {
 	if len(value) > 0 && value[0] == '{' {
 		return "{"
 	}

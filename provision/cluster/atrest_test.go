@@ -29,7 +29,7 @@ func TestBeginning(t *testing.T) {
 		"k8s:enc:secretbox:v1:without end":      "k8s:enc:",
 		"k8s:enc:" + strings.Repeat("x", 5000):  "k8s:enc:",
 	} {
-		if got := beginning([]byte(value)); got != want {
+		if got := storedPrefix([]byte(value)); got != want {
 			t.Errorf("%.40q begins with %q, want %q", value, got, want)
 		}
 	}

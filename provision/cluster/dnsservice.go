@@ -88,7 +88,7 @@ func (c *Client) refusesAddress(ctx context.Context, address string) (string, er
 // It deletes nothing unless the Service still has the addresses that the plan saw, and
 // the wanted ones are still available. Otherwise the error matches ErrMoved.
 func (c *Client) RecreateDNSService(ctx context.Context, object resource.Object, seen fact.DNSService) error {
-	err := retry(ctx, "recreate "+string(object.ID()), settlingObject, func(ctx context.Context) error {
+	err := retry(ctx, "recreate "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		now, err := c.dnsService(ctx, seen.Wanted)
 		switch {
 		case err != nil || !now.Wrong || !now.Exists:

@@ -78,9 +78,9 @@ func evictable(pod *corev1.Pod) bool {
 	return !mirror && !ended && (owner == nil || owner.Kind != "DaemonSet")
 }
 
-// returns reports whether a pod tolerates a cordon. If it is evicted, its replacement may be
+// toleratesCordon reports whether a pod tolerates a cordon. If it is evicted, its replacement may be
 // scheduled on the same node.
-func returns(pod *corev1.Pod) bool {
+func toleratesCordon(pod *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
 	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
 		return (t.Effect == "" || t.Effect == taint.Effect) && (t.Key == taint.Key || t.Key == "" && t.Operator == corev1.TolerationOpExists)
@@ -115,7 +115,7 @@ func (c *Client) evictedPods(ctx context.Context, node string, cordoned bool) ([
 	pods, err := c.podsOn(ctx, node)
 	var found []fact.NodePod
 	for i := range pods {
-		if pods[i].DeletionTimestamp == nil && (!cordoned || !returns(&pods[i])) {
+		if pods[i].DeletionTimestamp == nil && (!cordoned || !toleratesCordon(&pods[i])) {
 			found = append(found, podFact(&pods[i]))
 		}
 	}
@@ -173,7 +173,7 @@ func (e *BarePodsError) Hint() string {
 func (c *Client) Drain(ctx context.Context, node string, report func(string)) error {
 	d := drain{client: c, node: node, report: report}
 	for {
-		done, err := d.look(ctx)
+		done, err := d.evictPods(ctx)
 		switch {
 		case done:
 			return nil
@@ -208,8 +208,8 @@ func (d *drain) failed(err error) error {
 	return &DrainError{Node: d.node, Waiting: d.waiting, Err: err}
 }
 
-// look evicts the node's pods and reports whether none is left.
-func (d *drain) look(ctx context.Context) (done bool, err error) {
+// evictPods evicts the node's pods and reports whether none is left.
+func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	pods, err := d.client.podsOn(ctx, d.node)
 	if err != nil {
 		return false, err
@@ -220,7 +220,7 @@ func (d *drain) look(ctx context.Context) (done bool, err error) {
 			d.first[pod.UID] = true
 		}
 	}
-	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !d.first[pod.UID] && returns(&pod) })
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !d.first[pod.UID] && toleratesCordon(&pod) })
 	var bare []string
 	for i := range pods {
 		if pod := podFact(&pods[i]); pod.Bare && pods[i].DeletionTimestamp == nil {
@@ -238,7 +238,7 @@ func (d *drain) look(ctx context.Context) (done bool, err error) {
 	group.SetLimit(parallelEvictions)
 	for i, pod := range pods {
 		if pod.DeletionTimestamp != nil {
-			reasons[i] = ending
+			reasons[i] = terminatingReason
 			continue
 		}
 		group.Go(func() (err error) {
@@ -262,8 +262,8 @@ func (d *drain) look(ctx context.Context) (done bool, err error) {
 	return false, err
 }
 
-// ending is the wait reason for a terminating pod.
-const ending = "it is ending"
+// terminatingReason is the wait reason for a terminating pod.
+const terminatingReason = "it is ending"
 
 // evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
 func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err error) {
@@ -278,20 +278,20 @@ func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err
 	err = c.core.Post().Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").MaxRetries(0).Body(eviction).Do(ctx).Error()
 	switch {
 	case err == nil:
-		return ending, nil
+		return terminatingReason, nil
 	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // the pod is gone, or a new pod has its name
 		return "", nil
 	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
 		return "its namespace is being deleted", nil
 	case apierrors.IsTooManyRequests(err), apierrors.IsForbidden(err): // Forbidden: the disruption budget can't be evaluated
-		return refusal(err), nil
+		return evictionRefusal(err), nil
 	}
 	return err.Error(), fmt.Errorf("evict %s/%s: %w", pod.Namespace, pod.Name, err)
 }
 
-// refusal returns the API server's reason for refusing an eviction. The disruption budget's message
+// evictionRefusal returns the API server's reason for refusing an eviction. The disruption budget's message
 // is in the status details.
-func refusal(err error) string {
+func evictionRefusal(err error) string {
 	if cause, ok := apierrors.StatusCause(err, policyv1.DisruptionBudgetCause); ok && cause.Message != "" {
 		return lowerFirst(cause.Message)
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// reach is the largest lag, in raft entries or revisions, at which a member counts as caught up.
-const reach = 1000
+// maxLag is the largest lag, in raft entries or revisions, at which a member counts as caught up.
+const maxLag = 1000
 
 // Member is an etcd member from the plan.
 type Member struct {
@@ -59,10 +59,10 @@ func (h Health) Healthy() bool {
 
 // Damaged reports whether there is an alarm other than NOSPACE, which a larger quota fixes.
 func (h Health) Damaged() bool {
-	return slices.ContainsFunc(h.Alarms, func(alarm string) bool { return !ofFullDatabase(alarm) })
+	return slices.ContainsFunc(h.Alarms, func(alarm string) bool { return !isNoSpaceAlarm(alarm) })
 }
 
-func ofFullDatabase(alarm string) bool {
+func isNoSpaceAlarm(alarm string) bool {
 	return strings.HasPrefix(alarm, pb.AlarmType_NOSPACE.String())
 }
 
@@ -86,11 +86,11 @@ func DisarmFull(ctx context.Context, m Member, tlsConfig *tls.Config) error {
 	maintenance := pb.NewMaintenanceClient(conn)
 	found, err := maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_GET, Alarm: pb.AlarmType_NOSPACE})
 	if err != nil {
-		return fmt.Errorf("alarms of etcd: %s", reason(err))
+		return fmt.Errorf("alarms of etcd: %s", grpcMessage(err))
 	}
 	for _, a := range found.Alarms {
 		if _, err := maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: a.Alarm, MemberID: a.MemberID}); err != nil {
-			return fmt.Errorf("disarm etcd's alarm: %s", reason(err))
+			return fmt.Errorf("disarm etcd's alarm: %s", grpcMessage(err))
 		}
 	}
 	return nil
@@ -134,8 +134,8 @@ func (h Health) Problems() []string {
 	return problems
 }
 
-// view is one member's response.
-type view struct {
+// memberResponse is one member's response.
+type memberResponse struct {
 	name   string
 	err    error
 	status *pb.StatusResponse
@@ -143,11 +143,11 @@ type view struct {
 	members []fact.EtcdMember
 }
 
-// askAll queries all members concurrently over separate connections, because any of them may hang.
-func askAll(ctx context.Context, members []Member, tlsConfig *tls.Config) []view {
-	views := make([]view, len(members))
+// queryMembers queries all members concurrently over separate connections, because any of them may hang.
+func queryMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) []memberResponse {
+	views := make([]memberResponse, len(members))
 	panics.Each(len(members), func(i int) {
-		views[i] = ask(ctx, members[i], tlsConfig)
+		views[i] = queryMember(ctx, members[i], tlsConfig)
 		views[i].name = members[i].Name
 	})
 	return views
@@ -160,11 +160,11 @@ func EtcdHealth(ctx context.Context, members []Member, tlsConfig *tls.Config) (H
 	if len(members) == 0 {
 		return Health{}, errors.New("etcd health: no members")
 	}
-	views := askAll(ctx, members, tlsConfig)
+	views := queryMembers(ctx, members, tlsConfig)
 	if ctx.Err() != nil {
 		return Health{}, fmt.Errorf("etcd health: %w", context.Cause(ctx))
 	}
-	return judge(members, views), nil
+	return evaluateHealth(members, views), nil
 }
 
 // connect returns a gRPC connection to a member, dialed on first use. It avoids etcd's client,
@@ -187,22 +187,22 @@ func connect(m Member, tlsConfig *tls.Config) (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return m.Dial(ctx, "tcp", addr) }))
 }
 
-// ask queries one member once. Callers that wait must retry.
-func ask(ctx context.Context, m Member, tlsConfig *tls.Config) view {
+// queryMember queries one member once. Callers that wait must retry.
+func queryMember(ctx context.Context, m Member, tlsConfig *tls.Config) memberResponse {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	conn, err := connect(m, tlsConfig)
 	if err != nil {
-		return view{err: err}
+		return memberResponse{err: err}
 	}
 	defer conn.Close()
-	fail := func(what string, err error) view {
+	fail := func(what string, err error) memberResponse {
 		if status.Code(err) == codes.Unavailable {
-			return view{err: errors.New(reason(err))}
+			return memberResponse{err: errors.New(grpcMessage(err))}
 		}
-		return view{err: fmt.Errorf("%s: %s", what, reason(err))}
+		return memberResponse{err: fmt.Errorf("%s: %s", what, grpcMessage(err))}
 	}
-	var v view
+	var v memberResponse
 	if v.status, err = pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{}); err != nil {
 		return fail("status", err)
 	}
@@ -223,7 +223,7 @@ func ask(ctx context.Context, m Member, tlsConfig *tls.Config) view {
 var alarmText = regexp.MustCompile(`memberID:(\d+)\s+alarm:(\w+)`)
 
 // alarms returns the sorted alarms in a member's status, such as "NOSPACE on wudang".
-func (v view) alarms(names map[uint64]string) []string {
+func (v memberResponse) alarms(names map[uint64]string) []string {
 	var alarms []string
 	for _, text := range v.status.Errors {
 		if match := alarmText.FindStringSubmatch(text); match != nil { // skips "etcdserver: no leader"
@@ -235,8 +235,8 @@ func (v view) alarms(names map[uint64]string) []string {
 	return alarms
 }
 
-// reason returns the message of a gRPC error without its transport prefixes.
-func reason(err error) string {
+// grpcMessage returns the message of a gRPC error without its transport prefixes.
+func grpcMessage(err error) string {
 	message := status.Convert(err).Message()
 	if inner, ok := strings.CutPrefix(message, `connection error: desc = "`); ok {
 		message = strings.TrimSuffix(inner, `"`)
@@ -245,8 +245,8 @@ func reason(err error) string {
 	return strings.TrimPrefix(message, "Error while dialing: ")
 }
 
-// judge compares the members' responses.
-func judge(members []Member, views []view) Health {
+// evaluateHealth compares the members' responses.
+func evaluateHealth(members []Member, views []memberResponse) Health {
 	names := map[uint64]string{} // by member ID
 	var index uint64
 	var revision int64
@@ -276,12 +276,12 @@ func judge(members []Member, views []view) Health {
 	if len(followers) == 1 {
 		health.Leader = nameOf(names, leader)
 	}
-	list := listOf(views, leader)
+	list := memberListOf(views, leader)
 	for i, v := range views {
-		if members[i].Moves && list != nil && !reliedOn(list, members[i], v) {
+		if members[i].Moves && list != nil && !isVoterOrStarted(list, members[i], v) {
 			continue
 		}
-		health.Members = append(health.Members, MemberHealth{members[i].Name, problem(v, members, leader, names, index, revision)})
+		health.Members = append(health.Members, MemberHealth{members[i].Name, memberProblem(v, members, leader, names, index, revision)})
 		if v.status != nil {
 			health.Alarms = append(health.Alarms, v.alarms(names)...)
 		}
@@ -291,9 +291,9 @@ func judge(members []Member, views []view) Health {
 	return health
 }
 
-// listOf returns the leader's member list, or else a follower's. It returns nil if there is
+// memberListOf returns the leader's member list, or else a follower's. It returns nil if there is
 // neither.
-func listOf(views []view, leader uint64) (list []fact.EtcdMember) {
+func memberListOf(views []memberResponse, leader uint64) (list []fact.EtcdMember) {
 	for _, v := range views {
 		if leader != 0 && v.members != nil && v.status.Leader == leader && (list == nil || v.status.Header.MemberId == leader) {
 			list = v.members
@@ -302,8 +302,8 @@ func listOf(views []view, leader uint64) (list []fact.EtcdMember) {
 	return list
 }
 
-// reliedOn reports whether a joining or leaving member is listed, and is a voter or has started.
-func reliedOn(list []fact.EtcdMember, m Member, v view) bool {
+// isVoterOrStarted reports whether a joining or leaving member is listed, and is a voter or has started.
+func isVoterOrStarted(list []fact.EtcdMember, m Member, v memberResponse) bool {
 	return slices.ContainsFunc(list, func(e fact.EtcdMember) bool {
 		if v.status != nil {
 			return e.ID == v.status.Header.MemberId
@@ -312,8 +312,8 @@ func reliedOn(list []fact.EtcdMember, m Member, v view) bool {
 	})
 }
 
-// problem describes one member's problem. It returns "" for a healthy member.
-func problem(v view, members []Member, leader uint64, names map[uint64]string, index uint64, revision int64) string {
+// memberProblem describes one member's problem. It returns "" for a healthy member.
+func memberProblem(v memberResponse, members []Member, leader uint64, names map[uint64]string, index uint64, revision int64) string {
 	switch {
 	case v.err != nil:
 		return v.err.Error()
@@ -321,11 +321,11 @@ func problem(v view, members []Member, leader uint64, names map[uint64]string, i
 		return "knows no leader"
 	case v.status.Leader != leader:
 		return "follows " + nameOf(names, v.status.Leader) + ", not " + nameOf(names, leader)
-	case v.status.IsLearner && !moves(members, names[v.status.Header.MemberId]):
+	case v.status.IsLearner && !isJoiningOrLeaving(members, names[v.status.Header.MemberId]):
 		return "is a learner still"
-	case index-v.status.RaftIndex > reach:
+	case index-v.status.RaftIndex > maxLag:
 		return fmt.Sprintf("is %d raft entries behind", index-v.status.RaftIndex)
-	case revision-v.status.Header.Revision > reach:
+	case revision-v.status.Header.Revision > maxLag:
 		return fmt.Sprintf("is %d revisions behind", revision-v.status.Header.Revision)
 	}
 	if v.status.IsLearner {
@@ -347,7 +347,7 @@ func problem(v view, members []Member, leader uint64, names map[uint64]string, i
 	}
 	var unknown []string
 	for name := range want {
-		if !moves(members, name) {
+		if !isJoiningOrLeaving(members, name) {
 			unknown = append(unknown, name)
 		}
 	}
@@ -357,8 +357,8 @@ func problem(v view, members []Member, leader uint64, names map[uint64]string, i
 	return ""
 }
 
-// moves reports whether a member is being added or removed.
-func moves(members []Member, name string) bool {
+// isJoiningOrLeaving reports whether a member is being added or removed.
+func isJoiningOrLeaving(members []Member, name string) bool {
 	return slices.ContainsFunc(members, func(m Member) bool { return m.Name == name && m.Moves })
 }
 

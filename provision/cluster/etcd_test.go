@@ -32,53 +32,53 @@ func TestJudge(t *testing.T) {
 		return known
 	}
 	all := list("shaolin", "wudang", "emei")
-	says := func(id, leader uint64, known []fact.EtcdMember, change func(*pb.StatusResponse)) view {
+	says := func(id, leader uint64, known []fact.EtcdMember, change func(*pb.StatusResponse)) memberResponse {
 		status := &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: id, Revision: 5000}, Leader: leader, RaftIndex: 9000, Version: "3.6.8"}
 		if change != nil {
 			change(status)
 		}
-		return view{status: status, members: known}
+		return memberResponse{status: status, members: known}
 	}
 	full := func(s *pb.StatusResponse) {
 		s.Errors = []string{(&pb.AlarmMember{MemberID: 2, Alarm: pb.AlarmType_NOSPACE}).String()}
 	}
-	down := view{err: errors.New("connection refused")}
+	down := memberResponse{err: errors.New("connection refused")}
 	for _, tt := range []struct {
 		name     string
-		views    []view
+		views    []memberResponse
 		want     string
 		problems []string
 		healthy  bool
 	}{
-		{"healthy", []view{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, nil)},
+		{"healthy", []memberResponse{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, nil)},
 			"3 of 3 members healthy, leader shaolin", nil, true},
-		{"a little behind", []view{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, func(s *pb.StatusResponse) { s.RaftIndex, s.Header.Revision = 8000, 4000 })},
+		{"a little behind", []memberResponse{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, func(s *pb.StatusResponse) { s.RaftIndex, s.Header.Revision = 8000, 4000 })},
 			"3 of 3 members healthy, leader shaolin", nil, true},
-		{"one down", []view{says(1, 1, all, nil), down, says(3, 1, all, nil)},
+		{"one down", []memberResponse{says(1, 1, all, nil), down, says(3, 1, all, nil)},
 			"2 of 3 members healthy, leader shaolin", []string{"wudang: connection refused"}, false},
-		{"all down", []view{down, down, down},
+		{"all down", []memberResponse{down, down, down},
 			"0 of 3 members healthy, no leader", []string{"shaolin: connection refused", "wudang: connection refused", "emei: connection refused"}, false},
-		{"no leader", []view{says(1, 0, all, nil), down, down},
+		{"no leader", []memberResponse{says(1, 0, all, nil), down, down},
 			"0 of 3 members healthy, no leader", []string{"shaolin: knows no leader", "wudang: connection refused", "emei: connection refused"}, false},
-		{"leader unnamed", []view{says(1, 1, all, nil), down, down},
+		{"leader unnamed", []memberResponse{says(1, 1, all, nil), down, down},
 			"1 of 3 members healthy, leader shaolin", []string{"wudang: connection refused", "emei: connection refused"}, false},
-		{"two leaders", []view{says(1, 1, all, nil), says(2, 2, all, nil), says(3, 2, all, nil)},
+		{"two leaders", []memberResponse{says(1, 1, all, nil), says(2, 2, all, nil), says(3, 2, all, nil)},
 			"2 of 3 members healthy, no leader", []string{"shaolin: follows shaolin, not wudang"}, false},
-		{"far behind", []view{says(1, 1, all, nil), says(2, 1, all, func(s *pb.StatusResponse) { s.RaftIndex = 100 }), says(3, 1, all, func(s *pb.StatusResponse) { s.Header.Revision = 1 })},
+		{"far behind", []memberResponse{says(1, 1, all, nil), says(2, 1, all, func(s *pb.StatusResponse) { s.RaftIndex = 100 }), says(3, 1, all, func(s *pb.StatusResponse) { s.Header.Revision = 1 })},
 			"1 of 3 members healthy, leader shaolin", []string{"wudang: is 8900 raft entries behind", "emei: is 4999 revisions behind"}, false},
-		{"learner", []view{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, func(s *pb.StatusResponse) { s.IsLearner = true })},
+		{"learner", []memberResponse{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, func(s *pb.StatusResponse) { s.IsLearner = true })},
 			"2 of 3 members healthy, leader shaolin", []string{"emei: is a learner still"}, false},
-		{"member never started", []view{says(1, 1, list("shaolin", "wudang", ""), nil), says(2, 1, all, nil), says(3, 1, all, nil)},
+		{"member never started", []memberResponse{says(1, 1, list("shaolin", "wudang", ""), nil), says(2, 1, all, nil), says(3, 1, all, nil)},
 			"2 of 3 members healthy, leader shaolin", []string{"shaolin: knows a member that never started (https://10.0.0.3:2380)"}, false},
-		{"stranger", []view{says(1, 1, all, nil), says(2, 1, list("shaolin", "wudang", "emei", "kunlun"), nil), says(3, 1, all, nil)},
+		{"stranger", []memberResponse{says(1, 1, all, nil), says(2, 1, list("shaolin", "wudang", "emei", "kunlun"), nil), says(3, 1, all, nil)},
 			"2 of 3 members healthy, leader shaolin", []string{"wudang: knows a member that is not in the plan: kunlun"}, false},
-		{"a cluster of its own", []view{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, list("emei"), nil)},
+		{"a cluster of its own", []memberResponse{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, list("emei"), nil)},
 			"2 of 3 members healthy, leader shaolin", []string{"emei: does not know shaolin, wudang"}, false},
-		{"alarm", []view{says(1, 1, all, nil), says(2, 1, all, full), says(3, 1, all, full)},
+		{"alarm", []memberResponse{says(1, 1, all, nil), says(2, 1, all, full), says(3, 1, all, full)},
 			"3 of 3 members healthy, leader shaolin, alarm NOSPACE on wudang", []string{"alarm NOSPACE on wudang"}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			health := judge(members, tt.views)
+			health := evaluateHealth(members, tt.views)
 			if diff := cmp.Diff(tt.want, health.String()); diff != "" {
 				t.Errorf("String (-want +got):\n%s", diff)
 			}
@@ -98,32 +98,32 @@ func TestJudgeMembersThatMove(t *testing.T) {
 	entry := func(id uint64, name string, learner bool) fact.EtcdMember {
 		return fact.EtcdMember{ID: id, Name: name, Learner: learner, PeerURLs: []string{fmt.Sprintf("https://10.0.0.%d:2380", id)}}
 	}
-	says := func(id uint64, learner bool, list ...fact.EtcdMember) view {
-		v := view{status: &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: leader, IsLearner: learner}}
+	says := func(id uint64, learner bool, list ...fact.EtcdMember) memberResponse {
+		v := memberResponse{status: &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: leader, IsLearner: learner}}
 		if !learner {
 			v.members = list
 		}
 		return v
 	}
-	down := view{err: errors.New("connection refused")}
+	down := memberResponse{err: errors.New("connection refused")}
 	shaolin, wudang := entry(1, "shaolin", false), entry(2, "wudang", false)
 	two := []Member{{Name: "shaolin"}, {Name: "wudang", Moves: true}}
 	for _, tt := range []struct {
 		name    string
-		views   []view
+		views   []memberResponse
 		want    string
 		healthy bool
 	}{
-		{"not listed yet", []view{says(1, false, shaolin), down}, "1 of 1 members healthy, leader shaolin", true},
-		{"listed, not started", []view{says(1, false, shaolin, entry(2, "", true)), down}, "1 of 1 members healthy, leader shaolin", true},
-		{"a learner that has started", []view{says(1, false, shaolin, entry(2, "wudang", true)), says(2, true)}, "2 of 2 members healthy, leader shaolin", true},
-		{"with a vote", []view{says(1, false, shaolin, wudang), says(2, false, shaolin, wudang)}, "2 of 2 members healthy, leader shaolin", true},
-		{"with a vote, and away", []view{says(1, false, shaolin, wudang), down}, "1 of 2 members healthy, leader shaolin", false},
-		{"removed, and still there", []view{says(1, false, shaolin), says(2, false, shaolin, wudang)}, "1 of 1 members healthy, leader shaolin", true},
-		{"a stranger beside it", []view{says(1, false, shaolin, wudang, entry(3, "kunlun", false)), says(2, false, shaolin, wudang, entry(3, "kunlun", false))}, "0 of 2 members healthy, leader shaolin", false},
+		{"not listed yet", []memberResponse{says(1, false, shaolin), down}, "1 of 1 members healthy, leader shaolin", true},
+		{"listed, not started", []memberResponse{says(1, false, shaolin, entry(2, "", true)), down}, "1 of 1 members healthy, leader shaolin", true},
+		{"a learner that has started", []memberResponse{says(1, false, shaolin, entry(2, "wudang", true)), says(2, true)}, "2 of 2 members healthy, leader shaolin", true},
+		{"with a vote", []memberResponse{says(1, false, shaolin, wudang), says(2, false, shaolin, wudang)}, "2 of 2 members healthy, leader shaolin", true},
+		{"with a vote, and away", []memberResponse{says(1, false, shaolin, wudang), down}, "1 of 2 members healthy, leader shaolin", false},
+		{"removed, and still there", []memberResponse{says(1, false, shaolin), says(2, false, shaolin, wudang)}, "1 of 1 members healthy, leader shaolin", true},
+		{"a stranger beside it", []memberResponse{says(1, false, shaolin, wudang, entry(3, "kunlun", false)), says(2, false, shaolin, wudang, entry(3, "kunlun", false))}, "0 of 2 members healthy, leader shaolin", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			health := judge(two, tt.views)
+			health := evaluateHealth(two, tt.views)
 			if health.String() != tt.want || health.Healthy() != tt.healthy {
 				t.Errorf("%s, healthy %v: %v; want %s", health, health.Healthy(), health.Problems(), tt.want)
 			}

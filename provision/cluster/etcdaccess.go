@@ -23,7 +23,7 @@ import (
 // listening.
 func EtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Config) (fact.EtcdAccess, error) {
 	var found fact.EtcdAccess
-	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := onFirstMember(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		found, err = accessOf(ctx, pb.NewAuthClient(conn))
 		return err
 	})
@@ -80,7 +80,7 @@ func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Confi
 		found, err := EtcdAccess(ctx, members, tlsConfig)
 		steps := wanted.Steps(found)
 		if !deletes {
-			steps = slices.DeleteFunc(steps, takesAway)
+			steps = slices.DeleteFunc(steps, revokesAccess)
 		}
 		return steps, err
 	}
@@ -109,7 +109,7 @@ func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Confi
 	return err
 }
 
-func takesAway(s resource.EtcdAccessStep) bool {
+func revokesAccess(s resource.EtcdAccessStep) bool {
 	switch s.Action {
 	case resource.EtcdUserDelete, resource.EtcdUserRevoke, resource.EtcdRoleDelete, resource.EtcdRoleRevoke:
 		return true
@@ -127,7 +127,7 @@ func describeAccess(s resource.EtcdAccessStep) string {
 }
 
 func writeAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, s resource.EtcdAccessStep) error {
-	return throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	return onFirstMember(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		auth := pb.NewAuthClient(conn)
 		switch s.Action {
 		case resource.EtcdRoleAdd:
@@ -159,16 +159,16 @@ func writeAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, s
 		default:
 			return fmt.Errorf("no such request: %s", s.Action)
 		}
-		if err != nil && isMade(err) {
+		if err != nil && alreadyApplied(err) {
 			return nil
 		}
 		return err
 	})
 }
 
-// isMade reports whether err means that the request had already succeeded and its response was
+// alreadyApplied reports whether err means that the request had already succeeded and its response was
 // lost.
-func isMade(err error) bool {
+func alreadyApplied(err error) bool {
 	message := status.Convert(err).Message()
 	return slices.ContainsFunc([]error{
 		rpctypes.ErrGRPCUserAlreadyExist, rpctypes.ErrGRPCRoleAlreadyExist, rpctypes.ErrGRPCUserNotFound, rpctypes.ErrGRPCRoleNotFound,

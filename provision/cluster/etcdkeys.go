@@ -30,12 +30,12 @@ const (
 // ErrNoEtcd if no member is listening.
 func EtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, prefix string) (fact.Etcd, error) {
 	found := fact.Etcd{Keys: map[string]string{}}
-	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
+	err := onFirstMember(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
 		kv := pb.NewKVClient(conn)
 		clear(found.Keys)
 		from, revision := []byte(prefix), int64(0)
 		for {
-			page, err := kv.Range(ctx, &pb.RangeRequest{Key: from, RangeEnd: endOf(prefix), Limit: pageSize, Revision: revision})
+			page, err := kv.Range(ctx, &pb.RangeRequest{Key: from, RangeEnd: prefixRangeEnd(prefix), Limit: pageSize, Revision: revision})
 			if err != nil {
 				return err
 			}
@@ -85,7 +85,7 @@ func writeOnce(ctx context.Context, members []Member, tlsConfig *tls.Config, wri
 		}
 		txn.Success = append(txn.Success, op)
 	}
-	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
+	err := onFirstMember(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
 		response, err := pb.NewKVClient(conn).Txn(ctx, txn)
 		if err == nil && !response.Succeeded {
 			err = errors.New("a key was changed by somebody else in the meantime; plan again")
@@ -100,8 +100,8 @@ func writeOnce(ctx context.Context, members []Member, tlsConfig *tls.Config, wri
 
 // DeleteEtcdKeys deletes all keys with a prefix.
 func DeleteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, prefix string) error {
-	err := throughOne(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
-		_, err := pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: endOf(prefix)})
+	err := onFirstMember(ctx, members, tlsConfig, func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: prefixRangeEnd(prefix)})
 		return err
 	})
 	if err != nil {
@@ -110,16 +110,16 @@ func DeleteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config
 	return nil
 }
 
-// throughOne calls do on the first member that answers. An error from that member is final, because
+// onFirstMember calls do on the first member that answers. An error from that member is final, because
 // every member would give the same answer.
-func throughOne(ctx context.Context, members []Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) error {
+func onFirstMember(ctx context.Context, members []Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) error {
 	failure, absent := ErrNoEtcd, true
 	for _, m := range members {
-		err := through(ctx, m, tlsConfig, do)
+		err := onMember(ctx, m, tlsConfig, do)
 		if code := status.Code(err); err == nil || ctx.Err() != nil || code != codes.Unavailable && code != codes.DeadlineExceeded {
 			return err
 		}
-		if text := errors.New(reason(err)); !refused(text) {
+		if text := errors.New(grpcMessage(err)); !refused(text) {
 			absent = false
 			failure = fmt.Errorf("%s: %w", m.Name, text)
 		} else if absent {
@@ -129,7 +129,7 @@ func throughOne(ctx context.Context, members []Member, tlsConfig *tls.Config, do
 	return failure
 }
 
-func through(ctx context.Context, m Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) (err error) {
+func onMember(ctx context.Context, m Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	var conn *grpc.ClientConn
@@ -140,5 +140,5 @@ func through(ctx context.Context, m Member, tlsConfig *tls.Config, do func(conte
 	return do(ctx, conn)
 }
 
-// endOf returns the range end for a key prefix.
-func endOf(prefix string) []byte { return []byte(fact.EtcdPrefixEnd(prefix)) }
+// prefixRangeEnd returns the range end for a key prefix.
+func prefixRangeEnd(prefix string) []byte { return []byte(fact.EtcdPrefixEnd(prefix)) }

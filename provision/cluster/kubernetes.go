@@ -139,13 +139,13 @@ func cloneTLS(config *tls.Config) *tls.Config {
 type candidates struct {
 	servers []Server
 
-	mu   sync.Mutex
-	good int
+	mu       sync.Mutex
+	lastGood int
 }
 
 func (c *candidates) dial(ctx context.Context, network, _ string) (net.Conn, error) {
 	c.mu.Lock()
-	first := c.good
+	first := c.lastGood
 	c.mu.Unlock()
 	var errs []error
 	none := true
@@ -157,7 +157,7 @@ func (c *candidates) dial(ctx context.Context, network, _ string) (net.Conn, err
 		cancel()
 		if err == nil {
 			c.mu.Lock()
-			c.good = n
+			c.lastGood = n
 			c.mu.Unlock()
 			return conn, nil
 		}
@@ -193,9 +193,9 @@ type notYetError struct{ error }
 
 func (e notYetError) Unwrap() error { return e.error }
 
-// settlePatience limits how long a newly started API server may reject requests. It creates its
+// startupTimeout limits how long a newly started API server may reject requests. It creates its
 // default roles and namespaces a few seconds after it starts to answer.
-const settlePatience = time.Minute
+const startupTimeout = time.Minute
 
 // retry calls try until it succeeds, it fails permanently, or ctx ends. settling, if not nil,
 // identifies errors that occur only while a new API server initializes.
@@ -208,7 +208,7 @@ func retry(ctx context.Context, what string, settling func(error) bool, try func
 			return nil
 		case ctx.Err() != nil:
 		case transient(err):
-		case settling != nil && settling(err) && time.Since(started) < settlePatience:
+		case settling != nil && settling(err) && time.Since(started) < startupTimeout:
 		default:
 			return fmt.Errorf("%s: %w", what, err)
 		}

@@ -16,10 +16,10 @@ import (
 // EtcdMembers reads etcd's member list. It prefers a list confirmed by a quorum to a member's stale
 // copy. The error matches ErrNoEtcd if no member is listening.
 func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (fact.EtcdMembers, error) {
-	var best view
+	var best memberResponse
 	var errs []error
 	absent := true
-	views := askAll(ctx, members, tlsConfig)
+	views := queryMembers(ctx, members, tlsConfig)
 	for _, v := range views {
 		absent = absent && v.err != nil && refused(v.err)
 		switch {
@@ -27,7 +27,7 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 			errs = append(errs, fmt.Errorf("%s: %w", v.name, v.err))
 		case v.members == nil:
 			errs = append(errs, fmt.Errorf("%s: is a learner still", v.name))
-		case best.members == nil || later(v.status, best.status):
+		case best.members == nil || moreCurrent(v.status, best.status):
 			best = v
 		}
 	}
@@ -57,13 +57,13 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 	return fact.EtcdMembers{
 		Members: best.members, Quorum: best.status.Leader != 0, Leader: best.status.Leader,
 		ClusterID: best.status.Header.ClusterId, Revision: best.status.Header.Revision,
-		Alarms: alarms, Full: slices.ContainsFunc(alarms, ofFullDatabase),
+		Alarms: alarms, Full: slices.ContainsFunc(alarms, isNoSpaceAlarm),
 	}, nil
 }
 
-// later reports whether a is more current than b: only a has a leader, or a has the higher
+// moreCurrent reports whether a is more current than b: only a has a leader, or a has the higher
 // revision. If they lead separate clusters, this selects the restored one.
-func later(a, b *pb.StatusResponse) bool {
+func moreCurrent(a, b *pb.StatusResponse) bool {
 	if (a.Leader != 0) != (b.Leader != 0) {
 		return a.Leader != 0
 	}

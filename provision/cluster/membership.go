@@ -28,7 +28,7 @@ import (
 func AddLearner(ctx context.Context, members []Member, tlsConfig *tls.Config, l resource.EtcdLearner, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("add %s to etcd as a learner", l.Entry), list: l.List, done: l.Done,
-		make: func(ctx context.Context, s survey) error {
+		make: func(ctx context.Context, s memberStatuses) error {
 			_, err := s.cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: l.Entry.PeerURLs, IsLearner: true})
 			return err
 		},
@@ -39,13 +39,13 @@ func AddLearner(ctx context.Context, members []Member, tlsConfig *tls.Config, l 
 func Promote(ctx context.Context, members []Member, tlsConfig *tls.Config, v resource.EtcdVoter, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("promote etcd's learner %s", v.Entry), list: v.List, done: v.Done,
-		make: func(ctx context.Context, s survey) error {
+		make: func(ctx context.Context, s memberStatuses) error {
 			i := slices.IndexFunc(s.list, v.Entry.IsOf)
 			if i < 0 {
 				return errors.New("it is not listed") // unreachable: the expected list contains the learner
 			}
 			id := s.list[i].ID
-			if behind, err := s.behind(id); err != nil || behind > reach {
+			if behind, err := s.lag(id); err != nil || behind > maxLag {
 				return notYetError{cmp.Or(err, fmt.Errorf("it is %d raft entries behind the leader", behind))}
 			}
 			_, err := s.cluster.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: id})
@@ -58,8 +58,8 @@ func Promote(ctx context.Context, members []Member, tlsConfig *tls.Config, v res
 func Remove(ctx context.Context, members []Member, tlsConfig *tls.Config, r resource.EtcdRemoval, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("remove %s from etcd's members", r.Entry), list: r.List, done: r.Done,
-		make: func(ctx context.Context, s survey) error {
-			healthy, of := s.without(r.Entry.ID)
+		make: func(ctx context.Context, s memberStatuses) error {
+			healthy, of := s.otherVoters(r.Entry.ID)
 			if 2*len(healthy) <= of && !r.Entry.Learner {
 				return notYetError{fmt.Errorf("of the %d members that stay %d are healthy; %d are needed", of, len(healthy), of/2+1)}
 			}
@@ -80,7 +80,7 @@ type listChange struct {
 	what string
 	list resource.EtcdList // the list that the plan expects
 	done func([]fact.EtcdMember) bool
-	make func(context.Context, survey) error
+	make func(context.Context, memberStatuses) error
 }
 
 func changeList(ctx context.Context, members []Member, tlsConfig *tls.Config, c listChange, report func(string)) error {
@@ -90,14 +90,14 @@ func changeList(ctx context.Context, members []Member, tlsConfig *tls.Config, c 
 		if err == nil {
 			return nil
 		}
-		text := reason(err)
+		text := grpcMessage(err)
 		if through != "" {
 			text = through + ": " + text
 		}
 		switch {
 		case errors.Is(err, ErrMoved):
 			return fmt.Errorf("%s: %w", c.what, err)
-		case !passes(err):
+		case !isTemporary(err):
 			return fmt.Errorf("%s: through %s", c.what, text)
 		}
 		if text != last && ctx.Err() == nil {
@@ -110,8 +110,8 @@ func changeList(ctx context.Context, members []Member, tlsConfig *tls.Config, c 
 	}
 }
 
-// passes reports whether err is temporary.
-func passes(err error) bool {
+// isTemporary reports whether err is temporary.
+func isTemporary(err error) bool {
 	var later notYetError
 	switch {
 	case errors.As(err, &later):
@@ -129,7 +129,7 @@ func passes(err error) bool {
 func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tls.Config) (through string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
-	s, err := surveyOf(ctx, members, tlsConfig)
+	s, err := memberStatusesOf(ctx, members, tlsConfig)
 	if err != nil {
 		return "", notYetError{err}
 	}
@@ -143,8 +143,8 @@ func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tl
 	return s.through, c.make(ctx, s)
 }
 
-// survey is the status of all members just before a change.
-type survey struct {
+// memberStatuses is the status of all members just before a change.
+type memberStatuses struct {
 	through     string // name of the leader
 	leader      uint64
 	list        []fact.EtcdMember
@@ -154,9 +154,9 @@ type survey struct {
 	maintenance pb.MaintenanceClient
 }
 
-func surveyOf(ctx context.Context, members []Member, tlsConfig *tls.Config) (survey, error) {
-	views := askAll(ctx, members, tlsConfig)
-	s := survey{status: map[uint64]*pb.StatusResponse{}}
+func memberStatusesOf(ctx context.Context, members []Member, tlsConfig *tls.Config) (memberStatuses, error) {
+	views := queryMembers(ctx, members, tlsConfig)
+	s := memberStatuses{status: map[uint64]*pb.StatusResponse{}}
 	leads, term := -1, uint64(0)
 	var failures []string
 	for i, v := range views {
@@ -182,8 +182,8 @@ func surveyOf(ctx context.Context, members []Member, tlsConfig *tls.Config) (sur
 	return s, nil
 }
 
-// behind returns how many raft entries a member lags behind the leader.
-func (s survey) behind(id uint64) (uint64, error) {
+// lag returns how many raft entries a member lags behind the leader.
+func (s memberStatuses) lag(id uint64) (uint64, error) {
 	own, answers := s.status[id]
 	if !answers {
 		return 0, errors.New("it does not answer yet")
@@ -194,15 +194,15 @@ func (s survey) behind(id uint64) (uint64, error) {
 	return s.status[s.leader].RaftIndex - min(own.RaftIndex, s.status[s.leader].RaftIndex), nil
 }
 
-// without considers the voting members other than id. It returns the healthy ones, most up to date
+// otherVoters considers the voting members other than id. It returns the healthy ones, most up to date
 // first, and the total number.
-func (s survey) without(id uint64) (healthy []uint64, of int) {
+func (s memberStatuses) otherVoters(id uint64) (healthy []uint64, of int) {
 	for _, m := range s.list {
 		if m.ID == id || m.Learner {
 			continue
 		}
 		of++
-		if behind, err := s.behind(m.ID); err == nil && behind <= reach {
+		if behind, err := s.lag(m.ID); err == nil && behind <= maxLag {
 			healthy = append(healthy, m.ID)
 		}
 	}

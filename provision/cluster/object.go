@@ -73,7 +73,7 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 		annotations[resource.AppliedAnnotation] = object.Digest()
 		want.SetAnnotations(annotations)
 	}
-	return secrets.Error(retry(ctx, "apply "+string(object.ID()), settlingObject, func(ctx context.Context) error {
+	return secrets.Error(retry(ctx, "apply "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
 		if err != nil {
 			return err
@@ -85,7 +85,7 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 				return err
 			}
 			if seen != nil {
-				if live, err = checkUnmoved(ctx, endpoint, live, want, *seen, manager); err != nil {
+				if live, err = checkUnchanged(ctx, endpoint, live, want, *seen, manager); err != nil {
 					return err
 				}
 			}
@@ -98,9 +98,9 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 	}))
 }
 
-// checkUnmoved returns ErrMoved if an object has changed since the plan. Otherwise it takes over
+// checkUnchanged returns ErrMoved if an object has changed since the plan. Otherwise it takes over
 // the fields that the plan announced. It returns the live object, or nil if there is none.
-func checkUnmoved(ctx context.Context, endpoint dynamic.ResourceInterface, live, want *unstructured.Unstructured, seen fact.Object, manager string) (*unstructured.Unstructured, error) {
+func checkUnchanged(ctx context.Context, endpoint dynamic.ResourceInterface, live, want *unstructured.Unstructured, seen fact.Object, manager string) (*unstructured.Unstructured, error) {
 	now := comparison{live: live}
 	if live != nil {
 		var err error
@@ -108,7 +108,7 @@ func checkUnmoved(ctx context.Context, endpoint dynamic.ResourceInterface, live,
 			return nil, err
 		}
 	}
-	if moved := moved(seen, now); moved != "" {
+	if moved := unplannedChanges(seen, now); moved != "" {
 		return nil, fmt.Errorf("%s: %w", moved, ErrMoved)
 	}
 	if live == nil {
@@ -136,9 +136,9 @@ func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live
 	return endpoint.Patch(ctx, live.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: to})
 }
 
-// moved describes the changes that an apply would make now but that the plan did not show. It
+// unplannedChanges describes the changes that an apply would make now but that the plan did not show. It
 // returns "" if there are none.
-func moved(seen fact.Object, now comparison) string {
+func unplannedChanges(seen fact.Object, now comparison) string {
 	switch {
 	case now.live == nil && seen.Exists:
 		return "it is not there any more"
@@ -155,9 +155,9 @@ func moved(seen fact.Object, now comparison) string {
 	return few(paths, ", ")
 }
 
-// settlingObject reports whether an apply may have failed because a new API server still lacks a
+// isStartupError reports whether an apply may have failed because a new API server still lacks a
 // role, a namespace or a kind. For an apply, "not found" always refers to the namespace.
-func settlingObject(err error) bool {
+func isStartupError(err error) bool {
 	if apierrors.IsInvalid(err) {
 		// The API server rejects a Service's fixed address until it has stored its service CIDR.
 		return strings.Contains(err.Error(), "the provided network does not match the current range")

@@ -55,7 +55,7 @@ func (c *Client) podsWith(ctx context.Context, namespace string, selector labels
 		}
 		p := fact.ClusterPod{Name: pod.Name, Node: pod.Spec.NodeName, Address: pod.Status.PodIP}
 		if p.Node == "" { // a DaemonSet pod has a target node before it is bound
-			p.Node = meantFor(pod)
+			p.Node = daemonSetNode(pod)
 		}
 		for _, condition := range pod.Status.Conditions {
 			switch {
@@ -67,7 +67,7 @@ func (c *Client) podsWith(ctx context.Context, namespace string, selector labels
 		}
 		if !p.Ready && crashed(pod) && logs < crashLogs {
 			logs++
-			p.Trouble = c.lastWords(ctx, pod)
+			p.Trouble = c.lastLoggedError(ctx, pod)
 		}
 		if !p.Ready && p.Trouble == "" {
 			if events == nil {
@@ -119,8 +119,8 @@ func justStarted(pod *corev1.Pod) bool {
 	})
 }
 
-// meantFor returns the node for which the DaemonSet controller created a pod.
-func meantFor(pod *corev1.Pod) string {
+// daemonSetNode returns the node for which the DaemonSet controller created a pod.
+func daemonSetNode(pod *corev1.Pod) string {
 	if pod.Spec.Affinity == nil || pod.Spec.Affinity.NodeAffinity == nil || pod.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return ""
 	}
@@ -155,9 +155,9 @@ func (c *Client) warnings(ctx context.Context, namespace string) (map[string]str
 	return said, nil
 }
 
-// lastWords returns the last error that a pod's crashed container logged, or "" if the log is
+// lastLoggedError returns the last error that a pod's crashed container logged, or "" if the log is
 // unavailable. If the container has restarted, it reads the previous log.
-func (c *Client) lastWords(ctx context.Context, pod *corev1.Pod) string {
+func (c *Client) lastLoggedError(ctx context.Context, pod *corev1.Pod) string {
 	lines := int64(crashLines)
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()

@@ -73,7 +73,7 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 			defined = append(defined, helm.DefinedVersions([]helm.Object{{Unstructured: live}})...)
 		}
 	}
-	err = retry(ctx, "wait for CRDs", settlingObject, func(ctx context.Context) (err error) {
+	err = retry(ctx, "wait for CRDs", isStartupError, func(ctx context.Context) (err error) {
 		versions, err = c.APIVersions(ctx)
 		if i := slices.IndexFunc(defined, func(version string) bool { return !slices.Contains(versions, version) }); i >= 0 && err == nil {
 			return fmt.Errorf("%s: %w", defined[i], errNoKind)

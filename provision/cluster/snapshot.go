@@ -38,7 +38,7 @@ func TakeSnapshot(ctx context.Context, members []Member, tlsConfig *tls.Config) 
 		s, leads, err := newSnapshot(ctx, m, tlsConfig)
 		switch {
 		case err != nil:
-			errs = append(errs, fmt.Errorf("%s: %s", m.Name, reason(err)))
+			errs = append(errs, fmt.Errorf("%s: %s", m.Name, grpcMessage(err)))
 			continue
 		case best != nil && !leads:
 			_ = s.Close()
@@ -56,7 +56,7 @@ func TakeSnapshot(ctx context.Context, members []Member, tlsConfig *tls.Config) 
 	}
 	if err := best.begin(ctx); err != nil {
 		_ = best.Close()
-		return nil, fmt.Errorf("snapshot of etcd: %s: %s", best.Member, reason(err))
+		return nil, fmt.Errorf("snapshot of etcd: %s: %s", best.Member, grpcMessage(err))
 	}
 	return best, nil
 }
@@ -102,7 +102,7 @@ func (s *Snapshot) Read(p []byte) (int, error) {
 		case errors.Is(err, io.EOF):
 			return 0, io.EOF
 		case err != nil:
-			return 0, fmt.Errorf("%s: %s", s.Member, reason(err))
+			return 0, fmt.Errorf("%s: %s", s.Member, grpcMessage(err))
 		}
 		s.block = next.Blob
 		if s.left == 0 && !bytes.Equal(s.block, s.sum.Sum(nil)) {

@@ -59,7 +59,7 @@ func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured)
 			return fact.Workload{Trouble: "its pods are not ready: " + pod.Name + " can't start: " + why, Hopeless: true}, nil
 		}
 		if result.Hopeless && pod.Status.Phase == corev1.PodFailed {
-			result.Trouble = strings.TrimSpace(fmt.Sprintf("it failed: %s %s", pod.Name, c.lastWords(ctx, pod)))
+			result.Trouble = strings.TrimSpace(fmt.Sprintf("it failed: %s %s", pod.Name, c.lastLoggedError(ctx, pod)))
 			return result, nil
 		}
 	}

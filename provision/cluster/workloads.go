@@ -59,7 +59,7 @@ func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outd
 			if err := runtime.DefaultUnstructuredConverter.FromUnstructured(item.Object, &config); err != nil {
 				return err
 			}
-			if !holds(config.Data["ca.crt"], certificates) {
+			if !containsCertificates(config.Data["ca.crt"], certificates) {
 				return notYetError{fmt.Errorf("the ConfigMap %s/%s lacks one", config.Namespace, rootConfigMap)}
 			}
 			told[config.Namespace] = config.CreationTimestamp.Time
@@ -77,8 +77,8 @@ func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outd
 	return c.outdated(ctx, func(namespace string) time.Time { return told[namespace] })
 }
 
-// holds reports whether text contains all the PEM certificates, in any order.
-func holds(text string, certificates []byte) bool {
+// containsCertificates reports whether text contains all the PEM certificates, in any order.
+func containsCertificates(text string, certificates []byte) bool {
 	for block, rest := pem.Decode(certificates); block != nil; block, rest = pem.Decode(rest) {
 		if !strings.Contains(text, string(pem.EncodeToMemory(block))) {
 			return false
@@ -175,14 +175,14 @@ func (c *Client) workloadOf(ctx context.Context, namespace string, owner *metav1
 	return &w, nil
 }
 
-// restarts limits how many workloads restart concurrently.
-const restarts = 4
+// parallelRestarts limits how many workloads restart concurrently.
+const parallelRestarts = 4
 
 // Restart restarts workloads like `kubectl rollout restart`, and waits for their new pods.
 func (c *Client) Restart(ctx context.Context, workloads []Workload, told func(string)) error {
 	failures := make([]error, len(workloads))
 	var group panics.Group
-	group.SetLimit(restarts)
+	group.SetLimit(parallelRestarts)
 	for i, w := range workloads {
 		group.Go(func() error {
 			failures[i] = c.restart(ctx, w)

@@ -126,7 +126,7 @@ func (s Session) Begin(t Touched) string {
 	b.WriteString(networkScript + settleScript + beginScript)
 	b.WriteString(calls("file", t.Files) + calls("sysctl", t.Sysctls))
 	for _, parameter := range t.Sysctls {
-		b.WriteString(calls("sysctl", alike(parameter)))
+		b.WriteString(calls("sysctl", affectedSysctls(parameter)))
 	}
 	for _, r := range t.Rules {
 		b.WriteString("rule " + shell.Join(append([]string{r.Program, r.Table, r.Chain}, r.Words...)...) + "\n")
@@ -159,10 +159,10 @@ done
 `, shell.Quote(Directory), shell.Quote(bootUnit), shell.Quote(bootWants), settleScript)
 }
 
-// alike returns patterns for the kernel parameters that change as a side effect of setting
+// affectedSysctls returns patterns for the kernel parameters that change as a side effect of setting
 // parameter (https://docs.kernel.org/networking/ip-sysctl.html). "all" affects each interface, and
 // ip_forward affects each interface's forwarding.
-func alike(parameter string) []string {
+func affectedSysctls(parameter string) []string {
 	words := strings.Split(parameter, "/")
 	switch {
 	case parameter == "net/ipv4/ip_forward":

@@ -11,11 +11,11 @@ import (
 
 // AccessError lists what the local machine lacks to log in to hosts. No host was contacted.
 type AccessError struct {
-	lacks []lack
+	problems []accessProblem
 }
 
-// lack is one problem, shared by one or more hosts.
-type lack struct {
+// accessProblem is one problem, shared by one or more hosts.
+type accessProblem struct {
 	text, hint string
 	hosts      []string
 }
@@ -25,7 +25,7 @@ const namedHosts = 5
 
 func (e *AccessError) Error() string {
 	var lines []string
-	for _, l := range e.lacks {
+	for _, l := range e.problems {
 		hosts := l.hosts
 		if n := len(hosts); n > namedHosts {
 			hosts = append(slices.Clone(hosts[:namedHosts]), fmt.Sprintf("%d more", n-namedHosts))
@@ -38,7 +38,7 @@ func (e *AccessError) Error() string {
 // Hint tells the user what to do. It may be empty.
 func (e *AccessError) Hint() string {
 	var hints []string
-	for _, l := range e.lacks {
+	for _, l := range e.problems {
 		if l.hint != "" && !slices.Contains(hints, l.hint) {
 			hints = append(hints, l.hint)
 		}
@@ -60,14 +60,14 @@ func (f *Fleet) CheckAccess(ctx context.Context, hosts []string) error {
 			continue
 		}
 		text := strings.TrimPrefix(err.Error(), name+": ")
-		i := slices.IndexFunc(e.lacks, func(l lack) bool { return l.text == text })
+		i := slices.IndexFunc(e.problems, func(l accessProblem) bool { return l.text == text })
 		if i < 0 {
-			i = len(e.lacks)
-			e.lacks = append(e.lacks, lack{text: text, hint: ssh.Hint(err)})
+			i = len(e.problems)
+			e.problems = append(e.problems, accessProblem{text: text, hint: ssh.Hint(err)})
 		}
-		e.lacks[i].hosts = append(e.lacks[i].hosts, name)
+		e.problems[i].hosts = append(e.problems[i].hosts, name)
 	}
-	if len(e.lacks) == 0 {
+	if len(e.problems) == 0 {
 		return nil
 	}
 	return e

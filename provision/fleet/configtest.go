@@ -72,9 +72,9 @@ fi
 		shell.Quote(strings.Join(append([]string{string(w.Test)}, w.Path), " ")), exitRefused)
 }
 
-// refused parses the output of a failed testScript: the program's exit code, the test's name and
+// parseTestFailure parses the output of a failed testScript: the program's exit code, the test's name and
 // the path.
-func refused(exit *ssh.ExitError, stdout string) error {
+func parseTestFailure(exit *ssh.ExitError, stdout string) error {
 	code, rest, _ := strings.Cut(strings.TrimSuffix(stdout, "\n"), " ")
 	test, file, ok := strings.Cut(rest, " ")
 	n, err := strconv.Atoi(code)

@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// failureKept is how long a connection error is cached. During that time, callers get the same
+// failureCacheTime is how long a connection error is cached. During that time, callers get the same
 // error without waiting.
-const failureKept = 5 * time.Second
+const failureCacheTime = 5 * time.Second
 
 // Connect returns a machine with a live connection. It dials on first use and after a connection
 // loss. While the fleet holds locks (see Lock), Connect also waits until the host's lock is
@@ -51,7 +51,7 @@ func (f *Fleet) dial(ctx context.Context, m *Machine, fresh bool) error {
 	if client := m.SSH(); client != nil && client.Err() == nil {
 		return nil
 	}
-	if !fresh && m.failure != nil && time.Since(m.failedAt) < failureKept {
+	if !fresh && m.failure != nil && time.Since(m.failedAt) < failureCacheTime {
 		return m.failure
 	}
 	defer f.waiting.begin(m.Host.Name, "connecting")()
@@ -93,9 +93,9 @@ func (f *Fleet) DialFrom(host string) cluster.DialFunc {
 // login opens a new connection to a machine. If that fails with the user's SSH configuration, it
 // retries with only the inventory's settings.
 func (f *Fleet) login(ctx context.Context, m *Machine) (*ssh.Client, error) {
-	to := f.wayTo(m)
+	to := f.currentTarget(m)
 	client, err := f.dialer.Dial(ctx, to)
-	if err != nil && ctx.Err() == nil && m.way.Load() == nil {
+	if err != nil && ctx.Err() == nil && m.lastTarget.Load() == nil {
 		plain := targetBy(nil, m.Host)
 		if !reflect.DeepEqual(plain, withoutNotes(to)) {
 			if other, again := f.dialer.Dial(ctx, plain); again == nil {
@@ -105,14 +105,14 @@ func (f *Fleet) login(ctx context.Context, m *Machine) (*ssh.Client, error) {
 		}
 	}
 	if err == nil {
-		m.way.Store(&to)
+		m.lastTarget.Store(&to)
 	}
 	return client, err
 }
 
-// wayTo returns the target that last worked for a machine, or else its configured target.
-func (f *Fleet) wayTo(m *Machine) ssh.Target {
-	if way := m.way.Load(); way != nil {
+// currentTarget returns the target that last worked for a machine, or else its configured target.
+func (f *Fleet) currentTarget(m *Machine) ssh.Target {
+	if way := m.lastTarget.Load(); way != nil {
 		return *way
 	}
 	return f.target(m.Host)
@@ -120,7 +120,7 @@ func (f *Fleet) wayTo(m *Machine) ssh.Target {
 
 // AskAnew runs a confirmation script over a new connection.
 func (f *Fleet) AskAnew(ctx context.Context, m *Machine, limit time.Duration, script string) (confirm.Answer, error) {
-	to := f.wayTo(m)
+	to := f.currentTarget(m)
 	if to.Timeout <= 0 || to.Timeout > limit {
 		to.Timeout = limit
 	}

@@ -121,7 +121,7 @@ func (m *Machine) Write(ctx context.Context, command ssh.Command) error {
 	}
 	switch exit.ExitCode {
 	case exitRefused:
-		return refused(exit, string(result.Stdout))
+		return parseTestFailure(exit, string(result.Stdout))
 	case ExitStale:
 		return fmt.Errorf("%s: %s: %s: %w", exit.Host, exit.Command, strings.TrimSpace(string(exit.Stderr)), ErrStale)
 	}

@@ -71,9 +71,9 @@ type Fleet struct {
 
 	locks atomic.Pointer[lockSet] // nil while none are held
 
-	waiting waiting
+	waiting slowHostTracker
 	parsing *semaphore.Weighted // limits concurrent parsing, which needs several times the output's size in memory
-	answers atomic.Int64        // bytes used of commonAnswers
+	answers atomic.Int64        // bytes used of sharedAnswerBytes
 
 	mu      sync.Mutex
 	release func() // releases the locks; nil if none were taken
@@ -86,14 +86,14 @@ type Machine struct {
 
 	lock hostLock
 
-	dialling *semaphore.Weighted // weight 1; held while dialing
-	failure  error               // of the last dial
-	failedAt time.Time
-	client   atomic.Pointer[ssh.Client]
-	way      atomic.Pointer[ssh.Target] // the target that last worked
+	dialling   *semaphore.Weighted // weight 1; held while dialing
+	failure    error               // of the last dial
+	failedAt   time.Time
+	client     atomic.Pointer[ssh.Client]
+	lastTarget atomic.Pointer[ssh.Target] // the target that last worked
 
 	answersMu sync.Mutex
-	answers   int64 // bytes used of commonAnswers
+	answers   int64 // bytes used of sharedAnswerBytes
 
 	State StateKeeper
 
@@ -111,7 +111,7 @@ func New(inv *inventory.Inventory, authorities Authorities, options Options) *Fl
 	if options.Log == nil {
 		options.Log = func(string) {}
 	}
-	f := &Fleet{Inventory: inv, Authorities: authorities, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(mostParsed)}
+	f := &Fleet{Inventory: inv, Authorities: authorities, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(parallelParses)}
 	f.dialer = ssh.NewDialer(ssh.Options{
 		TrustOnFirstUse: options.TrustOnFirstUse,
 		OnPanic:         options.OnPanic,

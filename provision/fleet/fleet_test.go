@@ -45,7 +45,7 @@ func TestLeavingMembersAreAsked(t *testing.T) {
 }
 
 func TestSlowHostsAreListed(t *testing.T) {
-	w := waiting{}
+	w := slowHostTracker{}
 	began := time.Now()
 	for i := range 8 {
 		w.begin(fmt.Sprintf("host-%d", i), "connecting")
@@ -64,7 +64,7 @@ func TestPanicsAreTold(t *testing.T) {
 		told := make(chan *panics.Error, 1)
 		f := oneHost(t, Options{OnPanic: func(e *panics.Error) { told <- e }, Deadlines: Deadlines{Notice: 1}, Log: func(string) { panic("the log") }}, sshtest.Options{})
 		defer f.waiting.begin("shaolin", "observing")()
-		defer f.nameSlow()()
+		defer f.logSlowHosts()()
 		if e := <-told; e.Value != "the log" {
 			t.Errorf("told of %v", e)
 		}

@@ -103,7 +103,7 @@ type lockSet struct {
 // Options.RetakeTimeout to reconnect, and reacquires the lock if no other run held it in between.
 // If that fails, the Executor starts no more steps and nothing more is written to the host.
 func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (release func(), err error) {
-	defer f.nameSlow()()
+	defer f.logSlowHosts()()
 	none := func() {}
 	quorum := f.quorum()
 	names := slices.Clone(quorum)
@@ -162,16 +162,16 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	f.mu.Lock()
 	f.release = release
 	f.mu.Unlock()
-	if err := f.adopt(ctx, taken); err != nil {
+	if err := f.confirmLeftovers(ctx, taken); err != nil {
 		release()
 		return none, err
 	}
 	return release, nil
 }
 
-// adopt confirms the changes that dead runs left unconfirmed. Call it only when all locks are held:
+// confirmLeftovers confirms the changes that dead runs left unconfirmed. Call it only when all locks are held:
 // another apply that lost only one lock may still be running.
-func (f *Fleet) adopt(ctx context.Context, taken map[string]*ssh.Lock) error {
+func (f *Fleet) confirmLeftovers(ctx context.Context, taken map[string]*ssh.Lock) error {
 	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(f.Options.Parallelism)
 	for name, lock := range taken {

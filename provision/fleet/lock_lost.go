@@ -188,8 +188,8 @@ func (f *Fleet) WhileLocked(ctx context.Context) (_ context.Context, stop func()
 	return ctx, func() { cancel(nil) }
 }
 
-// alone returns an error unless a majority of the control-plane and etcd hosts is still locked.
-func (l *lockSet) alone() error {
+// checkMajority returns an error unless a majority of the control-plane and etcd hosts is still locked.
+func (l *lockSet) checkMajority() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	held := 0
@@ -210,5 +210,5 @@ func (f *Fleet) MayChangeCluster() error {
 	if locks == nil {
 		return ErrNotLocked
 	}
-	return locks.alone()
+	return locks.checkMajority()
 }

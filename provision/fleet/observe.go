@@ -15,14 +15,14 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mostParsed limits how many hosts' probe outputs are parsed concurrently.
-const mostParsed = 2
+// parallelParses limits how many hosts' probe outputs are parsed concurrently.
+const parallelParses = 2
 
 // Observe collects the facts that a plan needs, with one connection and one command per host. A
 // host that is unreachable or exceeds Deadlines.Observe is in the result with its error. Observe
 // itself fails only if ctx is done or a host that is being removed is locked by another run.
 func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error) {
-	defer f.nameSlow()()
+	defer f.logSlowHosts()()
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}, Elsewhere: map[string]plan.Observation{}}
 	f.observeHosts(ctx, p, observed, p.ElsewhereAsked())
 	if err := ctx.Err(); err != nil {
@@ -41,7 +41,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	observed.Cluster, observed.ClusterErr = f.observeCluster(ctx, p, observed, p.DepartureQueries(leaving))
 	observed.ClusterErr = errors.Join(observed.ClusterErr, f.observeAddons(ctx, p, observed))
 	f.observeHistory(ctx, observed.Cluster, observed)
-	f.observeLater(ctx, observed.Cluster, p.LaterQueries(observed))
+	f.observeForUpgrade(ctx, observed.Cluster, p.LaterQueries(observed))
 	if err := f.observeEtcd(ctx, observed.Cluster, p.StoredQueries(observed), f.installed(inventory.RoleEtcd, observed)); err != nil {
 		observed.ClusterErr = errors.Join(observed.ClusterErr, err)
 	}
@@ -58,22 +58,22 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 // observeHosts observes the plan's hosts and the hosts in elsewhere, which the plan leaves out. It
 // skips hosts that were already observed.
 func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Observed, elsewhere []string) {
-	asked := asking{fleet: f}
+	asked := hostObserver{fleet: f}
 	asked.group.SetLimit(f.Options.Parallelism)
-	asked.ask(ctx, observed.Hosts, p.Hosts(), p.Queries)
-	asked.ask(ctx, observed.Elsewhere, elsewhere, p.ElsewhereQueries)
+	asked.start(ctx, observed.Hosts, p.Hosts(), p.Queries)
+	asked.start(ctx, observed.Elsewhere, elsewhere, p.ElsewhereQueries)
 	_ = asked.group.Wait()
 }
 
-// asking observes hosts concurrently.
-type asking struct {
+// hostObserver observes hosts concurrently.
+type hostObserver struct {
 	fleet *Fleet
 	mu    sync.Mutex
 	group panics.Group
 }
 
-// ask starts observing the named hosts that are not in into yet.
-func (a *asking) ask(ctx context.Context, into map[string]plan.Observation, names []string, queries func(string) []fact.Query) {
+// start starts observing the named hosts that are not in into yet.
+func (a *hostObserver) start(ctx context.Context, into map[string]plan.Observation, names []string, queries func(string) []fact.Query) {
 	for _, name := range names {
 		a.mu.Lock()
 		_, asked := into[name]
@@ -123,7 +123,7 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 		return fact.Set{}, 0, err
 	}
 	after := time.Now()
-	if err := m.keepAnswers(len(result.Stdout)); err != nil {
+	if err := m.reserveAnswerMemory(len(result.Stdout)); err != nil {
 		return fact.Set{}, 0, err
 	}
 	if err := m.fleet.parsing.Acquire(ctx, 1); err != nil {
@@ -147,23 +147,23 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 }
 
 const (
-	// shareOfAnswers is the number of bytes of probe output that each host may keep in memory.
-	// commonAnswers is a shared pool for output beyond that.
-	shareOfAnswers = 128 << 10
-	commonAnswers  = 8 << 20
+	// answerBytesPerHost is the number of bytes of probe output that each host may keep in memory.
+	// sharedAnswerBytes is a shared pool for output beyond that.
+	answerBytesPerHost = 128 << 10
+	sharedAnswerBytes  = 8 << 20
 )
 
-// keepAnswers reserves memory for a host's probe output. The parsed form is several times larger.
-func (m *Machine) keepAnswers(size int) error {
-	more := int64(max(0, size-shareOfAnswers))
+// reserveAnswerMemory reserves memory for a host's probe output. The parsed form is several times larger.
+func (m *Machine) reserveAnswerMemory(size int) error {
+	more := int64(max(0, size-answerBytesPerHost))
 	m.answersMu.Lock()
 	defer m.answersMu.Unlock()
 	if more <= m.answers {
 		return nil
 	}
-	if taken := m.fleet.answers.Add(more - m.answers); taken > commonAnswers {
+	if taken := m.fleet.answers.Add(more - m.answers); taken > sharedAnswerBytes {
 		m.fleet.answers.Add(m.answers - more)
-		return fmt.Errorf("%s: observe: it answers with %d bytes, and the answers of other hosts take the memory there is for more than %d: leave some hosts out with -limit", m.Host.Name, size, shareOfAnswers)
+		return fmt.Errorf("%s: observe: it answers with %d bytes, and the answers of other hosts take the memory there is for more than %d: leave some hosts out with -limit", m.Host.Name, size, answerBytesPerHost)
 	}
 	m.answers = more
 	return nil

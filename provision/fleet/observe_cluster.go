@@ -112,9 +112,9 @@ func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []stri
 	}
 }
 
-// observeLater answers the queries that are needed only for a minor version upgrade. A failure is
+// observeForUpgrade answers the queries that are needed only for a minor version upgrade. A failure is
 // recorded in the facts, or leaves them unchanged.
-func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact.Query) {
+func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries []fact.Query) {
 	if len(queries) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return
 	}

@@ -24,7 +24,7 @@ func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {
 		}
 		host := inventory.Host{Name: l.Name, Roles: l.Roles, SSH: f.Inventory.SSH}
 		host.Address, _ = netip.ParseAddr(l.Address) // an invalid address is reported when it is dialed
-		remembered(&host.SSH, l.HostRecord)
+		recordedSSH(&host.SSH, l.HostRecord)
 		if l.Block != nil {
 			host = *l.Block
 		}
@@ -44,9 +44,9 @@ func (f *Fleet) observeLeaving(ctx context.Context, p *plan.Plan, observed *plan
 		return err
 	}
 	observed.Leaving = map[string]plan.Observation{}
-	asked := asking{fleet: f}
+	asked := hostObserver{fleet: f}
 	asked.group.SetLimit(f.Options.Parallelism)
-	asked.ask(ctx, observed.Leaving, names, p.ElsewhereQueries)
+	asked.start(ctx, observed.Leaving, names, p.ElsewhereQueries)
 	_ = asked.group.Wait()
 	return ctx.Err()
 }
@@ -62,5 +62,5 @@ func (f *Fleet) lockMore(ctx context.Context, names []string) error {
 		return err
 	}
 	set.hold(f, names, taken, failed)
-	return f.adopt(ctx, taken)
+	return f.confirmLeftovers(ctx, taken)
 }

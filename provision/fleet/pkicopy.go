@@ -19,8 +19,8 @@ func (f *Fleet) ObservePKI(ctx context.Context) plan.Observed {
 		names = append(names, h.Name)
 	}
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}}
-	asked := asking{fleet: f}
-	asked.ask(ctx, observed.Hosts, names, func(string) []fact.Query { return plan.PKIQueries() })
+	asked := hostObserver{fleet: f}
+	asked.start(ctx, observed.Hosts, names, func(string) []fact.Query { return plan.PKIQueries() })
 	_ = asked.group.Wait()
 	return observed
 }

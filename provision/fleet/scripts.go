@@ -72,7 +72,7 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 		if err != nil {
 			return ssh.Result{}, err
 		}
-		if err := locks.alone(); err != nil {
+		if err := locks.checkMajority(); err != nil {
 			return ssh.Result{}, fmt.Errorf("%s: %s: not begun: %w", name, command.Label, err)
 		}
 		id := ssh.NewToken()
@@ -158,14 +158,14 @@ func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 	}
 }
 
-// largestText is the largest input, in bytes, that is embedded in its script.
-const largestText = 256 << 10
+// maxEmbeddedInput is the largest input, in bytes, that is embedded in its script.
+const maxEmbeddedInput = 256 << 10
 
 // withText moves a script's input into a shell variable if possible, so that the script can join a
 // batch. Shells treat non-ASCII bytes differently, so these are escaped for printf's %b.
 func withText(command ssh.Command) ssh.Command {
 	input := command.Stdin
-	if len(input) == 0 || len(input) > largestText || bytes.IndexByte(input, 0) >= 0 {
+	if len(input) == 0 || len(input) > maxEmbeddedInput || bytes.IndexByte(input, 0) >= 0 {
 		return command
 	}
 	var text []byte

@@ -12,10 +12,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// seenSince is the most by which a restore raises the revision above the data that it replaces.
+// maxRevisionBump is the most by which a restore raises the revision above the data that it replaces.
 // Most restores add two bumps. An undo adds these ten and one more, to data that is one bump below
 // the data it replaces.
-const seenSince = 10 * plan.RevisionBump
+const maxRevisionBump = 10 * plan.RevisionBump
 
 // UndoError reports why a restore can't be undone.
 type UndoError struct {
@@ -34,8 +34,8 @@ func (e *UndoError) Unwrap() error { return e.err }
 // Hint tells the user what to do.
 func (e *UndoError) Hint() string { return e.hint }
 
-// kept describes the etcd data that a host kept from before its last restore.
-type kept struct {
+// replacedData describes the etcd data that a host kept from before its last restore.
+type replacedData struct {
 	cluster  uint64    // cluster ID of the current data
 	replaced uint64    // cluster ID of the replaced data, or 0
 	data     *Snapshot // the replaced data, or nil
@@ -47,13 +47,13 @@ type kept struct {
 // is no such snapshot, the error is an *UndoError.
 func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	hosts := f.HostsWith(inventory.RoleEtcd)
-	found, errs := make([]kept, len(hosts)), make([]error, len(hosts))
-	panics.Each(len(hosts), func(i int) { found[i], errs[i] = f.kept(ctx, hosts[i]) })
+	found, errs := make([]replacedData, len(hosts)), make([]error, len(hosts))
+	panics.Each(len(hosts), func(i int) { found[i], errs[i] = f.replacedDataOn(ctx, hosts[i]) })
 	if err := cmp.Or(errs...); err != nil {
 		return nil, &UndoError{text: "any member of etcd may have the latest data of before the restoration, and one can't be asked", err: err,
 			hint: "bring it back; or, if it is gone, give its role `etcd` to another host, or to none"}
 	}
-	var last kept
+	var last replacedData
 	for _, k := range found {
 		if k.data != nil && (last.data == nil || k.data.Revision > last.data.Revision) {
 			last = k
@@ -76,13 +76,13 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 		}
 		_ = own.Close()
 	}
-	latest.Seen = latest.Revision + seenSince
+	latest.Seen = latest.Revision + maxRevisionBump
 	return latest, nil
 }
 
-// kept inspects one host. Replaced data is stored under the ID of the cluster that replaced it,
+// replacedDataOn inspects one host. Replaced data is stored under the ID of the cluster that replaced it,
 // which identifies the most recently replaced data.
-func (f *Fleet) kept(ctx context.Context, host string) (k kept, err error) {
+func (f *Fleet) replacedDataOn(ctx context.Context, host string) (k replacedData, err error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {
 		return k, err

@@ -63,7 +63,7 @@ func TestTarget(t *testing.T) {
 	elsewhere := said
 	elsewhere.Address = "huashan.mgmt"
 	gone := defaults
-	remembered(&gone, fact.HostRecord{Address: "10.0.0.1", Port: 22, User: "root", HostKey: "SHA256:x"})
+	recordedSSH(&gone, fact.HostRecord{Address: "10.0.0.1", Port: 22, User: "root", HostKey: "SHA256:x"})
 	f := New(&inventory.Inventory{}, nil, Options{SSHConfig: config})
 	t.Cleanup(func() { f.Close() })
 	for _, tt := range []struct {

@@ -39,22 +39,22 @@ func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
 			Fingerprint: b.Fingerprint,
 			Timeout:     said.Timeout,
 		}
-		bastion = pinned(config.Complete(bastion, open(b.Defaulted, true), b.Address))
+		bastion = pinned(config.Complete(bastion, configurableSettings(b.Defaulted, true), b.Address))
 		t.Bastion = &bastion
 	}
 	aliases := []string{said.Address}
 	if said.Address == "" {
 		aliases = []string{host.Name, host.Address.String()}
 	}
-	t = config.Complete(t, open(said.Defaulted, said.Bastion == nil && said.Defaulted.Bastion), aliases...)
+	t = config.Complete(t, configurableSettings(said.Defaulted, said.Bastion == nil && said.Defaulted.Bastion), aliases...)
 	if said.Defaulted.Become {
 		t.Become = t.User != "root"
 	}
 	return pinned(t)
 }
 
-// open returns the settings that the user's SSH configuration may provide.
-func open(defaulted inventory.Defaulted, bastion bool) ssh.Open {
+// configurableSettings returns the settings that the user's SSH configuration may provide.
+func configurableSettings(defaulted inventory.Defaulted, bastion bool) ssh.Open {
 	return ssh.Open{Address: true, Port: defaulted.Port, User: defaulted.User, KeyFiles: defaulted.KeyFiles, KnownHosts: defaulted.KnownHosts, Bastion: bastion}
 }
 
@@ -76,9 +76,9 @@ func pinned(t ssh.Target) ssh.Target {
 	return t
 }
 
-// remembered fills an ssh block from the record of a removed host. A default value counts as unset,
+// recordedSSH fills an ssh block from the record of a removed host. A default value counts as unset,
 // because the record does not show whether it was explicit.
-func remembered(s *inventory.SSH, r fact.HostRecord) {
+func recordedSSH(s *inventory.SSH, r fact.HostRecord) {
 	s.Defaulted.User = s.Defaulted.User && r.User == "root"
 	s.Defaulted.Port = s.Defaulted.Port && r.Port == 22
 	s.Defaulted.Become = s.Defaulted.Become && s.Defaulted.User

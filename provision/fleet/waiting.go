@@ -9,28 +9,28 @@ import (
 	"time"
 )
 
-// waiting tracks the running operations on each host, to report slow hosts.
-type waiting struct {
+// slowHostTracker tracks the running operations on each host, to report slow hosts.
+type slowHostTracker struct {
 	mu   sync.Mutex
 	next int
-	on   map[int]waitingFor
+	on   map[int]hostOperation
 }
 
-type waitingFor struct {
+type hostOperation struct {
 	host, doing string
 	since       time.Time
 }
 
 // begin records an operation on a host until done is called.
-func (w *waiting) begin(host, doing string) (done func()) {
+func (w *slowHostTracker) begin(host, doing string) (done func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.on == nil {
-		w.on = map[int]waitingFor{}
+		w.on = map[int]hostOperation{}
 	}
 	w.next++
 	id := w.next
-	w.on[id] = waitingFor{host, doing, time.Now()}
+	w.on[id] = hostOperation{host, doing, time.Now()}
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -38,24 +38,24 @@ func (w *waiting) begin(host, doing string) (done func()) {
 	}
 }
 
-// mostNamed is how many hosts a notice names.
-const mostNamed = 5
+// maxNamedHosts is how many hosts a notice names.
+const maxNamedHosts = 5
 
 // slow describes the operations that have run for at least than. It returns "" if there are none.
-func (w *waiting) slow(now time.Time, than time.Duration) string {
+func (w *slowHostTracker) slow(now time.Time, than time.Duration) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var late []waitingFor
+	var late []hostOperation
 	for _, on := range w.on {
 		if now.Sub(on.since) >= than {
 			late = append(late, on)
 		}
 	}
-	slices.SortFunc(late, func(a, b waitingFor) int {
+	slices.SortFunc(late, func(a, b hostOperation) int {
 		return cmp.Or(a.since.Compare(b.since), strings.Compare(a.host, b.host))
 	})
 	var text []string
-	for _, on := range late[:min(len(late), mostNamed)] {
+	for _, on := range late[:min(len(late), maxNamedHosts)] {
 		text = append(text, fmt.Sprintf("%s: %s for %s", on.host, on.doing, now.Sub(on.since).Round(time.Second)))
 	}
 	if more := len(late) - len(text); more > 0 {
@@ -64,8 +64,8 @@ func (w *waiting) slow(now time.Time, than time.Duration) string {
 	return strings.Join(text, "; ")
 }
 
-// nameSlow periodically logs the slow hosts until stop is called.
-func (f *Fleet) nameSlow() (stop func()) {
+// logSlowHosts periodically logs the slow hosts until stop is called.
+func (f *Fleet) logSlowHosts() (stop func()) {
 	end := make(chan struct{})
 	f.Options.OnPanic.Go(func() {
 		every := f.Options.Deadlines.Notice

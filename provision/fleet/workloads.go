@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// toldTimeout limits the wait for the controller manager to publish a new CA in all namespaces,
+	// publishCATimeout limits the wait for the controller manager to publish a new CA in all namespaces,
 	// including leader election.
-	toldTimeout = 3 * time.Minute
+	publishCATimeout = 3 * time.Minute
 	// restartTimeout limits the restart of all workloads.
 	restartTimeout = 30 * time.Minute
 )
@@ -38,7 +38,7 @@ func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.St
 	if err != nil {
 		return cluster.Outdated{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, toldTimeout)
+	ctx, cancel := context.WithTimeout(ctx, publishCATimeout)
 	defer cancel()
 	return client.BeforeAuthority(ctx, certificates)
 }

@@ -32,7 +32,7 @@ install() {
 }
 `, ExitBusy)
 	if len(heldBack) > 0 {
-		fmt.Fprintf(&b, holdBackScript, shell.Quote(strings.Join(heldBack, " ")))
+		fmt.Fprintf(&b, preventStartScript, shell.Quote(strings.Join(heldBack, " ")))
 	}
 	fmt.Fprintf(&b, `set -- %[1]s
 disable() {
@@ -71,11 +71,11 @@ exit 1
 	return b.String()
 }
 
-// holdBackScript prevents packages from starting the given units, with a temporary policy-rc.d (see
+// preventStartScript prevents packages from starting the given units, with a temporary policy-rc.d (see
 // Debian's invoke-rc.d(8)). Most machines have none; a user's own is kept and used instead. The
 // environment variable limits the policy to this installation, since a killed script leaves the
 // file until the next run.
-const holdBackScript = `policy=/usr/sbin/policy-rc.d
+const preventStartScript = `policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ] || grep -q KINSTALL_HELD_BACK "$policy"; then
 	trap 'rm -f -- "$policy" "$policy.kinstall"' EXIT
 	printf '%%s\n' '#!/bin/sh
@@ -127,6 +127,6 @@ var aptCauses = []cause{
 		text: "no room is left in $1", hint: "sudo apt-get clean frees what was downloaded; df -h shows the rest"},
 }
 
-// deadSource matches an unreadable source in the output of `apt-get -q update`: "Err:5
+// unreadableSource matches an unreadable source in the output of `apt-get -q update`: "Err:5
 // http://mirror.example/debian bookworm InRelease", with the reason on the next line.
-var deadSource = regexp.MustCompile(`(?m)^Err:\d+ (\S+) .*\n +(.*)`)
+var unreadableSource = regexp.MustCompile(`(?m)^Err:\d+ (\S+) .*\n +(.*)`)

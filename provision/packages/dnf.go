@@ -7,9 +7,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// labelled lists the paths that must be relabeled after the SELinux container policy package is
+// relabeledPaths lists the paths that must be relabeled after the SELinux container policy package is
 // installed.
-var labelled = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
+var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
 
 // DNFScript installs packages with dnf, which starts no services and removes no conflicting
 // packages. As with apt, success means that the packages are installed.
@@ -55,7 +55,7 @@ if [ "$#" -eq 0 ]; then exit 0; fi
 printf '%[4]s\n%%s\n%[5]s\n' "$lists" >&2
 grep -r -H -s '^[[]' /etc/yum.repos.d >&2 || true
 exit 1
-`, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(labelled...), AlikeScript("/usr/local/lib/kinstall", "/usr/local/bin"))
+`, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(relabeledPaths...), AlikeScript("/usr/local/lib/kinstall", "/usr/local/bin"))
 }
 
 // dnfCauses are the known dnf failures, matched in order.
@@ -82,9 +82,9 @@ var dnfCauses = []cause{
 		text: "the package $2 can't be set up: its $1 script fails", hint: "sudo dnf reinstall $2 shows why; mend that, and apply again"},
 }
 
-// deadRepository matches the name of an unreadable repository in dnf's output, with the reason on
+// unreadableRepository matches the name of an unreadable repository in dnf's output, with the reason on
 // the next line.
-var deadRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
+var unreadableRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
 
 // AlikeScript returns a script that gives directory the same SELinux contexts as like.
 func AlikeScript(directory, like string) string {

@@ -61,7 +61,7 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 			e.text, e.hint = strings.ReplaceAll(e.text, placeholder, words), strings.ReplaceAll(e.hint, placeholder, words)
 		}
 		e.text = strings.TrimSuffix(e.text, ": ") // the group may be empty
-		if dead := deadSources(lists, sources); cause.sources && dead != "" {
+		if dead := unreadableSources(lists, sources); cause.sources && dead != "" {
 			e.hint = dead
 		}
 		return e
@@ -69,11 +69,11 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 	return &ssh.ExitError{Host: exit.Host, Command: label, ExitCode: exit.ExitCode, Stderr: []byte(said)}
 }
 
-// deadSources lists the unreadable sources and their files, or returns "". Each line of sources is
+// unreadableSources lists the unreadable sources and their files, or returns "". Each line of sources is
 // "FILE:ENTRY"; for dnf, the entry is "[NAME]".
-func deadSources(lists, sources string) string {
+func unreadableSources(lists, sources string) string {
 	var dead []string
-	for _, found := range append(deadSource.FindAllStringSubmatch(lists, -1), deadRepository.FindAllStringSubmatch(lists, -1)...) {
+	for _, found := range append(unreadableSource.FindAllStringSubmatch(lists, -1), unreadableRepository.FindAllStringSubmatch(lists, -1)...) {
 		source, file := strings.TrimSuffix(found[1], "/"), "the package manager's sources"
 		for line := range strings.Lines(sources) {
 			path, entry, _ := strings.Cut(line, ":")

@@ -23,10 +23,10 @@ func (p *pair) read(path string, text []byte) error {
 		i := max(0, slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sameKey(c.PublicKey, p.signer.Public()) }))
 		certs = slices.Concat(certs[i:i+1], certs[:i], certs[i+1:])
 	}
-	if err := isAuthority(certs[0]); err != nil {
+	if err := checkIsCA(certs[0]); err != nil {
 		return fail(err, "the authority's own certificate stands first in the file")
 	}
-	chain, top := wayToRoot(certs)
+	chain, top := chainToRoot(certs)
 	if !selfSigned(top) {
 		return fail(fmt.Errorf("the authority is an intermediate, and the certificate of %q, which signed %q, is not in the file", top.Issuer, top.Subject),
 			"append the certificates above the authority's own, up to and with the root")
@@ -42,7 +42,7 @@ func (p *pair) read(path string, text []byte) error {
 	if len(chain) > 0 {
 		p.publicPEM = encodeCertificate(p.cert.Raw)
 		for _, c := range certs[1:] {
-			if !standsAbove(c, certs) {
+			if !isParentCA(c, certs) {
 				p.publicPEM = append(p.publicPEM, encodeCertificate(c.Raw)...)
 			}
 		}
@@ -53,10 +53,10 @@ func (p *pair) read(path string, text []byte) error {
 	return nil
 }
 
-// wayToRoot returns the shortest chain from certs[0] to a self-signed certificate. Ties go to the
+// chainToRoot returns the shortest chain from certs[0] to a self-signed certificate. Ties go to the
 // certificates that come first. top is the end of that chain or, if no chain reaches a root, the
 // end of an incomplete one.
-func wayToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
+func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
 	ways := [][]*x509.Certificate{{certs[0]}}
 	seen := map[*x509.Certificate]bool{certs[0]: true}
 	var broken *x509.Certificate
@@ -87,17 +87,17 @@ func wayToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.
 	return nil, broken
 }
 
-// standsAbove reports whether c signed another certificate in the file. No copy or version of such
+// isParentCA reports whether c signed another certificate in the file. No copy or version of such
 // a parent CA may be trusted for client authentication, because its other intermediates could then
 // issue client certificates.
-func standsAbove(c *x509.Certificate, certs []*x509.Certificate) bool {
+func isParentCA(c *x509.Certificate, certs []*x509.Certificate) bool {
 	return slices.ContainsFunc(certs, func(other *x509.Certificate) bool { return !selfSigned(other) && signed(c, other, true) })
 }
 
 // signed reports whether the CA by signed c. If weakly is set, it also accepts insecure signature
 // algorithms.
 func signed(by, c *x509.Certificate, weakly bool) bool {
-	if !bytes.Equal(by.RawSubject, c.RawIssuer) || isAuthority(by) != nil {
+	if !bytes.Equal(by.RawSubject, c.RawIssuer) || checkIsCA(by) != nil {
 		return false
 	}
 	err := c.CheckSignatureFrom(by)
@@ -181,7 +181,7 @@ func parseCertificates(text []byte) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-func isAuthority(cert *x509.Certificate) error {
+func checkIsCA(cert *x509.Certificate) error {
 	if !cert.BasicConstraintsValid || !cert.IsCA || (cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageCertSign == 0) {
 		return errors.New("holds a certificate that is not a certificate authority's")
 	}

@@ -38,7 +38,7 @@ func (s *Store) entries() map[string]entry {
 	defer s.mu.RUnlock()
 	all := map[string]entry{}
 	for name, p := range s.pairs {
-		if unsaved := s.advances[name]; unsaved.stage != "" {
+		if unsaved := s.unsavedStages[name]; unsaved.stage != "" {
 			p = unsaved.saved
 		}
 		all[name] = s.entryOf(p)

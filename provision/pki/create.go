@@ -162,7 +162,7 @@ func (s *Store) write(p *pair) error {
 		return fileError(s.dir, "open pki directory", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 && s.options.Encryption == nil {
-		return tooOpen(s.dir, info.Mode(), 0o700)
+		return permissionError(s.dir, info.Mode(), 0o700)
 	}
 	unlock, err := lock(s.dir, true)
 	if err != nil {

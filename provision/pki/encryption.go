@@ -200,7 +200,7 @@ func (s *Store) sealed(plain []byte) ([]byte, error) {
 		return nil, errors.New("there is no passphrase to encrypt the key with")
 	}
 	if s.cipher.identity != nil {
-		if err := s.place(s.cipher.identity, 0o600, filepath.Join(s.dir, identityFile)); err != nil {
+		if err := s.writeNew(s.cipher.identity, 0o600, filepath.Join(s.dir, identityFile)); err != nil {
 			return nil, err
 		}
 		s.cipher.identity = nil
@@ -208,8 +208,8 @@ func (s *Store) sealed(plain []byte) ([]byte, error) {
 	return s.cipher.encrypt(plain)
 }
 
-// place writes a new file. It fails if the file exists.
-func (s *Store) place(data []byte, mode fs.FileMode, path string) error {
+// writeNew writes a new file. It fails if the file exists.
+func (s *Store) writeNew(data []byte, mode fs.FileMode, path string) error {
 	temp, err := s.stage(data, mode)
 	if err != nil {
 		return err

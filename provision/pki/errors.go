@@ -34,7 +34,7 @@ func fileError(path, operation string, err error) *FileError {
 	return &FileError{Path: path, Err: fmt.Errorf("%s: %w", operation, err)}
 }
 
-func tooOpen(path string, mode, want fs.FileMode) *FileError {
+func permissionError(path string, mode, want fs.FileMode) *FileError {
 	return &FileError{
 		Path: path,
 		Err:  fmt.Errorf("holds private keys and is open to others (mode %04o)", mode.Perm()),
@@ -42,13 +42,13 @@ func tooOpen(path string, mode, want fs.FileMode) *FileError {
 	}
 }
 
-func halfPair(missing, there string) *FileError {
+func incompletePairError(missing, there string) *FileError {
 	return &FileError{
 		Path: missing,
-		Err:  fmt.Errorf("is missing, but %s is there: %w", filepath.Base(there), errHalf),
+		Err:  fmt.Errorf("is missing, but %s is there: %w", filepath.Base(there), errIncompletePair),
 		hint: fmt.Sprintf("%s. If an external signer has the key, add a signer block to the inventory. Only if no cluster was ever installed with %s, remove that file to get a new pair", recoverHint, there),
 	}
 }
 
-// errHalf replaces fs.ErrNotExist, so that an incomplete pair is not mistaken for a missing one.
-var errHalf = errors.New("half a pair")
+// errIncompletePair replaces fs.ErrNotExist, so that an incomplete pair is not mistaken for a missing one.
+var errIncompletePair = errors.New("half a pair")

@@ -80,7 +80,7 @@ func (s *Store) sign(ctx context.Context, p *pair, spec resource.Certificate) (*
 		return nil, nil, err
 	}
 	if p.remote != nil {
-		cert, err := s.ask(ctx, p, spec, template, key)
+		cert, err := s.requestCertificate(ctx, p, spec, template, key)
 		return cert, key, err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, p.cert, key.Public(), p.signer)

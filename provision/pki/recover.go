@@ -78,7 +78,7 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		if isPrivate(file) {
 			mode = 0o600
 		}
-		if err := s.place(contents[file], mode, filepath.Join(dir, file)); err != nil {
+		if err := s.writeNew(contents[file], mode, filepath.Join(dir, file)); err != nil {
 			return recovery, err
 		}
 	}

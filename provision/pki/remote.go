@@ -38,8 +38,8 @@ func (e *AnswerError) Unwrap() error { return e.error }
 // Hint tells the user what to do. It may be empty.
 func (e *AnswerError) Hint() string { return e.hint }
 
-// ask requests a certificate for key from the CA's external signer.
-func (s *Store) ask(ctx context.Context, p *pair, spec resource.Certificate, template *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {
+// requestCertificate requests a certificate for key from the CA's external signer.
+func (s *Store) requestCertificate(ctx context.Context, p *pair, spec resource.Certificate, template *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {
 	request, err := requestFor(template, key)
 	if err != nil {
 		return nil, err
@@ -59,14 +59,14 @@ func (s *Store) ask(ctx context.Context, p *pair, spec resource.Certificate, tem
 	if err != nil {
 		return nil, refused(fmt.Errorf("its answer %w (%d bytes: %.120q)", err, len(answer), answer), "", "")
 	}
-	if hint, err := s.judge(p, spec, template, key, certs[0]); err != nil {
+	if hint, err := s.checkIssued(p, spec, template, key, certs[0]); err != nil {
 		return nil, refused(err, "; came "+describe(certs[0], certs[0].PublicKey), hint)
 	}
 	return certs[0], nil
 }
 
-// judge returns an error and a hint if a certificate does not match the request.
-func (s *Store) judge(p *pair, spec resource.Certificate, asked *x509.Certificate, key crypto.Signer, cert *x509.Certificate) (hint string, fault error) {
+// checkIssued returns an error and a hint if a certificate does not match the request.
+func (s *Store) checkIssued(p *pair, spec resource.Certificate, asked *x509.Certificate, key crypto.Signer, cert *x509.Certificate) (hint string, fault error) {
 	own, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	now := s.now()
 	usages := resource.UsagesOf(cert)
@@ -75,9 +75,9 @@ func (s *Store) judge(p *pair, spec resource.Certificate, asked *x509.Certificat
 		return "", errors.New("the certificate is for another key")
 	case cert.Subject.CommonName != spec.CommonName:
 		return "", fmt.Errorf("the certificate is for CN=%.80q", cert.Subject.CommonName)
-	case !same(cert.Subject.Organization, spec.Organization):
+	case !sameSet(cert.Subject.Organization, spec.Organization):
 		return "the signer must take the subject from the request", fmt.Errorf("the certificate's organizations are %.200q, which are groups in Kubernetes", cert.Subject.Organization)
-	case !same(cert.DNSNames, spec.DNSNames) || !same(addresses(cert), addresses(asked)) || len(cert.EmailAddresses)+len(cert.URIs) > 0:
+	case !sameSet(cert.DNSNames, spec.DNSNames) || !sameSet(addresses(cert), addresses(asked)) || len(cert.EmailAddresses)+len(cert.URIs) > 0:
 		return "the signer must take the names and addresses from the request", errors.New("the certificate has other SANs")
 	case cert.IsCA || cert.KeyUsage&(x509.KeyUsageCertSign|x509.KeyUsageCRLSign) != 0:
 		return "", errors.New("the certificate is a certificate authority's")
@@ -88,11 +88,11 @@ func (s *Store) judge(p *pair, spec resource.Certificate, asked *x509.Certificat
 	case len(cert.UnknownExtKeyUsage) > 0 || len(usages) != len(cert.ExtKeyUsage):
 		return "the signer's profile must have no other extended usages than \"server auth\" and \"client auth\"", errors.New("the certificate is for more than servers and clients")
 	case cert.NotBefore.After(now):
-		return "compare the clocks of this machine and the signer's", fmt.Errorf("the certificate is valid from %s, by this machine's clock in %s", moment(cert.NotBefore), cert.NotBefore.Sub(now).Round(time.Second))
+		return "compare the clocks of this machine and the signer's", fmt.Errorf("the certificate is valid from %s, by this machine's clock in %s", formatTime(cert.NotBefore), cert.NotBefore.Sub(now).Round(time.Second))
 	case !cert.NotAfter.After(now):
-		return "", fmt.Errorf("the certificate expired on %s", moment(cert.NotAfter))
+		return "", fmt.Errorf("the certificate expired on %s", formatTime(cert.NotAfter))
 	case cert.NotAfter.Sub(now) <= spec.RenewBefore && cert.NotAfter.Before(p.cert.NotAfter):
-		return "have the signer give more time, or lower cert_renew_before", fmt.Errorf("the certificate ends on %s, within cert_renew_before (%s): it would be renewed again and again", moment(cert.NotAfter), spec.RenewBefore)
+		return "have the signer give more time, or lower cert_renew_before", fmt.Errorf("the certificate ends on %s, within cert_renew_before (%s): it would be renewed again and again", formatTime(cert.NotAfter), spec.RenewBefore)
 	}
 	if err := cert.CheckSignatureFrom(p.cert); err != nil {
 		return fmt.Sprintf("if that is an authority of yours, put its certificate first in %s, followed by those above it up to the root", p.public), fmt.Errorf("the certificate was signed by %q, not by the authority in %s", cert.Issuer, p.public)
@@ -147,10 +147,10 @@ func describe(cert *x509.Certificate, public crypto.PublicKey) string {
 	if len(sans) > 0 {
 		text += fmt.Sprintf(", SANs %.1000q", strings.Join(sans, " "))
 	}
-	return text + ", until " + moment(cert.NotAfter)
+	return text + ", until " + formatTime(cert.NotAfter)
 }
 
-func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func addresses(cert *x509.Certificate) []string {
 	var all []string
@@ -160,8 +160,8 @@ func addresses(cert *x509.Certificate) []string {
 	return all
 }
 
-// same reports whether two lists are equal as sets.
-func same(a, b []string) bool {
+// sameSet reports whether two lists are equal as sets.
+func sameSet(a, b []string) bool {
 	a, b = slices.Clone(a), slices.Clone(b)
 	slices.Sort(a)
 	slices.Sort(b)

@@ -24,8 +24,8 @@ import (
 //   sign     old and new    new
 //   forget   new            new
 
-// advance is a rotation stage that is not written to disk yet.
-type advance struct {
+// unsavedStage is a rotation stage that is not written to disk yet.
+type unsavedStage struct {
 	stage  resource.Stage
 	saved  *pair  // the pair that is still on disk
 	before []byte // previous content of the public file
@@ -58,7 +58,7 @@ func (s *Store) Advance(a resource.Authority) error {
 	if err != nil {
 		return err
 	}
-	change, changed := advance{saved: p, before: before}, *p
+	change, changed := unsavedStage{saved: p, before: before}, *p
 	own, others := p.split()
 	switch {
 	case next != nil:
@@ -77,7 +77,7 @@ func (s *Store) Advance(a resource.Authority) error {
 			return err
 		}
 	}
-	s.pairs[a.Name], s.advances[a.Name] = &changed, change
+	s.pairs[a.Name], s.unsavedStages[a.Name] = &changed, change
 	return nil
 }
 
@@ -85,14 +85,14 @@ func (s *Store) Advance(a resource.Authority) error {
 func (s *Store) Stage(name string) resource.Stage {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.advances[name].stage
+	return s.unsavedStages[name].stage
 }
 
 // Save writes the stage that Advance prepared.
 func (s *Store) Save(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p, change := s.pairs[name], s.advances[name]
+	p, change := s.pairs[name], s.unsavedStages[name]
 	if change.stage == "" {
 		return fmt.Errorf("authority %q: it has been written", name)
 	}
@@ -141,7 +141,7 @@ func (s *Store) Save(name string) error {
 			return fileError(publicPath, "write", err)
 		}
 	}
-	delete(s.advances, name)
+	delete(s.unsavedStages, name)
 	return syncDir(s.dir)
 }
 
@@ -165,7 +165,7 @@ func (s *Store) nextKey(p *pair) (*pair, error) {
 	if next.signer, err = parseKey(next.keyPEM); err != nil {
 		return nil, &FileError{Path: path, Err: err, hint: recoverHint}
 	}
-	if !slices.ContainsFunc(blocks(p.publicPEM), func(b *pem.Block) bool { return isOf(b, next.signer.Public()) }) {
+	if !slices.ContainsFunc(blocks(p.publicPEM), func(b *pem.Block) bool { return matchesKey(b, next.signer.Public()) }) {
 		return nil, nil
 	}
 	return next, nil
@@ -180,8 +180,8 @@ func blocks(text []byte) []*pem.Block {
 	return all
 }
 
-// isOf reports whether block is a certificate or public key for key.
-func isOf(block *pem.Block, key crypto.PublicKey) bool {
+// matchesKey reports whether block is a certificate or public key for key.
+func matchesKey(block *pem.Block, key crypto.PublicKey) bool {
 	var public any
 	if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
 		public = cert.PublicKey
@@ -208,11 +208,11 @@ func (p *pair) split() (own, others []byte) {
 	return own, others
 }
 
-// ownFirst moves the certificate or public key for key to the front. During a rotation, the other
+// moveMatchingFirst moves the certificate or public key for key to the front. During a rotation, the other
 // one may come first in the file.
-func ownFirst(text []byte, key crypto.PublicKey) []byte {
+func moveMatchingFirst(text []byte, key crypto.PublicKey) []byte {
 	all := blocks(text)
-	i := slices.IndexFunc(all, func(b *pem.Block) bool { return isOf(b, key) })
+	i := slices.IndexFunc(all, func(b *pem.Block) bool { return matchesKey(b, key) })
 	if i < 1 {
 		return text
 	}

@@ -129,7 +129,7 @@ func (s *Store) placeSecret(content []byte, path string) error {
 	if err != nil {
 		return err
 	}
-	return s.place(text, 0o600, path)
+	return s.writeNew(text, 0o600, path)
 }
 
 // EncryptEncryptionKey encrypts an unencrypted key file, as Encrypt does for CA keys.

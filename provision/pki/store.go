@@ -141,8 +141,8 @@ type Store struct {
 	pairs   map[string]*pair
 	storage map[string]*storageKey        // by name
 	clients map[string]*clientCertificate // cached for CAs with an external Signer
-	// advances holds the unsaved rotation stages, by name.
-	advances map[string]advance
+	// unsavedStages holds the unsaved rotation stages, by name.
+	unsavedStages map[string]unsavedStage
 }
 
 // Open reads a pki directory. A missing directory is an empty store and is not created. With
@@ -167,7 +167,7 @@ func Open(dir string, options Options) (*Store, error) {
 	case !info.IsDir():
 		return nil, &FileError{Path: dir, Err: errors.New("open pki directory: is not a directory")}
 	case info.Mode().Perm()&0o077 != 0 && options.Encryption == nil:
-		return nil, tooOpen(dir, info.Mode(), 0o700)
+		return nil, permissionError(dir, info.Mode(), 0o700)
 	}
 	// Do this before locking, because a passphrase prompt can take a long time.
 	if err := s.unlock(); err != nil {
@@ -186,7 +186,7 @@ func Open(dir string, options Options) (*Store, error) {
 }
 
 func newStore(dir string, options Options) *Store {
-	return &Store{dir: dir, options: options, now: time.Now, pairs: map[string]*pair{}, storage: map[string]*storageKey{}, clients: map[string]*clientCertificate{}, advances: map[string]advance{}}
+	return &Store{dir: dir, options: options, now: time.Now, pairs: map[string]*pair{}, storage: map[string]*storageKey{}, clients: map[string]*clientCertificate{}, unsavedStages: map[string]unsavedStage{}}
 }
 
 // load reads every entry that is valid, and reports the others. The caller holds the
@@ -237,9 +237,9 @@ func (s *Store) read(l layout) (*pair, error) {
 	case keyMissing && publicMissing:
 		return nil, nil
 	case keyMissing:
-		return nil, halfPair(keyPath, publicPath)
+		return nil, incompletePairError(keyPath, publicPath)
 	case publicMissing:
-		return nil, halfPair(publicPath, keyPath)
+		return nil, incompletePairError(publicPath, keyPath)
 	case keyErr != nil || publicErr != nil:
 		return nil, errors.Join(keyErr, publicErr)
 	}
@@ -258,7 +258,7 @@ func (s *Store) read(l layout) (*pair, error) {
 			return nil, err
 		}
 		public = p.cert.PublicKey
-	} else if public, err = parsePublic(ownFirst(publicPEM, p.signer.Public())); err != nil {
+	} else if public, err = parsePublic(moveMatchingFirst(publicPEM, p.signer.Public())); err != nil {
 		return nil, &FileError{Path: publicPath, Err: err, hint: recoverHint}
 	}
 	if !sameKey(public, p.signer.Public()) {
@@ -304,7 +304,7 @@ func (p *pair) ordered() []byte {
 	if p.signer == nil {
 		return p.publicPEM
 	}
-	return ownFirst(p.publicPEM, p.signer.Public())
+	return moveMatchingFirst(p.publicPEM, p.signer.Public())
 }
 
 // Chain returns the chain to serve after a leaf certificate, in PEM: the CA's own certificate and
@@ -379,7 +379,7 @@ func readFile(path string, private bool) ([]byte, error) {
 		return nil, fileError(path, "read", err)
 	}
 	if private && info.Mode().Perm()&0o077 != 0 && !isEncrypted(data) {
-		return nil, tooOpen(path, info.Mode(), 0o600)
+		return nil, permissionError(path, info.Mode(), 0o600)
 	}
 	return data, nil
 }

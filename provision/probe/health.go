@@ -41,7 +41,7 @@ func (p *parser) units(set fact.Set, queries []fact.Query) {
 			continue
 		}
 		if log := p.answers[logLabel(i)]; !log.failed {
-			unit.Log = logEnd(fact.CrashLast(withoutSystemd(q.Name, string(log.text))))
+			unit.Log = logTail(fact.CrashLast(withoutSystemd(q.Name, string(log.text))))
 		}
 		set.Put(q.Key(), unit)
 	}
@@ -140,7 +140,7 @@ func parsePod(text []byte, host fact.Host) (any, error) {
 	if begin, ok := loggedAt(first); ok && !last.IsZero() {
 		pod.Before = max(last.Sub(begin), time.Millisecond)
 	}
-	pod.Log = logEnd(lines)
+	pod.Log = logTail(lines)
 	return pod, nil
 }
 
@@ -186,7 +186,7 @@ func withoutSystemd(unit, log string) []string {
 		says, bySystemd := strings.CutPrefix(line, unit+": ")
 		job, _, _ := strings.Cut(line, " "+unit+" - ")
 		switch {
-		case bySystemd && systemdSays.MatchString(says):
+		case bySystemd && systemdMessage.MatchString(says):
 		case job != line && slices.Contains(systemdJobs, job):
 		default:
 			own = append(own, line)
@@ -201,7 +201,7 @@ func withoutSystemd(unit, log string) []string {
 // systemdJobs are the prefixes of systemd's job messages. The unit's name and description follow.
 var systemdJobs = []string{"Starting", "Started", "Failed to start", "Stopping", "Stopped"}
 
-var systemdSays = regexp.MustCompile(`^(Main process exited|Failed with result|Scheduled restart job|Consumed |Deactivated|Start request repeated too quickly|Control process exited|Service RestartSec)`)
+var systemdMessage = regexp.MustCompile(`^(Main process exited|Failed with result|Scheduled restart job|Consumed |Deactivated|Start request repeated too quickly|Control process exited|Service RestartSec)`)
 
 // Limits for a log excerpt: the number of lines and the length of each.
 const (
@@ -212,8 +212,8 @@ const (
 // escapes matches terminal escape sequences (ECMA-48).
 var escapes = regexp.MustCompile("\x1b\\[[0-9;?]*[ -/]*[@-~]")
 
-// logEnd returns the last lines of a log, without unprintable characters.
-func logEnd(lines []string) string {
+// logTail returns the last lines of a log, without unprintable characters.
+func logTail(lines []string) string {
 	var kept []string
 	for _, line := range lines {
 		line = escapes.ReplaceAllString(line, "")

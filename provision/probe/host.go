@@ -252,13 +252,13 @@ func parseAddresses(host *fact.Host, asked netip.Addr, text string) error {
 			}
 			name, _, _ = strings.Cut(strings.TrimSuffix(words[1], ":"), "@")
 			mtu = 0
-			if value := after(words, "mtu"); value != "" {
+			if value := wordAfter(words, "mtu"); value != "" {
 				var err error
 				if mtu, err = strconv.Atoi(value); err != nil {
 					return fmt.Errorf("unreadable line %q", line)
 				}
 			}
-			host.Links[name] = fact.Link{MTU: mtu, Master: after(words, "master")}
+			host.Links[name] = fact.Link{MTU: mtu, Master: wordAfter(words, "master")}
 			continue
 		}
 		if words[0] != "inet" && words[0] != "inet6" || len(words) < 2 {
@@ -277,7 +277,7 @@ func parseAddresses(host *fact.Host, asked netip.Addr, text string) error {
 		}
 		if address == asked {
 			host.Interface, host.MTU = name, mtu
-		} else if scope := after(words, "scope"); scope == "host" || scope == "link" && address.Is6() {
+		} else if scope := wordAfter(words, "scope"); scope == "host" || scope == "link" && address.Is6() {
 			continue
 		}
 		host.Addresses = append(host.Addresses, address.String())
@@ -292,8 +292,8 @@ func parseAddresses(host *fact.Host, asked netip.Addr, text string) error {
 	return nil
 }
 
-// after returns the word that follows another, "" if there is none.
-func after(words []string, name string) string {
+// wordAfter returns the word that follows another, "" if there is none.
+func wordAfter(words []string, name string) string {
 	for i := 0; i+1 < len(words); i++ {
 		if words[i] == name {
 			return words[i+1]

@@ -36,7 +36,7 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 	p := parser{answers: answers, used: map[string]bool{}}
 	host := p.host()
 	set := fact.NewSet(host)
-	p.wire(&set, queries)
+	p.networkProbes(&set, queries)
 	var units, packages []fact.Query
 	var routes, images bool
 	var tables map[string][]route

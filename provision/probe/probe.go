@@ -219,7 +219,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 			}
 			neighbors.add(number, q.Name)
 		case fact.KindPodView:
-			words, err := viewWords(*q)
+			words, err := podViewArguments(*q)
 			if err != nil {
 				return "", bad(err.Error())
 			}

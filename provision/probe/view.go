@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// viewWords returns the script's arguments for a pod connectivity query.
-func viewWords(q fact.Query) ([]string, error) {
+// podViewArguments returns the script's arguments for a pod connectivity query.
+func podViewArguments(q fact.Query) ([]string, error) {
 	namespace, name, ok := strings.Cut(q.Name, "/")
 	if !ok || !podName.MatchString(namespace) || !podName.MatchString(name) || len(q.Args) < 3 {
 		return nil, errors.New("not the name of a DaemonSet, two addresses and a name")

@@ -10,9 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// wire parses the results of network probes: lines of "path INDEX RESULT", "neighbor INDEX MAC" (or
+// networkProbes parses the results of network probes: lines of "path INDEX RESULT", "neighbor INDEX MAC" (or
 // "-"), "duplicate MAC" and "view INDEX WHAT RESULT".
-func (p *parser) wire(set *fact.Set, queries []fact.Query) {
+func (p *parser) networkProbes(set *fact.Set, queries []fact.Query) {
 	text, ok := p.take("other machines", "wire")
 	if !ok {
 		return

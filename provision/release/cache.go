@@ -73,7 +73,7 @@ func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if known, ok := s.known(before); ok {
+		if known, ok := s.cachedDigest(before); ok {
 			return known, nil
 		}
 		hash := sha256.New()
@@ -88,7 +88,7 @@ func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 		// Don't cache the digest of a recently written file. It could change again within the
 		// resolution of its timestamps.
 		if after == before && time.Since(time.Unix(0, after.Changed)) > 100*time.Millisecond {
-			s.remember(after, digest)
+			s.cacheDigest(after, digest)
 		}
 		return digest, nil
 	})
@@ -100,8 +100,8 @@ func (s *Store) cachePath(folder, key string) string {
 
 func (s *Store) stampPath(path string) string { return s.cachePath("stamps", path) }
 
-// known returns the cached digest of an unchanged file.
-func (s *Store) known(now stamp) (string, bool) {
+// cachedDigest returns the cached digest of an unchanged file.
+func (s *Store) cachedDigest(now stamp) (string, bool) {
 	var then stamp
 	if !readJSON(s.stampPath(now.Path), &then) || !isDigest(then.SHA256) {
 		return "", false
@@ -111,7 +111,7 @@ func (s *Store) known(now stamp) (string, bool) {
 	return digest, then == now
 }
 
-func (s *Store) remember(st stamp, digest string) {
+func (s *Store) cacheDigest(st stamp, digest string) {
 	st.SHA256 = digest
 	writeJSON(s.stampPath(st.Path), st)
 }
@@ -177,7 +177,7 @@ func (s *Store) keep(p *partial, digest string) error {
 		return err
 	}
 	if st, err := stampOf(path, p.File); err == nil { // safe to cache at once: no other process has written the file
-		s.remember(st, digest)
+		s.cacheDigest(st, digest)
 	}
 	return p.Close()
 }

@@ -42,10 +42,10 @@ func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 	}
 	if at.path != "" { // report a missing file now, not in the middle of an apply
 		if _, err := os.Stat(at.path); isMissing(err) {
-			return "", fmt.Errorf("find digest of %s: %w", w.title(), missing(at.path, s.versions(w)))
+			return "", fmt.Errorf("find digest of %s: %w", w.title(), missingFileError(at.path, s.versions(w)))
 		}
 	}
-	digest, err := s.published(ctx, w, at)
+	digest, err := s.digestFromChecksumFile(ctx, w, at)
 	if isMissing(err) && at.path != "" {
 		digest, err = s.HashFile(ctx, at.path)
 	}
@@ -88,15 +88,15 @@ func (s *Store) versions(w Wanted) []string {
 }
 
 func noChecksum(name, location string) error {
-	return &advised{
+	return &hintedError{
 		fmt.Errorf("%s: the source publishes no SHA-256 of it", location),
 		fmt.Sprintf("pin it in the inventory: artifacts { sha256 = { %q = \"…\" } }", name),
 	}
 }
 
-// published reads the digest from the source's checksum file. If there is none, the error satisfies
+// digestFromChecksumFile reads the digest from the source's checksum file. If there is none, the error satisfies
 // isMissing.
-func (s *Store) published(ctx context.Context, w Wanted, at target) (string, error) {
+func (s *Store) digestFromChecksumFile(ctx context.Context, w Wanted, at target) (string, error) {
 	location := w.ChecksumLocation
 	switch {
 	case filepath.IsAbs(w.Location): // a user's own file has no source
@@ -104,7 +104,7 @@ func (s *Store) published(ctx context.Context, w Wanted, at target) (string, err
 	case location == "" && (s.mirror != nil || at.path != ""):
 		location = w.Location + ".sha256"
 	case location == "":
-		return s.listed(ctx, w)
+		return s.digestFromGitHub(ctx, w)
 	}
 	from, err := s.locate(location)
 	if err != nil {
@@ -124,9 +124,9 @@ func (s *Store) published(ctx context.Context, w Wanted, at target) (string, err
 	return digest, nil
 }
 
-// listed reads the digest of a release asset from GitHub's API, for projects that publish no
+// digestFromGitHub reads the digest of a release asset from GitHub's API, for projects that publish no
 // checksum file (https://docs.github.com/en/rest/releases/releases#get-a-release-by-tag-name).
-func (s *Store) listed(ctx context.Context, w Wanted) (string, error) {
+func (s *Store) digestFromGitHub(ctx context.Context, w Wanted) (string, error) {
 	parts := strings.Split(w.Location, "/") // github.com/OWNER/PROJECT/releases/download/TAG/FILE
 	if len(parts) != 7 || parts[0] != "github.com" {
 		return "", noChecksum(w.Name, w.Location)

@@ -72,9 +72,9 @@ func (s *Store) download(ctx context.Context, from *url.URL, to *os.File, progre
 		counted := &counter{total: total, progress: progress}
 		if _, err := io.Copy(io.MultiWriter(to, hash, counted), body); err != nil {
 			if total >= 0 && counted.done < total {
-				return transferError{fmt.Errorf("%s: broke off after %d of %d bytes: %w", shown(from), counted.done, total, err)}
+				return transferError{fmt.Errorf("%s: broke off after %d of %d bytes: %w", redactedURL(from), counted.done, total, err)}
 			}
-			return transferError{fmt.Errorf("%s: %w", shown(from), err)}
+			return transferError{fmt.Errorf("%s: %w", redactedURL(from), err)}
 		}
 		digest = hex.EncodeToString(hash.Sum(nil))
 		return nil
@@ -102,7 +102,7 @@ func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, tot
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, from.String(), nil)
 	if err != nil {
 		cancel(nil)
-		return nil, 0, fmt.Errorf("%s: not a URL", shown(from))
+		return nil, 0, fmt.Errorf("%s: not a URL", redactedURL(from))
 	}
 	response, err := s.client.Do(request)
 	if err != nil {
@@ -111,12 +111,12 @@ func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, tot
 		if errors.As(err, &wrapped) {
 			err = wrapped.Err
 		}
-		return nil, 0, transferError{fmt.Errorf("%s: %w", shown(from), unconnected(err))}
+		return nil, 0, transferError{fmt.Errorf("%s: %w", redactedURL(from), withConnectionHint(err))}
 	}
 	if response.StatusCode != http.StatusOK {
 		response.Body.Close()
 		cancel(nil)
-		return nil, 0, &StatusError{URL: shown(from), Code: response.StatusCode, Status: response.Status}
+		return nil, 0, &StatusError{URL: redactedURL(from), Code: response.StatusCode, Status: response.Status}
 	}
 	watched := &watchedBody{ReadCloser: response.Body, ctx: ctx, cancel: cancel, stall: s.stall}
 	watched.timer = time.AfterFunc(s.stall, func() { cancel(errStalled) })
@@ -174,7 +174,7 @@ func (s *Store) retry(ctx context.Context, do func(context.Context) error) error
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !passing(err):
+		case !isTemporary(err):
 			return err
 		case try == tries:
 			return fmt.Errorf("%w (tried %d times)", err, tries)
@@ -190,8 +190,8 @@ type transferError struct{ error }
 
 func (e transferError) Unwrap() error { return e.error }
 
-// passing reports whether err is a temporary network error.
-func passing(err error) bool {
+// isTemporary reports whether err is a temporary network error.
+func isTemporary(err error) bool {
 	var (
 		status    *StatusError
 		resolve   *net.DNSError

@@ -61,34 +61,34 @@ func (e *StatusError) Hint() string {
 	return ""
 }
 
-// advised is an error with advice.
-type advised struct {
+// hintedError is an error with advice.
+type hintedError struct {
 	error
 	hint string
 }
 
-func (e *advised) Unwrap() error { return e.error }
+func (e *hintedError) Unwrap() error { return e.error }
 
 // Hint tells the user what to do.
-func (e *advised) Hint() string { return e.hint }
+func (e *hintedError) Hint() string { return e.hint }
 
-// unconnected adds advice to the error of a connection that could not be made.
-func unconnected(err error) error {
+// withConnectionHint adds advice to the error of a connection that could not be made.
+func withConnectionHint(err error) error {
 	var dial *net.OpError
 	if !errors.As(err, &dial) || dial.Op != "dial" {
 		return err
 	}
-	return &advised{err, "is this machine on the internet? HTTPS_PROXY names a proxy; without either, `source` in the inventory's artifacts block names a mirror or a directory"}
+	return &hintedError{err, "is this machine on the internet? HTTPS_PROXY names a proxy; without either, `source` in the inventory's artifacts block names a mirror or a directory"}
 }
 
-// missing returns the error for a file that a local source lacks. versions lists the available
+// missingFileError returns the error for a file that a local source lacks. versions lists the available
 // versions.
-func missing(path string, versions []string) error {
+func missingFileError(path string, versions []string) error {
 	hint := "put the file there, as `kinstall bundle` does: a directory holds what `wget -x` of the official locations would give, HOST/PATH"
 	if len(versions) > 0 {
 		hint = fmt.Sprintf("the source has %s: set one of these versions in the inventory, or %s", strings.Join(versions, ", "), hint)
 	}
-	return &advised{fmt.Errorf("%s: %w", path, fs.ErrNotExist), hint}
+	return &hintedError{fmt.Errorf("%s: %w", path, fs.ErrNotExist), hint}
 }
 
 // isMissing reports whether the source has no such file.

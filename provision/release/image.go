@@ -111,16 +111,16 @@ func registryError(image string, err error) error {
 		}
 		return fmt.Errorf("pull image: %w", &StatusError{URL: image, Code: answer.StatusCode, Status: status})
 	}
-	return fmt.Errorf("pull %s: %w", image, unconnected(err))
+	return fmt.Errorf("pull %s: %w", image, withConnectionHint(err))
 }
 
-// encrypted rejects plain HTTP, to which the registry client falls back for private addresses. Only
+// httpsOnly rejects plain HTTP, to which the registry client falls back for private addresses. Only
 // HTTPS authenticates which image a tag refers to. Loopback addresses are exempt.
-type encrypted struct{ http.RoundTripper }
+type httpsOnly struct{ http.RoundTripper }
 
 var errUnencrypted = errors.New("the registry does not speak https")
 
-func (t encrypted) RoundTrip(request *http.Request) (*http.Response, error) {
+func (t httpsOnly) RoundTrip(request *http.Request) (*http.Response, error) {
 	host := request.URL.Hostname()
 	ip := net.ParseIP(host)
 	if request.URL.Scheme != "https" && host != "localhost" && (ip == nil || !ip.IsLoopback()) {

@@ -213,7 +213,7 @@ func TestRegistryMustEncrypt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = encrypted{roundTrip(func() (*http.Response, error) { return &http.Response{}, nil })}.RoundTrip(request)
+		_, err = httpsOnly{roundTrip(func() (*http.Response, error) { return &http.Response{}, nil })}.RoundTrip(request)
 		if (err == nil) != want {
 			t.Errorf("%s: error %v", address, err)
 		}

@@ -22,7 +22,7 @@ func RegistryLocation(repository, kind, sha256 string) string {
 var registryLocation = regexp.MustCompile(`^(.+)/(manifests|blobs)/sha256-([0-9a-f]{64})$`)
 
 func (s *Store) registryOptions(ctx context.Context) []remote.Option {
-	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(encrypted{s.transport}), remote.WithAuthFromKeychain(authn.DefaultKeychain)}
+	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(httpsOnly{s.transport}), remote.WithAuthFromKeychain(authn.DefaultKeychain)}
 }
 
 // pullFile downloads a RegistryLocation and returns its digest.

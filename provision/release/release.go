@@ -176,9 +176,9 @@ func (s *Store) setSource(source string) error {
 	case u.Scheme == "https" && u.Host != "" && u.RawQuery == "" && u.Fragment == "":
 		s.mirror = u
 	case u.Scheme == "http":
-		return fmt.Errorf("source of artifacts %s: http is not encrypted and not supported; use https", shown(u))
+		return fmt.Errorf("source of artifacts %s: http is not encrypted and not supported; use https", redactedURL(u))
 	default:
-		return fmt.Errorf("source of artifacts %s: expected an absolute path, file:///PATH or https://HOST/PATH", shown(u))
+		return fmt.Errorf("source of artifacts %s: expected an absolute path, file:///PATH or https://HOST/PATH", redactedURL(u))
 	}
 	return nil
 }
@@ -191,13 +191,13 @@ type target struct {
 
 func (t target) String() string {
 	if t.url != nil {
-		return shown(t.url)
+		return redactedURL(t.url)
 	}
 	return t.path
 }
 
-// shown formats a URL for an error, without its credentials.
-func shown(u *url.URL) string {
+// redactedURL formats a URL for an error, without its credentials.
+func redactedURL(u *url.URL) string {
 	c := *u
 	c.User = nil
 	return c.String()
@@ -221,7 +221,7 @@ func (s *Store) locate(location string) (target, error) {
 		return target{path: filepath.Clean(location)}, nil
 	}
 	host, rest, ok := strings.Cut(location, "/")
-	if !ok || !hostForm.MatchString(host) || !fs.ValidPath(location) || strings.ContainsFunc(rest, unfit) {
+	if !ok || !hostForm.MatchString(host) || !fs.ValidPath(location) || strings.ContainsFunc(rest, invalidInPath) {
 		return target{}, fmt.Errorf("%q is not the location of an artifact, HOST/PATH", location)
 	}
 	switch {
@@ -236,8 +236,8 @@ func (s *Store) locate(location string) (target, error) {
 	}
 }
 
-// unfit reports whether r is invalid in a URL path or a file path.
-func unfit(r rune) bool { return r < ' ' || r == 0x7f || strings.ContainsRune(`\?#%`, r) }
+// invalidInPath reports whether r is invalid in a URL path or a file path.
+func invalidInPath(r rune) bool { return r < ' ' || r == 0x7f || strings.ContainsRune(`\?#%`, r) }
 
 // fromRegistry returns the image for a location whose archive must be pulled from a registry.
 func (s *Store) fromRegistry(location string) (image Image, ok bool) {

@@ -744,7 +744,7 @@ func TestHashIsRemembered(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.remember(st, digest)
+		s.cacheDigest(st, digest)
 	}
 	remembered(otherDigest)
 	if got := hash(); got != otherDigest {
@@ -769,7 +769,7 @@ func TestFullDiskIsNotRetried(t *testing.T) {
 		t.Skip("no /dev/full")
 	}
 	defer full.Close()
-	if _, err := io.Copy(full, bytes.NewReader([]byte("x"))); err == nil || passing(transferError{err}) {
+	if _, err := io.Copy(full, bytes.NewReader([]byte("x"))); err == nil || isTemporary(transferError{err}) {
 		t.Errorf("error %v passes for one of the network", err)
 	}
 }

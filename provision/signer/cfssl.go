@@ -122,13 +122,13 @@ func (c *cfssl) Sign(ctx context.Context, r Request) ([]byte, error) {
 	post.Header.Set("Content-Type", "application/json")
 	response, err := c.client.Do(post)
 	if err != nil {
-		return nil, c.late(ctx, err)
+		return nil, c.timeoutError(ctx, err)
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	switch {
 	case err != nil:
-		return nil, c.late(ctx, err)
+		return nil, c.timeoutError(ctx, err)
 	case len(text) > maxAnswer:
 		return nil, fmt.Errorf("answered with more than %d bytes", maxAnswer)
 	}
@@ -158,8 +158,8 @@ func status(r *http.Response) string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, http.StatusText(r.StatusCode)))
 }
 
-// late replaces err with a timeout message if the deadline has passed.
-func (c *cfssl) late(ctx context.Context, err error) error {
+// timeoutError replaces err with a timeout message if the deadline has passed.
+func (c *cfssl) timeoutError(ctx context.Context, err error) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("gave no answer within %s", c.timeout)
 	}

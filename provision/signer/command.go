@@ -50,7 +50,7 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
-	out, errs := &bounded{limit: maxAnswer, full: cancel}, &bounded{limit: 4 * maxQuoted}
+	out, errs := &limitedBuffer{limit: maxAnswer, full: cancel}, &limitedBuffer{limit: 4 * maxQuoted}
 	cmd.Stdout, cmd.Stderr = out, errs
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) {
@@ -73,16 +73,16 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return out.text, nil
 }
 
-// bounded stores output up to a limit, and then calls full if it is set. It does not embed a
+// limitedBuffer stores output up to a limit, and then calls full if it is set. It does not embed a
 // buffer, whose ReadFrom would bypass the limit in Write.
-type bounded struct {
+type limitedBuffer struct {
 	text  []byte
 	limit int
 	over  bool
 	full  func()
 }
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *limitedBuffer) Write(p []byte) (int, error) {
 	room := b.limit - len(b.text)
 	b.text = append(b.text, p[:min(room, len(p))]...)
 	if len(p) > room && !b.over {

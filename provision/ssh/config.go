@@ -53,10 +53,10 @@ type configFile struct {
 // configBlock is the section after a Host or Match line.
 type configBlock struct {
 	*ssh_config.Host
-	// untaken is the position of a Match condition that only ssh can evaluate. Such a block is
+	// unsupported is the position of a Match condition that only ssh can evaluate. Such a block is
 	// ignored.
-	untaken  string
-	included map[ssh_config.Node][]*configFile
+	unsupported string
+	included    map[ssh_config.Node][]*configFile
 }
 
 const (
@@ -136,7 +136,7 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	for i, host := range parsed.Hosts {
 		block := configBlock{Host: host, included: map[ssh_config.Node][]*configFile{}}
 		if i < len(untaken) {
-			block.untaken = untaken[i]
+			block.unsupported = untaken[i]
 		}
 		for _, node := range host.Nodes {
 			kv, ok := node.(*ssh_config.KV)
@@ -196,8 +196,8 @@ func (f *configFile) visit(alias string, line func(place, key, value string)) (n
 		switch {
 		case !b.Matches(alias):
 			continue
-		case b.untaken != "":
-			line(b.untaken, "match", "")
+		case b.unsupported != "":
+			line(b.unsupported, "match", "")
 			continue
 		}
 		named = named || b.names(alias)
@@ -349,7 +349,7 @@ func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 		}
 	}
 	if open.Bastion {
-		t.Bastion = c.through(t, s.Jumps, 0)
+		t.Bastion = c.lastJumpHost(t, s.Jumps, 0)
 	}
 	return t
 }
@@ -371,9 +371,9 @@ type Open struct{ Address, Port, User, KeyFiles, KnownHosts, Bastion bool }
 
 func bastionName(address string) string { return "bastion " + address }
 
-// through returns the last jump host before a target, linked to the earlier ones. It returns nil if
+// lastJumpHost returns the last jump host before a target, linked to the earlier ones. It returns nil if
 // there are none.
-func (c *Config) through(t Target, jumps []Jump, depth int) *Target {
+func (c *Config) lastJumpHost(t Target, jumps []Jump, depth int) *Target {
 	if len(jumps) == 0 || depth > maxBastions+1 {
 		return nil
 	}
@@ -402,6 +402,6 @@ func (c *Config) through(t Target, jumps []Jump, depth int) *Target {
 	} else {
 		jumps = jumps[:len(jumps)-1]
 	}
-	hop.Bastion = c.through(hop, jumps, depth+1)
+	hop.Bastion = c.lastJumpHost(hop, jumps, depth+1)
 	return &hop
 }

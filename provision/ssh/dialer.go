@@ -35,9 +35,9 @@ const (
 	// connectTimeout limits all attempts to connect to a host together.
 	connectTimeout = time.Minute
 
-	// bastionFailureKept is how long a bastion's connection error is cached for the hosts behind
+	// bastionFailureCacheTime is how long a bastion's connection error is cached for the hosts behind
 	// it.
-	bastionFailureKept = 30 * time.Second
+	bastionFailureCacheTime = 30 * time.Second
 )
 
 // Options configure a Dialer. The zero value is ready for use.
@@ -130,7 +130,7 @@ func (d *Dialer) Close() error {
 func (d *Dialer) Dial(ctx context.Context, t Target) (*Client, error) {
 	client, err := d.dialThrough(ctx, t)
 	if err != nil && len(t.Untaken) > 0 && ctx.Err() == nil {
-		err = &untakenError{err, t.Untaken}
+		err = &unsupportedConfigError{err, t.Untaken}
 	}
 	return client, err
 }
@@ -184,7 +184,7 @@ func (b *bastion) stale() bool {
 		return false
 	}
 	if b.err != nil {
-		return time.Since(b.failedAt) > bastionFailureKept
+		return time.Since(b.failedAt) > bastionFailureCacheTime
 	}
 	select {
 	case <-b.client.Done():

@@ -84,16 +84,16 @@ func (e *AuthError) Hint() string {
 	return fmt.Sprintf("put one of the offered public keys into ~%s/.ssh/authorized_keys on the host, or name another key or user in the inventory", e.User)
 }
 
-// untakenError extends an error's hint with the unsupported lines of the user's SSH configuration.
-type untakenError struct {
+// unsupportedConfigError extends an error's hint with the unsupported lines of the user's SSH configuration.
+type unsupportedConfigError struct {
 	error
 	lines []string
 }
 
-func (e *untakenError) Unwrap() error { return e.error }
+func (e *unsupportedConfigError) Unwrap() error { return e.error }
 
 // Hint tells the user what to do.
-func (e *untakenError) Hint() string {
+func (e *unsupportedConfigError) Hint() string {
 	text := "kinstall does not follow " + strings.Join(e.lines, ", ") + ": say in the inventory's ssh block what is needed (docs/guides/ssh.md)"
 	if hint := Hint(e.error); hint != "" {
 		text = hint + "\n" + text

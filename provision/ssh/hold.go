@@ -19,8 +19,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// patience is the number of missed heartbeats after which the host considers a lock's holder dead.
-const patience = 4
+// maxMissedHeartbeats is the number of missed heartbeats after which the host considers a lock's holder dead.
+const maxMissedHeartbeats = 4
 
 // releaseTimeout limits the wait for a lock's remote process to exit.
 const releaseTimeout = 5 * time.Second
@@ -49,7 +49,7 @@ func (l *Lock) Release() {
 	l.once.Do(func() {
 		close(l.stop)
 		go func() { // the write can block if the network drops all packets
-			_, _ = io.WriteString(l.stdin, farewell+"\n")
+			_, _ = io.WriteString(l.stdin, releaseLine+"\n")
 			_ = l.stdin.Close()
 		}()
 		timer := time.NewTimer(releaseTimeout)
@@ -85,7 +85,7 @@ func NewToken() string { return rand.Text() }
 // host notices the missing heartbeat within four keepalive intervals. The error is a *LockedError
 // if another process holds the lock, or if a fenced script of a previous holder is still running.
 func (c *Client) Hold(ctx context.Context, path string, claim Claim) (*Lock, error) {
-	return c.take(ctx, path, claim, "")
+	return c.acquireLock(ctx, path, claim, "")
 }
 
 // Retake reacquires a lock that was lost with its connection. The file must still hold the claim's
@@ -95,10 +95,10 @@ func (c *Client) Hold(ctx context.Context, path string, claim Claim) (*Lock, err
 // Retake kills the holder process of the lost connection if it is still running. The error is a
 // *LockedError if that does not free the lock within 2 s.
 func (c *Client) Retake(ctx context.Context, path string, claim Claim) (*Lock, error) {
-	return c.take(ctx, path, claim, "yes")
+	return c.acquireLock(ctx, path, claim, "yes")
 }
 
-func (c *Client) take(ctx context.Context, path string, claim Claim, again string) (*Lock, error) {
+func (c *Client) acquireLock(ctx context.Context, path string, claim Claim, again string) (*Lock, error) {
 	label := "lock " + path
 	cmd := Command{Label: label, Root: c.target.Become, Script: c.lockScript(path, claim, again)}
 	if err := c.readyToBecome(ctx, cmd.Root); err != nil {
@@ -159,8 +159,8 @@ func (c *Client) take(ctx context.Context, path string, claim Claim, again strin
 // ID.err hold the output. The script and Outcome race to create the file ID. If Outcome wins, the
 // script never runs.
 
-// farewell is the line that releases a lock. Heartbeats are empty lines.
-const farewell = "release"
+// releaseLine is the line that releases a lock. Heartbeats are empty lines.
+const releaseLine = "release"
 
 // holderTimeout limits the wait for the holder process of a lost connection to exit. writersTimeout
 // limits the wait for a previous holder's scripts and for the host's periodic repair, which runs
@@ -228,7 +228,7 @@ while :; do
 	esac
 done
 `, shell.Quote(path), shell.Quote(clean.Text(strings.ReplaceAll(claim.Holder, "\n", " "))), shell.Quote(claim.Token), shell.Quote(again),
-		(patience * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()))
+		(maxMissedHeartbeats * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()))
 }
 
 // Exit codes for a fenced script that has no exit code of its own.
@@ -343,12 +343,12 @@ exit "$state"
 
 // Fenced reports whether err means that a fenced script did not run because the lock's token has
 // changed. holder is "" if the lock is free, for example after a reboot.
-func Fenced(err error) (holder string, is bool) { return saidAfter(err, exitFenced, fenced) }
+func Fenced(err error) (holder string, is bool) { return cutExitMessage(err, exitFenced, fenced) }
 
 // Unended reports whether err means that a fenced script has no outcome, and returns its state.
-func Unended(err error) (state string, is bool) { return saidAfter(err, exitUnended, unended) }
+func Unended(err error) (state string, is bool) { return cutExitMessage(err, exitUnended, unended) }
 
-func saidAfter(err error, code int, opening string) (rest string, is bool) {
+func cutExitMessage(err error, code int, opening string) (rest string, is bool) {
 	var exit *ExitError
 	if !errors.As(err, &exit) || exit.ExitCode != code {
 		return "", false

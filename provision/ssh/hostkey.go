@@ -60,8 +60,8 @@ func knownHostsLine(t *Target, key gossh.PublicKey) string {
 	return knownhosts.Line([]string{t.hostPort()}, key)
 }
 
-// shown formats a key as its type and fingerprint.
-func shown(key gossh.PublicKey) string { return key.Type() + " " + gossh.FingerprintSHA256(key) }
+// formatKey formats a key as its type and fingerprint.
+func formatKey(key gossh.PublicKey) string { return key.Type() + " " + gossh.FingerprintSHA256(key) }
 
 const compareKeys = `compare the fingerprint with what "ssh-keygen -lf FILE" prints for each /etc/ssh/ssh_host_*_key.pub on the host's own console`
 
@@ -117,8 +117,8 @@ func pinned(t *Target) *verifier {
 			if gossh.FingerprintSHA256(key) == strings.TrimRight(t.Fingerprint, "=") {
 				return nil
 			}
-			if !slices.Contains(others, shown(key)) {
-				others = append(others, shown(key))
+			if !slices.Contains(others, formatKey(key)) {
+				others = append(others, formatKey(key))
 			}
 			return hostKeyError(t, HostKeyMismatch, key,
 				fmt.Sprintf("the host key of %s does not have the pinned fingerprint: it shows %s, want %s", t.hostPort(), strings.Join(others, ", "), t.Fingerprint),
@@ -262,7 +262,7 @@ func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.name(), err)
 	}
-	problem := file.judge(t, path, key)
+	problem := file.checkKey(t, path, key)
 	switch {
 	case problem == nil:
 		return nil
@@ -278,8 +278,8 @@ func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
 	return nil
 }
 
-// judge returns the problem with a host key, or nil.
-func (f *hostsFile) judge(t *Target, path string, key gossh.PublicKey) *HostKeyError {
+// checkKey returns the problem with a host key, or nil.
+func (f *hostsFile) checkKey(t *Target, path string, key gossh.PublicKey) *HostKeyError {
 	address := t.hostPort()
 	err := f.check(address, noAddr(), key)
 	plain, authorities := f.lines(address)
@@ -295,26 +295,26 @@ func (f *hostsFile) judge(t *Target, path string, key gossh.PublicKey) *HostKeyE
 		err = errors.New("the key of a certificate authority is not a host key")
 	case errors.As(err, &revoked):
 		return hostKeyError(t, HostKeyRevoked, key,
-			fmt.Sprintf("the host key of %s is revoked: it shows %s, see %s:%d", address, shown(key), revoked.Revoked.Filename, revoked.Revoked.Line),
+			fmt.Sprintf("the host key of %s is revoked: it shows %s, see %s:%d", address, formatKey(key), revoked.Revoked.Filename, revoked.Revoked.Line),
 			"give the host a new key; this one must not be trusted any more")
 	case !errors.As(err, &unknown): // an invalid certificate
 	case len(plain) > 0:
 		var known []string
 		for _, k := range plain {
-			known = append(known, fmt.Sprintf("%s:%d has %s", k.Filename, k.Line, shown(k.Key)))
+			known = append(known, fmt.Sprintf("%s:%d has %s", k.Filename, k.Line, formatKey(k.Key)))
 		}
 		return hostKeyError(t, HostKeyChanged, key,
-			fmt.Sprintf("THE HOST KEY OF %s HAS CHANGED: it shows %s but %s", address, shown(key), strings.Join(known, ", ")),
+			fmt.Sprintf("THE HOST KEY OF %s HAS CHANGED: it shows %s but %s", address, formatKey(key), strings.Join(known, ", ")),
 			fmt.Sprintf("either the host was installed anew or somebody is in between: %s; only if it is the same, replace the lines named above by:\n%s", compareKeys, knownHostsLine(t, key)))
 	case len(authorities) > 0:
 		err = fmt.Errorf("%s:%d wants a certificate, the host shows a plain key", authorities[0].Filename, authorities[0].Line)
 	default:
 		return hostKeyError(t, HostKeyUnknown, key,
-			fmt.Sprintf("the host key of %s is not in %s: it shows %s", address, path, shown(key)),
+			fmt.Sprintf("the host key of %s is not in %s: it shows %s", address, path, formatKey(key)),
 			fmt.Sprintf("%s; if it is the same, add this line to %s:\n%s", compareKeys, path, knownHostsLine(t, key)))
 	}
 	return hostKeyError(t, HostKeyCertificate, key,
-		fmt.Sprintf("the host certificate of %s is not accepted: it shows %s: %v", address, shown(key), err),
+		fmt.Sprintf("the host certificate of %s is not accepted: it shows %s: %v", address, formatKey(key), err),
 		"sign the host's key with the host CA, for a principal equal to its address, and name the certificate as HostCertificate in its sshd_config")
 }
 

@@ -12,10 +12,10 @@ const (
 	defaultMaxOutput = 1 << 20
 	// maxLogin limits the output before the mark, which comes from login scripts and sudo.
 	maxLogin = 64 << 10
-	// halfKept is how much is kept from each end of standard error. maxErrors limits how much may
+	// errorBytesPerEnd is how much is kept from each end of standard error. maxErrors limits how much may
 	// arrive in total.
-	halfKept  = 32 << 10
-	maxErrors = 64 << 20
+	errorBytesPerEnd = 32 << 10
+	maxErrors        = 64 << 20
 )
 
 // An OutputError reports that a host was disconnected because it sent too much output. The
@@ -46,7 +46,7 @@ type output struct {
 
 	mu     sync.Mutex
 	kept   []byte // the whole stream, or its beginning
-	tail   []byte // the last bytes; at least halfKept if that many arrived
+	tail   []byte // the last bytes; at least errorBytesPerEnd if that many arrived
 	total  int
 	marked bool
 	over   bool
@@ -95,11 +95,11 @@ func (o *output) keep(p []byte) {
 		o.kept = append(o.kept, p...)
 		return
 	}
-	room := min(halfKept-len(o.kept), len(p))
+	room := min(errorBytesPerEnd-len(o.kept), len(p))
 	o.kept = append(o.kept, p[:room]...)
 	o.tail = append(o.tail, p[room:]...)
-	if len(o.tail) > 2*halfKept {
-		o.tail = append(o.tail[:0], o.tail[len(o.tail)-halfKept:]...)
+	if len(o.tail) > 2*errorBytesPerEnd {
+		o.tail = append(o.tail[:0], o.tail[len(o.tail)-errorBytesPerEnd:]...)
 	}
 }
 
@@ -130,7 +130,7 @@ func (o *output) Bytes() []byte {
 	if len(o.tail) == 0 {
 		return o.kept[:len(o.kept):len(o.kept)]
 	}
-	tail := o.tail[max(0, len(o.tail)-halfKept):]
+	tail := o.tail[max(0, len(o.tail)-errorBytesPerEnd):]
 	var note []byte
 	if cut := o.total - len(o.kept) - len(tail); cut > 0 {
 		note = fmt.Appendf(nil, "\n[%d bytes are left out here]\n", cut)
