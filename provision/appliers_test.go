@@ -13,7 +13,7 @@ import (
 )
 
 // Every kind has an applier. It has a remover exactly if its descriptor is Removable.
-func TestEveryKindIsCarriedOut(t *testing.T) {
+func TestEveryKindHasAnApplier(t *testing.T) {
 	known := map[resource.Kind]bool{}
 	for kind, d := range resource.Kinds() {
 		known[kind] = true
@@ -37,7 +37,7 @@ func TestEveryKindIsCarriedOut(t *testing.T) {
 }
 
 // A kind that is declared in plan/resource/NAME.go has its applier in apply_NAME.go.
-func TestAppliersAreNamedAsTheirKinds(t *testing.T) {
+func TestApplierFilesMatchResourceFiles(t *testing.T) {
 	applier := regexp.MustCompile(`(?m)^func apply\w+\(.* resource\.(\w+)\) \(fact\.Record`)
 	files, _ := filepath.Glob("*.go")
 	found := 0

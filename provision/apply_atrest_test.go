@@ -105,7 +105,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 }
 
 // A stage is recorded under the file's ID. It is rolled back if the API server does not load it.
-func TestEncryptionStageIsTakenBack(t *testing.T) {
+func TestEncryptionStageIsRolledBack(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("old"), Read: true})
@@ -162,7 +162,7 @@ func TestEncryptionStageIsTakenBack(t *testing.T) {
 }
 
 // A key whose fingerprint differs from the plan's is not written.
-func TestEncryptionKeyIsAnother(t *testing.T) {
+func TestEncryptionKeyMismatch(t *testing.T) {
 	f, path := withStorageKeys(t)
 	other := ring("old")
 	other["secrets"][0].Fingerprint = "another"
@@ -176,7 +176,7 @@ func TestEncryptionKeyIsAnother(t *testing.T) {
 }
 
 // Keys are created only once.
-func TestEncryptionKeyIsMade(t *testing.T) {
+func TestEncryptionKeyIsCreated(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step(plan.Operator, resource.EncryptionKey{Name: "new"})
 	f.step(plan.Operator, resource.EncryptionKey{Name: "given", Given: []byte("0123456789abcdef")})

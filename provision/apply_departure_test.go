@@ -55,7 +55,7 @@ func (f *testFleet) leave(t *testing.T, name string) {
 
 // A host that was removed from the inventory is reached at its recorded address. Its services are
 // stopped, its files are deleted, and then its record is dropped.
-func TestHostLeaves(t *testing.T) {
+func TestHostRemoval(t *testing.T) {
 	f := appliedFleet(t)
 	h := f.hosts["huashan"]
 	file := h.path("/etc/member.env")
@@ -98,7 +98,7 @@ func TestHostLeaves(t *testing.T) {
 
 // A dead run's unconfirmed changes are confirmed on a removed host too. A rollback during the
 // removal would leave files behind.
-func TestHostLeavesAfterARunThatDied(t *testing.T) {
+func TestHostRemovalAfterACrashedRun(t *testing.T) {
 	f := appliedFleet(t)
 	h := f.hosts["huashan"]
 	h.revertible(t)
@@ -117,7 +117,7 @@ func TestHostLeavesAfterARunThatDied(t *testing.T) {
 }
 
 // If a host can't be removed, plan and apply report why and change nothing.
-func TestHostLeavesUnreached(t *testing.T) {
+func TestHostRemovalIsBlocked(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit func(t *testing.T, f *testFleet)
 		want string
@@ -180,7 +180,7 @@ func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 
 // In a running cluster, a new host is recorded before it is changed, so an interrupted run leaves
 // no untracked host.
-func TestHostsAreRememberedFirst(t *testing.T) {
+func TestHostListIsRecordedFirst(t *testing.T) {
 	f := appliedFleet(t)
 	next := newHost(t)
 	next.program(t, "systemctl", systemctl)
@@ -222,7 +222,7 @@ esac
 `
 
 // All of the kubelet's containers are stopped on a removed host.
-func TestContainersEnd(t *testing.T) {
+func TestContainersStopOnARemovedHost(t *testing.T) {
 	needRoot(t)
 	for _, runtime := range []string{"containerd.service", plan.DockerUnit} {
 		t.Run(runtime, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 // A data directory changes owner recursively, after any process of another user has stopped.
 // Nothing outside it changes.
-func TestDirectoryChangesHands(t *testing.T) {
+func TestDirectoryChangesOwner(t *testing.T) {
 	needRoot(t)
 	const daemon = 1 // UID and GID of "daemon" on every Debian system
 	other := exec.Command("sleep", "600")
@@ -106,7 +106,7 @@ esac
 }
 
 // Data of a deleted user returns to its numeric owner, and no user is created.
-func TestDirectoryGoesBackToANumber(t *testing.T) {
+func TestDirectoryReturnsToANumericOwner(t *testing.T) {
 	needRoot(t)
 	bin, data := t.TempDir(), t.TempDir()
 	for _, program := range []string{"systemctl", "groupadd", "useradd"} {

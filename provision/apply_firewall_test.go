@@ -9,7 +9,7 @@ import (
 )
 
 // kube-router's network policy rules are deleted atomically after it exits. Other rules stay.
-func TestPolicyRulesGo(t *testing.T) {
+func TestPolicyRulesAreRemoved(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // the process exits after the first check

@@ -51,7 +51,7 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 }
 
 // A changed member list is reported as a stale plan.
-func TestAnotherListIsStale(t *testing.T) {
+func TestChangedMemberListIsStale(t *testing.T) {
 	err := stale(fmt.Errorf("add wudang: %w", cluster.ErrMoved))
 	if !errors.Is(err, fleet.ErrStale) || !errors.Is(err, cluster.ErrMoved) {
 		t.Errorf("%v", err)

@@ -14,7 +14,7 @@ import (
 
 // What an object is held against before it is applied: what the plan saw, or
 // nothing if it is judged only then.
-func TestSeenObject(t *testing.T) {
+func TestObservedObject(t *testing.T) {
 	o := resource.Object{APIVersion: "v1", Kind: "Service", Namespace: "kube-system", Name: "kube-dns"}
 	facts := fact.NewSet(fact.Host{})
 	facts.Put(o.Queries()[0].Key(), fact.Object{Exists: true, Live: "a"})

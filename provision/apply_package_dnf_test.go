@@ -56,7 +56,7 @@ func TestPackagesOfRHEL(t *testing.T) {
 
 // RHEL's keepalived package includes a harmless configuration file, which does not make the plan
 // stale. Neither does a secret that a package generates.
-func TestPackageBringsFile(t *testing.T) {
+func TestPackageInstallsAManagedFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	keepalived := f.step("shaolin", resource.Package{Name: "keepalived"})
@@ -119,7 +119,7 @@ echo done >>"$HOST/dnf"
 }
 
 // A file with another path on a distribution family is written and recorded under that path.
-func TestFileElsewhere(t *testing.T) {
+func TestFileWithADistributionSpecificPath(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	there := resource.File{Path: h.path("/usr/share/nginx/modules/zz.conf"), Content: "rhel", Ownership: self(t, 0o644)}

@@ -41,7 +41,7 @@ func TestPackagesAreInstalledTogether(t *testing.T) {
 }
 
 // On Ubuntu, needrestart would restart all users of an updated library, on all hosts at once.
-func TestNothingElseIsRestarted(t *testing.T) {
+func TestPackagesRestartNoOtherServices(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "apt-get", `if [ -z "${NEEDRESTART_SUSPEND-}" ]; then echo "nginx.service" >>"$HOST/restarted"; fi`)
@@ -92,7 +92,7 @@ func TestPackageManagerIsBusy(t *testing.T) {
 
 // Packages start only the services that kinstall does not configure. kinstall's policy-rc.d is
 // removed afterwards, and a user's own is kept.
-func TestServicesAreHeldBack(t *testing.T) {
+func TestPackagesDoNotStartServices(t *testing.T) {
 	for _, own := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own policy %v", own), func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "emei")

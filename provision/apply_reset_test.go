@@ -196,7 +196,7 @@ func TestResetHost(t *testing.T) {
 
 // kinstall's own files are never saved as originals, even if an installation died before it wrote
 // any state and the inventory then changed.
-func TestOriginalsAreNotedOnce(t *testing.T) {
+func TestOriginalsAreSavedOnce(t *testing.T) {
 	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]
 	if err := os.Remove(h.path(fact.StatePath)); err != nil {

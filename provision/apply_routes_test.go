@@ -88,7 +88,7 @@ func (n namespace) judge(r resource.StaticRoutes, record fact.Record) resource.C
 }
 
 // Deleting routes succeeds even if their tunnel is deleted concurrently.
-func TestRoutesGoWithTheirTunnel(t *testing.T) {
+func TestRoutesDisappearWithTheirTunnel(t *testing.T) {
 	n := newNamespace(t)
 	n.run("set -e\nip link add tunnel type vxlan id 1 dstport 8472 dev kin0\nip link set tunnel up\nip route add 10.244.1.0/24 via 10.244.1.0 dev tunnel onlink\nip route add 10.244.2.0/24 via 10.88.0.2 metric 64\n", nil)
 	const deletesIt = "ip() { case $* in *' route del '*) command ip link del tunnel ;; esac; command ip \"$@\"; }\n"

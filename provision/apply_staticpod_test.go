@@ -18,7 +18,7 @@ import (
 )
 
 // The new manifest is moved out and back only after the old pod is gone, and ends up in place.
-func TestRenewPod(t *testing.T) {
+func TestReplacePod(t *testing.T) {
 	const uid = "pod38f99970bfda0ef97e052486fdade2d6"
 	for _, c := range []struct {
 		name    string
@@ -97,7 +97,7 @@ exec /bin/mv "$@"
 }
 
 // If the host loses power while the manifest is moved aside, the next run removes that file.
-func TestRenewPodLosesPower(t *testing.T) {
+func TestReplacePodLosesPower(t *testing.T) {
 	dir := t.TempDir()
 	pod := resource.StaticPod{Name: "kube-apiserver", Path: filepath.Join(dir, "kube-apiserver.yaml")}
 	if err := os.WriteFile(pod.Path, []byte("new"), 0o600); err != nil {

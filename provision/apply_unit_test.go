@@ -235,7 +235,7 @@ esac
 }
 
 // systemd is always reloaded, except for a new unit that it has already loaded.
-func TestUnitsAreReadAnew(t *testing.T) {
+func TestUnitFilesAreReloaded(t *testing.T) {
 	const known = "LoadState=loaded\\nUnitFileState=enabled\\nNeedDaemonReload=no\\n"
 	for _, c := range []struct {
 		name, was, says string
@@ -272,7 +272,7 @@ esac
 
 // Replacing a load balancer fails if the new one can't be enabled, because it would be missing
 // after the next boot.
-func TestReplaceSeesEveryFailure(t *testing.T) {
+func TestReplaceReportsEveryFailure(t *testing.T) {
 	for _, fails := range []string{"daemon-reload", "enable", "disable"} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\nif [ \"$1\" = "+fails+" ]; then exit 4; fi\n"), 0o755); err != nil {

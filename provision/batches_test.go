@@ -61,7 +61,7 @@ func TestBatchedStepsShareScripts(t *testing.T) {
 }
 
 // A step fails if the host does not report its result.
-func TestBatchedStepsWithoutAnEnd(t *testing.T) {
+func TestBatchedStepsWithoutAResult(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	joined := 0
 	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {
@@ -107,7 +107,7 @@ func TestBatchedStepsThatAreKilled(t *testing.T) {
 
 // Ready services start in one script, after the host's files. Each has its own result, and those
 // that started are recorded.
-func TestProgramsShareAScript(t *testing.T) {
+func TestBinariesShareAScript(t *testing.T) {
 	needRoot(t)
 	for _, broken := range []string{"none", "b.service"} {
 		f := newFleet(t, fleet.Options{}, "shaolin")

@@ -6,7 +6,7 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-func TestCanDoWithout(t *testing.T) {
+func TestMayStopMember(t *testing.T) {
 	well := func(names ...string) (members []cluster.MemberHealth) {
 		for _, name := range names {
 			members = append(members, cluster.MemberHealth{Name: name})
@@ -34,7 +34,7 @@ func TestCanDoWithout(t *testing.T) {
 }
 
 // The etcd gate passes if a quorum is healthy and all unhealthy members are explicitly excluded.
-func TestServesWithout(t *testing.T) {
+func TestHealthyWithout(t *testing.T) {
 	health := func(leader string, ill ...string) cluster.Health {
 		h := cluster.Health{Leader: leader}
 		for _, name := range []string{"shaolin", "wudang", "emei"} {

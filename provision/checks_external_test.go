@@ -71,7 +71,7 @@ func TestReachAllInterrupted(t *testing.T) {
 }
 
 // A server that never answers delays the probes, and is named after the timeout.
-func TestReachAllSilence(t *testing.T) {
+func TestReachAllWithoutAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), tryTimeout)
 		defer cancel()
@@ -94,7 +94,7 @@ func TestReachAllSilence(t *testing.T) {
 }
 
 // An attempt that times out reports the unreached servers, and the next attempt resumes from there.
-func TestReachAllGoesOn(t *testing.T) {
+func TestReachAllResumes(t *testing.T) {
 	search := &UnreachedError{}
 	waiting := map[string]string{"a": "shaolin", "b": "wudang", "c": "emei"}
 	answers := []string{"a", "b", "c"}

@@ -99,7 +99,7 @@ func TestReachable(t *testing.T) {
 }
 
 // Routes that another network set don't count.
-func TestLearnt(t *testing.T) {
+func TestRoutesLearned(t *testing.T) {
 	f, gates := podNetwork(t, "emei", "huashan")
 	gates.delta.Plan.Inventory.Network = inventory.Network{Kind: inventory.NetworkBird}
 	routes := func(host, lines string) {

@@ -16,7 +16,7 @@ import (
 )
 
 // After a version change, a kubelet may restart static pods shortly after its node becomes Ready.
-func TestStaticPodsAreTakenUp(t *testing.T) {
+func TestStaticPodsAreAdopted(t *testing.T) {
 	begun := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 	kubelet := processStatus{identity: "1", since: begun, age: 2 * time.Second}
 	old := kubelet
@@ -40,7 +40,7 @@ func TestStaticPodsAreTakenUp(t *testing.T) {
 
 // While a new certificate chain is rolled out, nodes that are not updated yet may serve the old
 // chain.
-func TestMastersOfBothChainsServe(t *testing.T) {
+func TestAPIServersMayServeEitherChain(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	issue := func(name string) (*x509.Certificate, []byte) {
 		if !f.authorities.Exists(plan.AuthorityKubernetes) {

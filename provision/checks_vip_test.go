@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-func TestHolder(t *testing.T) {
+func TestVIPHolder(t *testing.T) {
 	vip := netip.MustParseAddr("10.88.0.40")
 	down := errors.New("down")
 	for _, c := range []struct {
@@ -37,7 +37,7 @@ func TestHolder(t *testing.T) {
 
 // The host that holds the VIP may be changed only if keepalived runs on another host. Other hosts
 // may always be changed.
-func TestVirtualAddressWithout(t *testing.T) {
+func TestVIPWithoutAHost(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "wudang", "emei")
 	f.inventory.LoadBalancer = &inventory.LoadBalancer{Hosts: []string{"wudang", "emei"}, VirtualAddress: netip.MustParseAddr("10.88.0.40")}
 	e := f.executor()

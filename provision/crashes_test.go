@@ -18,7 +18,7 @@ import (
 
 // Crashes of the previous pod don't count for its replacement. After a rollback, the bad pod is
 // still visible until the kubelet picks up the good manifest.
-func TestCrashesOfThePodBefore(t *testing.T) {
+func TestCrashesOfThePreviousPod(t *testing.T) {
 	p := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}
 	bad := processStatus{pod: "b", crashes: 7, trouble: "does not run: restarted 7 times"}
 	found := map[resource.Process]processStatus{p: bad}
@@ -71,7 +71,7 @@ func TestBackOffCounts(t *testing.T) {
 }
 
 // A member that is only verified fails on a new crash, not on earlier ones.
-func TestCrashesBeforeALook(t *testing.T) {
+func TestCrashesBeforeVerification(t *testing.T) {
 	p := resource.Process{Host: "emei", Pod: "kube-scheduler"}
 	runs := func(crashes int) map[resource.Process]processStatus {
 		return map[resource.Process]processStatus{p: {pod: "a", identity: "a 1", crashes: crashes, trouble: "runs, but not for long: restarted 2 times"}}

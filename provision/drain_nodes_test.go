@@ -63,7 +63,7 @@ func fleetToDrain(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.
 
 // A node is drained before its member is changed. It is uncordoned when the member is healthy, or
 // if the member was left unchanged.
-func TestTurnEvacuatesItsNode(t *testing.T) {
+func TestTurnDrainsItsNode(t *testing.T) {
 	broken, forbidden := errors.New("no answer"), errors.New("the disruption budget web needs 2 healthy pods")
 	for _, c := range []struct {
 		name    string
@@ -132,7 +132,7 @@ func TestTurnEvacuatesItsNode(t *testing.T) {
 }
 
 // A node that is down is not drained, because its kubelet could not stop its pods.
-func TestTurnEvacuatesNoNodeThatIsDown(t *testing.T) {
+func TestTurnDoesNotDrainANodeThatIsDown(t *testing.T) {
 	f, _, delta := fleetToDrain(t, "huashan")
 	delta.Turns[0].Down = true
 	checks := &fakeChecks{}
@@ -147,7 +147,7 @@ func TestTurnEvacuatesNoNodeThatIsDown(t *testing.T) {
 }
 
 // An interrupt cancels a waiting drain. The node is uncordoned and nothing is changed.
-func TestDrainIsGivenUp(t *testing.T) {
+func TestDrainIsAborted(t *testing.T) {
 	f, s, delta := fleetToDrain(t, "huashan", "hengshan")
 	ctx, interrupt := context.WithCancel(t.Context())
 	checks := &fakeChecks{}
@@ -179,7 +179,7 @@ func TestDrainIsGivenUp(t *testing.T) {
 }
 
 // A drained node is uncordoned if its update is skipped because another member failed.
-func TestDrainedInVain(t *testing.T) {
+func TestSkippedNodeIsUncordoned(t *testing.T) {
 	f, s, delta := fleetToDrain(t, "huashan", "hengshan", "songshan")
 	f.inventory.Rollout.Workers = inventory.Batch{Hosts: 2}
 	failed := make(chan struct{})

@@ -159,7 +159,7 @@ func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
 	}
 }
 
-func TestApplyGoesOnAfterAFailure(t *testing.T) {
+func TestApplyContinuesAfterAFailure(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	s.fail["bad"] = "no such device"
@@ -270,7 +270,7 @@ func TestApplyBeforeAnythingBegan(t *testing.T) {
 }
 
 // A step that depends on an unreachable host is skipped.
-func TestApplySkipsWhatWaitsForAnAbsentStep(t *testing.T) {
+func TestApplySkipsDependentsOfAnAbsentStep(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	orphaned := f.step("shaolin", named("orphaned"), plan.NewStepID("wudang", named("elsewhere").ID()))
@@ -384,7 +384,7 @@ func TestApplyAdopts(t *testing.T) {
 }
 
 // If the inventory has no etcd member, keys can't be deleted, so only their records are dropped.
-func TestEtcdLeavesWithItsKeys(t *testing.T) {
+func TestEtcdKeyRecordsAreDroppedWithoutMembers(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

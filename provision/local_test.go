@@ -44,7 +44,7 @@ func wantUntouched(t *testing.T, f *testFleet, e *Executor, delta *plan.Delta, p
 	return err
 }
 
-func TestApplyWantsToWriteFirst(t *testing.T) {
+func TestApplyChecksWriteAccessFirst(t *testing.T) {
 	// Even root can't create files there.
 	const readOnly = "/proc/self"
 	for name, r := range map[string]resource.Resource{
@@ -63,7 +63,7 @@ func TestApplyWantsToWriteFirst(t *testing.T) {
 }
 
 // checkWritableDir leaves nothing behind and creates no directory.
-func TestMayWrite(t *testing.T) {
+func TestCheckWritableDir(t *testing.T) {
 	dir := t.TempDir()
 	if err := checkWritableDir(filepath.Join(dir, "a", "b")); err != nil {
 		t.Error(err)
@@ -107,7 +107,7 @@ func TestApplyFetchesFirst(t *testing.T) {
 }
 
 // Hosts with too little disk space are reported before anything is uploaded.
-func TestApplyWantsRoom(t *testing.T) {
+func TestApplyChecksDiskSpace(t *testing.T) {
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	big := releases.release(t, "example.org/big", make([]byte, 3<<20))
@@ -161,7 +161,7 @@ func (c interruptedReleases) Fetch(ctx context.Context, _, _ string, progress fu
 }
 
 // If the lock file is stale, no host is changed.
-func TestNothingWithoutTheLockFile(t *testing.T) {
+func TestNoChangesWithoutTheLockFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	path := filepath.Join(t.TempDir(), "lab.lock.hcl")
@@ -188,7 +188,7 @@ func (silentSigner) ClientTLS(authority, _ string, _ []string, _ time.Duration) 
 }
 
 // A broken signer is detected before any host is changed.
-func TestApplyAsksSignersFirst(t *testing.T) {
+func TestApplyChecksSignersFirst(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", named("a"))
 	f.inventory.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{plan.AuthorityEtcd}}}

@@ -19,7 +19,7 @@ import (
 
 // A lost connection releases the lock. If no one else took it in between, the run continues over a
 // new connection.
-func TestLockIsTakenBack(t *testing.T) {
+func TestLockIsReacquired(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	path := f.directory(t, "shaolin")
 	delta := f.survey(t)
@@ -64,7 +64,7 @@ func TestConnectWaitsForTheLock(t *testing.T) {
 	conn.Close()
 }
 
-func TestLockNotTakenBack(t *testing.T) {
+func TestLockIsNotReacquired(t *testing.T) {
 	for _, c := range []struct {
 		name, reason string
 		patience     time.Duration

@@ -111,7 +111,7 @@ func TestLockOfDisjointHosts(t *testing.T) {
 	}
 }
 
-func TestLockWithoutSomeMasters(t *testing.T) {
+func TestLockWithoutSomeControlPlaneNodes(t *testing.T) {
 	var said []string
 	f := newUnlockedFleet(t, fleet.Options{Log: func(text string) { said = append(said, text) }}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})

@@ -212,7 +212,7 @@ func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 
 // A limited plan still observes each etcd member once. It observes all hosts if a member has no
 // data and etcd does not answer.
-func TestObserveAsksForMembersLeftOut(t *testing.T) {
+func TestObserveQueriesMembersLeftOut(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "huashan", "hengshan")
 	for i := range 2 {
 		f.inventory.Hosts[i].Roles = []string{inventory.RoleEtcd}

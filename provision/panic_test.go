@@ -21,7 +21,7 @@ func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []b
 }
 
 // A panic fails only its own step. Other steps continue.
-func TestApplyOutlivesAPanic(t *testing.T) {
+func TestApplySurvivesAPanic(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	fakes(f)
 	bad := f.step("shaolin", resource.Certificate{Path: "/test/bad.crt", Authority: plan.AuthorityEtcd, CommonName: "bad"})
@@ -53,7 +53,7 @@ func TestApplyOutlivesAPanic(t *testing.T) {
 }
 
 // A panic in the final health check is an error with a stack trace.
-func TestPanicsBesideSteps(t *testing.T) {
+func TestPanicsOutsideSteps(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	e := f.executor()

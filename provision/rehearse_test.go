@@ -19,7 +19,7 @@ import (
 )
 
 // The rehearsed scripts are the scripts that hosts run.
-func TestRehearsedIsWhatRuns(t *testing.T) {
+func TestRehearsedScriptsMatchTheRealOnes(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	var mu sync.Mutex
 	ran := ""

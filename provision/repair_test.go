@@ -99,7 +99,7 @@ func (h repairedHost) repair() string {
 	return h.run("cd "+h.dir+"; export HOST="+h.dir+" PATH="+h.dir+"/usr/local/lib/kinstall:$PATH; exec usr/local/lib/kinstall/repair.sh 2>&1", nil)
 }
 
-func TestRepairSetsAgainWhatIsMissing(t *testing.T) {
+func TestRepairRestoresMissingSettings(t *testing.T) {
 	h := newRepairedHost(t)
 	const all = "127.0.0.1 localhost\n# BEGIN kinstall hosts\n10.88.0.11 shaolin\n10.88.0.12 wudang\n# END kinstall hosts\n"
 	everything := func(when string) {

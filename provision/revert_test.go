@@ -348,7 +348,7 @@ func TestNextRunConfirms(t *testing.T) {
 }
 
 // A new run confirms before it observes the host, because a plan without changes begins no session.
-func TestNextRunConfirmsBeforeItLooks(t *testing.T) {
+func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -386,7 +386,7 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 
 // Confirming a unit discards the copies that an interrupted run saved, even if the files needed no
 // change. A later rollback must not restore these copies.
-func TestConfirmedUnitSettlesFilesOfARunBefore(t *testing.T) {
+func TestConfirmedUnitSettlesFilesOfAnEarlierRun(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -408,7 +408,7 @@ func TestConfirmedUnitSettlesFilesOfARunBefore(t *testing.T) {
 	}
 }
 
-func TestStepThatCanNotBeRevertedIsNotBegun(t *testing.T) {
+func TestStepWithoutRollbackIsNotStarted(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

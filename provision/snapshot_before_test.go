@@ -45,7 +45,7 @@ func etcdData(t *testing.T, directory string, cluster uint64, revision int, name
 
 // The member's current cluster ID identifies the data from before the last restore. Replaced data
 // is named after the cluster that replaced it.
-func TestBeforeARestoration(t *testing.T) {
+func TestSnapshotBeforeARestore(t *testing.T) {
 	needRoot(t)
 	const older, first, second, third = 0xa, 0xb, 0xc, 0xd // cluster IDs, oldest first
 	type data struct {
@@ -127,7 +127,7 @@ func TestBeforeARestoration(t *testing.T) {
 }
 
 // An unreachable member may have newer data than the others.
-func TestBeforeARestorationWithoutAMember(t *testing.T) {
+func TestSnapshotBeforeARestoreWithoutAMember(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.hosts["shaolin"].Close()

@@ -73,7 +73,7 @@ func turnOf(delta *plan.Delta, i int) *plan.Turn {
 	return &delta.Turns[len(delta.Turns)-1]
 }
 
-func TestTurnsOneAtATimeWhereItServes(t *testing.T) {
+func TestTurnsAreSequentialInARunningCluster(t *testing.T) {
 	for name, living := range map[string]bool{"first bring-up": false, "living cluster": true} {
 		t.Run(name, func(t *testing.T) {
 			hosts := []string{"shaolin", "wudang", "emei"}
@@ -123,7 +123,7 @@ func TestTurnsOneAtATimeWhereItServes(t *testing.T) {
 }
 
 // If the cluster can't tolerate a member's downtime, no member of its group is changed.
-func TestTurnLeavesAnIllClusterAlone(t *testing.T) {
+func TestTurnLeavesAnUnhealthyClusterAlone(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	first := f.add(plan.Step{Host: "shaolin", Resource: named("a"), Rollout: &plan.Rollout{Group: "etcd"}})
@@ -253,7 +253,7 @@ func (f *testFleet) member(t *testing.T, host, content string) (config resource.
 
 // A member's file is written during its rolling update. If the health check fails, the file is
 // restored and nothing is recorded.
-func TestTurnThatFailsPutsBackAUnitsFiles(t *testing.T) {
+func TestFailedTurnRollsBackAUnitsFiles(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
 	f := newFleet(t, fleet.Options{}, hosts...)
@@ -441,7 +441,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 	}
 }
 
-func TestTurnThatFailsPutsBackAManifest(t *testing.T) {
+func TestFailedTurnRollsBackAManifest(t *testing.T) {
 	needRoot(t)
 	for _, c := range []struct {
 		name    string
@@ -572,7 +572,7 @@ func TestTurnDrainsTheBalancers(t *testing.T) {
 }
 
 // A unit that is only enabled keeps running, so no new process is expected.
-func TestGoesOn(t *testing.T) {
+func TestKeepsProcess(t *testing.T) {
 	unit, pod := resource.Unit{Name: "kubelet.service"}, resource.StaticPod{Name: "kube-apiserver"}
 	for _, c := range []struct {
 		action resource.Action
@@ -593,7 +593,7 @@ func TestGoesOn(t *testing.T) {
 
 // A member that fails verification may have a backup of an older version. Its current file is the
 // last known good one, and is kept.
-func TestPuttingBackWhatServedLast(t *testing.T) {
+func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -628,7 +628,7 @@ func TestPuttingBackWhatServedLast(t *testing.T) {
 
 // If writing a member's files fails before its restart, the files are restored and the member is
 // not restarted.
-func TestRollBackOfWhatWasNotStarted(t *testing.T) {
+func TestRollBackOfAnUnstartedMember(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

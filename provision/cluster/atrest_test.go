@@ -18,7 +18,7 @@ import (
 )
 
 // The prefix identifies a value's encryption key and reveals nothing else.
-func TestBeginning(t *testing.T) {
+func TestStoredPrefix(t *testing.T) {
 	for value, want := range map[string]string{
 		"":                                      "",
 		"k8s\x00\n\x0c":                         "",

@@ -249,7 +249,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 }
 
 // A drain that is canceled during a request reports the previous result.
-func TestDrainGivenUpWhileItAsks(t *testing.T) {
+func TestDrainCanceledDuringARequest(t *testing.T) {
 	for asked, want := range map[int]string{
 		1: "node emei was not drained: given up",
 		2: "node emei was not drained: given up; it waited for default/web-1: the disruption budget web needs 2 healthy pods",

@@ -23,7 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-func TestJudge(t *testing.T) {
+func TestEvaluateHealth(t *testing.T) {
 	members := []Member{{Name: "shaolin"}, {Name: "wudang"}, {Name: "emei"}}
 	list := func(names ...string) (known []fact.EtcdMember) {
 		for i, name := range names {
@@ -93,7 +93,7 @@ func TestJudge(t *testing.T) {
 }
 
 // While members are added or removed, only voters and started learners count.
-func TestJudgeMembersThatMove(t *testing.T) {
+func TestEvaluateHealthDuringMemberChanges(t *testing.T) {
 	const leader = 1
 	entry := func(id uint64, name string, learner bool) fact.EtcdMember {
 		return fact.EtcdMember{ID: id, Name: name, Learner: learner, PeerURLs: []string{fmt.Sprintf("https://10.0.0.%d:2380", id)}}

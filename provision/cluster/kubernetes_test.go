@@ -320,7 +320,7 @@ func TestNodeReadySince(t *testing.T) {
 }
 
 // ApplyObject retries the errors that a newly started API server returns at first.
-func TestApplyObjectSettles(t *testing.T) {
+func TestApplyObjectRetriesStartupErrors(t *testing.T) {
 	ca := newAuthority(t)
 	var mu sync.Mutex
 	tries := 0
@@ -418,7 +418,7 @@ func (s *configMap) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // An apply changes nothing that the plan did not show.
-func TestApplyObjectMoved(t *testing.T) {
+func TestApplyObjectChangedSincePlan(t *testing.T) {
 	object := resource.Object{APIVersion: "v1", Kind: "ConfigMap", Namespace: "kube-system", Name: "x",
 		Manifest: []byte(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"x","namespace":"kube-system"},"data":{"a":"new","b":"same"}}`)}
 	for _, tt := range []struct {

@@ -65,7 +65,7 @@ func TestSnapshot(t *testing.T) {
 	}
 }
 
-func TestSnapshotOfNobody(t *testing.T) {
+func TestSnapshotWithoutAReachableMember(t *testing.T) {
 	f := newFakeEtcd("shaolin")
 	delete(f.index, 1)
 	if s, err := TakeSnapshot(t.Context(), f.serve(t, "shaolin"), nil); err == nil || !strings.Contains(err.Error(), "shaolin: ") {

@@ -127,7 +127,7 @@ func TestToken(t *testing.T) {
 }
 
 // A token that can't be enabled is deleted.
-func TestTokenThatIsNoneYet(t *testing.T) {
+func TestTokenThatCannotBeEnabled(t *testing.T) {
 	ca := newAuthority(t)
 	server := &secretServer{clock: time.Now(), refuse: http.MethodPatch}
 	client := newClient(t, ca, serve(t, ca, server, "kubernetes.default.svc"))

@@ -200,7 +200,7 @@ func breakIt(h *host) {
 }
 
 // Files in /proc/sys can't be read like regular files.
-func TestKernelParametersAreTakenDown(t *testing.T) {
+func TestKernelParametersAreSaved(t *testing.T) {
 	const parameter = "/proc/sys/kernel/pid_max"
 	want, err := os.ReadFile(parameter)
 	if err != nil {
@@ -216,7 +216,7 @@ func TestKernelParametersAreTakenDown(t *testing.T) {
 	}
 }
 
-func TestRevertPutsEverythingBack(t *testing.T) {
+func TestRollbackRestoresEverything(t *testing.T) {
 	h := newHost(t)
 	h.must(session.Begin(all))
 	if diff := h.differences(); diff != "" {
@@ -325,7 +325,7 @@ func TestConfirmedChangesStay(t *testing.T) {
 	}
 }
 
-func TestTheTimerWaitsWhenPutOff(t *testing.T) {
+func TestTimerCanBeExtended(t *testing.T) {
 	h := newHost(t)
 	s := Session{Token: "d4", Timeout: time.Second}
 	h.must(s.Begin(all))
@@ -375,7 +375,7 @@ func TestGuard(t *testing.T) {
 	}
 }
 
-func TestArmRefusesWhatCouldNotBeUndone(t *testing.T) {
+func TestArmRefusesIrreversibleChanges(t *testing.T) {
 	h := newHost(t)
 	h.write("no-systemd", "")
 	out, code := h.run(session.Begin(all))
@@ -398,7 +398,7 @@ func TestArmRefusesWhatCouldNotBeUndone(t *testing.T) {
 	}
 }
 
-func TestKeptFilesAreThoseOfBefore(t *testing.T) {
+func TestBackupsHoldThePreviousFiles(t *testing.T) {
 	files := []string{"/etc/bird.conf", "/etc/new.conf"}
 	for _, confirmed := range []bool{true, false} {
 		h := newHost(t)
@@ -444,7 +444,7 @@ func TestConfirmedAgainSettlesFiles(t *testing.T) {
 	}
 }
 
-func TestBootPutsFilesBackAndNothingElse(t *testing.T) {
+func TestBootRestoresOnlyFiles(t *testing.T) {
 	h := newHost(t)
 	h.must(session.Begin(all))
 	breakIt(h)
@@ -471,7 +471,7 @@ func TestBootPutsFilesBackAndNothingElse(t *testing.T) {
 }
 
 // Uses a real network namespace, with routes as the kernel and iproute2 report them.
-func TestRevertOfARealKernelsNetwork(t *testing.T) {
+func TestNetworkRollbackInARealKernel(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root has network namespaces")
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // The etcd member on a removed host is queried like the others, because the quorum depends on it.
-func TestLeavingMembersAreAsked(t *testing.T) {
+func TestLeavingMembersAreQueried(t *testing.T) {
 	f := oneHost(t, Options{}, sshtest.Options{})
 	f.Inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.Inventory.Etcd.DataDir = "/var/lib/etcd"
@@ -59,7 +59,7 @@ func TestSlowHostsAreListed(t *testing.T) {
 }
 
 // OnPanic receives panics that can't be returned as errors.
-func TestPanicsAreTold(t *testing.T) {
+func TestPanicsAreReported(t *testing.T) {
 	t.Run("while it is said who is slow", func(t *testing.T) {
 		told := make(chan *panics.Error, 1)
 		f := oneHost(t, Options{OnPanic: func(e *panics.Error) { told <- e }, Deadlines: Deadlines{Notice: 1}, Log: func(string) { panic("the log") }}, sshtest.Options{})

@@ -14,7 +14,7 @@ import (
 
 // The database of a member that is not serving is read from disk, and ends with a checksum like any
 // snapshot.
-func TestDatabaseOfASurvivor(t *testing.T) {
+func TestDatabaseIsReadFromDisk(t *testing.T) {
 	bin := t.TempDir()
 	f := oneHost(t, Options{}, sshtest.Options{Env: []string{"PATH=" + bin + ":/usr/local/bin:" + os.Getenv("PATH")}})
 	f.Inventory.Etcd.DataDir = t.TempDir()

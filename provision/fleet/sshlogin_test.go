@@ -89,7 +89,7 @@ func TestTarget(t *testing.T) {
 }
 
 // A wrong entry in the user's SSH configuration does not prevent the connection.
-func TestConfigLeadsAstray(t *testing.T) {
+func TestWrongSSHConfigEntry(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(t.TempDir(), "config")
 	if err := os.WriteFile(path, []byte("Host emei\n  Port 1\n  UserKnownHostsFile /nowhere\n"), 0o600); err != nil {

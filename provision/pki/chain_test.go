@@ -237,7 +237,7 @@ func TestBadChains(t *testing.T) {
 
 // A parent CA is never trusted for clients, whatever its paths and copies in the file. Its other
 // intermediates could otherwise issue client certificates.
-func TestNothingAboveVerifiesClients(t *testing.T) {
+func TestParentCAsAreNotTrustedForClients(t *testing.T) {
 	var none *node
 	root, other := none.below(t, "Root", nil), none.below(t, "Other Root", nil)
 	policy := root.below(t, "Policy", nil)

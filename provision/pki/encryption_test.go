@@ -283,7 +283,7 @@ func TestEncryptALink(t *testing.T) {
 }
 
 // The directory is not locked during a passphrase prompt.
-func TestAskingLocksNobodyOut(t *testing.T) {
+func TestPassphrasePromptHoldsNoLock(t *testing.T) {
 	dir := filled(t)
 	options := Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(bool) (string, error) {
 		d, err := os.Open(dir)

@@ -134,7 +134,7 @@ func TestIssueSatisfiesDiff(t *testing.T) {
 	}
 }
 
-func TestIssueEndsWithItsAuthority(t *testing.T) {
+func TestCertificateExpiresWithItsCA(t *testing.T) {
 	dir := filled(t, "etcd")
 	s := open(t, dir)
 	end := certificate(t, s.Certificate("etcd")).NotAfter
@@ -158,7 +158,7 @@ func TestIssueEndsWithItsAuthority(t *testing.T) {
 
 // For an expiring CA, the plan recommends a new certificate for the same key. Existing certificates
 // stay valid.
-func TestAuthorityRenewedWithItsKey(t *testing.T) {
+func TestCARenewedWithItsKey(t *testing.T) {
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {
 		t.Skip("needs openssl")

@@ -197,7 +197,7 @@ func TestSignerAndDirectory(t *testing.T) {
 }
 
 // A signer may backdate a certificate to before its CA's own start.
-func TestSignerDatesBack(t *testing.T) {
+func TestSignerBackdates(t *testing.T) {
 	var none *node
 	ca := none.below(t, "kubernetes", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(-time.Minute) })
 	s := kept(t, ca, honest(t, ca, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(-time.Hour) }))

@@ -473,7 +473,7 @@ func TestCreateRefusesOpenDirectory(t *testing.T) {
 	}
 }
 
-func TestOpenTakesAuthoritiesFromElsewhere(t *testing.T) {
+func TestOpenAcceptsExternalCAs(t *testing.T) {
 	// An RSA CA in PKCS#1, as kubeadm creates it.
 	dir := filepath.Join(t.TempDir(), "pki")
 	if err := os.Mkdir(dir, 0o700); err != nil {

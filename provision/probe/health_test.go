@@ -58,7 +58,7 @@ func (m *machine) systemctl(t testing.TB, blocks ...string) {
 // justNow ignores the fields that vary between runs. Tests check them separately.
 var justNow = cmpopts.IgnoreFields(fact.Unit{}, "StartedTime", "Age")
 
-func TestUnitsInTrouble(t *testing.T) {
+func TestUnhealthyUnits(t *testing.T) {
 	for name, shell := range shells(t) {
 		t.Run(name, func(t *testing.T) { testUnitsInTrouble(t, newMachine(t, shell)) })
 	}

@@ -1014,7 +1014,7 @@ func TestBlock(t *testing.T) {
 
 // A missing file is detected without relying on error text, which differs between coreutils
 // implementations.
-func TestOtherWording(t *testing.T) {
+func TestMissingFileWithOtherErrorText(t *testing.T) {
 	m := newMachine(t, shells(t)["sh"])
 	bin, _, _ := strings.Cut(m.path, ":")
 	write(t, filepath.Join(bin, "stat"), "#!/bin/sh\n{ /usr/bin/stat \"$@\" 2>&1 >&3 | sed 's/$/ (os error 2)/' >&2; } 3>&1\n", 0o755)

@@ -136,7 +136,7 @@ func TestPodView(t *testing.T) {
 }
 
 // A host without a pod, or without the required programs, reports no results.
-func TestPodViewOfNothing(t *testing.T) {
+func TestPodViewWithoutPods(t *testing.T) {
 	m := newPodMachine(t, shells(t)["sh"])
 	set, err := m.probe(t, viewQuery())
 	if err != nil {

@@ -473,7 +473,7 @@ func TestFetchHidesPassword(t *testing.T) {
 	}
 }
 
-func TestFetchOvercomes(t *testing.T) {
+func TestFetchRecoversFromFailures(t *testing.T) {
 	web := newServer(t, nil)
 	for name, flaky := range map[string]http.HandlerFunc{
 		"a broken transfer": func(w http.ResponseWriter, _ *http.Request) {
@@ -665,7 +665,7 @@ func TestFetchCancelled(t *testing.T) {
 }
 
 // Partial downloads of a killed run are eventually removed.
-func TestFetchClearsUp(t *testing.T) {
+func TestFetchRemovesPartialDownloads(t *testing.T) {
 	s := newServer(t, official()).mirrored(t)
 	old, young := filepath.Join(s.cacheDir, "sha256", "1.part"), filepath.Join(s.cacheDir, "sha256", "2.part")
 	write(t, old, kubelet[:5])
@@ -719,7 +719,7 @@ func TestFetchFromDirectory(t *testing.T) {
 }
 
 // An unchanged file is not read again. The test proves that by forging the digest in its stamp.
-func TestHashIsRemembered(t *testing.T) {
+func TestHashIsCached(t *testing.T) {
 	s := newStore(t)
 	path := filepath.Join(t.TempDir(), "big")
 	write(t, path, "big")

@@ -190,7 +190,7 @@ func TestRetakeFromDeadConnection(t *testing.T) {
 	again.Release()
 }
 
-func TestRetakeWhatSomebodyElseTook(t *testing.T) {
+func TestRetakeFailsIfAnotherRunHasTheLock(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(s.Dir, "lock")
 	lock, err := dial(t, s.Target("emei")).Hold(t.Context(), path, claim("alice"))
