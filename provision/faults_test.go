@@ -16,7 +16,7 @@ import (
 // scripts, which run in real shells on real files. A second apply must then produce the same result
 // as an apply without a fault. Two hosts are simulated, including systemd and the kubelet.
 //
-// faults_stories_test.go defines the changes, and faults_mishaps_test.go the faults.
+// faults_scenarios_test.go defines the changes, and faults_injection_test.go the faults.
 
 // TestFaults injects random faults into each story, at random boundaries of one host. See
 // drawFaults.
