@@ -71,7 +71,7 @@ func TestReachAllInterrupted(t *testing.T) {
 }
 
 // A server that never answers delays the probes, and is named after the timeout.
-func TestReachAllWithoutAnswers(t *testing.T) {
+func TestReachAllWithASilentServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), tryTimeout)
 		defer cancel()

@@ -17,7 +17,7 @@ import (
 type injectedFault struct {
 	name   string
 	inject func(t *testing.T, w *faultWorld, h *testHost)
-	// undo undoes strike after the apply has ended.
+	// undo reverses inject after the apply has ended.
 	undo func(t *testing.T, w *faultWorld)
 	// keepAlive, if set, is the apply's keepalive interval, for faults that it must detect by
 	// itself.

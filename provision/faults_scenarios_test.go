@@ -112,7 +112,7 @@ func (f *testFleet) describe(t *testing.T, v version) {
 	}
 }
 
-// The etcd for stories that restore a backup. Test hosts remap its directory into their own.
+// The etcd for scenarios that restore a backup. Test hosts remap its directory into their own.
 const (
 	faultEtcd     = "etcd.service"
 	faultEtcdData = "/etc/kubernetes/etcd"

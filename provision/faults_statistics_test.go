@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "write what the suite of faults has coun
 // allFaults reports whether all combinations are tested, in place of a random sample.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
 
-// drawFaults returns the faults to test with a story, and the number of boundaries for each. The
+// drawFaults returns the faults to test with a scenario, and the number of boundaries for each. The
 // default is three faults at one boundary. KINSTALL_FAULTS=all tests every fault at every boundary,
 // and a number tests every fault at that many.
 func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, points int) {
@@ -38,8 +38,8 @@ func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, point
 type faultStatistics struct {
 	mu         sync.Mutex
 	begin      time.Time
-	boundaries map[string]int    // by story
-	tried      map[[2]string]int // by story and mishap
+	boundaries map[string]int    // by scenario
+	tried      map[[2]string]int // by scenario and fault
 	recovered  map[[2]string]int
 	overlaps   int // overlapping scripts of two applies
 	unexpected int // files that were neither old nor new, or not in the delta
@@ -49,7 +49,7 @@ func newFaultStatistics() *faultStatistics {
 	return &faultStatistics{begin: time.Now(), boundaries: map[string]int{}, tried: map[[2]string]int{}, recovered: map[[2]string]int{}}
 }
 
-// story records a story's number of boundaries.
+// story records a scenario's number of boundaries.
 func (f *faultStatistics) story(s scenario, boundaries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,7 +75,7 @@ func (f *faultStatistics) add(s scenario, m injectedFault, w *faultWorld) {
 	f.unexpected += w.unexpected
 }
 
-// String has a row for each story and a column for each mishap.
+// String has a row for each scenario and a column for each fault.
 func (f *faultStatistics) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

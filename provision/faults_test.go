@@ -18,7 +18,7 @@ import (
 //
 // faults_scenarios_test.go defines the changes, and faults_injection_test.go the faults.
 
-// TestFaults injects random faults into each story, at random boundaries of one host. See
+// TestFaults injects random faults into each scenario, at random boundaries of one host. See
 // drawFaults.
 func TestFaults(t *testing.T) {
 	needRoot(t)

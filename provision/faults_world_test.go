@@ -238,7 +238,7 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Errorf(format, a...)
 }
 
-// strike applies a story and injects a fault at a boundary. With 0, it injects none and records the
+// strike applies a scenario and injects a fault at a boundary. With 0, it injects none and records the
 // hosts' intermediate states. It returns when the apply has ended.
 func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault) (err error) {
 	t.Helper()

@@ -101,7 +101,7 @@ type revertSession struct {
 	ready   chan struct{} // closed when the session has begun or failed to begin
 	refused error         // why the session failed to begin
 	ending  bool
-	working context.CancelFunc // stops postpone
+	working context.CancelFunc // stops extendRollbackTimer
 	ended   chan struct{}      // closed when result is set
 	result  error
 }

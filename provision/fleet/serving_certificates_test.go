@@ -84,7 +84,7 @@ func TestApproveWithoutAPI(t *testing.T) {
 }
 
 // A timeout is reported once, not for each CSR.
-func TestDecideIsAborted(t *testing.T) {
+func TestDecideStopsWhenCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	api := &heldRequests{decided: map[string][]string{}, fails: "csr-a"}
 	for range 3 {

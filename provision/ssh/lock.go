@@ -172,7 +172,7 @@ const (
 
 // lockScript takes the lock, reports that, and holds it while heartbeats arrive. The lock is on
 // file descriptor 9, which only the shell has, so it is freed when the shell exits. The file keeps
-// its content for Retake unless the lock is released with farewell.
+// its content for Retake unless the lock is released with releaseLine.
 func (c *Client) lockScript(path string, claim Claim, again string) string {
 	return fmt.Sprintf(`umask 022
 lock=%[1]s again=%[4]s
