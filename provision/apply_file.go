@@ -7,13 +7,14 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 func applyFile(ctx context.Context, t *task, f resource.File) (fact.Record, error) {
 	f = f.On(t.facts())
 	return t.item.Change.Record, t.machine.WriteFile(ctx, fleet.FileWrite{
-		Label: t.label(), Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.item.Change.Evidence, AnyBefore: t.packageWasMissing(f.Packages), Test: f.Test, Renew: daemonReloadForDropIn(f.Path),
+		Label: t.label(), Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.item.Change.Evidence, AnyBefore: t.packageWasMissing(f.Packages), Test: f.Test, Renew: service.DaemonReloadForDropIn(f.Path),
 	})
 }
 

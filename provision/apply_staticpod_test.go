@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 )
 
 // The new manifest is moved out and back only after the old pod is gone, and ends up in place.
@@ -71,7 +72,7 @@ func TestReplacePod(t *testing.T) {
 case $3 in */.kinstall.*) echo put back ;; *) echo taken ;; esac >>`+journal+`
 exec /bin/mv "$@"
 `, 0o755)
-			script := fleet.ScriptHeader + findOldPodScript(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + replacePodScript(pod)
+			script := fleet.ScriptHeader + service.FindOldPodScript(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + service.ReplacePodScript(pod)
 			command := exec.CommandContext(t.Context(), "/bin/sh")
 			command.Stdin = strings.NewReader(script)
 			command.Env = []string{"PATH=" + filepath.Join(dir, "bin") + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
@@ -110,7 +111,7 @@ func TestReplacePodLosesPower(t *testing.T) {
 		return command.Run()
 	}
 	const cut = "mv() { command mv \"$@\"; kill -KILL $$; }\n"
-	if err := run("ABCDEFGHIJKL", cut+"pod=/nowhere\n"+replacePodScript(pod)); err == nil {
+	if err := run("ABCDEFGHIJKL", cut+"pod=/nowhere\n"+service.ReplacePodScript(pod)); err == nil {
 		t.Fatal("the script was not killed")
 	}
 	if left, _ := os.ReadDir(dir); len(left) != 1 || left[0].Name() == filepath.Base(pod.Path) {
@@ -143,7 +144,7 @@ func TestRestartPod(t *testing.T) {
 			t.Fatal(err)
 		}
 		command := exec.CommandContext(t.Context(), "/bin/sh")
-		command.Stdin = strings.NewReader(fleet.ScriptHeader + restartPodScript(resource.StaticPod{Name: "kube-scheduler"}, pid))
+		command.Stdin = strings.NewReader(fleet.ScriptHeader + service.RestartPodScript(resource.StaticPod{Name: "kube-scheduler"}, pid))
 		command.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
 		if out, err := command.CombinedOutput(); err != nil || len(out) > 0 {
 			t.Fatalf("%v: %s", err, out)

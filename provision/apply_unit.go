@@ -3,14 +3,12 @@ package provision
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
-	"strings"
 
-	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -27,167 +25,38 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 	case resource.Update: // the unit is running and only needs to be enabled
 		verb = ""
 	}
-	read := daemonReload
+	read := service.DaemonReload
 	// systemd loads a packaged unit before its drop-ins are written, and some versions don't notice
 	// them (https://github.com/systemd/systemd/issues/31752).
 	packaged := slices.ContainsFunc(u.Inputs, func(i resource.Input) bool { _, is := i.(resource.Package); return is })
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
-		read = daemonReloadForNewUnit(u.Name)
+		read = service.DaemonReloadForNewUnit(u.Name)
 	}
-	script := u.BeforeStart + restartScript(u.Name, verb, u.NoBlock, read)
+	script := u.BeforeStart + service.RestartScript(u.Name, verb, u.NoBlock, read)
 	if t.item.Change.RestartsContainers() {
-		script = stopContainers + script
+		script = service.StopContainers + script
 	}
 	for _, idle := range u.Idle {
-		script = disableScript(idle) + script
+		script = service.DisableScript(idle) + script
 	}
 	for _, old := range u.Replaces {
-		script = replaceScript(script, u.Name, old)
+		script = service.ReplaceScript(script, u.Name, old)
 	}
 	if u.Docker != nil {
-		script += startContainers
+		script += service.StartContainers
 		if u.Docker.Bridge != "" {
-			script += fmt.Sprintf(bridgeCheck, resource.DockerBridge, shell.Quote(u.Docker.Bridge))
+			script += fmt.Sprintf(service.BridgeCheck, resource.DockerBridge, shell.Quote(u.Docker.Bridge))
 		}
 	}
 	record := fact.Record{Inputs: digests}
-	return record, t.startAndRecord(ctx, selinuxScript(u.Allowed)+script, record)
+	return record, t.startAndRecord(ctx, service.SELinuxScript(u.Allowed)+script, record)
 }
-
-// selinuxScript sets the SELinux booleans and port labels that a service needs. It skips those
-// already set, because each policy change takes seconds.
-func selinuxScript(a resource.Allowed) string {
-	if len(a.Booleans)+len(a.Ports) == 0 {
-		return ""
-	}
-	var b strings.Builder
-	b.WriteString("if selinux; then\n")
-	for _, name := range a.Booleans {
-		fmt.Fprintf(&b, "\tcase $(getsebool %[1]s) in *' on') ;; *) setsebool -P %[1]s on || exit ;; esac\n", shell.Quote(name))
-	}
-	if len(a.Ports) > 0 {
-		b.WriteString("\tports=$(semanage port -l | sed -n 's/^http_port_t *tcp *//p' | tr -d , | tr '\\n' ' ') || exit\n")
-	}
-	for _, port := range a.Ports {
-		fmt.Fprintf(&b, "\tcase \" $ports \" in *' %[1]d '*) ;; *) semanage port -a -t http_port_t -p tcp %[1]d 2>/dev/null || semanage port -m -t http_port_t -p tcp %[1]d || exit ;; esac\n", port)
-	}
-	b.WriteString("fi\n")
-	return b.String()
-}
-
-// daemonReload reloads all systemd unit files. NeedDaemonReload is not reliable enough to skip this:
-// it misses a file that was restored with its old modification time.
-const daemonReload = "systemctl daemon-reload || exit\n"
-
-// daemonReloadForNewUnit is daemonReload for a unit that did not exist when the host was observed. It skips
-// daemon-reload if systemd has already loaded the unit's current files, because a reload with a
-// dozen generators costs as much as starting the unit.
-func daemonReloadForNewUnit(unit string) string {
-	started := ""
-	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
-		// systemd refuses to start a timer while it has the timer's service cached as not found.
-		started = fmt.Sprintf("[ \"$(systemctl show --property=LoadState --value -- %s)\" = loaded ] || %s", shell.Quote(name+".service"), daemonReload)
-	}
-	return started + fmt.Sprintf(`known=0
-for said in $(systemctl show --property=LoadState,UnitFileState,NeedDaemonReload -- %s); do
-	case $said in LoadState=loaded | UnitFileState=enabled | NeedDaemonReload=no) known=$((known+1)) ;; esac
-done
-[ "$known" = 3 ] || %s`, shell.Quote(unit), daemonReload)
-}
-
-// restartScript enables a unit, runs the script read to reload unit files, and runs verb on the
-// unit: "restart", "reload-or-restart", or "" for nothing. It exits explicitly on errors, because
-// set -e has no effect when the script is used as a condition.
-func restartScript(unit, verb string, noBlock bool, read string) string {
-	name, block := shell.Quote(unit), ""
-	if noBlock {
-		block = "--no-block"
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "systemctl enable --no-reload --quiet -- %s || exit\n%s", name, read)
-	if verb != "" {
-		if read == daemonReload { // an existing unit may have hit its start limit
-			fmt.Fprintf(&b, "systemctl reset-failed -- %s 2>/dev/null || true\n", name)
-		}
-		fmt.Fprintf(&b, "if ! systemctl %s %s -- %s; then\n", block, verb, name)
-		// Include systemd's diagnosis, since the user may be unable to log in.
-		fmt.Fprintf(&b, "\tsystemctl --no-pager --lines=0 status -- %s >&2 || true\n", name)
-		fmt.Fprintf(&b, "\tjournalctl --no-pager --lines=20 --output=cat --unit=%s >&2 || true\n\texit 1\nfi\n", name)
-	}
-	return b.String()
-}
-
-// disableScript stops and disables a unit.
-func disableScript(unit string) string {
-	return fmt.Sprintf("systemctl disable --now --quiet -- %s || exit\n", shell.Quote(unit))
-}
-
-// replaceScript starts a unit next to an old unit that listens on the same port, then signals the
-// old unit to stop listening. If the old unit does not share the port, it is signaled first. If the
-// new unit still fails to start, the old unit is restarted.
-func replaceScript(start, unit string, old resource.Replaced) string {
-	return fmt.Sprintf(`start() {
-%[1]s}
-quit() {
-	if systemctl is-active --quiet -- %[2]s; then systemctl kill --kill-who=main --signal=%[3]s -- %[2]s; fi
-}
-if (start); then
-	quit
-else
-	quit
-	if ! (start); then
-		systemctl stop -- %[4]s
-		systemctl restart -- %[2]s
-		exit 1
-	fi
-fi
-`, start, shell.Quote(old.Unit), shell.Quote(old.Quit), shell.Quote(unit))
-}
-
-// These scripts stop and start Docker's containers around a restart of Docker. The stopped
-// containers are listed in a file, so that a later restart can start them if this one fails.
-// Containers that remove themselves on exit can't be started again.
-const (
-	stopContainers = `for container in $(docker ps --quiet --no-trunc); do running="$container ${running-}"; done # oldest first
-if [ -n "${running-}" ]; then
-	printf '%s\n' $running >>/run/kinstall-stopped-containers
-	docker stop $running >/dev/null
-fi
-`
-	startContainers = `if [ -e /run/kinstall-stopped-containers ]; then
-	lost=
-	for container in $(cat /run/kinstall-stopped-containers); do
-		if docker container inspect "$container" >/dev/null 2>&1 && ! docker start "$container" >/dev/null; then lost="$lost $container"; fi
-	done
-	if [ -n "$lost" ]; then echo "containers that do not start again:$lost" >&2; exit 1; fi
-	rm -f /run/kinstall-stopped-containers
-fi
-`
-	// bridgeCheck verifies that Docker's bridge has the configured address.
-	bridgeCheck = `case "$(ip -o -4 addr show dev %[1]s) " in
-*" "%[2]s" "*) ;;
-*) echo "%[1]s has not got the address "%[2]s >&2; exit 1 ;;
-esac
-`
-)
 
 func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 	name := shell.Quote(o.Was.Name())
 	// reset-failed keeps systemd from listing the removed unit as failed forever.
 	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
 		"if [ \"$(systemctl show -p LoadState --value -- %[1]s)\" != not-found ]; then systemctl disable --now --quiet -- %[1]s; systemctl reset-failed -- %[1]s 2>/dev/null || true; fi\n", name))
-}
-
-// daemonReloadForDropIn returns a script that reloads systemd after writing a drop-in that restarts no unit.
-// Without the reload, systemd would report a running unit as out of date. The script tests
-// systemd's invocation symlink to see whether the unit runs, which saves a process. For other
-// files, daemonReloadForDropIn returns "".
-func daemonReloadForDropIn(file string) string {
-	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn}, path.Base(file)) {
-		return ""
-	}
-	unit := shell.Quote(strings.TrimSuffix(path.Base(path.Dir(file)), ".d"))
-	return fmt.Sprintf("if [ -L /run/systemd/units/invocation:%s ]; then place; systemctl daemon-reload; fi\n", unit)
 }
 
 // startAndRecord runs a script that starts a service, and updates the host's state in the same

@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -225,7 +226,7 @@ esac
 			start := fmt.Sprintf("echo start\necho x >>%[1]s/starts\nif [ \"$(wc -l <%[1]s/starts)\" -le %[2]d ]; then exit 1; fi\n", dir, c.fails)
 			sh := exec.Command("sh", "-eu")
 			sh.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
-			sh.Stdin = strings.NewReader(replaceScript(start, "haproxy.service", resource.Replaced{Unit: "nginx.service", Quit: "QUIT"}))
+			sh.Stdin = strings.NewReader(service.ReplaceScript(start, "haproxy.service", resource.Replaced{Unit: "nginx.service", Quit: "QUIT"}))
 			out, err := sh.Output()
 			if got := strings.Join(strings.Fields(string(out)), " "); got != c.want || (err != nil) != c.err {
 				t.Errorf("%q, %v; want %q", got, err, c.want)
@@ -278,10 +279,10 @@ func TestReplaceReportsEveryFailure(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\nif [ \"$1\" = "+fails+" ]; then exit 4; fi\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		script := disableScript("haproxy.service") + restartScript("kinstall-haproxy.service", "restart", false, daemonReload)
+		script := service.DisableScript("haproxy.service") + service.RestartScript("kinstall-haproxy.service", "restart", false, service.DaemonReload)
 		sh := exec.Command("sh", "-eu")
 		sh.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
-		sh.Stdin = strings.NewReader(replaceScript(script, "kinstall-haproxy.service", resource.Replaced{Unit: "nginx.service", Quit: "QUIT"}))
+		sh.Stdin = strings.NewReader(service.ReplaceScript(script, "kinstall-haproxy.service", resource.Replaced{Unit: "nginx.service", Quit: "QUIT"}))
 		if err := sh.Run(); err == nil {
 			t.Errorf("systemctl %s fails, and nobody sees it", fails)
 		}

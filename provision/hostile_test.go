@@ -18,6 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/ssh"
 	"github.com/kinstall/kinstall/provision/sshtest"
@@ -357,7 +358,7 @@ func TestScriptsBoundDaemons(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "timeout", `echo "$*" >>"$HOST/timeouts"; [ "$1" = --foreground ] || exec /usr/bin/timeout "$@"; exit 124`)
-	for _, script := range []string{restartScript("x.service", "restart", false, daemonReload), "docker stop x\n", "ctr images ls\n"} {
+	for _, script := range []string{service.RestartScript("x.service", "restart", false, service.DaemonReload), "docker stop x\n", "ctr images ls\n"} {
 		if err := f.Machines["emei"].Script(t.Context(), "try", script); err == nil || !strings.Contains(err.Error(), "exit code 124") {
 			t.Errorf("%.20q: got error %v", script, err)
 		}

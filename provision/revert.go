@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/confirm"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/probe"
 )
 
@@ -143,7 +144,7 @@ func addTouched(t *confirm.Touched, item plan.Item) {
 	case resource.Unit:
 		unit := confirm.Unit{Name: r.Name}
 		if r.Docker != nil {
-			unit.Before, unit.After = stopContainers, startContainers
+			unit.Before, unit.After = service.StopContainers, service.StartContainers
 			t.Links = append(t.Links, resource.DockerBridge)
 		}
 		t.Units = append(t.Units, unit)

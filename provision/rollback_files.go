@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -133,7 +134,7 @@ fi
 // restart the member. Both are empty for a certificate, which is reloaded automatically.
 func aroundRollback(item plan.Item) (first, then string) {
 	if pod, ok := item.Step.Resource.(resource.StaticPod); ok {
-		return findOldPodScript(pod, ""), replacePodScript(pod)
+		return service.FindOldPodScript(pod, ""), service.ReplacePodScript(pod)
 	}
 	u, ok := item.Step.Resource.(resource.Unit)
 	if !ok {
@@ -143,9 +144,9 @@ func aroundRollback(item plan.Item) (first, then string) {
 	if item.Change.Action == resource.Reload {
 		verb = "reload-or-restart"
 	}
-	script := restartScript(u.Name, verb, u.Docker == nil, daemonReload)
+	script := service.RestartScript(u.Name, verb, u.Docker == nil, service.DaemonReload)
 	if u.Docker != nil {
-		script += startContainers
+		script += service.StartContainers
 	}
 	return "", script
 }

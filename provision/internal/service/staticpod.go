@@ -1,0 +1,88 @@
+package service
+
+import (
+	"fmt"
+
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// A kubelet starts a static pod's replacement only after the old pod is gone. It checks when the
+// new manifest appears, while the old pod is still terminating, and again 10 to 15 s later
+// (backOffPeriod plus jitter in the kubelet's pod_workers.go; not configurable). The API server
+// would be down all that time, although it stops in 2 s and starts in 4 s.
+//
+// Removing a manifest and adding it again triggers another check. The script therefore waits until
+// the old pod's cgroup, which is removed last, is gone. It then moves the new manifest out of the
+// directory and back.
+//
+// If this fails (an unknown cgroup layout, or a pod that outlasts oldPodTimeout), the kubelet's own
+// second check still starts the pod.
+
+// oldPodTimeout limits the wait for the old pod, in seconds. The pod's grace period is 30 s.
+const oldPodTimeout = 40
+
+// FindOldPodScript returns a script that finds the cgroup of a running static pod. It runs before the
+// manifest is replaced, and ReplacePodScript runs after. The process must have the same name as the pod.
+// system is the root directory.
+//
+// Only pods with a log directory of this host's kubelet are considered, because a machine may
+// contain other hosts with their own kubelets.
+func FindOldPodScript(p resource.StaticPod, system string) string {
+	return fmt.Sprintf(`# The cgroup of the pod that runs now: the parent of its container's.
+pod=
+for old in $(pidof %[1]s 2>/dev/null || true); do
+	if [ -n "$pod" ] || ! [ -r %[2]s/proc/"$old"/cgroup ]; then continue; fi
+	while IFS=: read -r id controllers cgroup; do
+		case $cgroup in *kubepods*/*) ;; *) continue ;; esac
+		for logs in %[2]s/var/log/pods/*_%[1]s-*_*; do
+			# cgroupfs ends the pod's own with its UID, systemd with .slice behind it.
+			case ${cgroup%%/*}/ in *pod"${logs##*_}"/ | *pod"${logs##*_}".slice/) ;; *) continue ;; esac
+			for at in "$controllers" "${controllers#name=}" ''; do
+				if [ -z "$pod" ] && [ -d %[2]s/sys/fs/cgroup/"$at${cgroup%%/*}" ]; then pod=%[2]s/sys/fs/cgroup/$at${cgroup%%/*}; fi
+			done
+		done
+	done < %[2]s/proc/"$old"/cgroup
+done
+`, shell.Quote(p.Name), system)
+}
+
+// ReplacePodScript returns a script that waits for the old pod to end, and then makes the kubelet
+// start the new pod at once.
+func ReplacePodScript(p resource.StaticPod) string {
+	// Use the naming scheme of temporary (see fleet.ScriptHeader), so that the next run removes the
+	// file if the host loses power between the two renames.
+	aside := shell.Quote(fleet.StagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
+	return fmt.Sprintf(`if [ -n "$pod" ]; then
+	place
+	waited=0
+	while [ -d "$pod" ] && [ "$waited" -lt %[1]d ]; do sleep 0.1; waited=$((waited+1)); done
+	if [ ! -d "$pod" ]; then
+		aside=%[3]s
+		trap '' HUP INT TERM # the manifest is not to stay away
+		mv -fT -- %[2]s "$aside"
+		mv -fT -- "$aside" %[2]s
+	fi
+fi
+`, oldPodTimeout*10, shell.Quote(p.Path), aside)
+}
+
+// KillOldPod kills the processes of the pod that FindOldPodScript found. An API server without etcd does not
+// exit on SIGTERM, and would keep its port.
+const KillOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
+`
+
+// RestartPodScript stops a static pod's process without changing the manifest, and the kubelet starts a
+// new one. It does nothing if the process has exited since it was observed.
+func RestartPodScript(p resource.StaticPod, pid string) string {
+	return fmt.Sprintf(`case " $(pidof %[1]s || true) " in
+*' %[2]s '*)
+	kill %[2]s
+	waited=0
+	while kill -0 %[2]s 2>/dev/null && [ "$waited" -lt %[3]d ]; do sleep 0.1; waited=$((waited+1)); done
+	if kill -0 %[2]s 2>/dev/null; then kill -KILL %[2]s; fi
+	;;
+esac
+`, shell.Quote(p.Name), pid, oldPodTimeout*10)
+}
