@@ -17,6 +17,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
 // The members of each simulated host: a unit and a static pod.
@@ -183,7 +184,7 @@ func (h *testHost) tree(t *testing.T) map[string]string {
 			return err
 		}
 		name := strings.TrimPrefix(p, h.dir)
-		if name == "/run" || name == "/bin" || name == backupPath {
+		if name == "/run" || name == "/bin" || name == rollback.BackupPath {
 			return filepath.SkipDir
 		}
 		if name == "/journal" || name == "/timers" {

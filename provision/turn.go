@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
 // turn is the execution state of one member's rolling update. Package rollout decides the stages,
@@ -82,7 +83,7 @@ func (r *run) changeMember(t *turn) error {
 	t.before.reloaded, t.before.restarted = keepsProcess(member), keepsPod(member)
 	m, err := e.Fleet.Connect(r.work, host)
 	if err == nil {
-		err = keepFiles(r.work, m, t.node.turnPlan.Kept)
+		err = rollback.Backup(r.work, m, t.node.turnPlan.Kept)
 	}
 	if err != nil {
 		return untouchedError{err}
@@ -150,7 +151,7 @@ func (r *run) rollBack(t *turn) error {
 	}
 	before, err := e.checks.processes(r.work, *member.Step.Rollout)
 	if err != nil {
-		return fmt.Errorf("putting back %s failed: %w", pathsOf(files), err)
+		return fmt.Errorf("putting back %s failed: %w", rollback.Paths(files), err)
 	}
 	before.reloaded = keepsProcess(member)
 	first, then := "", ""
@@ -158,20 +159,20 @@ func (r *run) rollBack(t *turn) error {
 		// The member is not restarted, so any healthy process is acceptable.
 		before = anyProcesses
 	} else {
-		first, then = aroundRollback(member)
+		first, then = rollback.RestartScripts(member)
 	}
 	for _, d := range t.node.turnPlan.Owned {
 		first = changeOwnerScript(d) + first
 	}
 	m, err := e.Fleet.Connect(r.work, member.Step.Host)
 	if err == nil && len(files) > 0 {
-		err = putBack(r.work, m, files, first, then)
+		err = rollback.Restore(r.work, m, files, first, then)
 	}
 	if err != nil {
-		return fmt.Errorf("putting back %s failed: %w", pathsOf(files), err)
+		return fmt.Errorf("putting back %s failed: %w", rollback.Paths(files), err)
 	}
 	if _, err := e.checks.waitAfterChange(r.work, t.before.rollback(*member.Step.Rollout), before, report); err != nil {
-		return fmt.Errorf("%s was put back, but still: %w", pathsOf(files), err)
+		return fmt.Errorf("%s was put back, but still: %w", rollback.Paths(files), err)
 	}
 	r.uncordon(t)
 	return nil
@@ -199,5 +200,5 @@ func (r *run) record(t *turn) error {
 	if err := m.Flush(r.work); err != nil {
 		return fmt.Errorf("it works, but that could not be recorded: %w", err)
 	}
-	return forgetKept(r.work, m, t.node.turnPlan.Kept)
+	return rollback.RemoveSecretBackups(r.work, m, t.node.turnPlan.Kept)
 }

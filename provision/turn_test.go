@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
 // fakeChecks is a checker whose results the test controls.
@@ -339,7 +340,7 @@ func TestFailedTurnRollsBackAUnitsFiles(t *testing.T) {
 			t.Errorf("%s: left behind %v", host, left)
 		}
 	}
-	if info, err := os.Stat(f.hosts[failed].path(backupPath)); err != nil || info.Mode().Perm() != 0o700 {
+	if info, err := os.Stat(f.hosts[failed].path(rollback.BackupPath)); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("%s: backups: %v, %v", failed, info, err)
 	}
 	// The failed member was started, restarted with the new file, and restarted with the old one.
@@ -610,18 +611,18 @@ func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 		sum := resource.SHA256([]byte(content))
 		return plan.KeptFile{Step: "shaolin/file:/etc/member.env", Path: file, Found: sum, Served: sum}
 	}
-	if err := keepFiles(t.Context(), m, []plan.KeptFile{write("one\n")}); err != nil {
+	if err := rollback.Backup(t.Context(), m, []plan.KeptFile{write("one\n")}); err != nil {
 		t.Fatal(err)
 	}
 	two := write("two\n")
-	if err := putBack(t.Context(), m, []plan.KeptFile{two}, "", ""); err != nil {
+	if err := rollback.Restore(t.Context(), m, []plan.KeptFile{two}, "", ""); err != nil {
 		t.Error(err)
 	}
 	if got := h.read(t, file); got != "two\n" {
 		t.Errorf("it holds %q", got)
 	}
 	write("three\n") // unknown content
-	if err := putBack(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not what was replaced") {
+	if err := rollback.Restore(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not what was replaced") {
 		t.Errorf("another file: %v", err)
 	}
 }

@@ -1,4 +1,6 @@
-package provision
+// Package rollback backs up the files that a rolling update replaces on a host, and restores them
+// if the member fails its health check.
+package rollback
 
 import (
 	"context"
@@ -14,13 +16,13 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// backupPath is where a host keeps the files that rolling updates replaced, each under its full
+// BackupPath is where a host keeps the files that rolling updates replaced, each under its full
 // path. Only the last known good version is kept.
-const backupPath = "/var/lib/kinstall/backup"
+const BackupPath = "/var/lib/kinstall/backup"
 
-// keepFiles backs up the files that a rolling update will replace, with their owner, mode and
+// Backup backs up the files that a rolling update will replace, with their owner, mode and
 // times. If any file has changed since the plan, it returns ErrStale and changes nothing.
-func keepFiles(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
+func Backup(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
 	if len(files) == 0 {
 		return nil
 	}
@@ -32,28 +34,28 @@ func keepFiles(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) err
 		}
 	}
 	for _, file := range files {
-		b.WriteString(keepScript(file))
+		b.WriteString(backupScript(file))
 	}
 	return m.Write(ctx, fleet.Command("keep what is replaced", b.String()))
 }
 
-// putBack restores the files of a rolling update. It runs the script first before that, and the
+// Restore restores the files of a rolling update. It runs the script first before that, and the
 // script then afterwards.
-func putBack(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
+func Restore(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
 	var b strings.Builder
 	b.WriteString(first)
 	for _, file := range files {
 		b.WriteString(restoreScript(file))
 	}
-	return m.Script(ctx, "put back "+pathsOf(files), b.String()+then)
+	return m.Script(ctx, "put back "+Paths(files), b.String()+then)
 }
 
-// forgetKept removes the backups of secret files once they are no longer needed.
-func forgetKept(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
+// RemoveSecretBackups removes the backups of secret files once they are no longer needed.
+func RemoveSecretBackups(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error {
 	var secrets []string
 	for _, file := range files {
 		if file.Secret {
-			secrets = append(secrets, backupPath+file.Path)
+			secrets = append(secrets, BackupPath+file.Path)
 		}
 	}
 	if len(secrets) == 0 {
@@ -68,8 +70,8 @@ func isBinary(file plan.KeptFile) bool {
 	return file.Step.Kind() == resource.KindArtifact
 }
 
-// pathsOf lists the files for an error message.
-func pathsOf(files []plan.KeptFile) string {
+// Paths lists the files for an error message.
+func Paths(files []plan.KeptFile) string {
 	if len(files) == 0 { // the member was restarted with unchanged files
 		return "what was there before"
 	}
@@ -85,10 +87,10 @@ func pathsOf(files []plan.KeptFile) string {
 	return strings.Join(paths, ", ")
 }
 
-// keepScript backs up one file, unless the existing backup is the last known good version. In that
+// backupScript backs up one file, unless the existing backup is the last known good version. In that
 // case the current file may come from a run that ended before its health check.
-func keepScript(file plan.KeptFile) string {
-	copied := backupPath + file.Path
+func backupScript(file plan.KeptFile) string {
+	copied := BackupPath + file.Path
 	how := "cp -fp -- " + shell.Quote(file.Path) + ` "$copied.new"`
 	if isBinary(file) {
 		// A hard link is free if both paths are on one file system.
@@ -103,7 +105,7 @@ if [ -e %[2]s ] && { [ -z "$kept" ] || [ "$kept" != %[3]s ]; }; then
 	sync -- "$copied.new"
 	mv -fT -- "$copied.new" "$copied"
 fi
-`, shell.Quote(copied), shell.Quote(file.Path), shell.Quote(file.Served), shell.Quote(backupPath), shell.Quote(path.Dir(copied)), how)
+`, shell.Quote(copied), shell.Quote(file.Path), shell.Quote(file.Served), shell.Quote(BackupPath), shell.Quote(path.Dir(copied)), how)
 }
 
 // restoreScript restores the last known good version of a file, or else the version from before the
@@ -126,13 +128,13 @@ else
 	echo "$copied is not what was replaced (SHA-256 ${kept:-none: it is not there})" >&2
 	exit 1
 fi
-`, shell.Quote(backupPath+file.Path), shell.Quote(file.Served), shell.Quote(file.Found),
+`, shell.Quote(BackupPath+file.Path), shell.Quote(file.Served), shell.Quote(file.Found),
 		shell.Quote(fleet.StagingDirectory(file.Path)), shell.Quote(file.Path), shell.Quote(path.Dir(file.Path)))
 }
 
-// aroundRollback returns the scripts that run before and after a member's files are restored, to
+// RestartScripts returns the scripts that run before and after a member's files are restored, to
 // restart the member. Both are empty for a certificate, which is reloaded automatically.
-func aroundRollback(item plan.Item) (first, then string) {
+func RestartScripts(item plan.Item) (first, then string) {
 	if pod, ok := item.Step.Resource.(resource.StaticPod); ok {
 		return service.FindOldPodScript(pod, ""), service.ReplacePodScript(pod)
 	}
