@@ -5,6 +5,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
 // applier applies a task's resource and returns its record for the host's state.
@@ -14,11 +15,11 @@ type applier func(context.Context, *task) (fact.Record, error)
 // type of the function's last parameter determines the kind.
 var appliers = byKind(
 	// on a host
-	apply(applyFile),
-	apply(applyDirectory),
-	apply(applyBlock),
-	apply(applyAuthorityFile),
-	apply(applyCertificate),
+	applyOnHost(hostapply.File),
+	applyOnHost(hostapply.Directory),
+	applyOnHost(hostapply.Block),
+	applyOnHost(hostapply.AuthorityFile),
+	applyOnHost(hostapply.Certificate),
 	apply(applyRotatedCertificate),
 	apply(applyJoined),
 	apply(applyServingCertificate),
@@ -26,33 +27,33 @@ var appliers = byKind(
 	apply(applyStaticPod),
 	apply(applyArtifact),
 	apply(applyImage),
-	apply(applyHostname),
-	apply(applySwapOff),
-	apply(applySysctl),
-	apply(applyModule),
+	applyOnHost(hostapply.Hostname),
+	applyOnHost(hostapply.SwapOff),
+	applyOnHost(hostapply.Sysctl),
+	applyOnHost(hostapply.Module),
 	apply(applyPackage),
-	apply(applyCommand),
-	apply(applyRoute),
-	apply(applyStaticRoutes),
-	apply(applyInterimRoutes),
-	apply(applyFirewallRule),
-	apply(applyFirewalldZone),
-	apply(applySwitch),
+	applyOnHost(hostapply.Command),
+	applyOnHost(hostapply.Route),
+	applyOnHost(hostapply.StaticRoutes),
+	applyOnHost(hostapply.InterimRoutes),
+	applyOnHost(hostapply.FirewallRule),
+	applyOnHost(hostapply.FirewalldZone),
+	applyOnHost(hostapply.Switch),
 	apply(applyNothing[resource.Link]),
 	apply(applyNothing[resource.DynamicRoutes]),
-	apply(applyPodMTU),
+	applyOnHost(hostapply.PodMTU),
 	apply(applyNothing[resource.PolicyRules]),
 	apply(applyEtcdData),
-	apply(applyEtcdBackup),
+	applyOnHost(hostapply.EtcdBackup),
 	apply(applyEtcdSnapshot),
 	apply(applyEtcdRestore),
 	apply(applyContainers),
-	apply(applyReset),
+	applyOnHost(hostapply.Reset),
 	apply(applyEncryptionConfig),
 	apply(applyEncryptionStage),
-	apply(applyPKICopy),
+	applyOnHost(hostapply.PKICopy),
 	// on the workstation
-	apply(applyAuthority),
+	applyOnHost(hostapply.Authority),
 	apply(applyLockFile),
 	apply(applyEncryptionKey),
 	// through the Kubernetes API or etcd
@@ -75,25 +76,25 @@ var appliers = byKind(
 // removers has the appliers that delete a resource after it is removed from the inventory. See
 // resource.Descriptor.Removable.
 var removers = map[resource.Kind]applier{
-	resource.KindFile:               remove(removeFiles),
-	resource.KindAuthorityFile:      remove(removeFiles),
-	resource.KindCertificate:        remove(removeFiles),
-	resource.KindStaticPod:          remove(removeFiles),
+	resource.KindFile:               removeOnHost(hostapply.RemoveFiles),
+	resource.KindAuthorityFile:      removeOnHost(hostapply.RemoveFiles),
+	resource.KindCertificate:        removeOnHost(hostapply.RemoveFiles),
+	resource.KindStaticPod:          removeOnHost(hostapply.RemoveFiles),
 	resource.KindRotatedCertificate: remove(removeRotatedCertificate),
-	resource.KindArtifact:           remove(removeFiles),
-	resource.KindEncryptionConfig:   remove(removeFiles),
-	resource.KindPKICopy:            remove(removeFiles),
-	resource.KindBlock:              remove(removeBlock),
+	resource.KindArtifact:           removeOnHost(hostapply.RemoveFiles),
+	resource.KindEncryptionConfig:   removeOnHost(hostapply.RemoveFiles),
+	resource.KindPKICopy:            removeOnHost(hostapply.RemoveFiles),
+	resource.KindBlock:              removeOnHost(hostapply.RemoveBlock),
 	resource.KindUnit:               remove(removeUnit),
 	resource.KindImage:              remove(removeImage),
-	resource.KindRoute:              remove(removeRoute),
-	resource.KindStaticRoutes:       remove(removeStaticRoutes),
-	resource.KindFirewallRule:       remove(removeFirewallRule),
-	resource.KindFirewalldZone:      remove(removeFirewalldZone),
-	resource.KindSwitch:             remove(removeSwitch),
-	resource.KindLink:               remove(removeLink),
-	resource.KindDynamicRoutes:      remove(removeDynamicRoutes),
-	resource.KindPolicyRules:        remove(removePolicyRules),
+	resource.KindRoute:              removeOnHost(hostapply.RemoveRoute),
+	resource.KindStaticRoutes:       removeOnHost(hostapply.RemoveStaticRoutes),
+	resource.KindFirewallRule:       removeOnHost(hostapply.RemoveFirewallRule),
+	resource.KindFirewalldZone:      removeOnHost(hostapply.RemoveFirewalldZone),
+	resource.KindSwitch:             removeOnHost(hostapply.RemoveSwitch),
+	resource.KindLink:               removeOnHost(hostapply.RemoveLink),
+	resource.KindDynamicRoutes:      removeOnHost(hostapply.RemoveDynamicRoutes),
+	resource.KindPolicyRules:        removeOnHost(hostapply.RemovePolicyRules),
 	// through the Kubernetes API or etcd
 	resource.KindNode:     remove(removeNode),
 	resource.KindObject:   remove(removeObject),
@@ -129,6 +130,23 @@ func remove(do func(context.Context, *task, resource.Orphan) error) applier {
 			return fact.Record{}, err
 		}
 		return fact.Record{}, do(ctx, t, o)
+	}
+}
+
+// applyOnHost is apply for a function of package hostapply.
+func applyOnHost[R resource.Resource](do func(context.Context, *hostapply.Task, R) (fact.Record, error)) kindApplier {
+	return apply(func(ctx context.Context, t *task, r R) (fact.Record, error) { return do(ctx, t.hostTask(), r) })
+}
+
+// removeOnHost is remove for a function of package hostapply.
+func removeOnHost(do func(context.Context, *hostapply.Task, resource.Orphan) error) applier {
+	return remove(func(ctx context.Context, t *task, o resource.Orphan) error { return do(ctx, t.hostTask(), o) })
+}
+
+func (t *task) hostTask() *hostapply.Task {
+	return &hostapply.Task{
+		Label: t.label(), Change: t.item.Change, Facts: t.facts(), Machine: t.machine,
+		Authorities: t.executor.Fleet.Authorities, Report: t.report,
 	}
 }
 

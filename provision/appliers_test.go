@@ -36,17 +36,20 @@ func TestEveryKindHasAnApplier(t *testing.T) {
 	}
 }
 
-// A kind that is declared in plan/resource/NAME.go has its applier in apply_NAME.go.
+// A kind that is declared in plan/resource/NAME.go has its applier in apply_NAME.go or in
+// internal/hostapply/NAME.go.
 func TestApplierFilesMatchResourceFiles(t *testing.T) {
-	applier := regexp.MustCompile(`(?m)^func apply\w+\(.* resource\.(\w+)\) \(fact\.Record`)
+	applier := regexp.MustCompile(`(?m)^func (?:apply|[A-Z])\w+\(.* resource\.(\w+)\) \(fact\.Record`)
 	files, _ := filepath.Glob("*.go")
+	onHost, _ := filepath.Glob("internal/hostapply/*.go")
+	files = append(files, onHost...)
 	found := 0
 	for _, file := range files {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		kinds := filepath.Join("../plan/resource", strings.TrimPrefix(file, "apply_"))
+		kinds := filepath.Join("../plan/resource", strings.TrimPrefix(filepath.Base(file), "apply_"))
 		for _, match := range applier.FindAllStringSubmatch(string(source), -1) {
 			found++
 			if declared, _ := os.ReadFile(kinds); !strings.Contains(string(declared), "\ntype "+match[1]+" ") {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
 func TestEtcdBackupStep(t *testing.T) {
@@ -21,7 +22,7 @@ func TestEtcdBackupStep(t *testing.T) {
 
 	member.leads("8", 501)
 	_, err := f.executor().Apply(t.Context(), f.survey(t))
-	if !errors.As(err, new(*backupError)) || !strings.Contains(err.Error(), "not enough disk space") {
+	if !errors.As(err, new(*hostapply.BackupError)) || !strings.Contains(err.Error(), "not enough disk space") {
 		t.Errorf("with a full disk: %v", err)
 	}
 }

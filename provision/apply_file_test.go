@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
 // A data directory changes owner recursively, after any process of another user has stopped.
@@ -120,7 +121,7 @@ func TestDirectoryReturnsToANumericOwner(t *testing.T) {
 	const number = 424242
 	sh := exec.Command("sh", "-eu")
 	sh.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
-	sh.Stdin = strings.NewReader(fleet.ScriptHeader + changeOwnerScript(resource.Directory{
+	sh.Stdin = strings.NewReader(fleet.ScriptHeader + hostapply.ChangeOwnerScript(resource.Directory{
 		Path: data, Ownership: resource.Ownership{Mode: 0o700, Owner: fmt.Sprint(number), Group: fmt.Sprint(number)}, Unit: "etcd.service",
 	}))
 	if out, err := sh.CombinedOutput(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
 // kube-router's network policy rules are deleted atomically after it exits. Other rules stay.
@@ -39,7 +40,7 @@ esac`)
 	if _, err := f.Connect(t.Context(), "huashan"); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Machines["huashan"].Script(t.Context(), "delete", policyRulesScript); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "delete", hostapply.PolicyRulesScript); err != nil {
 		t.Fatal(err)
 	}
 	const want = `-w --noflush

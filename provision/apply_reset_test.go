@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
 // contents returns the mode and content of a host's files and directories, by path. It omits the
@@ -271,7 +272,7 @@ esac`)
 	}
 
 	list = append(list, fact.Original{Kind: fact.OriginalUser, Name: "etcd", Value: fact.OriginalAbsent})
-	if err := f.Machines["huashan"].Script(t.Context(), "reset", resetScript(list, "uninstall")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", hostapply.ResetScript(list, "uninstall")); err != nil {
 		t.Fatal(err)
 	}
 	want := `useradd etcd
@@ -321,7 +322,7 @@ esac`)
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
-	if err := f.Machines["huashan"].Script(t.Context(), "reset", resetScript(list, "uninstall_rpms")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", hostapply.ResetScript(list, "uninstall_rpms")); err != nil {
 		t.Fatal(err)
 	}
 	want := "dnf -q -C mark remove socat\ndnf -q -y -C --setopt=clean_requirements_on_remove=False remove libwrap socat\n"

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
@@ -162,7 +163,7 @@ func (r *run) rollBack(t *turn) error {
 		first, then = rollback.RestartScripts(member)
 	}
 	for _, d := range t.node.turnPlan.Owned {
-		first = changeOwnerScript(d) + first
+		first = hostapply.ChangeOwnerScript(d) + first
 	}
 	m, err := e.Fleet.Connect(r.work, member.Step.Host)
 	if err == nil && len(files) > 0 {

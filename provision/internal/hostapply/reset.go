@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -6,37 +6,38 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// applyReset restores the originals that were saved before kinstall changed the host. The script is
+// Reset restores the originals that were saved before kinstall changed the host. The script is
 // idempotent and deletes the originals last, so the next run can finish an interrupted reset.
-func applyReset(ctx context.Context, t *task, r resource.Reset) (fact.Record, error) {
-	originals, err := r.Originals(t.facts())
+func Reset(ctx context.Context, t *Task, r resource.Reset) (fact.Record, error) {
+	originals, err := r.Originals(t.Facts)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	uninstall := ""
 	if r.Packages {
 		uninstall = "uninstall"
-		if t.executor.usesDNF(t.item.Step.Host) {
+		if release, _ := distribution.Of(&t.Facts.Host); release.Installs(distribution.DNF) {
 			uninstall = "uninstall_rpms"
 		}
 	}
-	script := fleet.GuardScript(fact.OriginalsPath, t.item.Change.Evidence) + resetScript(originals, uninstall)
-	if err := t.machine.Write(ctx, fleet.Command(t.label(), fleet.ScriptHeader+script)); err != nil {
+	script := fleet.GuardScript(fact.OriginalsPath, t.Change.Evidence) + ResetScript(originals, uninstall)
+	if err := t.Machine.Write(ctx, fleet.Command(t.Label, fleet.ScriptHeader+script)); err != nil {
 		return fact.Record{}, err
 	}
-	t.machine.State.Load(fact.State{Version: fact.StateVersion}) // the script deleted the state file
+	t.Machine.State.Load(fact.State{Version: fact.StateVersion}) // the script deleted the state file
 	return fact.Record{}, nil
 }
 
-// resetScript calls one of resetFunctions for each original, in an order that removes nothing that
+// ResetScript calls one of resetFunctions for each original, in an order that removes nothing that
 // is still needed. uninstall names the shell function that removes packages; "" keeps them.
-func resetScript(originals []fact.Original, uninstall string) string {
+func ResetScript(originals []fact.Original, uninstall string) string {
 	var b strings.Builder
 	b.WriteString(resetFunctions)
 	each := func(kind fact.OriginalKind, wanted func(fact.Original) bool, do string) {

@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -32,12 +32,12 @@ for program in iptables ip6tables; do
 done
 `
 
-// applyFirewalldZone writes the zone and policy files and reloads firewalld. It removes files that
+// FirewalldZone writes the zone and policy files and reloads firewalld. It removes files that
 // firewalld rejects, because they would prevent its next start.
-func applyFirewalldZone(ctx context.Context, t *task, z resource.FirewalldZone) (fact.Record, error) {
-	zone, policy := z.On(t.facts()).Files()
+func FirewalldZone(ctx context.Context, t *Task, z resource.FirewalldZone) (fact.Record, error) {
+	zone, policy := z.On(t.Facts).Files()
 	own := resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}
-	return t.item.Change.Record, t.machine.WriteFiles(ctx, t.label(),
+	return t.Change.Record, t.Machine.WriteFiles(ctx, t.Label,
 		fleet.FileWrite{Path: firewalldZone, Content: []byte(zone), Own: own, AnyBefore: true},
 		fleet.FileWrite{Path: firewalldPolicy, Content: []byte(policy), Own: own, AnyBefore: true, Then: "rm -f -- " + firewalldOldPolicy + `
 if ! firewall-cmd --check-config >/dev/null; then
@@ -47,8 +47,9 @@ fi
 ` + firewalldReload})
 }
 
-func removeFirewalldZone(ctx context.Context, t *task, _ resource.Orphan) error {
-	return t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
+// RemoveFirewalldZone deletes the zone and policy files, and reloads firewalld if it is running.
+func RemoveFirewalldZone(ctx context.Context, t *Task, _ resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
 if command -v firewall-cmd >/dev/null && systemctl is-active -q firewalld; then
 `+firewalldReload+`fi
 `)

@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -10,20 +10,21 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-func applyDirectory(ctx context.Context, t *task, d resource.Directory) (fact.Record, error) {
+// Directory creates a directory, or corrects its mode and owner.
+func Directory(ctx context.Context, t *Task, d resource.Directory) (fact.Record, error) {
 	own, dir := d.Own(), shell.Quote(d.Path)
 	script := fmt.Sprintf("umask 022 # for those above it\ninstall -d -m %04[2]o -o %[3]s -g %[4]s -- %[1]s\numask 077\nrelabel %[1]s\n", dir, own.Mode, shell.Quote(own.Owner), shell.Quote(own.Group))
 	if d.Unit != "" {
-		script = changeOwnerScript(d)
+		script = ChangeOwnerScript(d)
 	}
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), script)
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, script)
 }
 
-// changeOwnerScript recursively changes the owner of a service's directory to the service's user. It
+// ChangeOwnerScript recursively changes the owner of a service's directory to the service's user. It
 // first stops a service that runs as another user, which would keep creating files. The top
 // directory changes last, so its owner shows that the change is complete. A numeric user or group
 // no longer exists and is not created.
-func changeOwnerScript(d resource.Directory) string {
+func ChangeOwnerScript(d resource.Directory) string {
 	own := d.Own()
 	return fmt.Sprintf(`dir=%[1]s user=%[2]s group=%[3]s unit=%[4]s
 case $group in *[!0-9]*) getent group "$group" >/dev/null || groupadd --system "$group" ;; esac

@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -12,17 +12,19 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-func applyHostname(ctx context.Context, t *task, h resource.Hostname) (fact.Record, error) {
+// Hostname writes /etc/hostname and sets the running hostname.
+func Hostname(ctx context.Context, t *Task, h resource.Hostname) (fact.Record, error) {
 	w := fleet.FileWrite{Path: "/etc/hostname", Content: []byte(h.Name + "\n"), Own: resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}}
-	return t.item.Change.Record, t.machine.Write(ctx, ssh.Command{
-		Label:  t.label(),
+	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{
+		Label:  t.Label,
 		Script: fleet.ScriptHeader + fleet.PlaceScript(w, "sent") + "hostname -- " + shell.Quote(h.Name) + "\n",
 		Stdin:  w.Content,
 		Root:   true,
 	})
 }
 
-func applySysctl(ctx context.Context, t *task, s resource.Sysctl) (fact.Record, error) {
+// Sysctl sets a parameter in the running kernel.
+func Sysctl(ctx context.Context, t *Task, s resource.Sysctl) (fact.Record, error) {
 	// Write directly, without sysctl(8), so that the kernel's error is reported.
 	file, err := probe.SysctlPath(s.Key)
 	if err != nil {
@@ -33,9 +35,10 @@ func applySysctl(ctx context.Context, t *task, s resource.Sysctl) (fact.Record, 
 		// Another program may have raised the value since it was observed.
 		write = fmt.Sprintf("[ \"$(cat %s)\" -ge %s ] 2>/dev/null || %s", shell.Quote("/proc/sys/"+file), shell.Quote(s.Value), write)
 	}
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), write)
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, write)
 }
 
-func applyModule(ctx context.Context, t *task, m resource.Module) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), "modprobe -- "+shell.Quote(m.Name)+"\n")
+// Module loads a kernel module.
+func Module(ctx context.Context, t *Task, m resource.Module) (fact.Record, error) {
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, "modprobe -- "+shell.Quote(m.Name)+"\n")
 }

@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"fmt"
@@ -22,7 +22,7 @@ type repairedHost struct {
 func newRepairedHost(t *testing.T) repairedHost {
 	t.Helper()
 	h := repairedHost{newNamespace(t), t.TempDir()}
-	fake, err := filepath.Abs("confirm/testdata/iptables")
+	fake, err := filepath.Abs("../../confirm/testdata/iptables")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -15,16 +15,16 @@ type pkiCopier interface {
 	Copy(c resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error)
 }
 
-// applyPKICopy keeps the node's recovery key where possible. One rename then replaces the
+// PKICopy keeps the node's recovery key where possible. One rename then replaces the
 // copy, and a crash can't leave a copy without its key.
-func applyPKICopy(ctx context.Context, t *task, c resource.PKICopy) (fact.Record, error) {
-	copier, ok := t.executor.Fleet.Authorities.(pkiCopier)
+func PKICopy(ctx context.Context, t *Task, c resource.PKICopy) (fact.Record, error) {
+	copier, ok := t.Authorities.(pkiCopier)
 	if !ok {
 		return fact.Record{}, errors.New("the pki directory can't be copied")
 	}
 	var recipient *keyset.Header
-	header, decryptable, err := resource.FoundPKICopy(t.facts())
-	if key, _ := t.facts().File(resource.PKICopyKeyPath); err == nil && decryptable && key.Mode == c.Own().Mode && key.Owner == c.Own().Owner && key.Group == c.Own().Group {
+	header, decryptable, err := resource.FoundPKICopy(t.Facts)
+	if key, _ := t.Facts.File(resource.PKICopyKeyPath); err == nil && decryptable && key.Mode == c.Own().Mode && key.Owner == c.Own().Owner && key.Group == c.Own().Group {
 		recipient = &header
 	}
 	content, newKey, err := copier.Copy(c, recipient)
@@ -37,6 +37,6 @@ func applyPKICopy(ctx context.Context, t *task, c resource.PKICopy) (fact.Record
 		digests[resource.PKICopyKeyPath] = resource.SHA256(newKey)
 		writes = append(writes, fleet.FileWrite{Path: resource.PKICopyKeyPath, Content: newKey, Own: c.Own(), AnyBefore: true})
 	}
-	writes = append(writes, fleet.FileWrite{Path: resource.PKICopyPath, Content: content, Own: c.Own(), Before: t.item.Change.Evidence})
-	return c.Own().Record(digests), t.machine.WriteFiles(ctx, t.label(), writes...)
+	writes = append(writes, fleet.FileWrite{Path: resource.PKICopyPath, Content: content, Own: c.Own(), Before: t.Change.Evidence})
+	return c.Own().Record(digests), t.Machine.WriteFiles(ctx, t.Label, writes...)
 }

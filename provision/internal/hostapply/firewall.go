@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -9,36 +9,38 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-func applyFirewallRule(ctx context.Context, t *task, r resource.FirewallRule) (fact.Record, error) {
+// FirewallRule inserts an iptables rule at the start of its chain, unless the rule exists.
+func FirewallRule(ctx context.Context, t *Task, r resource.FirewallRule) (fact.Record, error) {
 	rule := shell.Join(r.Rule...)
 	// Another program's chain, such as DOCKER-USER, may not exist yet. Its owner accepts an
 	// existing chain.
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 		"%[4]s -w -t %[1]s -n -L %[2]s >/dev/null 2>&1 || %[4]s -w -t %[1]s -N %[2]s\n"+
 			"%[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null || %[4]s -w -t %[1]s -I %[2]s 1 %[3]s\n",
 		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
 }
 
-func removeFirewallRule(ctx context.Context, t *task, o resource.Orphan) error {
+// RemoveFirewallRule deletes an iptables rule if it exists.
+func RemoveFirewallRule(ctx context.Context, t *Task, o resource.Orphan) error {
 	r, err := resource.ParseFirewallRule(o.Was)
 	if err != nil {
 		return err
 	}
 	rule := shell.Join(r.Rule...)
-	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
+	return t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 		"if %[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null; then %[4]s -w -t %[1]s -D %[2]s %[3]s; fi\n",
 		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
 }
 
-// removePolicyRules deletes kube-router's rules after kube-router has exited, which takes a few
+// RemovePolicyRules deletes kube-router's rules after kube-router has exited, which takes a few
 // seconds. A kube-router that keeps running belongs to the user, so its rules are kept.
-func removePolicyRules(ctx context.Context, t *task, _ resource.Orphan) error {
-	return t.machine.Script(ctx, t.label(), policyRulesScript)
+func RemovePolicyRules(ctx context.Context, t *Task, _ resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, PolicyRulesScript)
 }
 
-// policyRulesScript atomically deletes kube-router's chains and the rules that jump to them. If
+// PolicyRulesScript atomically deletes kube-router's chains and the rules that jump to them. If
 // ipset is not installed, the unused IP sets remain until the next boot, which is harmless.
-const policyRulesScript = `tries=60
+const PolicyRulesScript = `tries=60
 while pgrep -x kube-router >/dev/null; do
 	tries=$((tries - 1))
 	if [ "$tries" = 0 ]; then exit 0; fi

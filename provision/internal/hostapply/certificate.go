@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -10,23 +10,25 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-func applyCertificate(ctx context.Context, t *task, c resource.Certificate) (fact.Record, error) {
-	if t.item.Change.Action == resource.Update { // only modes and owners
+// Certificate issues a certificate and writes it with its key, or only corrects their modes and
+// owners.
+func Certificate(ctx context.Context, t *Task, c resource.Certificate) (fact.Record, error) {
+	if t.Change.Action == resource.Update { // only modes and owners
 		own, keyOwn := c.Own(), c.KeyOwn()
-		return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(
+		return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 			"chown -- %[1]s %[2]s\nchmod -- %04[3]o %[2]s\nchown -- %[4]s %[5]s\nchmod -- %04[6]o %[5]s\n",
 			shell.Quote(own.Owner+":"+own.Group), shell.Quote(c.Path), own.Mode,
 			shell.Quote(keyOwn.Owner+":"+keyOwn.Group), shell.Quote(c.KeyPath), keyOwn.Mode))
 	}
-	certificate, key, err := t.executor.Fleet.Authorities.Issue(ctx, c)
+	certificate, key, err := t.Authorities.Issue(ctx, c)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	// Write the key first. A crash between the two writes then leaves a mismatched pair that the
 	// next plan detects, because the host's state has no record of this certificate. It never
 	// leaves a new certificate that looks complete.
-	err = t.machine.WriteFiles(ctx, t.label(),
+	err = t.Machine.WriteFiles(ctx, t.Label,
 		fleet.FileWrite{Path: c.KeyPath, Content: key, Own: c.KeyOwn(), AnyBefore: true},
-		fleet.FileWrite{Path: c.Path, Content: certificate, Own: c.Own(), Before: t.item.Change.Evidence})
+		fleet.FileWrite{Path: c.Path, Content: certificate, Own: c.Own(), Before: t.Change.Evidence})
 	return c.KeyOwn().Record(map[string]string{c.Path: resource.SHA256(certificate), c.KeyPath: resource.SHA256(key)}), err
 }

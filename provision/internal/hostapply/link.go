@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -9,16 +9,17 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-func removeLink(ctx context.Context, t *task, o resource.Orphan) error {
+// RemoveLink deletes a network interface if it exists.
+func RemoveLink(ctx context.Context, t *Task, o resource.Orphan) error {
 	name := shell.Quote(o.Was.Name())
-	return t.machine.Script(ctx, t.label(), fmt.Sprintf(
+	return t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 		"if ip link show dev %[1]s >/dev/null 2>&1; then ip link del dev %[1]s; fi\n", name))
 }
 
-// applyPodMTU sets the MTU of a bridge, its ports and their peer interfaces in the pods. The kernel
+// PodMTU sets the MTU of a bridge, its ports and their peer interfaces in the pods. The kernel
 // adapts existing TCP connections to the new size.
-func applyPodMTU(ctx context.Context, t *task, m resource.PodMTU) (fact.Record, error) {
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), fmt.Sprintf(`bridge=%s mtu=%d
+func PodMTU(ctx context.Context, t *Task, m resource.PodMTU) (fact.Record, error) {
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(`bridge=%s mtu=%d
 # "12: veth1@if2: <...": the port's number and name.
 ports=$(ip -o link show master "$bridge" | sed -n 's/^\([0-9]*\): \([^@:]*\).*/\1 \2/p')
 while read -r number port; do

@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// applyCommand checks the Unless condition twice. Before the command, earlier steps may already
+// Command checks the Unless condition twice. Before the command, earlier steps may already
 // have met it. After the command it must hold, or every later plan would repeat the command.
-func applyCommand(ctx context.Context, t *task, c resource.Command) (fact.Record, error) {
+func Command(ctx context.Context, t *Task, c resource.Command) (fact.Record, error) {
 	script := "sh -ec " + shell.Quote(c.Script) + " >&2\n"
 	if c.Unless != "" {
 		script = fmt.Sprintf(`unless=%s
@@ -19,5 +19,5 @@ if sh -c "$unless" >/dev/null 2>&1; then exit 0; fi
 %ssh -c "$unless" >&2 || { printf 'it has run, and its condition still fails: %%s\n' "$unless" >&2; exit 1; }
 `, shell.Quote(c.Unless), script)
 	}
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), "cd /\numask 022\n"+script)
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, "cd /\numask 022\n"+script)
 }

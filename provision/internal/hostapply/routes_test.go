@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"bytes"
@@ -27,7 +27,9 @@ type namespace struct {
 
 func newNamespace(t *testing.T) namespace {
 	t.Helper()
-	needRoot(t)
+	if os.Getuid() != 0 {
+		t.Skip("only root can create a network namespace")
+	}
 	n := namespace{t, fmt.Sprintf("kinstall-routes-%d", os.Getpid())}
 	if out, err := exec.Command("ip", "netns", "add", n.name).CombinedOutput(); err != nil {
 		t.Fatalf("ip netns add: %v: %s", err, out)

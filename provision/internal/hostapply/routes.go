@@ -1,4 +1,4 @@
-package provision
+package hostapply
 
 import (
 	"bytes"
@@ -15,13 +15,15 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-func applyRoute(ctx context.Context, t *task, r resource.Route) (fact.Record, error) {
+// Route adds or replaces one route.
+func Route(ctx context.Context, t *Task, r resource.Route) (fact.Record, error) {
 	words := append(append([]string{r.Destination}, r.Way()...), "metric", routeMetric)
-	return t.item.Change.Record, t.machine.Script(ctx, t.label(), ipFor(r.Destination)+" route replace "+shell.Join(words...)+"\n")
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, ipFor(r.Destination)+" route replace "+shell.Join(words...)+"\n")
 }
 
-func removeRoute(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.Script(ctx, t.label(), deleteRoute(o.Was.Name()))
+// RemoveRoute deletes one route.
+func RemoveRoute(ctx context.Context, t *Task, o resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, deleteRoute(o.Was.Name()))
 }
 
 // deleteRoute returns a script that deletes the route with kinstall's metric to a destination, if
@@ -30,11 +32,11 @@ func deleteRoute(destination string) string {
 	return fmt.Sprintf("if [ -n \"$(%[1]s route show exact %[2]s metric %[3]s)\" ]; then %[1]s route del %[2]s metric %[3]s; fi\n", ipFor(destination), shell.Quote(destination), routeMetric)
 }
 
-// applyStaticRoutes sets all routes in one batch; replacing a correct route has no effect. It
+// StaticRoutes sets all routes in one batch; replacing a correct route has no effect. It
 // deletes obsolete routes afterwards.
-func applyStaticRoutes(ctx context.Context, t *task, r resource.StaticRoutes) (fact.Record, error) {
-	script := staticRoutesScript(t.item.Change.Removes)
-	return t.item.Change.Record, t.machine.Write(ctx, ssh.Command{Label: t.label(), Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
+func StaticRoutes(ctx context.Context, t *Task, r resource.StaticRoutes) (fact.Record, error) {
+	script := staticRoutesScript(t.Change.Removes)
+	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
 }
 
 // staticRoutesScript sets the routes on its standard input and deletes the routes to removes.
@@ -47,8 +49,9 @@ func staticRoutesScript(removes []string) string {
 	return b.String()
 }
 
-func applyInterimRoutes(ctx context.Context, t *task, r resource.InterimRoutes) (fact.Record, error) {
-	return fact.Record{}, t.machine.Write(ctx, ssh.Command{Label: t.label(), Script: fleet.ScriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
+// InterimRoutes sets routes without kinstall's metric, and records nothing.
+func InterimRoutes(ctx context.Context, t *Task, r resource.InterimRoutes) (fact.Record, error) {
+	return fact.Record{}, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: fleet.ScriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
 }
 
 const setRoutes = "sent | ip -batch -\n"
@@ -63,10 +66,10 @@ func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 	return b.Bytes()
 }
 
-// removeStaticRoutes deletes kinstall's routes through other hosts to the ranges in the state
+// RemoveStaticRoutes deletes kinstall's routes through other hosts to the ranges in the state
 // record.
-func removeStaticRoutes(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.Script(ctx, t.label(), removeRoutesScript(o.Record.Ranges))
+func RemoveStaticRoutes(ctx context.Context, t *Task, o resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, removeRoutesScript(o.Record.Ranges))
 }
 
 func removeRoutesScript(ranges []string) string {
@@ -78,8 +81,9 @@ func removeRoutesScript(ranges []string) string {
 	return script.String()
 }
 
-func removeDynamicRoutes(ctx context.Context, t *task, o resource.Orphan) error {
-	return t.machine.Script(ctx, t.label(), removeDynamicScript(o.Was.Name()))
+// RemoveDynamicRoutes deletes the routes that a pod network's daemon has set.
+func RemoveDynamicRoutes(ctx context.Context, t *Task, o resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, removeDynamicScript(o.Was.Name()))
 }
 
 // removeDynamicScript deletes the routes to a network's hosts. It tolerates routes that disappear

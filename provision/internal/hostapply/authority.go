@@ -1,0 +1,32 @@
+package hostapply
+
+import (
+	"context"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
+)
+
+// Authority creates a CA in the pki directory, encrypts its key, or saves a rotation stage.
+func Authority(_ context.Context, t *Task, a resource.Authority) (fact.Record, error) {
+	switch {
+	case a.Stage != "":
+		return fact.Record{}, t.Authorities.Save(a.Name)
+	case a.Exists:
+		return fact.Record{}, t.Authorities.Encrypt(a.Name)
+	}
+	return fact.Record{}, t.Authorities.Create(a)
+}
+
+// AuthorityFile writes one part of a CA, such as its certificate, to the host.
+func AuthorityFile(ctx context.Context, t *Task, f resource.AuthorityFile) (fact.Record, error) {
+	content, err := t.Authorities.Bytes(f.Authority, f.Part)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	own := f.Own()
+	return own.Record(map[string]string{f.Path: resource.SHA256(content)}), t.Machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.Label, Path: f.Path, Content: content, Own: own, Before: t.Change.Evidence, AnyBefore: t.packageWasMissing(f.Packages),
+	})
+}

@@ -1,0 +1,34 @@
+package hostapply
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// File writes a file.
+func File(ctx context.Context, t *Task, f resource.File) (fact.Record, error) {
+	f = f.On(t.Facts)
+	return t.Change.Record, t.Machine.WriteFile(ctx, fleet.FileWrite{
+		Label: t.Label, Path: f.Path, Content: []byte(f.Content), Own: f.Own(), Before: t.Change.Evidence, AnyBefore: t.packageWasMissing(f.Packages), Test: f.Test, Renew: service.DaemonReloadForDropIn(f.Path),
+	})
+}
+
+// packageWasMissing reports whether any of the packages was missing at plan time. Such a package may since
+// have installed its own version of the file.
+func (t *Task) packageWasMissing(packages []string) bool {
+	return slices.ContainsFunc(packages, func(name string) bool {
+		found, err := t.Facts.Package(name)
+		return err == nil && !found.Installed
+	})
+}
+
+// RemoveFiles deletes the files of an orphan.
+func RemoveFiles(ctx context.Context, t *Task, o resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, "rm -f -- "+shell.Join(o.Paths()...)+"\n")
+}
