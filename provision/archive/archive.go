@@ -168,13 +168,15 @@ type Archive struct {
 
 	plain    bool // the file is a plain snapshot
 	identity age.Identity
-	public   map[string][]byte // CA certificates and the public service account key, by name
+	// public has the CA certificates and the public service account key, by name. It is a
+	// pointer so that Archive stays comparable.
+	public *map[string][]byte
 }
 
 // Open reads and verifies a whole backup. It calls passphrase if the file is encrypted. An invalid
 // file results in an *Error.
 func Open(path string, passphrase func() (string, error)) (*Archive, error) {
-	a := &Archive{Path: path, public: map[string][]byte{}}
+	a := &Archive{Path: path, public: &map[string][]byte{}}
 	start := make([]byte, 32)
 	file, err := os.Open(path)
 	if err != nil {
@@ -290,7 +292,7 @@ func (a *Archive) verify() error {
 		case entry.Name == snapshotName:
 			fits, err = checked(content, entry.Size)
 		case publicFiles[path.Base(entry.Name)] != "" && entry.Size <= maxText:
-			a.public[publicFiles[path.Base(entry.Name)]], err = io.ReadAll(content)
+			(*a.public)[publicFiles[path.Base(entry.Name)]], err = io.ReadAll(content)
 		default:
 			_, err = io.Copy(io.Discard, content)
 		}

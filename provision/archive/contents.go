@@ -62,7 +62,7 @@ func (a *Archive) Contents(keys Keys) (*resource.SnapshotContents, error) {
 		return nil, err
 	}
 	contents := &resource.SnapshotContents{Keys: resource.Keyring{}, CAs: map[string][]byte{}, EtcdVersion: cmp.Or(s.etcdVersion, a.EtcdVersion)}
-	for name, content := range a.public {
+	for name, content := range *a.public {
 		if name == plan.AuthorityServiceAccount {
 			contents.ServiceAccountKey = resource.SHA256(content)
 		} else {
