@@ -66,7 +66,11 @@ func newAddonWorld(t *testing.T) *addonWorld {
 		t.Skip("needs the lab's components; make test and make test-addons run it")
 	}
 	w := &addonWorld{dir: t.TempDir(), host: newHost(t), address: fmt.Sprintf("127.%d.%d.2", 1+rand.IntN(250), rand.IntN(250))}
-	w.mirror = check[components.Mirror](t)(w.builder(t).Build(t.Context()))
+	mirror, err := w.builder(t).Build(t.Context())
+	if err != nil && os.Getenv("KINSTALL_E2E") != "required" {
+		t.Skipf("the lab's components can't be built here: %v", err)
+	}
+	w.mirror = check[components.Mirror](t)(mirror, err)
 	w.store = check[*pki.Store](t)(pki.Open(filepath.Join(w.dir, "pki"), pki.Options{}))
 	inv := w.inventory(t)
 	if err := w.store.Create(plan.NewAuthority(inv, plan.AuthorityKubernetes)); err != nil {
