@@ -1,5 +1,4 @@
-# Nothing is filled in here as text: what the comments name in place of a value is put
-# in by plan/flannel.go as data.
+# This is not a text template. plan/internal/component/flannel.go sets the commented values as data.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,5 @@
-# Nothing is filled in here as text: what the comments name in place of a value is put
-# in by plan/networkpolicies.go as data.
+# This is not a text template. plan/internal/component/networkpolicies.go sets the commented
+# values as data.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,6 +1,6 @@
-# A pod on each node that does nothing: that it has an address proves that pods start
-# there, and from its network namespace the node's own probe sees what pods see. What
-# the comments name in place of a value is put in by plan/usable.go.
+# An idle pod on each node. Its address proves that pods start there, and the probe tests the
+# pod network from its network namespace. plan/internal/component/gates.go sets the commented
+# values as data.
 apiVersion: v1
 kind: Service
 metadata:
