@@ -220,9 +220,9 @@ func NewAuthority(inv *inventory.Inventory, name string) resource.Authority {
 	return component.NewAuthority(inv, name)
 }
 
-// OperatorFiles lists the files of the operator's machine whose content
-// belongs into the plan, by absolute path, each once. Some hold secrets. For each
-// add-on with a chart there is Rendered, which is no file.
+// OperatorFiles returns the absolute paths of the local files that a plan needs, without
+// duplicates. Some hold secrets. Each add-on with a chart also has the entry Rendered, which is not
+// a file.
 func OperatorFiles(inv *inventory.Inventory) []string {
 	return component.OperatorFiles(inv)
 }

@@ -94,7 +94,8 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		}
 	}
 	dns, dnsKnown := o.Cluster.Pods(DNSPods)
-	// If the Service has a different address, a missing answer does not indicate a network fault.
+	// If the DNS Service does not have the address that the kubelets use, an unanswered query does
+	// not indicate a network fault.
 	service, _ := o.Cluster.DNSService()
 	served = served && !otherServiceRange(inv, service)
 	available := dnsKnown == nil && slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready })
@@ -162,8 +163,8 @@ func droppedHint(inv *inventory.Inventory) string {
 	return firewall + "on a host or between them, that does not let the network's tunnels pass (docs/guides/networks.md)"
 }
 
-// verifyUnusable marks the affected steps to be checked again during the apply, like a NotReady
-// node. No change that kinstall could write would fix them.
+// verifyUnusable makes apply check again the nodes and workloads on which pods are not usable. It
+// plans no change, because no file that kinstall writes would fix them.
 func (d *Delta) verifyUnusable() {
 	unusable := d.Plan.Unusable(d.Observed)
 	if len(unusable) == 0 {

@@ -45,8 +45,8 @@ while [ -n "$broken" ]; do
 done
 `
 
-// tryRepairedNodes returns an error while a pod still waits for the layers that this
-// apply has repaired. The kubelet needs up to 15 seconds to retry.
+// tryRepairedNodes returns an error while a pod on a repaired node still fails with a missing image
+// layer. The kubelet needs up to 15 seconds to retry.
 func (e clusterChecks) tryRepairedNodes(ctx context.Context, client *cluster.Client) error {
 	nodes := e.delta.LayerRepairs()
 	if len(nodes) == 0 {

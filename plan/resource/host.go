@@ -68,8 +68,8 @@ func (s Sysctl) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// compareRecord adds Drift or Intent as the reason for a change, for kinds whose record is a single
-// value.
+// compareRecord notes why a resource changes: the host has changed (Drift), or the inventory has
+// (Intent). It is for kinds whose record is a single value.
 func (c *Change) compareRecord(facts fact.Set, id ID, wanted string) {
 	switch record, known := recorded(facts, id); {
 	case !known:

@@ -62,8 +62,8 @@ func (c RotatedCertificate) Queries() []fact.Query {
 	return append(c.taken().Queries(), fact.Query{Kind: fact.KindCertificates, Name: c.Wanted.Path})
 }
 
-// late defines when a renewal is overdue: when less than 1/late of the certificate's lifetime
-// remains. Kubelets renew after 70 to 90% of the lifetime (client-go's certificate manager).
+// late is the divisor of a certificate's lifetime: a renewal is overdue in the last 5%. Kubelets
+// renew after 70 to 90% of the lifetime (client-go's certificate manager).
 const late = 20
 
 // rotatedRecord returns the state record of a rotated certificate. It is constant, so it stays
