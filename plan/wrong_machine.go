@@ -9,7 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// the changes that the phase makes, for the docs
+// refuseWrongMachines reports machines that were installed as another host of this cluster, as
+// happens when two addresses are swapped. These problems replace all others, which follow from the
+// mix-up and whose hints would rename the machine or delete its data.
 func (d *Delta) refuseWrongMachines() {
 	byHostKey := d.hostsByKey()
 	var problems []Problem

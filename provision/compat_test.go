@@ -2,6 +2,7 @@ package provision
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -25,7 +26,7 @@ func TestMovedNamesStillWork(t *testing.T) {
 	if o := e.Fleet.Options; o.Parallelism != DefaultParallelism || o.ConfirmTimeout != DefaultConfirmTimeout || o.RetakeTimeout != DefaultRetakeTimeout {
 		t.Errorf("default options: %+v", o)
 	}
-	if !errors.Is(fleet.ErrStale, ErrStale) {
+	if !errors.Is(fmt.Errorf("step: %w", fleet.ErrStale), ErrStale) {
 		t.Error("ErrStale does not match fleet.ErrStale")
 	}
 	if ScriptHeader == "" || ScriptHeader != fleet.ScriptHeader {

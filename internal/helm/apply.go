@@ -76,7 +76,7 @@ func (c *Client) connect(ctx context.Context, config *action.Configuration, name
 		return err
 	}
 	client := kube.New(cluster)
-	client.Namespace, client.WaitContext = namespace, ctx
+	client.Namespace = namespace
 	client.SetLogger(slog.DiscardHandler)
 	config.RESTClientGetter, config.Releases = cluster, c.storage(namespace)
 	config.KubeClient = &guardedClient{Interface: client, ctx: ctx, helm: client, Controls: controls}

@@ -76,7 +76,7 @@ func (w hookWaiter) WaitForDelete(list kube.ResourceList, timeout time.Duration)
 	if list = list.Filter(isHook); len(list) == 0 {
 		return nil
 	}
-	waiter, err := w.helm.GetWaiter(kube.StatusWatcherStrategy)
+	waiter, err := w.helm.GetWaiterWithOptions(kube.StatusWatcherStrategy, kube.WithWaitContext(w.ctx))
 	if err != nil {
 		return err
 	}

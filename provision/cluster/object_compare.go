@@ -223,8 +223,8 @@ func contains(live, want any) bool {
 // namespace stands in for one that does not exist yet.
 func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) error {
 	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
-	if err != nil || want.GetKind() == "CustomResourceDefinition" {
-		return nil
+	if err != nil || want.GetKind() == "CustomResourceDefinition" { // whose dry run is slow
+		return err
 	}
 	_, err = dryRun(ctx, endpoint, want, FieldManager)
 	switch {

@@ -27,7 +27,9 @@ func (e metricsEndpoint) exposedOn(inv *inventory.Inventory, h inventory.Host) b
 	return inv.Metrics.Expose && e.On(inv, h)
 }
 
-// changes of etcd's member list
+// EtcdMetricsURLs returns the value of etcd's listen-metrics-urls. These listeners serve
+// only metrics and health checks. They use HTTP because with HTTPS etcd would require a
+// client certificate from the etcd CA, which its client port accepts too.
 func EtcdMetricsURLs(inv *inventory.Inventory, h inventory.Host) string {
 	urls := "http://" + HostPort(netip.MustParseAddr("127.0.0.1"), layout.EtcdMetricsPort)
 	if inv.Metrics.Expose {

@@ -145,6 +145,7 @@ func (c *Compiler) certificateRequests() []resource.Object {
 	return requests
 }
 
+// Corefile renders CoreDNS's configuration.
 func (c *Compiler) Corefile() []byte {
 	dns := c.Inventory.DNS
 	forward := dns.Upstreams

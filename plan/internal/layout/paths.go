@@ -7,6 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+// Encryption at rest.
 const (
 	// EncryptionDirectory is mounted as a whole because API servers reload the file. A mount of the
 	// file alone would keep showing the old content.
@@ -98,6 +99,7 @@ const (
 	EtcdPermit = "/run/kinstall-etcd-bootstrap"
 )
 
+// Files and keys of flannel.
 const (
 	// FlannelPrefix is flannel's default key prefix in etcd.
 	FlannelPrefix = "/coreos.com/network/"
@@ -140,6 +142,7 @@ const EtcdUnitFile = UnitDirectory + "/" + EtcdService
 // CNIConfig is the CNI configuration with which the runtime attaches pods to the bridge.
 const CNIConfig = "/etc/cni/net.d/10-kinstall.conflist"
 
+// Static routes.
 const (
 	// NetworkScript sets routes and firewall rules at boot. It reads the routes from RoutesFile,
 	// which is the same on every host.
@@ -174,6 +177,7 @@ const (
 	SysctlMinimumFile = "/etc/sysctl.d/05-kinstall.conf"
 )
 
+// The repair of settings that other programs remove.
 const (
 	// NamesFile holds a copy of kinstall's /etc/hosts block, in case another program overwrites
 	// /etc/hosts.

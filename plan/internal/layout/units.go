@@ -36,6 +36,7 @@ const (
 	LocalUnit   = "kinstall-balancer.service"
 )
 
+// The kubelet.
 const (
 	// KubeletUnit is the kubelet's systemd unit.
 	KubeletUnit       = "kubelet.service"
@@ -101,6 +102,7 @@ func UnitOfDropIn(id resource.ID) resource.ID {
 // PodID is the ID of a static pod.
 func PodID(pod string) resource.ID { return resource.StaticPod{Path: ManifestPath(pod)}.ID() }
 
+// keepalived, which holds the virtual IP.
 const (
 	// KeepalivedUnit moves the virtual IP between the load balancer's hosts.
 	KeepalivedUnit = "keepalived.service"

@@ -84,6 +84,7 @@ var (
 		gates:  []resource.CheckKind{resource.CheckAPIServer},
 		kinds:  []resource.Kind{resource.KindEncryptionConfig, resource.KindEncryptionStage, resource.KindRewrite},
 	}
+	// PhaseBalancers starts the load balancers and their virtual IP.
 	PhaseBalancers = &Phase{
 		Title: "load balancers", name: "masters", Changes: "load balancers, and the address that they share", Check: "the API answers at the cluster's endpoint",
 		groups: []string{model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP},

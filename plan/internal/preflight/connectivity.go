@@ -59,6 +59,7 @@ type RemotePort struct {
 	what string
 }
 
+// Word is the port as an argument of the probe: "ADDRESS,PORT".
 func (d RemotePort) Word() string { return d.Host.Address.String() + "," + strconv.Itoa(d.Port) }
 
 // RemotePorts returns the ports on other hosts that a host must be able to reach.
