@@ -129,7 +129,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		return added
 	}
 	claim := func(o fact.ReleaseObject) (owner string, taken bool) {
-		id := component.Identify(resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, o.Found != nil && o.Found.ClusterScoped)
+		id := component.Identify(resource.ObjectOf(o), o.Found != nil && o.Found.ClusterScoped)
 		if owner, taken = owners[id]; !taken {
 			owners[id] = release.Name
 		}

@@ -109,7 +109,7 @@ func (e clusterChecks) waitAddon(ctx context.Context, g resource.Gate, report fu
 	asks := slices.Clone(g.Asks)
 	release := e.appliedRelease(g.Addon)
 	for _, o := range release.Objects {
-		if o := objectOf(o); o.Workload() {
+		if o := resource.ObjectOf(o); o.Workload() {
 			asks = append(asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
 		}
 	}

@@ -86,7 +86,7 @@ func (e *Executor) wantedObjects() []resource.ID {
 	}
 	for _, a := range e.Fleet.Inventory.Addons {
 		for _, o := range e.appliedRelease(a.Name).Objects {
-			ids = append(ids, objectOf(o).ID())
+			ids = append(ids, resource.ObjectOf(o).ID())
 		}
 	}
 	return ids

@@ -74,7 +74,7 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 	}
 	var crds []resource.ID // they have no steps if the plan had no preview, as in a restore
 	for _, o := range release.CRDs {
-		if crd := objectOf(o); !o.Found.Exists {
+		if crd := resource.ObjectOf(o); !o.Found.Exists {
 			crd.Manifest, crd.IfOwned, crds = o.Manifest, true, append(crds, crd.ID())
 			if err := client.ApplyObject(ctx, crd, nil); err != nil {
 				return nil, err
@@ -83,10 +83,6 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 	}
 	_, err = client.AwaitCRDs(ctx, crds)
 	return release, err
-}
-
-func objectOf(o fact.ReleaseObject) resource.Object {
-	return resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
 }
 
 // appliedRelease returns an add-on's release if this apply has run its step, or else an empty one.

@@ -72,6 +72,11 @@ func (r Release) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
+// ObjectOf returns the name of a release's object, without its manifest.
+func ObjectOf(o fact.ReleaseObject) Object {
+	return Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
+}
+
 // HookFields lists the hooks that a change runs.
 func HookFields(hooks []fact.Hook) []Field {
 	var fields []Field

@@ -32,7 +32,7 @@ func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource
 		if o.Found.TakenFrom == "" || slices.ContainsFunc(shared, func(s resource.Object) bool { return s.Kind == o.Kind && s.Name == o.Name }) {
 			continue
 		}
-		id := resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}.ID()
+		id := resource.ObjectOf(o).ID()
 		err := retry(ctx, "take over "+string(id), nil, func(ctx context.Context) error {
 			endpoint, live, err := c.resolve(ctx, id)
 			if live != nil {

@@ -326,7 +326,7 @@ func dropRemovedFields(planned, old, wanted map[string]any) {
 func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) error {
 	scoped, seen := c.scopes(ctx, p), map[string]bool{}
 	for _, o := range r.Objects {
-		seen[resource.Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}.ID().Name()] = true
+		seen[resource.ObjectOf(o).ID().Name()] = true
 	}
 	r.Live = map[string]fact.LiveObject{}
 	for _, o := range p.Stored {
