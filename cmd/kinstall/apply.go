@@ -28,8 +28,8 @@ func (a *app) applyCommand() *cli.Command {
 		Usage: "install or update the cluster to match the inventory",
 		Description: `
 Show the plan, ask for confirmation, and make exactly the changes in the plan.
-A failed step stops only the steps that depend on it. Ctrl-C stops the apply
-after the running steps have finished. To resume, run apply again.
+A failed step stops only the steps that depend on it. Ctrl-C ends any wait, and
+stops when the steps that run on hosts have finished. To resume, apply again.
 
 Only one apply can run at a time. It locks the hosts that it changes, and all
 control-plane nodes and etcd members, even with -limit. If some of those are
