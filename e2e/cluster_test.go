@@ -83,7 +83,11 @@ func planChangesNothing(t *testing.T, w *world) {
 
 func fromBare(t *testing.T, w *world) {
 	r := w.apply(t)
-	t.Logf("apply from bare machines: %s", r.elapsed.Round(100*time.Millisecond))
+	t.Logf("apply from bare machines: %s", r)
+	// Lines with "…" report waiting, so their number depends on the machine's speed.
+	if n := strings.Count(r.stdout, "\n") - strings.Count(r.stdout, "  … "); n > 70 || !strings.Contains(r.stdout, "etcd: done") {
+		t.Errorf("a first apply printed %d lines, want a summary of about 60 with its phases", n)
+	}
 	lines := strings.Split(w.mustKubectl(t, "get", "nodes", "--no-headers"), "\n")
 	if len(lines) != 4 {
 		t.Fatalf("4 nodes expected:\n%s", strings.Join(lines, "\n"))

@@ -67,9 +67,9 @@ func (s confirmStory) moveOperator(t *testing.T) {
 }
 
 func (s confirmStory) fromBare(t *testing.T) {
-	r := s.apply(t)
+	r := s.apply(t, "-verbose")
 	printed := strings.Join(strings.Fields(r.stdout), " ")
-	for _, want := range []string{"~ sysctl net.ipv4.ip_forward (reverts)", "+ staticroutes pods (reverts)", "(reverts) is undone by the host itself unless"} {
+	for _, want := range []string{"~ sysctl net.ipv4.ip_forward (reverts)", "+ staticroutes pods (reverts)", "rolls back the changes marked (reverts) unless"} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("the plan lacks %q: %s", want, r)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // Phase is a part of an apply.
@@ -72,4 +73,15 @@ func (d *Delta) Phases() []Phase {
 		}
 	}
 	return phases
+}
+
+// PhaseTitles maps each pending step to the title of its phase.
+func (d *Delta) PhaseTitles() map[StepID]string {
+	g, titles := d.ordering(), map[StepID]string{}
+	for _, item := range d.Items {
+		if item.Change.Action != resource.NoOp {
+			titles[item.Step.ID()] = g.PhaseOf(item.Step).Title
+		}
+	}
+	return titles
 }

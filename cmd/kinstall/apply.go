@@ -28,6 +28,7 @@ func (a *app) applyCommand() *cli.Command {
 		Usage: "install or update the cluster to match the inventory",
 		Description: `
 Show the plan, ask for confirmation, and make exactly the changes in the plan.
+A first installation prints a summary; add -verbose to see every step.
 A failed step stops only the steps that depend on it. Ctrl-C ends any wait, and
 stops when the steps that run on hosts have finished. To resume, apply again.
 
@@ -68,16 +69,16 @@ func (a *app) apply(c *cli.Context) error {
 	}
 	if !c.Bool("yes") && approved == nil {
 		if c.Bool("json") {
-			return usageError("add -yes", "kinstall apply: -json can't ask")
+			return usageError("add -yes", "kinstall apply: -json cannot prompt for confirmation")
 		}
 		// If the file is missing, let the inventory loader report that instead.
 		if _, missing := os.Stat(c.Args().First()); missing == nil && !a.inTerminal {
-			return usageError("add -yes to apply without being asked, or use `kinstall plan` to look first", "kinstall apply: there is no terminal to ask on")
+			return usageError("add -yes to apply without confirmation, or run `kinstall plan` to review the changes first", "kinstall apply: there is no terminal for the confirmation prompt")
 		}
 	}
 	if timeout := c.Duration("confirm-timeout"); timeout < shortestConfirmTimeout {
-		return usageError(fmt.Sprintf("give it %s or more, as in: -confirm-timeout 1m30s", shortestConfirmTimeout),
-			"kinstall apply: -confirm-timeout %s leaves no time to reach a host", timeout)
+		return usageError(fmt.Sprintf("set it to at least %s, for example -confirm-timeout 1m30s", shortestConfirmTimeout),
+			"kinstall apply: -confirm-timeout %s is too short to reconnect to a host", timeout)
 	}
 	r, err := requestOf(c)
 	if err != nil {
@@ -125,6 +126,7 @@ func (a *app) apply(c *cli.Context) error {
 // with that plan.
 func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey) error {
 	doc := render.NewDocument(s.delta)
+	s.brief = isBrief(c, doc)
 	format, err := formatOf(c)
 	if err != nil {
 		return err
@@ -144,6 +146,12 @@ func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey)
 	return a.checkSavedPlan(c, approved, s, doc)
 }
 
+// isBrief reports whether to summarize the plan and the progress. A first installation has
+// hundreds of steps, which would bury the few that need attention.
+func isBrief(c *cli.Context, doc render.Document) bool {
+	return c.Command.Name == "apply" && doc.FirstInstallation() && !c.Bool("verbose") && !c.Bool("json")
+}
+
 // executePlan applies the delta and displays the progress.
 func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) {
 	if ctx := c.Context; ctx.Err() != nil {
@@ -159,7 +167,11 @@ func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) 
 	default:
 		fmt.Fprintln(a.out)
 		defer fmt.Fprintln(a.out)
-		display = progress.NewPlain(a.out, stepsPerHost(s.delta), a.now)
+		plain := progress.NewPlain(a.out, stepsPerHost(s.delta), a.now)
+		display, plain.Brief = plain, s.brief
+	}
+	if s.brief {
+		display = progress.WithPhases(display, s.delta.PhaseTitles())
 	}
 	runner := progress.Start(display, a.fault)
 	defer runner.Stop()
@@ -285,9 +297,9 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 func applyFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
-		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` how long a host waits for a new connection before it rolls back a change marked (reverts) (default 1m0s)"},
+		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "the `DURATION` that a host waits for a new connection before it rolls back a change marked (reverts) (default 1m0s)"},
 		stepTimeoutFlag(),
 		&cli.BoolFlag{Name: "json", Usage: "print the plan and the progress as one JSON object per line (docs/reference/plan-json.md); requires -yes"},
-		&cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` how long to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},
+		&cli.DurationFlag{Name: "lock-timeout", Usage: "the `DURATION` to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},
 	}
 }

@@ -44,7 +44,7 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	}
 	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), c.Command.Name, a.resumeCommand, report)
 	if approved != nil {
-		fmt.Fprintf(a.err, "If the inventory changes for that, the saved plan is stale; make it anew:\n%s\n", approved.planCommandLine())
+		fmt.Fprintf(a.err, "If you edit the inventory, the saved plan becomes stale. Create a new one with:\n%s\n", approved.planCommandLine())
 	}
 }
 
@@ -54,21 +54,21 @@ func skippedHostsText(d *plan.Delta) string {
 	if len(hosts) == 0 {
 		return ""
 	}
-	text := "Left for later: " + strings.Join(hosts, ", ")
+	text := "Skipped: " + strings.Join(hosts, ", ")
 	if n := len(d.Later); n > 0 {
-		text += ", and " + plural(n, "change") + " of others"
+		text += ", and " + plural(n, "dependent change")
 	}
 	if d.Plan.Dismantles() {
-		return text + ". Reset again when " + itOrThey(len(hosts)) + " can be reached.\n"
+		return text + ". Reset again when " + itOrThey(len(hosts)) + " reachable.\n"
 	}
-	return text + ". Apply again when " + itOrThey(len(hosts)) + " can be reached.\n"
+	return text + ". Apply again when " + itOrThey(len(hosts)) + " reachable.\n"
 }
 
 func itOrThey(n int) string {
 	if n == 1 {
-		return "it"
+		return "it is"
 	}
-	return "they"
+	return "they are"
 }
 
 func painter(color bool) func(style, text string) string {
@@ -102,7 +102,7 @@ func summarizeSteps(report *provision.Report) string {
 		text += fmt.Sprintf(", %d checked", n)
 	}
 	if n := counts[resource.Deferred]; n > 0 {
-		text += fmt.Sprintf(", %d settled that the plan could not know", n)
+		text += fmt.Sprintf(", %d resolved during apply", n)
 	}
 	location := "on " + plural(len(hosts), "host")
 	switch {
@@ -110,7 +110,7 @@ func summarizeSteps(report *provision.Report) string {
 	case nonHosts[plan.Cluster]:
 		location = "in the cluster"
 	case nonHosts[plan.Operator]:
-		location = "on the operator's machine"
+		location = "on your workstation"
 	}
 	return text + fmt.Sprintf(" %s in %.1f s", location, report.Elapsed.Seconds())
 }
@@ -137,22 +137,22 @@ func printFailures(w io.Writer, paint func(style, text string) string, command, 
 	if n := report.Count(provision.RolledBack); n > 0 {
 		back = fmt.Sprintf(" %d rolled back,", n)
 	}
-	fmt.Fprintln(w, paint("1", fmt.Sprintf("%s after %.1f s: %d of %s done, %d failed,%s %d not begun.", title, report.Elapsed.Seconds(),
+	fmt.Fprintln(w, paint("1", fmt.Sprintf("%s after %.1f s: %d of %s done, %d failed,%s %d not started.", title, report.Elapsed.Seconds(),
 		report.Count(provision.Finished), plural(len(report.Results), "step"), report.Count(provision.Failed), back, report.Count(provision.Skipped))))
 	if n := len(stopped); n > 0 && report.Interrupted {
-		fmt.Fprintf(w, "%s not begun because of the interrupt.\n", pluralWithVerb(n, "step", "was", "were"))
+		fmt.Fprintf(w, "%s not started because of the interruption.\n", pluralWithVerb(n, "step", "was", "were"))
 	}
 	switch {
 	case resumeCommand != "":
-		fmt.Fprintf(w, "What is done stays done. When the cause is mended, go on from here with:\n%s\n", resumeCommand)
+		fmt.Fprintf(w, "Completed steps are kept. Fix the cause, then resume with:\n%s\n", resumeCommand)
 	case onlyStale(report):
-		fmt.Fprintln(w, "Somebody else changed these hosts meanwhile. Run the same command again to\nsee what would be done now.")
+		fmt.Fprintln(w, "These hosts changed after the plan was made. Run the same command again to\nget a new plan.")
 	case allRolledBack(report):
-		fmt.Fprintln(w, "What did not work was rolled back, and what was there before works again; what\nis done stays done. Mend the cause and run the same command again.")
+		fmt.Fprintln(w, "The failed change was rolled back, and the previous configuration is healthy.\nCompleted steps are kept. Fix the cause and run the same command again.")
 	case report.Count(provision.Failed) > 0:
-		fmt.Fprintln(w, "What is done stays done. Mend the cause and run the same command again: it\ngoes on from here.")
+		fmt.Fprintln(w, "Completed steps are kept. Fix the cause, then run the same command to resume.")
 	default:
-		fmt.Fprintln(w, "What is done stays done. Run the same command again to go on from here.")
+		fmt.Fprintln(w, "Completed steps are kept. Run the same command again to resume.")
 	}
 }
 
@@ -191,7 +191,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 			if i > 0 {
 				name = ""
 			}
-			fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("    %-12s%s", name, render.Clean(line)), " "))
+			fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("    %-13s%s", name, render.Clean(line)), " "))
 		}
 	}
 	var exit *ssh.ExitError
@@ -218,10 +218,10 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 		field("hint", hint)
 	}
 	if len(rolledBack) > 0 {
-		field("put back", listSteps(rolledBack))
+		field("rolled back", listSteps(rolledBack))
 	}
 	if len(blocked) > 0 {
-		field("not begun", listSteps(blocked))
+		field("not started", listSteps(blocked))
 	}
 	fmt.Fprintln(w)
 }
@@ -230,7 +230,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 func location(host string) string {
 	switch host {
 	case plan.Operator:
-		return "operator"
+		return "workstation"
 	case plan.Cluster:
 		return "cluster api"
 	}
@@ -240,10 +240,10 @@ func location(host string) string {
 func lastLines(s string, most int) string {
 	lines := strings.Split(strings.TrimSpace(s), "\n")
 	if n := len(lines); n > most {
-		lines = append([]string{fmt.Sprintf("(%d lines before)", n-most)}, lines[n-most:]...)
+		lines = append([]string{fmt.Sprintf("(%d earlier lines omitted)", n-most)}, lines[n-most:]...)
 	}
 	if len(lines) == 1 && lines[0] == "" {
-		return "(nothing)"
+		return "(empty)"
 	}
 	return strings.Join(lines, "\n")
 }

@@ -163,6 +163,7 @@ func plural(n int, noun string) string {
 // survey holds a computed delta and the open connections to the observed hosts.
 type survey struct {
 	delta   *plan.Delta
+	brief   bool // see isBrief
 	fleet   connectedFleet
 	sources []saved.Source // the inputs of the plan
 	close   func()         // releases the locks and closes the connections
@@ -443,7 +444,7 @@ func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Documen
 		}
 		fmt.Fprintln(w)
 	}
-	if err := format.Write(w, doc, render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width, Verbose: c.Bool("verbose")}); err != nil {
+	if err := format.Write(w, doc, render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width, Verbose: c.Bool("verbose"), Brief: isBrief(c, doc)}); err != nil {
 		return err
 	}
 	// apply -yes must not wait for the user to close the pager.

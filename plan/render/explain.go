@@ -113,11 +113,11 @@ func ExplanationText(w io.Writer, doc Document, e Explanation, o Options) error 
 	}
 	t.entry(shown)
 	t.line()
-	t.list("why it is there", e.origins())
+	t.list("why it is in the plan", e.origins())
 	t.list("waits for", doc.waitsOf(e.Change))
-	t.list("waited for by", called(e.WaitedForBy))
-	t.list("seen to work", e.seen())
-	t.list("taken back", e.takenBack())
+	t.list("required by", called(e.WaitedForBy))
+	t.list("health checks", e.healthChecks())
+	t.list("rollback", e.rollback())
 	t.scripts(e, header)
 	_, err := w.Write(t.out.Bytes())
 	return err
@@ -149,21 +149,21 @@ func (e *Explanation) origins() []string {
 	var lines []string
 	for _, b := range e.Blocks {
 		if b.Place == "" {
-			lines = append(lines, fmt.Sprintf("%s: the inventory has no such block, so that the defaults hold", b.Name))
+			lines = append(lines, fmt.Sprintf("%s: the inventory omits this block, so the defaults apply", b.Name))
 		} else {
 			lines = append(lines, fmt.Sprintf("%s: %s", b.Place, b.Name))
 		}
 	}
 	switch {
 	case e.Gate != "":
-		return append(lines, "what waits for it must not begin before it holds")
+		return append(lines, "later steps wait until this check passes")
 	case e.Change.Action == resource.Delete:
-		lines = append(lines, "nothing in the inventory asks for it any more")
+		lines = append(lines, "the inventory no longer needs it")
 	case e.Change.Block == "" && len(e.Change.ReadBy)+len(e.WaitedForBy) == 0:
-		lines = append(lines, "it comes with other changes of the plan")
+		lines = append(lines, "other changes in the plan cause it")
 	}
 	for _, reader := range called(e.Change.ReadBy) {
-		lines = append(lines, reader+" is started with it")
+		lines = append(lines, reader+" reads it at startup")
 	}
 	if n := len(e.WaitedForBy); n > 0 && len(e.Change.ReadBy) == 0 && e.Change.Action != resource.Delete {
 		needs := calledOne(e.WaitedForBy[0]) + " needs it"
@@ -173,40 +173,40 @@ func (e *Explanation) origins() []string {
 		lines = append(lines, needs)
 	}
 	if e.Change.Action == resource.Create && len(e.Change.Reasons) == 0 {
-		lines = append(lines, "it is not there, and kinstall never made it")
+		lines = append(lines, "it does not exist yet")
 	}
 	return lines
 }
 
-func (e *Explanation) seen() []string {
+func (e *Explanation) healthChecks() []string {
 	lines := slices.Clone(e.Change.Checks)
 	switch {
 	case e.Turn != nil:
 		if e.Turn.Member != e.Step {
-			lines = append([]string{"with " + calledOne(e.Turn.Member) + ", of which is seen:"}, e.Turn.Checks...)
+			lines = append([]string{"the checks of " + calledOne(e.Turn.Member) + ":"}, e.Turn.Checks...)
 		}
-		lines = append(lines, fmt.Sprintf("%s: turn %d of %d; the next begins when that is seen", e.Turn.Title, e.Turn.Number, e.Turn.Of))
+		lines = append(lines, fmt.Sprintf("%s: member %d of %d; the next member is updated after these checks pass", e.Turn.Title, e.Turn.Number, e.Turn.Of))
 	case len(lines) > 0:
 	case e.Gate != "":
-		lines = append(lines, "it is a condition itself: "+e.Gate)
+		lines = append(lines, "this step is a check: "+e.Gate)
 	case len(e.Change.ReadBy) > 0:
-		lines = append(lines, "with what is started with it")
+		lines = append(lines, "the checks of the services that read it")
 	default:
-		lines = append(lines, "by itself only: the step fails if it can't be carried out")
+		lines = append(lines, "none: the step fails only if its script fails")
 	}
 	return lines
 }
 
-func (e *Explanation) takenBack() []string {
+func (e *Explanation) rollback() []string {
 	var lines []string
 	if e.Turn != nil && len(e.Turn.Kept) > 0 {
-		lines = append(lines, fmt.Sprintf("unless %s is seen to work, these files are put back, and it is started with them: %s", calledOne(e.Turn.Member), strings.Join(e.Turn.Kept, ", ")))
+		lines = append(lines, fmt.Sprintf("if %s fails its checks, it is restarted with the previous versions of these files: %s", calledOne(e.Turn.Member), strings.Join(e.Turn.Kept, ", ")))
 	}
 	if e.Change.RevertsItself {
-		lines = append(lines, "a timer on the host undoes it unless kinstall reaches the host again over a new connection (docs/concepts/automatic-rollback.md)")
+		lines = append(lines, "a timer on the host rolls it back unless kinstall can reconnect (docs/concepts/automatic-rollback.md)")
 	}
 	if len(lines) == 0 {
-		lines = append(lines, "by nothing: what is done stays done, and the next apply goes on from there")
+		lines = append(lines, "none: completed steps are kept, and the next apply resumes after them")
 	}
 	return lines
 }
@@ -222,7 +222,7 @@ func (t *text) scripts(e Explanation, header bool) {
 		}
 		t.verbatim(s.Text)
 		if s.Input != "" {
-			t.line(span{dim, "  reads:"})
+			t.line(span{dim, "  standard input:"})
 			t.verbatim(s.Input)
 		}
 	}

@@ -163,7 +163,7 @@ func (t *text) withoutCommonReason(entries []entry) []entry {
 	if t.options.Verbose || most == "" || counts[most] < worthFolding {
 		return entries
 	}
-	t.hanging(dim, "  ", "  ", most+": what is marked ? is known after apply")
+	t.hanging(dim, "  ", "  ", most+": changes marked ? are known after apply")
 	entries = slices.Clone(entries)
 	for i := range entries {
 		if waitsFor(entries[i]) == most {

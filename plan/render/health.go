@@ -7,7 +7,7 @@ import (
 )
 
 // apiUnknown precedes Cluster.Error.
-const apiUnknown = "unknown: the API was not observed: "
+const apiUnknown = "unknown: cannot query the API: "
 
 // health prints the defects of the running cluster, and the checks that could not run.
 func (t *text) health() {

@@ -40,7 +40,7 @@ func (t *text) later() {
 		}
 		names[l.Reason] = append(names[l.Reason], fmt.Sprintf("%s %s %s %s", l.Action, l.ID.Kind(), l.ID.Name(), on(l.Host)))
 	}
-	t.line(span{bold, "# left for later, too"})
+	t.line(span{bold, "# skipped changes that depend on those hosts"})
 	for _, reason := range reasons {
 		t.message(reason)
 		waiting := names[reason]
@@ -60,7 +60,7 @@ func on(host string) string {
 	case plan.Cluster:
 		return "in the cluster"
 	case plan.Operator:
-		return "on the operator's machine"
+		return "on your workstation"
 	}
 	return "on " + host
 }
@@ -70,7 +70,7 @@ func away(doc Document) string {
 	if doc.blocked() {
 		return "unreachable"
 	}
-	return "left for later"
+	return "skipped"
 }
 
 // waiting returns the summary's sentence about postponed changes, or "" if there are none.
@@ -79,7 +79,7 @@ func waiting(s plan.Summary) string {
 	case 0:
 		return ""
 	case 1:
-		return " 1 change of others waits for that."
+		return " 1 dependent change is skipped too."
 	}
-	return fmt.Sprintf(" %d changes of others wait for that.", s.Later)
+	return fmt.Sprintf(" %d dependent changes are skipped too.", s.Later)
 }

@@ -72,7 +72,7 @@ func (m *markdown) render(limit int) []byte {
 		fmt.Fprintf(b, "%s more.\n\n", count(left, "place"))
 	}
 	if cut {
-		b.WriteString("_Some details are left out: a comment has no room for them._ `kinstall show FILE -format markdown -verbose` writes all of it, `kinstall show FILE` prints it.\n")
+		b.WriteString("_Some details are omitted to fit the size limit of a comment._ For the full plan, run `kinstall show FILE`, or add `-format markdown -verbose`.\n")
 	}
 	return b.Bytes()
 }
@@ -119,15 +119,15 @@ func (m *markdown) head() []byte {
 		undone = append(undone, sentence(r.Where+": "+r.Text, r.Hint))
 	}
 	for _, r := range m.doc.Rollouts {
-		order = append(order, r.Title+": "+brief.order(r)+"; seen: "+strings.Join(r.Checks, "; "))
+		order = append(order, r.Title+": "+brief.order(r)+"; checks: "+strings.Join(r.Checks, "; "))
 	}
-	list("Problems: nothing can be applied before they are solved", problems)
+	list("Problems: fix these before you apply", problems)
 	list("Risks: destructive changes", destructive)
 	list(outdatedTitle, undone)
 	if m.doc.blocked() || m.doc.Cluster.Error != "" {
-		list("Not reached", away)
+		list("Unreachable", away)
 	} else {
-		list("Left for later, as these can't be reached", away)
+		list("Skipped because they are unreachable", away)
 	}
 	list("Risks", risks)
 	var health []string
@@ -135,7 +135,7 @@ func (m *markdown) head() []byte {
 		health = append(health, sentence(healthLine(f), f.Hint))
 	}
 	list("Health", health)
-	list("Rollout: each is seen to work before the next is touched, or put back", order)
+	list("Rolling updates: each member must pass its checks, or it is rolled back", order)
 	return b.Bytes()
 }
 

@@ -28,7 +28,7 @@ type Risk struct {
 	Hint        string   `json:"hint,omitempty"`  // how to avoid a destructive change or prepare for it
 }
 
-const cutOffRisk = "may cut kinstall off: what is marked (reverts) is undone by the host itself unless kinstall reaches it again over a new connection"
+const cutOffRisk = "may interrupt SSH: a host rolls back the changes marked (reverts) unless kinstall can reconnect"
 
 // risksOf returns the risks of a delta, destructive ones first.
 func risksOf(d *plan.Delta) []Risk {
@@ -124,7 +124,7 @@ func quorum(d *plan.Delta) string {
 	if len(touched) == 0 || members == 0 {
 		return ""
 	}
-	return fmt.Sprintf("quorum: %d of %s of etcd changed, one at a time", len(touched), count(members, "member"))
+	return fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), count(members, "etcd member"))
 }
 
 // members describes which etcd members join or leave. It returns "" if there are none.
@@ -158,7 +158,7 @@ func members(d *plan.Delta) string {
 	if len(parts) == 0 {
 		return ""
 	}
-	return "quorum: of etcd's members " + strings.Join(parts, " and ") + ", one at a time"
+	return "quorum: etcd members change one at a time: " + strings.Join(parts, " and ")
 }
 
 // some joins host names, and truncates a long list unless Verbose is set.

@@ -170,7 +170,7 @@ func pageOf(doc *Document) page {
 func verdictOf(doc *Document) pageVerdict {
 	switch {
 	case len(doc.Problems) > 0:
-		return pageVerdict{false, "Can't be applied: " + count(len(doc.Problems), "problem") + " in the way"}
+		return pageVerdict{false, "Can't be applied: " + count(len(doc.Problems), "problem")}
 	case doc.blocked():
 		return pageVerdict{false, "Can't be applied: " + count(doc.Summary.Unreachable, "host") + " unreachable"}
 	case doc.Summary.Changes() == 0:
@@ -178,7 +178,7 @@ func verdictOf(doc *Document) pageVerdict {
 	case doc.destructive():
 		return pageVerdict{false, "Can be applied, with destructive changes"}
 	}
-	return pageVerdict{true, "Nothing is in the way"}
+	return pageVerdict{true, "Ready to apply"}
 }
 
 // place returns the index of a host, the local machine or the cluster. It adds the place if it is
@@ -190,7 +190,7 @@ func (m *pageMaker) place(id string) int {
 	p := pagePlace{ID: Clean(id), Name: Clean(id), Host: true}
 	switch id {
 	case plan.Operator:
-		p.Name, p.Host = "operator's machine", false
+		p.Name, p.Host = "workstation", false
 	case plan.Cluster:
 		p.Name, p.Host = "cluster API", false
 	}
@@ -368,14 +368,14 @@ func (m *pageMaker) notices() {
 	for i := range undone {
 		undone[i].Text = Clean(undone[i].Text)
 	}
-	add("Problems: nothing can be applied before they are solved", true, problems)
+	add("Problems: fix these before you apply", true, problems)
 	add(outdatedTitle, false, undone)
 	if m.doc.blocked() || m.doc.Cluster.Error != "" {
-		add("Not reached", true, away)
+		add("Unreachable", true, away)
 	} else {
-		add("Left for later, as these can't be reached", false, away)
+		add("Skipped because they are unreachable", false, away)
 	}
-	add("Changes left for later, too", false, later)
+	add("Skipped changes that depend on those hosts", false, later)
 	var health []pageRemark
 	for _, f := range m.doc.Health {
 		health = append(health, pageRemark{"cluster", cleanLines(healthLine(f)), cleanLines(f.Hint)})

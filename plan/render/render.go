@@ -32,6 +32,8 @@ type Options struct {
 	// Verbose shows everything: new files, long diffs, changes repeated on several hosts, and full
 	// digests.
 	Verbose bool
+	// Brief makes Text count the new resources of each host instead of listing them. Verbose overrides it.
+	Brief bool
 }
 
 // Text prints a plan. It starts with problems, risks, the order of rolling updates and a table of
@@ -58,21 +60,25 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t.health()
 	t.rollouts()
 	t.overview(sections)
-	for _, s := range sections {
-		t.section(s)
+	if o.Brief && !o.Verbose {
+		t.existing(sections)
+	} else {
+		for _, s := range sections {
+			t.section(s)
+		}
 	}
-	t.goesThrough()
+	t.phaseList()
 	t.line(span{bold, SummaryLine(doc)})
 	if n := len(doc.Problems); n > 0 {
-		t.line(span{red, fmt.Sprintf("%s must be solved before anything can be applied.", count(n, "problem"))})
+		t.line(span{red, fmt.Sprintf("%s must be fixed before you can apply.", count(n, "problem"))})
 	}
 	_, err := w.Write(t.out.Bytes())
 	return err
 }
 
-// goesThrough prints the phases of the apply. It prints nothing for a single phase, or for an
+// phaseList prints the phases of the apply. It prints nothing for a single phase, or for an
 // upgrade, whose phases are already listed.
-func (t *text) goesThrough() {
+func (t *text) phaseList() {
 	if len(t.doc.Phases) < 2 || t.doc.Upgrade != nil {
 		return
 	}
@@ -121,7 +127,7 @@ func places(s plan.Summary) string {
 		all = append(all, "in the cluster")
 	}
 	if s.Operator > 0 {
-		all = append(all, "on the operator's machine")
+		all = append(all, "on your workstation")
 	}
 	last := len(all) - 1
 	if last == 0 {
@@ -209,7 +215,7 @@ func (doc *Document) title(host string) string { return Clean(doc.called(host)) 
 func (doc *Document) called(host string) string {
 	switch host {
 	case plan.Operator:
-		return "operator"
+		return "workstation"
 	case plan.Cluster:
 		return "cluster api"
 	case "":
@@ -219,7 +225,7 @@ func (doc *Document) called(host string) string {
 	case h.Address == "":
 		return "host " + host
 	case h.Leaves:
-		return fmt.Sprintf("host %s (%s, leaves)", host, h.Address)
+		return fmt.Sprintf("host %s (%s, to be removed)", host, h.Address)
 	default:
 		return fmt.Sprintf("host %s (%s)", host, h.Address)
 	}
@@ -260,7 +266,7 @@ func (t *text) unreachable() {
 	}
 	head := "# unreachable"
 	if !t.doc.blocked() {
-		head = "# left for later: what differs on hosts that can't be reached is not known"
+		head = "# skipped: these hosts are unreachable, so their changes are unknown"
 	}
 	t.line(span{bold, head})
 	for _, h := range t.doc.Hosts {

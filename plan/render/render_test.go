@@ -720,6 +720,11 @@ func TestTextVerbose(t *testing.T) {
 	golden(t, "first-install.verbose.txt", rendered(t, func(w io.Writer) error { return render.Text(w, render.NewDocument(d), render.Options{Verbose: true}) }))
 }
 
+func TestTextBrief(t *testing.T) {
+	doc := render.NewDocument(firstInstall(t))
+	golden(t, "first-install.brief.txt", rendered(t, func(w io.Writer) error { return render.Text(w, doc, render.Options{Brief: true, Width: 80}) }))
+}
+
 func TestJSON(t *testing.T) {
 	for _, name := range []string{"design-example", "sensitive", "unreachable", "skipped", "problems", "unit-restart", "rollout", "upgrade", "health", "no-change"} {
 		t.Run(name, func(t *testing.T) {

@@ -86,12 +86,12 @@ func (t *text) rollouts() {
 	if len(rollouts) == 0 {
 		return
 	}
-	t.line(span{bold, "# rollout: each is seen to work before the next is touched, or put back"})
+	t.line(span{bold, "# rolling updates: each member must pass its checks, or it is rolled back"})
 	t.phases()
 	for _, r := range rollouts {
 		t.line(span{plain, "  " + Clean(r.Title)})
 		t.indented(t.order(r))
-		t.indented("seen: " + strings.Join(r.Checks, "; "))
+		t.indented("checks: " + strings.Join(r.Checks, "; "))
 	}
 	t.line()
 }

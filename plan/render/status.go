@@ -28,7 +28,7 @@ func Status(w io.Writer, doc status.Document, o Options) error {
 		t.finding(f)
 	}
 	if more := len(doc.Findings) - mostFindings; more > 0 {
-		t.line(span{plain, fmt.Sprintf("%sand %d more: -json has all", spaces(findingColumn), more)})
+		t.line(span{plain, fmt.Sprintf("%sand %d more; -json lists them", spaces(findingColumn), more)})
 	}
 	for _, note := range doc.Notes {
 		t.finding(status.Finding{Severity: "note", Text: note})
@@ -110,7 +110,7 @@ func (t *text) hosts(doc status.Document) {
 	}
 	for _, h := range shown {
 		if h.Error != "" {
-			t.line(span{plain, fmt.Sprintf("%-*s  ", name, h.Name)}, span{red, "can't be reached"})
+			t.line(span{plain, fmt.Sprintf("%-*s  ", name, h.Name)}, span{red, "unreachable"})
 			continue
 		}
 		disk, node := "", ""
@@ -134,13 +134,13 @@ func (t *text) hosts(doc status.Document) {
 		row(h.Name, fmt.Sprintf("%+.2f s", h.ClockAhead), disk, fmt.Sprint(h.Changes), node)
 	}
 	if rest := len(doc.Hosts) - len(shown); rest > 0 {
-		t.line(span{plain, fmt.Sprintf("and %s: -json has all", count(rest, "more host"))})
+		t.line(span{plain, fmt.Sprintf("and %s; -json lists them", count(rest, "more host"))})
 	}
 }
 
 // parts prints a summary of each cluster component, usually in one line.
 func (t *text) parts(doc status.Document) {
-	const column = len("virtual address  ")
+	const column = len("load balancer  ")
 	part := func(name, said string) {
 		t.hanging(plain, fmt.Sprintf("%-*s", column, name), spaces(column), said)
 	}
@@ -166,16 +166,16 @@ func (t *text) parts(doc status.Document) {
 		case len(api.Balancers) > 0:
 			part("load balancer", fmt.Sprintf("%s, %s ready", api.Balancer, readyOf(api.Balancers)))
 		case api.Balancer == inventory.BalancerLocal:
-			part("load balancer", "one on each node, for itself")
+			part("load balancer", "local, on each node")
 		case api.Balancer != "":
 			part("load balancer", api.Balancer)
 		}
 		if api.VirtualAddress != "" {
-			holders := "no host that is known"
+			holders := "an unknown host"
 			if len(api.Holders) > 0 {
 				holders = strings.Join(api.Holders, ", ")
 			}
-			part("virtual address", fmt.Sprintf("%s, on %s", api.VirtualAddress, holders))
+			part("virtual IP", fmt.Sprintf("%s, on %s", api.VirtualAddress, holders))
 		}
 	}
 	name := "expires next"
@@ -202,7 +202,7 @@ func backupLine(b status.Backups) string {
 	case b.Off:
 		return "off"
 	case b.Newest == nil:
-		return "none that is known"
+		return "none found"
 	}
 	return fmt.Sprintf("%s on %s, %s", b.Newest.Time.Format("2006-01-02 15:04 UTC"), b.Newest.Host, status.Size(b.Newest.Size))
 }

@@ -14,6 +14,10 @@ const reportInterval = 10 * time.Second
 // Plain is the display for logs and pipes. It writes a line for each finished step, and a line
 // every ten seconds for each running step.
 type Plain struct {
+	// Brief omits finished steps, and reports only the step that has been running longest.
+	Brief bool
+
+	told    time.Time // when Brief last reported a running step
 	w       io.Writer
 	now     func() time.Time
 	begin   time.Time
@@ -22,7 +26,7 @@ type Plain struct {
 
 // NewPlain returns a Plain display. Elapsed times count from this call.
 func NewPlain(w io.Writer, hosts []Host, now func() time.Time) *Plain {
-	return &Plain{w: w, now: now, begin: now(), tracker: newTracker(hosts)}
+	return &Plain{w: w, now: now, begin: now(), told: now(), tracker: newTracker(hosts)}
 }
 
 // Event implements Display. It ignores skipped steps, which the final report lists.
@@ -30,7 +34,9 @@ func (p *Plain) Event(e provision.Event) {
 	p.tracker.apply(e, p.now())
 	switch e.Kind {
 	case provision.Finished:
-		p.line(e.Item.Step.Host, sign(e.Item)+" "+label(e.Item))
+		if !p.Brief {
+			p.line(e.Item.Step.Host, sign(e.Item)+" "+label(e.Item))
+		}
 	case provision.Failed:
 		p.line(e.Item.Step.Host, "! "+label(e.Item)+" failed: "+oneLine(Cause(e.Item, e.Err)))
 	}
@@ -42,19 +48,30 @@ func (p *Plain) Notice(s string) { fmt.Fprintf(p.w, "[%6.1fs] %s\n", p.elapsed()
 // Tick implements Display.
 func (p *Plain) Tick() {
 	now := p.now()
+	var oldest *step
 	for _, at := range p.tracker.order {
 		for _, s := range at.running {
-			if now.Sub(s.told) < reportInterval {
-				continue
+			if oldest == nil || s.begin.Before(oldest.begin) {
+				oldest = s
 			}
-			s.told = now
-			text := "… " + s.label
-			if s.text != "" {
-				text += ": " + s.text
+			if !p.Brief && now.Sub(s.told) >= reportInterval {
+				s.told = now
+				p.running(s)
 			}
-			p.line(at.name, fmt.Sprintf("%s (for %s)", text, seconds(now.Sub(s.begin))))
 		}
 	}
+	if p.Brief && oldest != nil && now.Sub(p.told) >= reportInterval {
+		p.told = now
+		p.running(oldest)
+	}
+}
+
+func (p *Plain) running(s *step) {
+	text := "… " + s.label
+	if s.text != "" {
+		text += ": " + s.text
+	}
+	p.line(s.host, fmt.Sprintf("%s (for %s)", text, seconds(p.now().Sub(s.begin))))
 }
 
 // Close implements Display.

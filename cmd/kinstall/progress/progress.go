@@ -94,6 +94,7 @@ func (r *Runner) Stop() {
 // step is a running step.
 type step struct {
 	id    plan.StepID
+	host  string
 	label string // "file /etc/hosts"
 	text  string // latest progress message
 	begin time.Time
@@ -147,7 +148,7 @@ func (p *tracker) apply(e provision.Event, now time.Time) {
 	switch e.Kind {
 	case provision.Started, provision.Progress:
 		if i == len(at.running) {
-			at.running = append(at.running, &step{id: id, label: label(e.Item), begin: now, told: now})
+			at.running = append(at.running, &step{id: id, host: at.name, label: label(e.Item), begin: now, told: now})
 		}
 		at.running[i].text = oneLine(e.Text)
 	case provision.Failed:

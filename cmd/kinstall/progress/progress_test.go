@@ -88,6 +88,18 @@ func TestPlain(t *testing.T) {
 	golden(t, "plain.txt", out.String())
 }
 
+func TestBriefReportsPhasesAndTheLongestStep(t *testing.T) {
+	var out bytes.Buffer
+	c := newClock()
+	plain := progress.NewPlain(&out, hosts, c.now)
+	plain.Brief = true
+	playEvents(progress.WithPhases(plain, map[plan.StepID]string{
+		"shaolin/file:/etc/hosts": "preparation", "emei/package:conntrack": "preparation", // one of them fails
+		"shaolin/artifact:etcd": "etcd", "shaolin/unit:etcd.service": "etcd",
+	}), c, func(string) {})
+	golden(t, "brief.txt", out.String())
+}
+
 func TestJSON(t *testing.T) {
 	var out bytes.Buffer
 	c := newClock()

@@ -1,6 +1,6 @@
 "use strict";
-// The page of a plan. Whatever comes from the plan becomes text nodes and values of
-// fixed attributes, never markup; sections are filled when they are opened.
+// Renders a plan as HTML. Data from the plan is inserted only as text nodes and attribute
+// values, never as markup. Sections are filled when they are opened.
 (() => {
   const data = JSON.parse(document.getElementById("data").textContent);
   const changes = data.changes, places = data.places;
@@ -10,8 +10,8 @@
     restart: ["↻", "to restart"], reload: ["↻", "to reload"], check: ["◎", "to check"], deferred: ["?", "known after apply"], wait: ["◷", "waited for"],
   };
   const causes = {
-    missing: "new", intent: "changed in the inventory", drift: "drift", follows: "follows from another change",
-    expiry: "runs out", unknown: "not known yet",
+    missing: "new", intent: "changed in the inventory", drift: "drift", follows: "caused by another change",
+    expiry: "expires", unknown: "not known yet",
   };
   const signOf = (a) => actions[a] ? actions[a][0] : "•";
   const wordOf = (a) => actions[a] ? actions[a][1] : a;
@@ -19,7 +19,7 @@
   const short = (s) => s.replace(/[0-9a-f]{64}/g, (digest) => digest.slice(0, 12) + "…"); // enough to tell two apart
   const many = (n, one) => `${n} ${one}${n === 1 ? "" : "s"}`;
 
-  // el makes an element; attributes are named here, in this file, and nowhere else.
+  // el creates an element. Attribute names must be literals from this file.
   function el(tag, attributes, ...children) {
     const e = document.createElement(tag);
     for (const [name, value] of Object.entries(attributes || {})) {
@@ -44,7 +44,7 @@
   const bodyOf = (id) => { byId(id).hidden = false; return byId(id).querySelector(":scope > div"); };
   const sign = (a) => [el("span", { class: "sign " + styleOf(a), "aria-hidden": "true" }, signOf(a)), el("span", { class: "aside" }, wordOf(a) + ": ")];
 
-  // tally is how many changes of each action a list has.
+  // tally counts a list's changes by action.
   function tally(list) {
     const counts = new Map();
     for (const i of list) counts.set(changes[i].a, (counts.get(changes[i].a) || 0) + 1);
@@ -53,7 +53,7 @@
   const tallied = (list) => el("span", { class: "tally" }, tally(list).map(([a, n]) =>
     el("span", { class: styleOf(a) }, signOf(a), String(n), el("span", { class: "aside" }, " " + wordOf(a) + " "))));
 
-  // What waits for a change, and what is where.
+  // Indexes: the dependents of each change, and the changes of each host.
   const before = changes.map((c) => c.w || []);
   const behind = changes.map(() => []);
   before.forEach((list, i) => list.forEach((b) => behind[b].push(i)));
@@ -65,7 +65,7 @@
     if (!alike.has(key)) alike.set(key, []);
     alike.get(key).push(i);
   });
-  // likeBefore is an earlier change that does just the same elsewhere, -1 for none.
+  // likeBefore returns an earlier identical change on another host, or -1.
   function likeBefore(i) {
     const c = changes[i];
     if (c.d < 0) return -1;
@@ -73,7 +73,7 @@
   }
   const haystack = changes.map((c) => [places[c.p].name, c.k, c.n, ...(c.r || []).map((r) => r.t || ""), ...(c.b || [])].join("\n").toLowerCase());
 
-  // ---- What is shown.
+  // ---- View state.
 
   const filter = { words: "", host: "", kind: "", cause: "", actions: new Set() };
   const view = { by: "host", level: "groups", split: false };
@@ -90,7 +90,7 @@
     return !filter.words || filter.words.toLowerCase().split(/\s+/).every((w) => haystack[i].includes(w));
   }
 
-  // ---- Head: what is done, in the way, at risk.
+  // ---- Header: counts, problems and risks.
 
   function counts() {
     for (const [a, n] of tally(changes.keys())) {
@@ -110,7 +110,7 @@
     }
   }
 
-  // hostLinks names places; each leads to its changes.
+  // hostLinks returns links to the changes of the given hosts.
   function hostLinks(list, most = 12) {
     const one = (p) => button({ class: "tag", onclick: () => only({ host: "place " + p }) }, places[p].name);
     const out = el("span", { class: "tags" }, list.slice(0, most).map(one));
@@ -128,12 +128,12 @@
       r.hint ? el("span", { class: "hint" }, "What to do: " + r.hint) : null))));
   }
 
-  // ---- The picture of the cluster.
+  // ---- The cluster diagram.
 
   function tile(p, small) {
     const h = places[p], list = ofPlace[p];
     const lost = h.state === "unreachable" || h.state === "skipped";
-    const state = { unreachable: "✕ unreachable", skipped: "✕ left for later", leaves: "leaves", new: "new" }[h.state];
+    const state = { unreachable: "✕ unreachable", skipped: "✕ skipped", leaves: "to be removed", new: "new" }[h.state];
     return el("li", {}, button({
       class: "tile" + (list.length ? " touched" : "") + (lost ? " lost" : "") + (h.state === "leaves" ? " leaving" : ""),
       title: "show the changes here", onclick: () => only({ host: "place " + p }),
@@ -174,21 +174,21 @@
     const carriers = take((p) => c.carriers.includes(p)), others = [...rest];
     const api = places.findIndex((p) => p.id === "(cluster)"), operator = places.findIndex((p) => p.id === "(operator)");
     const place = (p, title) => ofPlace[p].length ? el("p", { class: "note" }, title + " ", button({ class: "chip", onclick: () => only({ host: "place " + p }) }, tallied(ofPlace[p]))) : null;
-    out.append(place(operator, "On the operator's machine:") || "");
+    out.append(place(operator, "On your workstation:") || "");
     if (masters.length) {
-      out.append(el("div", { class: "tier net" }, el("h3", {}, "Endpoint: what clients dial"), el("span", { class: "mono" }, c.endpoint),
+      out.append(el("div", { class: "tier net" }, el("h3", {}, "API endpoint"), el("span", { class: "mono" }, c.endpoint),
         c.address ? el("span", { class: "soft mono" }, " at " + c.address) : null,
-        c.virtual ? el("span", {}, el("span", { class: "soft mono" }, ` virtual address ${c.virtual}`), ", which moves between the balancer's hosts") : null));
+        c.virtual ? el("span", {}, el("span", { class: "soft mono" }, ` virtual IP ${c.virtual}`), ", which moves between the load balancer hosts") : null));
       if (c.balancer) {
         out.append(arrow(""));
         out.append(el("div", { class: "tier" }, el("h3", {}, `Load balancer: ${c.balancer}`), c.carriers.length ? el("span", {}, "on ", hostLinks(c.carriers)) :
-          el("span", {}, c.balancer === "local" ? "on each node, for that node's own programs" : "none of kinstall's hosts carries it"),
-        carriers.length ? tier("Hosts of the load balancer", carriers) : null));
+          el("span", {}, c.balancer === "local" ? "on each node, for that node's components" : "not managed by kinstall"),
+        carriers.length ? tier("Load balancer hosts", carriers) : null));
       }
-      out.append(arrow(c.balancer ? "passes connections on to the API servers of" : "leads to the API server of"));
+      out.append(arrow(c.balancer ? "forwards connections to the API servers on" : "points to the API server on"));
       out.append(tier(masters.length === 1 ? "Master" : `${masters.length} masters`, masters, `Kubernetes ${data.version}`));
       out.append(place(api, "In the cluster's API:") || "");
-      if (etcd.length) out.append(arrow("keep their data in"));
+      if (etcd.length) out.append(arrow("store their data in"));
     } else if (carriers.length) out.append(tier("Load balancer", carriers));
     if (etcd.length) out.append(tier("etcd", etcd));
     if (c.network) {
@@ -196,24 +196,24 @@
       if (out.querySelector(".tier")) out.append(arrow("", true));
       out.append(el("div", { class: "tier net" }, el("h3", {}, "Pod network: " + c.network),
         el("span", {}, c.reached ? "Pods of other hosts are reached by " + c.reached + ". " : ""), el("span", { class: "mono" }, c.subnets.join(", ")),
-        carried.length ? el("p", { class: "note" }, "What carries pods changes: ", tallied(carried)) : null));
+        carried.length ? el("p", { class: "note" }, "Pod network changes: ", tallied(carried)) : null));
     }
     if (c.network && workers.length + containers.length + others.length) out.append(arrow("", true));
     if (workers.length) out.append(tier(workers.length === 1 ? "Worker" : `${workers.length} workers`, workers));
     if (containers.length) out.append(tier("Hosts with containers, without Kubernetes", containers));
     if (others.length) out.append(tier("Other hosts", others));
-    if (leaving.length) out.append(tier("Hosts that leave", leaving));
+    if (leaving.length) out.append(tier("Hosts to be removed", leaving));
   }
 
   // ---- The timeline.
 
-  // turnBox says whose turn it is, and of what where a host has several.
+  // turnBox shows one member of a rolling update, with its name if the host has several.
   function turnBox(t, several) {
     return button({ class: "turn" + (t.d ? " is-down" : ""), onclick: () => only({ host: "place " + t.p }), title: t.n }, places[t.p].name, t.d ? " (down)" : "",
       several ? el("span", { class: "soft" }, " " + t.n.split("/").pop().replace(/\.[a-z]+$/, "")) : null);
   }
 
-  // cell shows the boxes of one moment, the first ones of many.
+  // cell shows the boxes of one column, and truncates a long list.
   function cell(boxes, make) {
     const most = 5, out = el("td", {}, boxes.slice(0, boxes.length > most ? most - 1 : most).map(make));
     if (boxes.length > most) {
@@ -230,8 +230,8 @@
       out.append(el("p", { class: "note" }, "Phases of the upgrade, in this order:"), el("ol", { class: "phases" }, data.phases.map((p) => el("li", {}, p.title + ": ", hostLinks(p.places, 8)))));
     }
     out.append(el("p", { class: "note" }, data.lanes.length ?
-      `Each of the ${data.moments} columns is a moment: what stands in one may go on at the same time. Members of what serves take turns: each is seen to work before the next is touched, or put back. Columns say nothing of minutes.` :
-      "Each column is a moment: what stands in one may go on at the same time. Nothing that is changed here needs to take turns. Columns say nothing of minutes."));
+      `Changes in the same column can run in parallel. Running services get a rolling update: each member must pass its checks, or it is rolled back. The ${data.moments} columns show order, not duration.` :
+      "Changes in the same column can run in parallel. This plan needs no rolling update. The columns show order, not duration."));
     const free = Array.from({ length: data.moments }, () => new Map()), gates = Array.from({ length: data.moments }, () => []);
     changes.forEach((c, i) => {
       if (c.a === "wait") gates[c.m].push(i);
@@ -243,7 +243,7 @@
     const during = (turns) => {
       if (!turns.length) return "";
       const at = turns.map((t) => t.m + 1), from = Math.min(...at), to = Math.max(...at);
-      return from === to ? `moment ${from}` : `moments ${from} to ${to}`;
+      return from === to ? `column ${from}` : `columns ${from} to ${to}`;
     };
     const most = 24;
     const table = (shown) => {
@@ -252,11 +252,11 @@
         el("tr", {}, el("th", { scope: "row" }, title, notes.map((n) => el("span", { class: "soft" }, n))), moments.map((m) => cell(...boxesOf(boxes, m)))) : null;
       const boxesOf = (boxes, m) => [boxes(m), (b) => b()];
       return el("table", { class: "lanes" }, el("thead", {}, el("tr", {}, el("td", {}), moments.map((m) => el("th", { scope: "col" }, m === 0 ? "1 first" : `${m + 1}`)))), el("tbody", {},
-        row("Without turns", ["all hosts beside each other"], (m) => [...free[m]].map(([p, list]) => () =>
+        row("Other changes", ["all hosts in parallel"], (m) => [...free[m]].map(([p, list]) => () =>
           button({ class: "turn free", onclick: () => only({ host: "place " + p }) }, places[p].name + " ", el("span", { class: "soft" }, String(list.length) + (list.length === 1 ? " change" : " changes"))))),
-        data.lanes.map((l) => row(l.title, [l.at_once > 1 ? `the first alone, then ${l.at_once} at a time` : "one at a time", during(l.turns), l.checks.length ? "seen before the next: " + l.checks.join("; ") : ""].filter(Boolean),
+        data.lanes.map((l) => row(l.title, [l.at_once > 1 ? `the first alone, then ${l.at_once} at a time` : "one at a time", during(l.turns), l.checks.length ? "checks: " + l.checks.join("; ") : ""].filter(Boolean),
           (m) => l.turns.filter((t) => t.m === m).map((t) => () => turnBox(t, new Set(l.turns.map((o) => o.p)).size < l.turns.length)))),
-        row("Waited for", ["before what comes after it"], (m) => gates[m].map((i) => () => button({ class: "turn gate", onclick: () => waitsFor(i) }, "◷ " + ((changes[i].b || [])[0] || ""), el("span", { class: "soft" }, " " + changes[i].n))))));
+        row("Health checks", ["later steps wait for these"], (m) => gates[m].map((i) => () => button({ class: "turn gate", onclick: () => waitsFor(i) }, "◷ " + ((changes[i].b || [])[0] || ""), el("span", { class: "soft" }, " " + changes[i].n))))));
     };
     const box = el("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": "Timeline; scrolls sideways" }, table(Math.min(most, data.moments)));
     out.append(box);
@@ -271,7 +271,7 @@
   let status, list, printing = null;
   const controls = {};
 
-  // only shows what fits these filters, and goes there.
+  // only sets the filters and scrolls to the matching changes.
   function only(wanted) {
     Object.assign(filter, { words: "", host: "", kind: "", cause: "" }, wanted);
     filter.actions.clear();
@@ -303,7 +303,7 @@
     const kinds = [...new Set(changes.map((c) => c.k))].sort();
     const found = [...new Set(changes.flatMap((c) => (c.r || []).map((r) => r.c)))].sort();
     let late = 0;
-    const words = el("input", { type: "search", id: "filter-words", placeholder: "words of a name or a reason", autocomplete: "off", oninput: () => {
+    const words = el("input", { type: "search", id: "filter-words", placeholder: "search names and reasons", autocomplete: "off", oninput: () => {
       filter.words = words.value.trim();
       clearTimeout(late);
       late = setTimeout(show, 60);
@@ -324,7 +324,7 @@
     if (!changes.length) return;
     const out = bodyOf("changes");
     status = el("span", { role: "status", id: "shown" });
-    const levels = choice("How much is open", [["groups", "Closed"], ["rows", "Names"], ["all", "Everything"]], () => view.level, (v) => { view.level = v; openGroups.clear(); openChanges.clear(); show(); });
+    const levels = choice("Level of detail", [["groups", "Closed"], ["rows", "Names"], ["all", "Everything"]], () => view.level, (v) => { view.level = v; openGroups.clear(); openChanges.clear(); show(); });
     const sides = choice("How diffs are shown", [[false, "Unified"], [true, "Side by side"]], () => view.split, (v) => { view.split = v; redraw(); });
     const by = choice("How changes are grouped", [["host", "By host"], ["resource", "By resource"]], () => view.by, (v) => { view.by = v; openGroups.clear(); openChanges.clear(); show(); });
     marks.push(levels[1], sides[1], by[1]);
@@ -332,7 +332,7 @@
     out.append(filters(), el("div", { class: "bar" }, status, by[0], levels[0], sides[0]), list);
   }
 
-  // groupsOf sorts the changes that fit into places, or resources.
+  // groupsOf groups the matching changes by host or by resource.
   function groupsOf() {
     const groups = new Map();
     for (let i = 0; i < changes.length; i++) {
@@ -344,7 +344,7 @@
     return groups;
   }
 
-  // Bodies are filled as they come into sight where many are to be open.
+  // If many changes are expanded, each is rendered when it scrolls into view.
   const sight = new IntersectionObserver((seen) => {
     for (const s of seen) if (s.isIntersecting) { sight.unobserve(s.target); s.target.fill?.(); }
   }, { rootMargin: "600px" });
@@ -366,10 +366,10 @@
     list.replaceChildren();
     append([...groups], 0);
     status.textContent = n === changes.length ? `${many(n, "step")} in ${many(touched.size, "place")}` : `${n} of ${many(changes.length, "step")}, in ${many(touched.size, "place")}`;
-    if (!n) list.append(el("p", { class: "note" }, "No change fits these filters."));
+    if (!n) list.append(el("p", { class: "note" }, "No change matches these filters."));
   }
 
-  // append shows some groups, and the next when the end of them comes into sight.
+  // append renders a few groups, and more when the last one scrolls into view.
   function append(groups, from) {
     const to = printing ? groups.length : Math.min(groups.length, from + 100);
     list.append(...groups.slice(from, to).map(([key, members]) => group(key, members)));
@@ -404,7 +404,7 @@
     return box;
   }
 
-  // toggle opens or closes what a button is the head of.
+  // toggle expands or collapses a button's section.
   function toggle(head, yes) {
     const box = head.closest(".change, .group");
     head.setAttribute("aria-expanded", String(yes));
@@ -422,7 +422,7 @@
     else if ((c.f || []).length) notes.push(el("span", { class: "why" }, c.f.slice(0, 3).map((f) => `${f.n} ${f.b ? short(f.b) + " → " : ""}${short(f.a || (f.b ? "(none)" : ""))}`).join("; ").slice(0, 140)));
     const head = button({ class: "opens", "aria-expanded": "false", onclick: () => toggle(head, head.getAttribute("aria-expanded") !== "true") },
       el("span", {}, sign(c.a), " ", view.by === "host" ? [el("span", { class: "soft" }, c.k + " "), el("span", { class: "name" }, c.n)] : el("span", { class: "name" }, places[c.p].name)),
-      c.x ? el("span", { class: "tag warn" }, "reverts by itself") : null, notes,
+      c.x ? el("span", { class: "tag warn" }, "automatic rollback") : null, notes,
       likeBefore(i) >= 0 ? el("span", { class: "soft" }, "(the same as on " + places[changes[likeBefore(i)].p].name + ")") : null);
     const box = el("li", { class: "change", "data-change": String(i) }, head, body);
     let filled = false;
@@ -437,20 +437,20 @@
     return box;
   }
 
-  // detail is all that is known of a change.
+  // detail renders the full details of a change.
   function detail(i) {
     const c = changes[i], out = [];
     const reasons = (c.r || []).filter((r) => r.t);
     if (reasons.length > 1) out.push(el("ul", {}, reasons.map((r) => el("li", {}, causes[r.c] === r.t ? null : el("span", { class: "soft" }, (causes[r.c] || r.c) + ": "), r.t))));
-    else if (!reasons.length && c.a === "create") out.push(el("p", { class: "note" }, "It is not there yet."));
-    if (c.x) out.push(el("p", {}, el("b", {}, "Reverts by itself: "), "it may cut kinstall off, and is undone by the host unless kinstall reaches it again over a new connection."));
+    else if (!reasons.length && c.a === "create") out.push(el("p", { class: "note" }, "It does not exist yet."));
+    if (c.x) out.push(el("p", {}, el("b", {}, "Automatic rollback: "), "this change may interrupt SSH. The host rolls it back unless kinstall can reconnect."));
     (c.b || []).forEach((b) => out.push(el("p", {}, b)));
     if ((c.f || []).length) {
       out.push(el("table", { class: "fields" }, el("tbody", {}, c.f.map((f) => el("tr", {}, el("th", { scope: "row" }, f.n),
         el("td", {}, f.b ? [el("del", {}, f.b), " → "] : null, el("ins", {}, f.a || (f.b ? "(none)" : ""))))))));
     }
     if (c.d >= 0) out.push(diffBox(c.d));
-    if ((c.l || []).length) out.push(el("p", { class: "note" }, "Its last words:"), el("pre", { class: "log" }, c.l.join("\n")));
+    if ((c.l || []).length) out.push(el("p", { class: "note" }, "Last log lines:"), el("pre", { class: "log" }, c.l.join("\n")));
     if (c.h) out.push(el("p", {}, el("b", {}, "Likely cause: "), c.h));
     const links = [];
     if (before[i].length + behind[i].length) links.push(button({ onclick: () => waitsFor(i) }, `Waits for ${before[i].length}, ${behind[i].length} wait for it`));
@@ -470,7 +470,7 @@
   }
   function redraw() { for (const box of document.querySelectorAll(".diff-box")) box.draw(); }
 
-  // parted tells what two lines have in common at their ends from what differs.
+  // parted splits two lines into a common prefix, the differing part and a common suffix.
   function parted(a, b) {
     let from = 0, to = 0;
     const least = Math.min(a.length, b.length);
@@ -530,7 +530,7 @@
       el("caption", { class: "aside" }, split ? "before, and after" : "lines removed (-) and added (+)"), el("colgroup", {}, columns.map((c) => el("col", { class: c || null }))), el("tbody", {}, rows))].filter(Boolean);
   }
 
-  // ---- The graph of what waits for what.
+  // ---- The dependency graph.
 
   const graphState = { center: -1, place: -1 };
   let graphOut;
@@ -544,12 +544,12 @@
     graphState.place = used.find((p) => places[p].host) ?? used[0];
     select.value = String(graphState.place);
     graphState.select = select;
-    out.append(el("p", { class: "note" }, "An arrow leads from a step to one that waits for it. Choose a step to see what it waits for, directly and by way of another, and what waits for it."),
+    out.append(el("p", { class: "note" }, "An arrow leads from a step to one that waits for it. Select a step to see its direct and indirect dependencies, and the steps that depend on it."),
       el("div", { class: "bar" }, el("label", {}, "The steps of ", select)), graphOut);
     drawGraph();
   }
 
-  // waitsFor shows a step among those around it.
+  // waitsFor centers the graph on a step.
   function waitsFor(i) {
     if (!graphOut) return;
     graphState.center = i;
@@ -567,7 +567,7 @@
       for (const i of [...shown]) for (const other of [...before[i].slice(0, 3), ...behind[i].slice(0, 3)]) if (shown.size < 80) shown.add(other);
       const alone = ofPlace[graphState.place].length - all.length;
       graphOut.replaceChildren(el("p", { class: "note" }, all.length > 60 ? `The first 60 of ${all.length} steps; choose one of the changes for the others. ` : "",
-        alone ? `${many(alone, "step")} of ${places[graphState.place].name} that wait for nothing, and nothing for them, are left out.` : ""), picture([...shown], -1));
+        alone ? `${many(alone, "step")} of ${places[graphState.place].name} without dependencies in either direction are not shown.` : ""), picture([...shown], -1));
       return;
     }
     graphState.select.value = String(changes[c].p);
@@ -642,7 +642,7 @@
     return el("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": "Graph; scrolls" }, root);
   }
 
-  // ---- Printing: all that fits the filters is open.
+  // ---- Printing expands all changes that match the filters.
 
   window.addEventListener("beforeprint", () => {
     if (printing || !list) return;
