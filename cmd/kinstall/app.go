@@ -77,14 +77,14 @@ func (a *app) interrupt(sig os.Signal) (ends bool) {
 	case a.phase == paging && sig == os.Interrupt:
 		return false // the pager also receives the signal and handles it
 	case a.interrupted && a.phase == applying:
-		fmt.Fprintln(a.err, "\nAborted. Steps under way may be half done; the next apply finds out and mends them.")
+		fmt.Fprintln(a.err, "\nAborted. Running steps may be incomplete; the next apply detects and completes them.")
 	case a.interrupted:
-		fmt.Fprintln(a.err, "\nAborted; no step was under way.")
+		fmt.Fprintln(a.err, "\nAborted; no step was running.")
 	case a.phase == local || a.phase == paging:
 		a.printNoticeLocked("Interrupted; nothing was changed.")
 	default:
 		if a.phase == applying {
-			a.printNoticeLocked("Interrupted: finishing the steps under way. Press Ctrl-C again to abort at once.")
+			a.printNoticeLocked("Interrupted: waiting for the running steps to finish. Press Ctrl-C again to abort immediately.")
 		}
 		a.interrupted = true
 		a.cancel()
@@ -152,7 +152,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	case code == exitInterrupted && !errors.As(err, &exit):
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if a.phase != exited { // otherwise interrupt has printed it
+		if a.phase != exited { // otherwise interrupt has already printed this message
 			a.printNoticeLocked("Interrupted; nothing was changed.")
 		}
 	default:
@@ -252,7 +252,7 @@ func (a *app) print(text string) error {
 func setUpHelp(c *cli.Command) {
 	c.HideHelp = true
 	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help"}
-	if slices.ContainsFunc(c.Flags, isShared) { // -h alone does not justify a second group
+	if slices.ContainsFunc(c.Flags, isShared) { // do not create the group of shared flags for -h alone
 		help.Category = shared
 	}
 	c.Flags = append(c.Flags, help)
@@ -269,9 +269,9 @@ func inventoryFile(ctx *cli.Context) (string, error) {
 	case len(args) == 1 && args[0] != "":
 		return args[0], nil
 	case len(args) == 0 || args[0] == "":
-		return "", usageError(fmt.Sprintf("name it, as in: kinstall %s inventory.hcl", ctx.Command.Name), "kinstall %s: which inventory?", ctx.Command.Name)
+		return "", usageError(fmt.Sprintf("for example: kinstall %s inventory.hcl", ctx.Command.Name), "kinstall %s: no inventory file was given", ctx.Command.Name)
 	default:
-		return "", usageError("flags with several values take them separated by commas: -limit emei,shaolin",
-			"kinstall %s: one inventory at a time, not %s", ctx.Command.Name, strings.Join(args, " "))
+		return "", usageError("separate multiple values of a flag with commas: -limit emei,shaolin",
+			"kinstall %s: expected one inventory, got %s", ctx.Command.Name, strings.Join(args, " "))
 	}
 }

@@ -34,7 +34,7 @@ func (a *app) approve(c *cli.Context) error {
 		return err
 	}
 	if inv.Kubelet.ServingCertificates != inventory.CertificatesRequested || !inv.Kubernetes() {
-		return usageError(fmt.Sprintf("set serving_certificates = %q in the kubelet block, and apply", inventory.CertificatesRequested), "kubelets of %s don't ask for certificates to serve with", inv.Path)
+		return usageError(fmt.Sprintf("set serving_certificates = %q in the kubelet block, and apply", inventory.CertificatesRequested), "the kubelets in %s do not create serving CSRs", inv.Path)
 	}
 	become, err := a.becomePassword(c)
 	if err != nil {
@@ -54,7 +54,7 @@ func (a *app) approve(c *cli.Context) error {
 	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
 	if err := hosts.CheckAccess(ctx, controlPlane); err != nil {
-		return fmt.Errorf("no host was connected to: %w", err)
+		return fmt.Errorf("did not connect to any host: %w", err)
 	}
 	decisions, err := hosts.ApproveRequests(ctx, prepared.plan)
 	return a.printDecisions(ctx, decisions, err)
@@ -75,13 +75,13 @@ func (a *app) printDecisions(ctx context.Context, decisions []fleet.Decision, er
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return &exitError{code: exitInterrupted, err: fmt.Errorf("interrupted after %s", plural(made, "decision")), hint: "run it again for the other requests"}
+		return &exitError{code: exitInterrupted, err: fmt.Errorf("interrupted after %s", plural(made, "decision")), hint: "run the command again to process the remaining CSRs"}
 	case err != nil:
 		return err
 	case refused > 0:
-		return fmt.Errorf("%s refused", plural(refused, "request"))
+		return fmt.Errorf("%s denied", plural(refused, "CSR"))
 	case len(decisions) == 0:
-		fmt.Fprintln(a.out, "No request waits for a decision.")
+		fmt.Fprintln(a.out, "There are no pending CSRs.")
 	}
 	return nil
 }

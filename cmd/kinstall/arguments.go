@@ -22,16 +22,16 @@ func commandOf(args []string) (name string, rest []string, err error) {
 	case first == "-v" || first == "-version" || first == "--version":
 		return "version", nil, nil
 	case strings.HasPrefix(first, "-"):
-		return "", nil, usageError("`kinstall -h` shows the commands", "%s stands before the command; flags come after it, as in: kinstall plan inventory.hcl %s", first, first)
+		return "", nil, usageError("`kinstall -h` shows the commands", "%s must come after the command, for example: kinstall plan inventory.hcl %s", first, first)
 	default:
 		return first, args[1:], nil
 	}
 }
 
-// reorderArgs moves flags before positional arguments, because package flag stops parsing at the first
-// positional one. Otherwise `kinstall plan lab.hcl -json` would have two arguments and no flag. It
-// also rejects unknown flags with a suggestion, which the CLI library would print only after its
-// own help. help reports whether -h was given.
+// reorderArgs moves flags before positional arguments, because Go's flag package stops parsing at
+// the first positional argument. Otherwise `kinstall plan lab.hcl -json` would have two arguments
+// and no flag. reorderArgs also rejects an unknown flag and suggests a similar one. The CLI library
+// would print its own help before such a suggestion. The result help reports whether -h was given.
 func reorderArgs(c *cli.Command, args []string) (reordered []string, help bool, err error) {
 	var flags, positional []string
 	for i := 0; i < len(args); i++ {
@@ -79,10 +79,11 @@ func takesValue(f cli.Flag) bool {
 	return ok && documented.TakesValue()
 }
 
-// badValue matches package flag's error for a value that it cannot parse.
+// badValue matches the flag package's error for a value that it cannot parse.
 var badValue = regexp.MustCompile(`^invalid value (".*") for flag -(\S+): (?:parse error|value out of range)$`)
 
-// parseErrorText rewrites package flag's generic parse error to name the expected type of value.
+// parseErrorText rewrites the flag package's generic parse error to name the expected type of
+// value.
 func parseErrorText(c *cli.Command, err error) string {
 	match := badValue.FindStringSubmatch(err.Error())
 	if match == nil {
@@ -138,7 +139,7 @@ func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	for _, word := range words {
 		name, value, ok := strings.Cut(word, "=")
 		if !ok || name == "" {
-			return nil, usageError("write it as in: -var version=1.36.3", "kinstall %s: -var %s is not NAME=VALUE", c.Name, word)
+			return nil, usageError("for example: -var version=1.36.3", "kinstall %s: -var %s is not NAME=VALUE", c.Name, word)
 		}
 		values[name] = value
 	}

@@ -48,7 +48,7 @@ block configures. See docs/guides/backups.md.`,
 		Action: func(c *cli.Context) error {
 			path, _, err := a.backup(c, c.String("from"), c.String("out"))
 			if err == nil {
-				err = a.print(fmt.Sprintf("Keep %s where the cluster's machines are not.\n", path))
+				err = a.print(fmt.Sprintf("Store %s somewhere other than the cluster's machines.\n", path))
 			}
 			return err
 		},
@@ -68,14 +68,14 @@ func (a *app) archivePassphrase(c *cli.Context) (string, error) {
 	file := c.String("archive-passphrase-file")
 	switch {
 	case file != "" && c.Bool("no-encryption"):
-		return "", usageError("keep one of them", "kinstall %s: -archive-passphrase-file and -clear are both given", c.Command.Name)
+		return "", usageError("use only one of them", "kinstall %s: -archive-passphrase-file and -no-encryption can't be used together", c.Command.Name)
 	case c.Bool("no-encryption"):
 		return "", nil
 	case file != "":
 		return secretFrom("-archive-passphrase-file", file)
 	case a.password == nil:
-		return "", usageError("give it with -archive-passphrase-file FILE; -clear writes the backup without encryption",
-			"kinstall %s: a backup is encrypted with a passphrase, and there is no terminal to ask for it on", c.Command.Name)
+		return "", usageError("use -archive-passphrase-file FILE, or -no-encryption to write an unencrypted backup",
+			"kinstall %s: the backup needs a passphrase, but there is no terminal for the prompt", c.Command.Name)
 	}
 	return a.askNewPassphrase("the backup")
 }
@@ -100,7 +100,7 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 		out = fmt.Sprintf("%s-%s.backup", inv.Cluster.Name, taken.Format("20060102T150405Z"))
 	}
 	if _, err := os.Lstat(out); err == nil {
-		return "", "", usageError("name another file", "%s is already there and was left as it is", out)
+		return "", "", usageError("choose another file name", "%s already exists and was not overwritten", out)
 	}
 	if secret, err = a.archivePassphrase(c); err != nil {
 		return "", "", err
@@ -141,11 +141,11 @@ func checkMember(c *cli.Context, inv *inventory.Inventory, from string) error {
 		names = append(names, h.Name)
 	}
 	if len(names) == 0 {
-		return usageError("there is nothing to back up but its files", "%s describes no member of etcd", inv.Path)
+		return usageError("without etcd, there is no cluster data to back up; copy the inventory's files instead", "%s has no etcd member", inv.Path)
 	}
 	for host := range strings.SplitSeq(from, ",") {
 		if from != "" && !slices.Contains(names, host) {
-			return usageError(fmt.Sprintf("they are %v", names), "kinstall %s: -from: no member of etcd is called %q", c.Command.Name, host)
+			return usageError(fmt.Sprintf("the etcd members are %v", names), "kinstall %s: -from: there is no etcd member named %q", c.Command.Name, host)
 		}
 	}
 	return nil

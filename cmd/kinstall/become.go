@@ -29,14 +29,14 @@ func (a *app) becomePassword(c *cli.Context) (ssh.Password, error) {
 		}
 	}
 	if given > 1 {
-		return "", usageError("", "kinstall %s: give one of -ask-become-password, -become-password-file and -become-password-env", c.Command.Name)
+		return "", usageError("", "kinstall %s: use only one of -ask-become-password, -become-password-file and -become-password-env", c.Command.Name)
 	}
 	switch {
 	case file != "":
 		text, err = secretFrom("-become-password-file", file)
 	case variable != "": // already read by takeSecret
 	case ask && a.password == nil:
-		err = usageError("give it with -become-password-file FILE or -become-password-env NAME", "kinstall %s: -ask-become-password: there is no terminal to ask on", c.Command.Name)
+		err = usageError("use -become-password-file FILE or -become-password-env NAME", "kinstall %s: -ask-become-password: there is no terminal for the prompt", c.Command.Name)
 	case ask:
 		if text, err = a.password("Password for sudo on the hosts: "); err == nil && text == "" {
 			err = &exitError{code: exitFailure, err: errors.New("no password was given, nothing was changed")}

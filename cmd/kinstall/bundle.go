@@ -70,7 +70,7 @@ func (a *app) bundle(c *cli.Context) error {
 	out := c.String("out")
 	if out == "" {
 		if out = inv.Artifacts.Source; !filepath.IsAbs(out) || c.IsSet("bundle") {
-			return usageError("say artifacts { source = \"site\" } in it, or give -out site.tar", "kinstall bundle: %s names no directory as its source", inv.Path)
+			return usageError("set artifacts { source = \"site\" } in the inventory, or use -out site.tar", "kinstall bundle: the artifact source in %s is not a directory", inv.Path)
 		}
 	}
 	if out, err = filepath.Abs(out); err != nil {
@@ -81,11 +81,11 @@ func (a *app) bundle(c *cli.Context) error {
 	}
 	b, archive := &bundleDir{dir: out, files: map[string]bool{}, printNotice: a.printNotice}, strings.HasSuffix(out, ".tar")
 	if !archive && c.IsSet("since") {
-		return usageError("give -out NAME.tar", "kinstall bundle: -since is for archives, and %s is a directory", out)
+		return usageError("use -out NAME.tar", "kinstall bundle: -since is for archives, and %s is a directory", out)
 	}
 	for _, since := range c.StringSlice("since") {
 		if since, _ = filepath.Abs(since); since == out {
-			return usageError("name another file", "kinstall bundle: %s would be replaced by what it lacks", out)
+			return usageError("choose another file name for -out", "kinstall bundle: -out would overwrite %s, which is also given with -since", out)
 		}
 	}
 	earlier, err := unpack(c.Context, c.StringSlice("since"))
@@ -116,7 +116,7 @@ func (a *app) bundle(c *cli.Context) error {
 		}
 	}
 	if earlier != "" {
-		return a.print(fmt.Sprintf("%s has %d of the %d files that the hosts of %s need. Use it with the others:\n  kinstall apply %[4]s -bundle %s\n%s",
+		return a.print(fmt.Sprintf("%s has %d of the %d files that the hosts of %s need. Use it together with the earlier bundles:\n  kinstall apply %[4]s -bundle %s\n%s",
 			out, added, len(b.files), inv.Path, strings.Join(append(c.StringSlice("since"), c.String("out")), " -bundle "), notes))
 	}
 	return a.print(fmt.Sprintf("%s has all %d files that the hosts of %s need, %d of them new.\n%s", out, len(b.files), inv.Path, added, notes))
@@ -143,10 +143,10 @@ func (a *app) fillBundle(c *cli.Context, b *bundleDir, inv *inventory.Inventory,
 		}
 	}
 	if missing := plan.PulledImages(inv, manifests); len(missing) > 0 {
-		notes = "Nodes will pull these images of add-ons from their registries; name them in the\nadd-on's `images` to have them here, too:\n  " + strings.Join(missing, "\n  ") + "\n"
+		notes = "Nodes will pull these add-on images from their registries. To include them in\nthe bundle, list them in the add-on's `images`:\n  " + strings.Join(missing, "\n  ") + "\n"
 	}
 	if !c.IsSet("packages-from") {
-		return notes + "No packages were added: -packages-from does that, for hosts without repositories.\n", nil
+		return notes + "No packages were added. For hosts without package repositories, use -packages-from.\n", nil
 	}
 	return notes, a.bundlePackages(c, b, inv, lock)
 }
@@ -211,7 +211,7 @@ func unpack(ctx context.Context, bundles []string) (string, error) {
 	}
 	dir, err := bundle.Unpack(ctx, cache, bundles)
 	if err != nil {
-		return "", usageError("name what `kinstall bundle -out` wrote, whole: archives, or one directory", "the bundle can't be used: %v", err)
+		return "", usageError("pass the complete output of `kinstall bundle -out`: archives, or one directory", "the bundle can't be used: %v", err)
 	}
 	return dir, nil
 }

@@ -32,7 +32,7 @@ func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts co
 		names = append(names, h.Name)
 	}
 	if err := hosts.CheckAccess(ctx, names); err != nil {
-		return plan.Observed{}, fmt.Errorf("no host was connected to: %w", err)
+		return plan.Observed{}, fmt.Errorf("did not connect to any host: %w", err)
 	}
 	observed := hosts.ObservePKI(ctx)
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -53,8 +53,9 @@ func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts co
 	return observed, panicIn(observed)
 }
 
-// checkPKI stops a command that would use an outdated or foreign pki directory. If no control-plane
-// node responds, it only warns, because the command itself needs none.
+// checkPKI returns an error if the pki directory is outdated or belongs to another cluster. If no
+// control-plane node responds, it only prints a warning, because the calling command can work
+// without those nodes.
 func (a *app) checkPKI(ctx context.Context, p *plan.Plan, hosts connectedFleet) error {
 	limited, cancel := context.WithTimeout(ctx, pkiCheckTimeout)
 	defer cancel()
@@ -64,7 +65,7 @@ func (a *app) checkPKI(ctx context.Context, p *plan.Plan, hosts connectedFleet) 
 	}
 	if ctx.Err() == nil {
 		reason, _, _ := strings.Cut(err.Error(), "\n")
-		a.printNotice(fmt.Sprintf("Warning: it is unknown whether %s is current: %s", p.Inventory.PKI.Dir, render.Clean(reason)))
+		a.printNotice(fmt.Sprintf("Warning: could not check whether %s is up to date: %s", p.Inventory.PKI.Dir, render.Clean(reason)))
 	}
 	return ctx.Err()
 }
@@ -78,7 +79,8 @@ func verifyPKI(inv *inventory.Inventory, secret passphrase, observed plan.Observ
 	return pkiError(plan.PKIPlan(inv, store).CheckPKI(observed))
 }
 
-// askOnce remembers the first answer, for commands that open the pki directory twice.
+// askOnce caches the passphrase, so that a command that opens the pki directory twice prompts only
+// once.
 func askOnce(ask passphrase) passphrase {
 	var once sync.Once
 	var answer string

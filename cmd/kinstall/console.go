@@ -44,8 +44,8 @@ func (c console) getenv(key string) string {
 	return ""
 }
 
-// color reports whether to use color on a stream. That requires a capable terminal, and neither
-// -no-color nor NO_COLOR (https://no-color.org).
+// color reports whether to use color on a stream. The stream must be a terminal that supports
+// color, and neither -no-color nor NO_COLOR (https://no-color.org) may be set.
 func (c console) color(terminal, noColor bool) bool {
 	return terminal && !noColor && c.getenv("NO_COLOR") == "" && c.getenv("TERM") != "dumb"
 }

@@ -22,16 +22,16 @@ func (a *app) printPanic(p *panics.Error) {
 	if runes := []rune(text); len(runes) > maxPanicLength {
 		text = string(runes[:maxPanicLength]) + "…"
 	}
-	where := "its trace is in "
+	where := "the stack trace is in "
 	path, err := a.writeTrace(p)
 	if err != nil {
-		where, path = "its trace could not be written: ", err.Error()
+		where, path = "the stack trace could not be written: ", err.Error()
 	}
-	a.printNotice("Error: a fault of kinstall, not of the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
+	a.printNotice("Error: internal error in kinstall, not caused by the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
 }
 
 // fault ends the program after a panic in a background goroutine. Other goroutines might otherwise
-// wait for it forever.
+// wait forever for the failed goroutine.
 func (a *app) fault(p *panics.Error) {
 	select {
 	case a.onPanic <- p:
@@ -42,11 +42,11 @@ func (a *app) fault(p *panics.Error) {
 // crash reports a panic of a background goroutine.
 func (a *app) crash(p *panics.Error) {
 	a.mu.Lock()
-	pendingItems := a.phase == applying
+	stepsRunning := a.phase == applying
 	a.phase, a.notice = exited, nil // bypass the progress display
 	a.mu.Unlock()
-	if pendingItems {
-		a.printNotice("Steps under way may be half done; the next apply finds out and mends them.")
+	if stepsRunning {
+		a.printNotice("Running steps may be incomplete; the next apply detects and completes them.")
 	}
 	a.printPanic(p)
 }

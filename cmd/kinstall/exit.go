@@ -50,7 +50,7 @@ func (e *exitError) Hint() string { return e.hint }
 // silently returns an error that sets the exit code without printing a message.
 func silently(code int) error { return &exitError{code: code} }
 
-// usageError is a problem with the command line.
+// usageError returns an error for an invalid command line, with a hint.
 func usageError(hint, format string, args ...any) error {
 	return &exitError{code: exitFailure, err: fmt.Errorf(format, args...), hint: hint}
 }

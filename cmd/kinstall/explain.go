@@ -56,7 +56,7 @@ func (a *app) explain(c *cli.Context) error {
 	case 4:
 		file, step = args[0], fmt.Sprintf("%s/%s:%s", args[1], args[2], args[3])
 	default:
-		return usageError("name both, as in: kinstall explain lab.plan emei/unit:etcd.service", "kinstall explain: which step of which plan?")
+		return usageError("for example: kinstall explain lab.plan emei/unit:etcd.service", "kinstall explain: expected a plan and a step")
 	}
 	doc, scriptsFor, err := a.explainable(c, file)
 	if err != nil {
@@ -95,7 +95,7 @@ func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(p
 		return &p.Document, func(id plan.StepID) *render.ScriptTable {
 			if p.Scripts == nil {
 				p.Scripts = &render.ScriptTable{}
-				p.Scripts.Put(id, render.Scripts{Open: "the plan does not say: an older kinstall made it"})
+				p.Scripts.Put(id, render.Scripts{Open: "unknown: the plan was saved by an older version of kinstall"})
 			}
 			return p.Scripts
 		}, nil
@@ -115,8 +115,8 @@ func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(p
 	}, nil
 }
 
-// scriptsOf returns the scripts of a delta's changes and gates. If only is set, it returns just the
-// scripts of that step.
+// scriptsOf returns the scripts of a delta's changes and health checks. If only is set, it returns
+// just the scripts of that step.
 func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
 	table := &render.ScriptTable{Header: fleet.ScriptHeader}
 	rehearsal := provision.Rehearse(d)
@@ -140,14 +140,14 @@ func named(doc *render.Document, step string) plan.StepID {
 	return plan.StepID(step)
 }
 
-// shownSteps is how many names are suggested.
+// shownSteps is the maximum number of step names that an error suggests.
 const shownSteps = 5
 
 // unknownStep returns the error for a step that is not in the plan, with suggestions.
 func unknownStep(doc *render.Document, file, step string) error {
 	names := spokenSteps(doc)
 	if len(names) == 0 {
-		return usageError("", "%s has no step %q: nothing is to be changed", file, step)
+		return usageError("", "%s has no step %q: the plan has no changes", file, step)
 	}
 	host, of, _ := strings.Cut(step, "/")
 	_, name, _ := strings.Cut(of, ":")
@@ -169,11 +169,11 @@ func unknownStep(doc *render.Document, file, step string) error {
 	if len(like) > 0 {
 		hint = "did you mean " + strings.Join(like[:min(len(like), shownSteps)], "\nor ") + "?"
 	}
-	hint += "\nWhat stays as it is is no step of a plan."
+	hint += "\nA plan has no steps for unchanged resources."
 	return usageError(hint, "%s has no step %q", file, step)
 }
 
-// spokenSteps returns all step names in the form that named accepts, without parentheses.
+// spokenSteps returns all step names as a user types them, without parentheses. See named.
 func spokenSteps(doc *render.Document) []string {
 	var names []string
 	for _, id := range doc.Steps() {

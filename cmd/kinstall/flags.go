@@ -10,7 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// maxParallelism is the limit for -parallelism. It exceeds what one machine's network can use.
+// maxParallelism is the maximum value of -parallelism. One machine's network is saturated well
+// before that.
 const maxParallelism = 1024
 
 // shared is the category of the flags that many commands have in common. The help lists them below

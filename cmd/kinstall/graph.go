@@ -38,7 +38,7 @@ func (a *app) graph(c *cli.Context) error {
 	formats := render.GraphFormats()
 	format := cmp.Or(c.String("format"), formats[0])
 	if !slices.Contains(formats, format) {
-		return usageError("it is one of "+strings.Join(formats, ", "), "kinstall graph: -format %q is not known", format)
+		return usageError("use one of "+strings.Join(formats, ", "), "kinstall graph: -format %q is not known", format)
 	}
 	p, err := planOf(c)
 	if err != nil {

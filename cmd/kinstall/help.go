@@ -98,8 +98,9 @@ func synopsis(c *cli.Command) string {
 	return strings.TrimSpace(fmt.Sprintf("kinstall %s [flags] %s", c.Name, c.ArgsUsage))
 }
 
-// describeFlag returns a flag's names, the placeholder for its value and its description. It splits
-// the last two from the flag's usage string, "`VALUE` text".
+// describeFlag returns a flag's names, the placeholder for its value and its description. The
+// placeholder and the description come from the flag's usage string, which has the form "`VALUE`
+// text".
 func describeFlag(f cli.Flag) (names, value, text string) {
 	names = "-" + f.Names()[0]
 	if len(f.Names()) > 1 && len(f.Names()[1]) == 1 { // a long alias is an old name, so it is not listed

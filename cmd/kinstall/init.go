@@ -35,7 +35,7 @@ func (a *app) init(c *cli.Context) error {
 		path = args[0]
 	}
 	if _, err := os.Lstat(path); err == nil {
-		return usageError("give another name, or remove it first", "%s is already there and was left as it is", path)
+		return usageError("choose another file name, or remove the file first", "%s already exists and was not overwritten", path)
 	}
 	if err := localfile.Replace(path, inventory.Starter(), 0o644); err != nil {
 		return err

@@ -59,7 +59,7 @@ func (a *app) kubeconfig(c *cli.Context) error {
 		return err
 	}
 	if !inv.Kubernetes() {
-		return usageError("`kinstall apply` installs what its hosts have the roles for", "%s describes no Kubernetes cluster: no host has the role %q", inv.Path, inventory.RoleMaster)
+		return usageError("`kinstall apply` installs only the components for the hosts' roles", "%s does not describe a Kubernetes cluster: no host has the role %q", inv.Path, "control-plane")
 	}
 	who, err := loginOf(c, inv)
 	if err != nil {
@@ -68,7 +68,7 @@ func (a *app) kubeconfig(c *cli.Context) error {
 	path := c.String("out")
 	if path != "" && !c.Bool("force") {
 		if _, err := os.Lstat(path); err == nil {
-			return usageError("add -force to replace it", "%s is already there and was left as it is", path)
+			return usageError("add -force to replace it", "%s already exists and was not overwritten", path)
 		}
 	}
 	become, err := a.becomePassword(c)
@@ -100,19 +100,19 @@ func loginOf(c *cli.Context, inv *inventory.Inventory) (login, error) {
 	who := login{user: c.String("user"), groups: list(c.StringSlice("group")), validity: c.Duration("valid"), namespace: c.String("namespace")}
 	for _, name := range append([]string{who.user}, who.groups...) {
 		if strings.HasPrefix(name, "system:") {
-			return who, usageError("without -user, the kubeconfig is an administrator's", "kinstall kubeconfig: %q is a name of Kubernetes' own, as all that begin with system:", name)
+			return who, usageError("omit -user to create an administrator's kubeconfig", "kinstall kubeconfig: %q is reserved: Kubernetes uses all names that start with system:", name)
 		}
 		if strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
-			return who, usageError("", "kinstall kubeconfig: %q is no name", name)
+			return who, usageError("", "kinstall kubeconfig: %q is not a valid name: it contains unprintable characters", name)
 		}
 	}
 	switch longest := inv.Cluster.CertValidity; {
 	case who.user == "" && (c.IsSet("user") || len(who.groups) > 0):
-		return who, usageError("name the user, as in -user anna -group developers", "kinstall kubeconfig: whose groups are they? -user is missing")
+		return who, usageError("name the user, as in -user anna -group developers", "kinstall kubeconfig: -user is missing or empty")
 	case c.IsSet("valid") && (who.validity <= 0 || who.validity > longest):
 		return who, usageError("", "kinstall kubeconfig: -valid %s is not between 0 and the inventory's cert_validity, %s", who.validity, longest)
 	case who.namespace != "" && len(validation.IsDNS1123Label(who.namespace)) > 0:
-		return who, usageError("it has lower-case letters, digits and dashes", "kinstall kubeconfig: -namespace %q is not the name of a namespace", who.namespace)
+		return who, usageError("use only lowercase letters, digits and dashes", "kinstall kubeconfig: -namespace %q is not a valid namespace name", who.namespace)
 	case who.user != "" && who.validity == 0:
 		who.validity = min(userValidity, longest)
 	}

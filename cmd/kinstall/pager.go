@@ -48,7 +48,7 @@ func (a *app) pager() string {
 	}
 	for _, entry := range a.environ {
 		if entry == "PAGER=" {
-			return "" // an empty PAGER disables paging, unlike an unset one
+			return "" // PAGER set to "" disables paging; an unset PAGER selects less
 		}
 	}
 	switch pager := strings.TrimSpace(a.getenv("PAGER")); pager {

@@ -16,9 +16,9 @@ import (
 
 // passphrase returns a function that gets the passphrase of the CA keys from a file, the
 // environment or the terminal, depending on the flags. The passphrase is never a command-line
-// argument. It is removed from the environment right away, even if it is not needed, so that child
-// processes do not inherit it. Only apply and recover ask for a new passphrase, which must be typed
-// twice.
+// argument. The environment variable is unset immediately, even if no passphrase is needed, so that
+// child processes do not inherit it. Only apply and recover ask for a new passphrase, which must be
+// typed twice.
 func (a *app) passphrase(c *cli.Context) passphrase {
 	file, variable := c.String("passphrase-file"), c.String("passphrase-env")
 	text, err := a.takeSecret(c, "passphrase-env")
@@ -27,18 +27,18 @@ func (a *app) passphrase(c *cli.Context) passphrase {
 		case isNew && c.Command.Name != "apply" && c.Command.Name != "recover":
 			return "", nil
 		case file != "" && variable != "":
-			return "", usageError("keep one of them", "kinstall %s: -passphrase-file and -passphrase-env are both given", c.Command.Name)
+			return "", usageError("use only one of them", "kinstall %s: -passphrase-file and -passphrase-env can't be used together", c.Command.Name)
 		case file != "":
 			return secretFrom("-passphrase-file", file)
 		case variable != "":
 			return text, err
 		case a.password == nil:
-			return "", usageError("give it with -passphrase-file FILE or -passphrase-env NAME", "kinstall %s: the keys of the authorities are encrypted with a passphrase, and there is no terminal to ask for it on", c.Command.Name)
+			return "", usageError("use -passphrase-file FILE or -passphrase-env NAME", "kinstall %s: the CA keys are encrypted with a passphrase, but there is no terminal for the prompt", c.Command.Name)
 		}
 		if isNew {
-			return a.askNewPassphrase("the authorities' keys")
+			return a.askNewPassphrase("the CA keys")
 		}
-		return a.password("Passphrase of the authorities' keys: ")
+		return a.password("Passphrase of the CA keys: ")
 	}
 }
 
@@ -54,7 +54,7 @@ func (a *app) takeSecret(c *cli.Context, flag string) (string, error) {
 		return "", fmt.Errorf("-%s %s: %w", flag, variable, err)
 	}
 	if text == "" {
-		return "", usageError("", "kinstall %s: -%s %s: the environment has no such variable, or it is empty", c.Command.Name, flag, variable)
+		return "", usageError("", "kinstall %s: -%s %s: the environment variable is not set or is empty", c.Command.Name, flag, variable)
 	}
 	return text, nil
 }
@@ -63,7 +63,7 @@ func (a *app) takeSecret(c *cli.Context, flag string) (string, error) {
 // users can access.
 func secretFrom(flag, path string) (string, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
-		return "", usageError("chmod 0600; if others may have read it, it is no longer secret", "%s %s is open to others (mode %04o)", flag, path, info.Mode().Perm())
+		return "", usageError("run chmod 0600 on the file; if other users may have read it, treat the secret as compromised", "%s %s is accessible to other users (mode %04o)", flag, path, info.Mode().Perm())
 	}
 	text, err := inventory.ReadFile(path)
 	if err != nil {
@@ -84,7 +84,7 @@ func (a *app) askNewPassphrase(of string) (string, error) {
 	if first == "" {
 		return "", &exitError{code: exitFailure, err: errors.New("no passphrase was given, nothing was changed")}
 	}
-	again, err := a.password("Once more: ")
+	again, err := a.password("Repeat the passphrase: ")
 	if err != nil {
 		return "", err
 	}
@@ -109,7 +109,7 @@ func restoreTerminal() {
 func readPassword(prompt string) (string, error) {
 	state, err := term.MakeRaw(int(os.Stdin.Fd()))
 	if err != nil {
-		return "", fmt.Errorf("ask on the terminal: %w", err)
+		return "", fmt.Errorf("prompt on the terminal: %w", err)
 	}
 	promptState.Store(state)
 	defer restoreTerminal()

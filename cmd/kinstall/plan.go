@@ -62,7 +62,7 @@ func (a *app) plan(c *cli.Context) error {
 	}
 	err = a.printPlan(c, format, render.NewDocument(s.delta))
 	if err == nil && out != "" {
-		a.printNotice(fmt.Sprintf("Saved as %s. To look at it again: kinstall show %s; to carry it out: kinstall apply %s", out, out, out))
+		a.printNotice(fmt.Sprintf("Saved as %s. To view it: kinstall show %s; to apply it: kinstall apply %s", out, out, out))
 	}
 	switch {
 	case err != nil:

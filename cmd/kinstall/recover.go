@@ -120,8 +120,8 @@ func recoveredText(host string, restored []string, replaced string) string {
 	return text
 }
 
-// readPKICopy returns the files of the first copy that can be read and still has the
-// generation that was observed.
+// readPKICopy reads the copy of the pki directory from the first host in holders whose copy is
+// readable and still has the generation in want. It returns that host and the files.
 func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, want keyset.Record) (string, map[string][]byte, error) {
 	var failures []error
 	for _, host := range holders {
@@ -132,7 +132,7 @@ func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, wa
 		}
 		record, files, err := pki.OpenCopy(content, key)
 		if err == nil && record.Generation != want.Generation {
-			err = errors.New("has just been changed by an apply")
+			err = errors.New("was just changed by an apply")
 		}
 		if err == nil {
 			return host, files, nil
@@ -140,11 +140,11 @@ func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, wa
 		failures = append(failures, fmt.Errorf("%s: %s %w", host, resource.PKICopyPath, err))
 	}
 	return "", nil, &exitError{code: exitFailure, err: errors.Join(failures...),
-		hint: "run the command again. An apply from a current directory repairs a damaged copy; a backup has pki/ too: kinstall restore -unpack DIR BACKUP"}
+		hint: "run the command again. To repair a damaged copy, run apply with an up-to-date pki/. You can also extract pki/ from a backup: kinstall restore -unpack DIR BACKUP"}
 }
 
-// recoverLock merges the cluster's lock file into the local one, and reports whether that
-// changed the file.
+// recoverLock merges the cluster's lock file into the local lock file. It reports whether the local
+// file changed.
 func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (bool, error) {
 	r.lock = func() ([]byte, error) { return content, nil }
 	fromCluster := a.read(r)
@@ -164,8 +164,8 @@ func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (
 }
 
 // mergeLocks returns the cluster's lock plus the local entries that the inventory still needs. For
-// subnets and steps, the cluster's entries win. For digests, the local entries win, because they
-// may have been reviewed and hosts are not trusted.
+// subnets and steps, the cluster's entries take precedence. For digests, the local entries take
+// precedence, because they may have been reviewed and hosts are not trusted.
 func mergeLocks(inv *inventory.Inventory, cluster, local inventory.Lock) inventory.Lock {
 	merged := inventory.Lock{
 		Subnets: mergeSubnets(inv, cluster.Subnets, local.Subnets), SubnetsV6: mergeSubnets(inv, cluster.SubnetsV6, local.SubnetsV6),

@@ -99,7 +99,7 @@ func (a *app) reset(c *cli.Context) error {
 		return err
 	}
 	if s.delta.Summary().Changes() == 0 && !c.Bool("json") {
-		return a.print("Nothing of kinstall's is left to reset.\n")
+		return a.print("Nothing to reset: kinstall has nothing left on these hosts.\n")
 	}
 	if c.Bool("dry-run") || s.delta.Summary().Changes() == 0 {
 		return nil
@@ -107,7 +107,7 @@ func (a *app) reset(c *cli.Context) error {
 	question, answer := "\nReset these hosts? Only 'yes' is accepted: ", "yes"
 	if r.whole {
 		answer = s.delta.Plan.Inventory.Cluster.Name
-		question = "\nAll data of this cluster is deleted. To go on, type its name: "
+		question = "\nAll data of this cluster will be deleted. To continue, type the cluster's name: "
 	}
 	if !c.Bool("yes") && c.String("confirm") == "" {
 		if err := a.confirm(c, s.delta, question, answer); err != nil {
@@ -119,7 +119,7 @@ func (a *app) reset(c *cli.Context) error {
 		return err
 	}
 	if r.whole {
-		return a.print("The cluster's authorities (pki) and the lock file stay beside the inventory.\n")
+		return a.print("The cluster's CAs (pki) and the lock file were kept next to the inventory.\n")
 	}
 	return a.print(fmt.Sprintf("Remove %s from %s, or the next apply installs it again.\n", strings.Join(r.hosts, ", "), r.file))
 }
@@ -129,9 +129,9 @@ func (a *app) checkResetFlags(c *cli.Context, r request) error {
 	name := c.String("confirm")
 	switch {
 	case !r.whole && len(r.hosts) == 0:
-		return usageError("", "kinstall reset: -host names no host")
+		return usageError("", "kinstall reset: -host requires at least one host")
 	case !r.whole && name != "":
-		return usageError("use -yes to reset hosts without being asked", "kinstall reset: -confirm is for a whole cluster")
+		return usageError("use -yes to reset hosts without confirmation", "kinstall reset: -confirm is for a whole cluster")
 	case c.Bool("dry-run"):
 		return nil
 	case r.whole && c.Bool("yes") && name == "":
@@ -144,10 +144,10 @@ func (a *app) checkResetFlags(c *cli.Context, r request) error {
 		flag = "-confirm NAME, with the cluster's name,"
 	}
 	if c.Bool("json") {
-		return usageError("add "+flag, "kinstall reset: -json can't ask")
+		return usageError("add "+flag, "kinstall reset: can't prompt for confirmation with -json")
 	}
 	if _, missing := os.Stat(r.file); missing == nil && !a.inTerminal {
-		return usageError("add "+flag+" to reset without being asked, or -dry-run to look first", "kinstall reset: there is no terminal to ask on")
+		return usageError("add "+flag+" to reset without a prompt, or -dry-run to preview the reset", "kinstall reset: there is no terminal for the confirmation prompt")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
@@ -71,24 +72,24 @@ func without(flags []cli.Flag, names ...string) []cli.Flag {
 func (a *app) restore(c *cli.Context) error {
 	args, from, undo := c.Args().Slice(), c.String("from"), c.Bool("undo")
 	if from != "" && undo {
-		return usageError("leave -from out: all members are asked, and the one with the latest data is taken", "kinstall restore: -undo and -from are both given")
+		return usageError("omit -from: -undo queries all members and uses the one with the latest data", "kinstall restore: -undo and -from can't be used together")
 	}
 	fromHosts := from != "" || undo
 	if dir := c.String("unpack"); dir != "" {
 		if len(args) != 1 || fromHosts {
-			return usageError("as in: kinstall restore -unpack DIR BACKUP", "kinstall restore: -unpack takes one backup")
+			return usageError("for example: kinstall restore -unpack DIR BACKUP", "kinstall restore: -unpack takes one backup")
 		}
 		return a.unpack(c, args[0], dir)
 	}
 	if wanted := 2; len(args) != wanted && !fromHosts || len(args) != wanted-1 && fromHosts {
-		return usageError("as in: kinstall restore lab.hcl wuxia.backup; or without a backup, with -from HOST or -undo", "kinstall restore: which inventory, and which backup?")
+		return usageError("for example: kinstall restore lab.hcl wuxia.backup. With -from HOST or -undo, omit the backup", "kinstall restore: expected an inventory and a backup")
 	}
 	out := c.String("out")
 	if err := checkOut(c, out); err != nil {
 		return err
 	}
 	if !c.Bool("yes") && out == "" && !a.inTerminal {
-		return usageError("add -yes to restore without being asked, or -out FILE to look at the plan first", "kinstall restore: there is no terminal to ask on")
+		return usageError("add -yes to restore without confirmation, or -out FILE to review the plan first", "kinstall restore: there is no terminal for the confirmation prompt")
 	}
 	r, err := requestFor(c, args[0])
 	if err != nil {
@@ -141,11 +142,11 @@ func (a *app) restore(c *cli.Context) error {
 	}
 	fmt.Fprint(a.out, "\n"+a.dataLossText(inv, backup))
 	if out != "" {
-		a.printNotice(fmt.Sprintf("Saved as %s, nothing was changed. To look at it again: kinstall show %[1]s; at what is run for a step: kinstall explain %[1]s HOST/KIND:NAME", out))
+		a.printNotice(fmt.Sprintf("Saved as %s, nothing was changed. To view the plan: kinstall show %[1]s; to view a step's commands: kinstall explain %[1]s HOST/KIND:NAME", out))
 		return nil
 	}
 	if !c.Bool("yes") {
-		if err := a.confirm(c, s.delta, fmt.Sprintf("\nType the cluster's name, %s, to go on: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
+		if err := a.confirm(c, s.delta, fmt.Sprintf("\nType the cluster's name, %s, to continue: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
 			return err
 		}
 	}
@@ -153,8 +154,9 @@ func (a *app) restore(c *cli.Context) error {
 	return a.reportResult(c, r.file, nil, s.delta, report, err)
 }
 
-// backupOf saves a member's current data, or its data from before the last restore. An
-// interrupted restore resumes from this file, because the host may have other data by then.
+// backupOf backs up the current data of host's etcd member. If host is empty, it backs up the data
+// from before the last restore. An interrupted restore resumes from this file, because the host's
+// data may have been replaced by then.
 func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 	path, secret, err := a.backup(c, host, "")
 	if err != nil {
@@ -165,7 +167,7 @@ func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 		whose = "The data from before the last restore"
 	}
 	a.resumeCommand = fmt.Sprintf("kinstall restore %s %s", c.Args().First(), path)
-	fmt.Fprintf(a.err, "%s is saved in %s. If the restore is interrupted, go on with: %s\n", whose, path, a.resumeCommand)
+	fmt.Fprintf(a.err, "%s is saved in %s. If the restore is interrupted, resume it with: %s\n", whose, path, a.resumeCommand)
 	return archive.Open(path, func() (string, error) { return secret, nil })
 }
 
@@ -175,18 +177,18 @@ func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 		return secretFrom("-archive-passphrase-file", file)
 	}
 	if a.password == nil {
-		return "", usageError("give it with -archive-passphrase-file FILE", "kinstall %s: the backup is encrypted with a passphrase, and there is no terminal to ask for it on", c.Command.Name)
+		return "", usageError("use -archive-passphrase-file FILE", "kinstall %s: the backup is encrypted with a passphrase, but there is no terminal for the prompt", c.Command.Name)
 	}
 	return a.password("Passphrase of the backup: ")
 }
 
-// checkCAsExist refuses a restore that would create new CAs or keys. The nodes, tokens and
-// Secrets in the backup depend on the old ones.
+// checkCAsExist refuses a restore that would create new CAs or keys. The nodes, tokens and Secrets
+// in the backup depend on the original CAs and keys.
 func checkCAsExist(d *plan.Delta, backup *archive.Archive) error {
 	for _, item := range d.Items {
 		if ca, ok := item.Step.Resource.(resource.Authority); ok && item.Change.Action == resource.Create {
-			return usageError(fmt.Sprintf("they are in a backup of kinstall's: kinstall restore -unpack DIR %s", filepath.Base(backup.Path)),
-				"%s lacks the authority %q, which all that the cluster has relies on", d.Plan.Inventory.PKI.Dir, ca.Name)
+			return usageError(fmt.Sprintf("extract the CAs from a kinstall backup: kinstall restore -unpack DIR %s", filepath.Base(backup.Path)),
+				"%s does not contain %s, which the cluster's data depends on", d.Plan.Inventory.PKI.Dir, keyset.Describe(ca.Name))
 		}
 	}
 	return nil
@@ -194,7 +196,7 @@ func checkCAsExist(d *plan.Delta, backup *archive.Archive) error {
 
 // dataLossText describes the data loss and the outage that a restore causes.
 func (a *app) dataLossText(inv *inventory.Inventory, backup *archive.Archive) string {
-	age := "It is not known when it was taken."
+	age := "The backup's age is unknown."
 	if !backup.Taken.IsZero() {
 		age = fmt.Sprintf("It was taken %s ago.", formatAge(a.now().Sub(backup.Taken)))
 	}
@@ -202,7 +204,7 @@ func (a *app) dataLossText(inv *inventory.Inventory, backup *archive.Archive) st
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		members = append(members, h.Name)
 	}
-	return fmt.Sprintf("All that the cluster %s stores is replaced by %s. %s\nWhat was written since is lost. etcd stops on %s, and the API with it; what it has now is kept there.\n",
+	return fmt.Sprintf("All data of the cluster %s will be replaced with %s. %s\nData written since then will be lost. etcd will stop on %s, and the API will be unavailable. Each member keeps a copy of its current data.\n",
 		inv.Cluster.Name, backup.Path, age, strings.Join(members, ", "))
 }
 
@@ -213,7 +215,7 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o700); errors.Is(err, os.ErrExist) {
-		return usageError("name another directory", "%s is already there and was left as it is", dir)
+		return usageError("choose another directory", "%s already exists and was not overwritten", dir)
 	} else if err != nil {
 		return err
 	}

@@ -45,21 +45,21 @@ command again.`,
 
 // stages holds the heading of each rotation stage.
 var stages = map[resource.Stage]string{
-	resource.StageTrust:  "Stage 1 of 3: a new authority %q is trusted beside the old one.",
-	resource.StageSign:   "Stage 2 of 3: the new authority %q signs, and all that the old one has signed is issued anew.",
-	resource.StageForget: "Stage 3 of 3: the old authority %q is trusted no longer. What it signed for people and programs outside of the plan is good for nothing then.",
+	resource.StageTrust:  "Stage 1 of 3: hosts trust the new %s in addition to the old one.",
+	resource.StageSign:   "Stage 2 of 3: signing switches to the new %s, and everything that the old one signed is reissued.",
+	resource.StageForget: "Stage 3 of 3: the old %s is no longer trusted. Credentials that it signed for users and programs outside the plan stop working.",
 }
 
 func (a *app) rotate(c *cli.Context) error {
 	args := c.Args().Slice()
 	if len(args) != 2 {
-		return usageError("as in: kinstall rotate lab.hcl kubernetes", "kinstall rotate: which inventory, and which authority?")
+		return usageError("for example: kinstall rotate lab.hcl kubernetes", "kinstall rotate: expected an inventory and the name of a CA")
 	}
 	if names := plan.AuthorityNames(); !slices.Contains(names, args[1]) {
-		return usageError(suggestionOr("it is one of "+strings.Join(names, ", "), args[1], names), "kinstall rotate: there is no authority %q", args[1])
+		return usageError(suggestionOr("use one of "+strings.Join(names, ", "), args[1], names), "kinstall rotate: unknown CA %q", args[1])
 	}
 	if !c.Bool("yes") && !c.Bool("dry-run") && !a.inTerminal {
-		return usageError("add -yes to rotate without being asked", "kinstall rotate: there is no terminal to ask on")
+		return usageError("add -yes to rotate without confirmation", "kinstall rotate: there is no terminal for the confirmation prompt")
 	}
 	r, err := requestFor(c, args[0])
 	if err != nil {
@@ -88,7 +88,15 @@ func (a *app) rotate(c *cli.Context) error {
 			return err
 		}
 	}
-	return a.print(fmt.Sprintf("\nThe authority %q is replaced.%s\n", args[1], followUps[args[1]]))
+	return a.print(fmt.Sprintf("\nThe %s has been rotated.%s\n", describeCA(args[1]), followUps[args[1]]))
+}
+
+// describeCA names a CA or the service account signing key in a message, without an article.
+func describeCA(name string) string {
+	if name == plan.AuthorityServiceAccount {
+		return "service account signing key"
+	}
+	return name + " CA"
 }
 
 // isConverged reports whether all hosts are reachable and up to date.
@@ -96,21 +104,21 @@ func isConverged(d *plan.Delta) bool {
 	return d.Summary().Changes() == 0 && len(d.Problems) == 0 && len(d.Unreachable) == 0
 }
 
-// followUps holds the manual follow-up after each rotation.
+// followUps describes what the user must do after the rotation of each CA or key.
 var followUps = map[string]string{
-	plan.AuthorityKubernetes: " Hand out new kubeconfigs: `kinstall kubeconfig`.",
-	plan.AuthorityEtcd:       " Clients of etcd that are yours need new certificates.",
-	plan.AuthorityServiceAccount: " Tokens in Secrets are good for nothing any more; these have some:\n" +
+	plan.AuthorityKubernetes: " Create and distribute new kubeconfigs: `kinstall kubeconfig`.",
+	plan.AuthorityEtcd:       " Your own etcd clients need new certificates.",
+	plan.AuthorityServiceAccount: " Tokens stored in Secrets are no longer valid. To list those Secrets, run:\n" +
 		"kubectl get secrets -A --field-selector type=kubernetes.io/service-account-token",
 }
 
 // rotateStage applies the next stage, or the changes that hosts still need before it. It reports
 // whether the last stage was applied.
 func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err error) {
-	stage, text := resource.Stage(""), "Before the next stage, hosts get what they lack."
+	stage, text := resource.Stage(""), "The hosts need the following changes before the next stage."
 	for _, item := range s.delta.Items {
 		if of, ok := item.Step.Resource.(resource.Authority); ok && of.Stage != "" {
-			stage, text = of.Stage, fmt.Sprintf(stages[of.Stage], of.Name)
+			stage, text = of.Stage, fmt.Sprintf(stages[of.Stage], describeCA(of.Name))
 		}
 	}
 	format, err := formatOf(c)
@@ -125,7 +133,7 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 	}
 	if n := len(s.delta.Unreachable); n > 0 {
 		return false, &exitError{code: exitUnreachable, err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(n, "host")),
-			hint: "a host that misses a stage could talk to nobody afterwards: start it, or remove its block and apply; then run this again"}
+			hint: "a host that misses a stage can no longer communicate with the cluster: start the host, or remove it from the inventory and apply; then run this command again"}
 	}
 	if err := blockingError("", s.delta); err != nil {
 		return false, err
@@ -138,7 +146,7 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 		return false, err
 	}
 	if n := len(outdated.Workloads) + len(outdated.Pods); n > 0 && c.Bool("keep-pods") {
-		return false, usageError("start them anew, then run this again", "%s would lose the API, nothing was changed", plural(n, "workload"))
+		return false, usageError("restart them, then run this command again", "%s would lose access to the API, nothing was changed", plural(n, "workload"))
 	}
 	if !c.Bool("yes") {
 		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {

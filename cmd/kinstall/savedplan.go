@@ -40,8 +40,8 @@ func nameFrom(dir, path string) string {
 	return path
 }
 
-// variables returns the variable values from the command line and the environment as a source. The
-// values themselves must not be saved.
+// variables returns one saved.Source with the variable values from the command line and the
+// environment. A saved plan stores only its digest, because the values may be secret.
 func variables(r request, environ []string) []saved.Source {
 	lines := []string{"variables"}
 	for name, value := range r.vars {
@@ -74,7 +74,7 @@ func sourcesOf(inv *inventory.Inventory, pkiStore plan.Authorities, files map[st
 func checkOut(c *cli.Context, path string) error {
 	if path == "" {
 		if c.IsSet("out") {
-			return usageError("", "kinstall %s: -out names no file", c.Command.Name)
+			return usageError("", "kinstall %s: -out requires a file name", c.Command.Name)
 		}
 		return nil
 	}
@@ -83,7 +83,7 @@ func checkOut(c *cli.Context, path string) error {
 	}
 	content, err := readSavedPlan(path)
 	if err == nil && content == nil {
-		return usageError("name another file", "%s is there and is no saved plan; it was left as it is", path)
+		return usageError("choose another file name", "%s exists and is not a saved plan, so it was not overwritten", path)
 	}
 	return err
 }
@@ -151,18 +151,18 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 		return nil, &exitError{code: exitFailure, hint: hintOf(err), err: fmt.Errorf("%s is a saved plan that can't be used: %w", path, err)}
 	}
 	if p.Options.Restores != "" && c.Command.Name == "apply" {
-		return nil, usageError(fmt.Sprintf("to carry it out: kinstall restore %s %s", p.Inventory, p.Options.Restores), "%s is the plan of a restoration", path)
+		return nil, usageError(fmt.Sprintf("to run the restore: kinstall restore %s %s", p.Inventory, p.Options.Restores), "%s is a restore plan, which apply can't run", path)
 	}
 	for _, flag := range []string{"limit", "forget", "reset", "skip-unreachable", "var-file"} {
 		if c.IsSet(flag) {
-			return nil, usageError("plan again with it", "kinstall %s: %s is a saved plan: -%s was settled when it was made", c.Command.Name, path, flag)
+			return nil, usageError("create a new plan with that flag", "kinstall %s: %s is a saved plan: -%s can only be set when the plan is created", c.Command.Name, path, flag)
 		}
 	}
 	return &approvedPlan{path, p}, nil
 }
 
-// request returns the request that the plan was made for. Variables and bundles are not saved, so
-// they come from given.
+// request returns the request that the plan was created for. A saved plan does not store variables
+// and bundles, so they are copied from the parameter given.
 func (p *approvedPlan) request(given request) request {
 	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }
@@ -201,7 +201,7 @@ func (a *app) checkSavedPlan(c *cli.Context, approved *approvedPlan, s *survey, 
 		}
 		text := fmt.Sprintf("Applying %s, a plan of %s.\n", approved.path, approved.Inventory)
 		if n := len(comparison.Done); n > 0 {
-			text += fmt.Sprintf("%d of %s as wanted by now.\n", n, isOrAre(len(approved.Changes), "change"))
+			text += fmt.Sprintf("%d of %s already applied.\n", n, isOrAre(len(approved.Changes), "change"))
 		}
 		return a.print(text + render.SummaryLine(doc) + "\n")
 	}
@@ -212,7 +212,7 @@ func (a *app) checkSavedPlan(c *cli.Context, approved *approvedPlan, s *survey, 
 	} else {
 		a.printNotice(differencesText(comparison))
 	}
-	return &exitError{code: exitStale, err: fmt.Errorf("%s is stale: it was made for another state of things; nothing was changed", approved.path),
+	return &exitError{code: exitStale, err: fmt.Errorf("%s is stale: an input or a host has changed since it was saved; nothing was changed", approved.path),
 		hint: approved.planCommandLine()}
 }
 

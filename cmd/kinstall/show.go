@@ -46,14 +46,14 @@ func (a *app) show(c *cli.Context) error {
 func planOf(c *cli.Context) (saved.Plan, error) {
 	path := c.Args().First()
 	if c.NArg() != 1 || path == "" {
-		return saved.Plan{}, usageError(fmt.Sprintf("name one, as in: kinstall %s lab.plan", c.Command.Name), "kinstall %s: which saved plan?", c.Command.Name)
+		return saved.Plan{}, usageError(fmt.Sprintf("for example: kinstall %s lab.plan", c.Command.Name), "kinstall %s: expected one saved plan", c.Command.Name)
 	}
 	content, err := readSavedPlan(path)
 	if err != nil {
 		return saved.Plan{}, err
 	}
 	if content == nil {
-		return saved.Plan{}, usageError(fmt.Sprintf("an inventory is planned first: kinstall plan %s -out FILE", path), "%s is no saved plan", path)
+		return saved.Plan{}, usageError(fmt.Sprintf("to save the plan of an inventory, run: kinstall plan %s -out FILE", path), "%s is not a saved plan", path)
 	}
 	p, err := saved.Decode(content)
 	if err != nil {

@@ -53,7 +53,7 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	if c.Command.Name == "apply" {
 		// apply also accepts a saved plan, and has already checked which kind of file this is.
 	} else if content, err := readSavedPlan(file); err == nil && content != nil {
-		return request{}, usageError(fmt.Sprintf("kinstall show %s prints it, kinstall apply %s carries it out", file, file), "%s is a saved plan, not an inventory", file)
+		return request{}, usageError(fmt.Sprintf("view it with kinstall show %s, or apply it with kinstall apply %s", file, file), "%s is a saved plan, not an inventory", file)
 	}
 	vars, err := assignments(c.Command, c.StringSlice("var"))
 	if err != nil {
@@ -101,7 +101,7 @@ func (a *app) read(r request) *loaded {
 }
 
 // load reads the inventory that the command line names, and prints its errors and warnings. If the
-// inventory is invalid, the returned error only sets the exit code.
+// inventory is invalid, the returned error has an exit code but no message.
 func (a *app) load(c *cli.Context) (*inventory.Inventory, *inventory.Lock, error) {
 	r, err := requestOf(c)
 	if err != nil {
@@ -246,7 +246,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 		return nil, err
 	}
 	if err := hosts.CheckAccess(ctx, p.Hosts()); err != nil {
-		return fail(fmt.Errorf("no host was connected to: %w", err))
+		return fail(fmt.Errorf("did not connect to any host: %w", err))
 	}
 	done = a.status(fmt.Sprintf("Observing %s …", plural(len(p.Hosts()), "host")))
 	defer done()
@@ -261,7 +261,8 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err != nil {
 		return fail(err)
 	}
-	// With -json or -format, the plan's document carries the problem.
+	// With -json or -format, a problem with the pki directory is reported in the printed plan
+	// instead.
 	if document := c.Command.Name != "status" && (c.Bool("json") || c.IsSet("format")); !document {
 		if err := pkiError(p.CheckPKI(observed)); err != nil {
 			return fail(err)
@@ -324,7 +325,7 @@ func (s *survey) refresh(ctx context.Context) error {
 	return nil
 }
 
-// panicIn returns the error of an observation that panicked, or nil if none did.
+// panicIn returns the panic that occurred while a host was observed, or nil if there was none.
 func panicIn(observed plan.Observed) error {
 	for _, observations := range []map[string]plan.Observation{observed.Hosts, observed.Elsewhere, observed.Leaving} {
 		for _, o := range observations {
@@ -355,7 +356,7 @@ func orInterrupted(ctx context.Context, err error) error {
 
 func checkLimit(c *cli.Context, inv *inventory.Inventory, limit []string) error {
 	if len(limit) == 0 && c.IsSet("limit") {
-		return usageError("", "kinstall %s: -limit names no host", c.Command.Name)
+		return usageError("", "kinstall %s: -limit requires at least one host", c.Command.Name)
 	}
 	return checkHosts(c, inv, "limit", limit)
 }
@@ -374,7 +375,7 @@ func checkHosts(c *cli.Context, inv *inventory.Inventory, flag string, hosts []s
 		if len(names) > 10 {
 			hint += fmt.Sprintf(" and %d more", len(names)-10)
 		}
-		return usageError(suggestionOr(hint, host, names), "kinstall %s: -%s: no host is called %q", c.Command.Name, flag, host)
+		return usageError(suggestionOr(hint, host, names), "kinstall %s: -%s: there is no host named %q", c.Command.Name, flag, host)
 	}
 	return nil
 }
@@ -384,9 +385,9 @@ func checkHosts(c *cli.Context, inv *inventory.Inventory, flag string, hosts []s
 func checkForget(c *cli.Context, inv *inventory.Inventory, forget []string) error {
 	switch {
 	case len(forget) == 0 && c.IsSet("forget"):
-		return usageError("", "kinstall %s: -forget names no host", c.Command.Name)
+		return usageError("", "kinstall %s: -forget requires at least one host", c.Command.Name)
 	case len(forget) > 0 && c.IsSet("limit"):
-		return usageError("leave -limit out", "kinstall %s: -forget is about the cluster as a whole, -limit about some hosts", c.Command.Name)
+		return usageError("omit -limit", "kinstall %s: -forget affects the whole cluster and can't be used with -limit", c.Command.Name)
 	}
 	for _, host := range forget {
 		if _, remaining := inv.Host(host); remaining {
@@ -406,11 +407,11 @@ func checkForgotten(c *cli.Context, leaving []plan.Departure, forget []string) e
 		if slices.Contains(names, host) {
 			continue
 		}
-		hint := "no host has left the inventory, as far as the cluster remembers"
+		hint := "the cluster has no record of hosts that were removed from the inventory"
 		if len(names) > 0 {
-			hint = "those that left the inventory are " + strings.Join(names, ", ")
+			hint = "the hosts that were removed from the inventory are " + strings.Join(names, ", ")
 		}
-		return usageError(hint, "kinstall %s: -forget: the cluster remembers no host that is called %q", c.Command.Name, host)
+		return usageError(hint, "kinstall %s: -forget: the cluster has no record of a host named %q", c.Command.Name, host)
 	}
 	return nil
 }
@@ -424,12 +425,12 @@ func formatOf(c *cli.Context) (render.Format, error) {
 	case name == "":
 		name = render.FormatNames()[0]
 	case c.Bool("json") && name != "json":
-		return render.Format{}, usageError("", "kinstall %s: -json and -format %s exclude each other", c.Command.Name, name)
+		return render.Format{}, usageError("", "kinstall %s: -json and -format %s can't be used together", c.Command.Name, name)
 	}
 	format, ok := render.Lookup(name)
 	if !ok {
 		names := render.FormatNames()
-		return format, usageError(suggestionOr("it is one of "+strings.Join(names, ", "), name, names), "kinstall %s: -format %q is not known", c.Command.Name, name)
+		return format, usageError(suggestionOr("use one of "+strings.Join(names, ", "), name, names), "kinstall %s: -format %q is not known", c.Command.Name, name)
 	}
 	return format, nil
 }
@@ -455,12 +456,12 @@ func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Documen
 // suggests commandLine with -skip-unreachable appended.
 func blockingError(commandLine string, d *plan.Delta) error {
 	if n := len(d.Problems); n > 0 {
-		return &exitError{code: problemCode(d), err: fmt.Errorf("%s in the way, nothing was changed", pluralWithVerb(n, "problem", "stands", "stand"))}
+		return &exitError{code: problemCode(d), err: fmt.Errorf("%s the plan, nothing was changed", pluralWithVerb(n, "problem", "blocks", "block"))}
 	}
 	if d.Blocked() {
 		err := &exitError{code: exitUnreachable, err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(len(d.Unreachable), "host"))}
 		if len(d.Unreachable) < len(d.Plan.Hosts()) {
-			err.hint = fmt.Sprintf("to go on without: %s -skip-unreachable", commandLine)
+			err.hint = fmt.Sprintf("to continue without the unreachable hosts: %s -skip-unreachable", commandLine)
 		}
 		return err
 	}

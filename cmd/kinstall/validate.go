@@ -34,7 +34,7 @@ docs/reference/inventory.md describes every block and attribute.`,
 
 func (a *app) validate(c *cli.Context) error {
 	if c.Bool("json") && c.Bool("resolved") {
-		return usageError("", "kinstall validate: -json and -resolved exclude each other")
+		return usageError("", "kinstall validate: -json and -resolved can't be used together")
 	}
 	r, err := requestOf(c)
 	if err != nil {
@@ -68,5 +68,5 @@ func (a *app) validate(c *cli.Context) error {
 	}
 	return a.print(fmt.Sprintf("%s is valid: cluster %s, Kubernetes %s, %s (%s, %s, %s).\n", c.Args().First(), inv.Cluster.Name, inv.Cluster.Version,
 		plural(len(inv.Hosts), "host"), plural(len(inv.With(inventory.RoleEtcd)), "etcd member"),
-		plural(len(inv.With(inventory.RoleMaster)), "master"), plural(len(inv.With(inventory.RoleWorker)), "worker")))
+		plural(len(inv.With(inventory.RoleMaster)), "control-plane node"), plural(len(inv.With(inventory.RoleWorker)), "worker")))
 }

@@ -47,7 +47,7 @@ type prepared struct {
 	sources []saved.Source         // the plan's inputs other than the inventory files
 	charts  map[string]*helm.Chart // by add-on
 	connect connector
-	keys    archive.Keys // the pki directory, against which a backup is checked
+	keys    archive.Keys // the keys in the pki directory, which a backup is checked against
 }
 
 // connector creates the fleet. The snapshots are nil unless the plan is a restore.
@@ -139,8 +139,9 @@ func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string
 	return inventory.ReadFile(path)
 }
 
-// prepare compiles the inventory with the CAs in the pki directory and a lock that has the digest
-// of every release. If advance names a CA or key, the plan includes the next stage of its rotation.
+// prepare compiles the inventory with the CAs in the pki directory, after it has completed the lock
+// with the digest of every release. If advance names a CA or key, the plan includes the next stage
+// of its rotation.
 func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, secret passphrase, advance string) (*prepared, hcl.Diagnostics, error) {
 	pkiStore, err := openPKI(inv, secret)
 	if err == nil && advance != "" {
@@ -160,7 +161,7 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	files, charts := map[string][]byte{}, map[string]*helm.Chart{}
 	for _, path := range plan.OperatorFiles(inv) {
 		if files[path], err = readOperatorFile(ctx, inv, path, charts); err != nil {
-			return nil, nil, fmt.Errorf("a file that the inventory names: %w", err)
+			return nil, nil, fmt.Errorf("can't read a file that the inventory references: %w", err)
 		}
 	}
 	p, diags := plan.Compile(inv, plan.ProposeLock(inv, *lock, digests), present, pkiStore, files)
@@ -196,7 +197,7 @@ func sshConfig(printNotice func(string)) *ssh.Config {
 	}
 	config, err := ssh.ReadConfig(filepath.Join(home, ".ssh", "config"))
 	if err != nil {
-		printNotice(fmt.Sprintf("Warning: your ssh configuration is left out, as it can't be read: %v", err))
+		printNotice(fmt.Sprintf("Warning: ignoring your SSH configuration, because it can't be read: %v", err))
 	}
 	return config
 }
@@ -212,7 +213,8 @@ func openPKI(inv *inventory.Inventory, secret passphrase) (*pki.Store, error) {
 	return pki.Open(inv.PKI.Dir, options)
 }
 
-// pkiOptions returns the inventory's external signers and its encryption of private keys.
+// pkiOptions returns the inventory's settings for external signers and for the encryption of
+// private keys.
 func pkiOptions(inv *inventory.Inventory, secret passphrase) (pki.Options, error) {
 	options := pki.Options{Signers: map[string]pki.Signer{}}
 	for _, described := range inv.PKI.Signers {
@@ -236,8 +238,8 @@ func pkiOptions(inv *inventory.Inventory, secret passphrase) (pki.Options, error
 	return options, nil
 }
 
-// releasesOf opens the artifact source, and fetches the digests that neither the inventory nor the
-// lock file pins.
+// releasesOf opens the artifact source. It also fetches the digest of each release that is not
+// pinned in the inventory or the lock file.
 func releasesOf(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock) (*release.Store, map[string]string, error) {
 	images := map[string]release.Image{}
 	var unknown []release.Wanted
@@ -288,9 +290,9 @@ type login struct {
 	namespace string
 }
 
-// kubeconfig returns a kubeconfig with a new certificate and key. It uses the endpoint's IP address
-// if that is known, because the local machine may not resolve the endpoint's name. It first calls
-// check to compare the pki directory with the cluster.
+// kubeconfig returns a kubeconfig with a new certificate and key. It first calls check to compare
+// the pki directory with the cluster. The kubeconfig uses the endpoint's IP address if there is
+// one, because the local machine may be unable to resolve the endpoint's name.
 func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase, who login, check func(*plan.Plan) error) ([]byte, error) {
 	store, err := openPKI(inv, secret)
 	if err != nil {
@@ -319,7 +321,7 @@ func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase
 	if issued, err := resource.ParseCertificate(certificate); err != nil {
 		return nil, err
 	} else if who.validity > 0 && time.Until(issued.NotAfter) > who.validity+time.Minute {
-		return nil, usageError("have the signer take the time from the request, or leave -valid out", "the authority's signer has issued a certificate until %s, which is longer than %s", issued.NotAfter.UTC().Format(time.RFC3339), who.validity)
+		return nil, usageError("configure the signer to use the requested validity, or omit -valid", "the CA's signer issued a certificate that expires at %s, which exceeds the requested validity of %s", issued.NotAfter.UTC().Format(time.RFC3339), who.validity)
 	}
 	bundle, err := store.Bytes(plan.AuthorityKubernetes, resource.PartBundle)
 	if err != nil {

@@ -20,7 +20,7 @@ func machines(l *lab.Lab, path string) ([]lab.Machine, error) {
 		Files: files,
 	})
 	if diags.HasErrors() {
-		return nil, fmt.Errorf("read %s: %w (kinstall validate shows all of it)", path, diags)
+		return nil, fmt.Errorf("read %s: %w (kinstall validate shows all errors)", path, diags)
 	}
 	var found []lab.Machine
 	for _, host := range inv.Hosts {

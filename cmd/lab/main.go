@@ -1,5 +1,5 @@
-// Command lab boots real Debian machines for an inventory on one Linux host, see
-// package github.com/kinstall/kinstall/e2e/lab.
+// Command lab boots real Debian machines for an inventory on one Linux host. See package
+// github.com/kinstall/kinstall/e2e/lab.
 package main
 
 import (

@@ -59,8 +59,8 @@ takes one to two minutes. The result is kept in your cache directory.`,
 	}
 }
 
-// setReleases assigns the -release values to machines. HOST=RELEASE overrides a plain RELEASE,
-// which applies to all.
+// setReleases assigns the -release values to machines. A plain RELEASE applies to all machines, and
+// HOST=RELEASE overrides it for one machine.
 func setReleases(machines []lab.Machine, values []string) error {
 	one := map[string]string{}
 	for _, word := range values {
