@@ -1,11 +1,14 @@
 // Package panics keeps a panic from ending the program with a page of stack traces and a misleading
 // exit code (2 means "changes pending").
 //
-// Every goroutine must be started so that its panic is reported. If the caller waits for an error,
-// Recover turns the panic into that error. If it waits for several functions, a Group panics again
-// in the waiting goroutine. A goroutine that nobody waits for is started with Handler.Go. None of
-// these catches fatal runtime errors (out of memory, stack overflow) or panics in goroutines that
-// libraries start.
+// Start every goroutine in one of these ways, so that its panic is reported:
+//
+//   - If the caller waits for an error, use Recover. It returns the panic as that error.
+//   - If the caller waits for several functions, use a Group. Its Wait raises the panic again.
+//   - If no caller waits for the goroutine, use Handler.Go.
+//
+// The package does not catch fatal runtime errors (out of memory, stack overflow) or panics in
+// goroutines that libraries start.
 package panics
 
 import (
@@ -32,8 +35,8 @@ func (e *Error) Unwrap() error {
 	return err
 }
 
-// Recover runs do and returns its panic as an *Error. It catches panics of other goroutines only if
-// they belong to a Group that do waits for.
+// Recover calls the function do and returns its panic as an *Error. It catches a panic of another
+// goroutine only if that goroutine belongs to a Group that the function waits for.
 func Recover(do func() error) (err error) {
 	defer func() {
 		switch value := recover().(type) {
@@ -47,9 +50,9 @@ func Recover(do func() error) (err error) {
 	return do()
 }
 
-// A Handler receives the panic of a goroutine that nobody waits for. It may be called concurrently.
-// It should end the program, because other goroutines may be waiting for the failed one's work.
-// With a nil Handler, the panic crashes the program as usual.
+// A Handler receives the panic of a goroutine that no caller waits for. It may be called
+// concurrently. It should end the program, because other goroutines may depend on the work of the
+// failed goroutine. With a nil Handler, the panic crashes the program as usual.
 type Handler func(*Error)
 
 // Go runs Guard(do) in a new goroutine.

@@ -28,12 +28,12 @@ type Comparison struct {
 // Stale reports whether the saved plan must not be applied.
 func (c Comparison) Stale() bool { return len(c.Inputs)+len(c.Moved) > 0 }
 
-// Compare reports how the inputs and the hosts changed since the plan was saved. d is the delta
-// computed now.
+// Compare reports how the inputs and the hosts changed since the plan was saved. d is the current
+// delta.
 //
 // An input that the plan itself creates (a CA, the lock file) may exist by now, because the plan
-// was partly applied. That is allowed, and its effects are compared change by change. A Deferred
-// change in the saved plan matches any current change.
+// was partly applied. Such an input does not make the plan stale, but each change that depends on
+// it is still compared. A Deferred change in the saved plan matches any current change.
 func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparison, error) {
 	var result Comparison
 	if p.Version != version {
@@ -62,7 +62,7 @@ func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparis
 		case before.Action != resource.Deferred && before.Digest != c.Digest:
 			m := Moved{c.Host, c.ID, before.words(), c.words()}
 			if m.Planned == m.Found {
-				m.Found += ", into something else"
+				m.Found += ", but the change is different"
 			}
 			result.Moved = append(result.Moved, m)
 		}
@@ -93,7 +93,7 @@ func changedInputs(before, now []Input) []string {
 		i := slices.IndexFunc(now, func(n Input) bool { return n.Name == b.Name })
 		switch {
 		case i < 0 || now[i].Digest == "" && b.Digest != "":
-			changed = append(changed, b.Name+" was there and is not any more")
+			changed = append(changed, b.Name+" no longer exists")
 		case b.Digest != "" && now[i].Digest != b.Digest:
 			changed = append(changed, b.Name+" changed")
 		}

@@ -58,8 +58,8 @@ type Options struct {
 	Restores string `json:"restores,omitempty"`
 }
 
-// Source is an input of a plan: a file, a CA or the variables. Empty Content means that it does not
-// exist.
+// Source is an input of a plan: a file, a CA or the variables. Empty Content means that the input
+// does not exist.
 type Source struct {
 	Name    string // "lab.hcl", "authority etcd"
 	Content []byte
@@ -140,11 +140,11 @@ type FormatError struct {
 
 // Error implements error.
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("it has the format %d, written by kinstall %s; this kinstall reads the format %d", e.Found, e.Version, Format)
+	return fmt.Sprintf("it has format version %d and was written by kinstall %s; this kinstall reads format version %d", e.Found, e.Version, Format)
 }
 
 // Hint returns the suggested fix.
-func (e *FormatError) Hint() string { return "plan again with this kinstall" }
+func (e *FormatError) Hint() string { return "create a new plan with this version of kinstall" }
 
 func inputs(salt []byte, sources []Source) ([]Input, error) {
 	all := make([]Input, len(sources))

@@ -34,9 +34,9 @@ func Nearest(word string, candidates []string) string {
 	return best
 }
 
-// distance returns the edit distance between two words. Levenshtein counts two swapped neighbours,
-// the most common typo, as two edits, which is too many for a four-letter word. The distance is
-// therefore one less if both words have the same letters.
+// distance returns the edit distance between two words. The most common typo is two swapped
+// letters. The Levenshtein distance counts that as two edits, which is too many for a four-letter
+// word. distance therefore subtracts one if both words have the same letters.
 func distance(a, b string) int {
 	n := levenshtein.Distance(a, b, nil)
 	if n > 1 && len(a) == len(b) && sorted(a) == sorted(b) {

@@ -15,12 +15,12 @@ type API struct {
 	Endpoint string   `json:"endpoint"`
 	Error    string   `json:"error,omitempty"` // why the endpoint does not respond
 	Servers  []Server `json:"servers"`
-	// Balancer is the kind of load balancer, absent if there is none. Balancers lists the instances
-	// that serve other hosts.
+	// Balancer is the kind of load balancer, absent if there is none. Balancers lists the load
+	// balancer instances that accept connections from other hosts.
 	Balancer  string   `json:"balancer,omitempty"`
 	Balancers []Server `json:"balancers,omitempty"`
-	// VirtualAddress is the virtual IP of the load balancers. Holders lists the hosts that have it,
-	// normally one.
+	// VirtualAddress is the virtual IP of the load balancers. Holders lists the hosts that have
+	// this address. Normally there is exactly one.
 	VirtualAddress string   `json:"virtual_address,omitempty"`
 	Holders        []string `json:"holders,omitempty"`
 }
@@ -104,7 +104,7 @@ func (j *judge) api() {
 			if server.Unknown && ready > 0 {
 				j.find(Unknown, check.Host, because("could not check its load balancer", server.Error), hintOf(err))
 			} else if err != nil && ready > 0 {
-				j.find(Error, check.Host, because("its load balancer does not lead to the API", server.Error), hintOf(err))
+				j.find(Error, check.Host, because("its load balancer can't reach the API", server.Error), hintOf(err))
 			}
 		default:
 			if err == nil {
@@ -130,13 +130,13 @@ func (j *judge) api() {
 	case isUnknown(j.failed[endpointCheck]):
 		j.find(Unknown, "", because("could not check the endpoint "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	case api.Error != "":
-		j.find(Critical, "", because("the API does not answer at "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
+		j.find(Critical, "", because("the API does not respond at "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	}
 	j.virtualAddress(api)
 }
 
-// virtualAddress finds the hosts that hold the virtual IP. An unreachable host may hold it, so a
-// missing holder is reported only if all balancer hosts are reachable.
+// virtualAddress finds the hosts that have the virtual IP. It reports a missing virtual IP only if
+// all load balancer hosts are reachable, because an unreachable host may have the address.
 func (j *judge) virtualAddress(api *API) {
 	vip := j.inventory.VirtualAddress()
 	if !vip.IsValid() {
@@ -154,8 +154,8 @@ func (j *judge) virtualAddress(api *API) {
 	}
 	switch n := len(api.Holders); {
 	case n > 1:
-		j.find(Error, "", fmt.Sprintf("%s all have the virtual address %s", strings.Join(api.Holders, ", "), vip), "they don't hear each other: let VRRP (IP protocol 112) pass between them")
+		j.find(Error, "", fmt.Sprintf("multiple hosts (%s) have the virtual IP %s", strings.Join(api.Holders, ", "), vip), "they don't receive each other's VRRP packets: allow VRRP (IP protocol 112) between them")
 	case n == 0 && known && shared:
-		j.find(Critical, "", fmt.Sprintf("no host has the virtual address %s", vip), "journalctl -u keepalived says why, on "+strings.Join(j.inventory.LoadBalancer.Hosts, " and "))
+		j.find(Critical, "", fmt.Sprintf("no host has the virtual IP %s", vip), "check journalctl -u keepalived on "+strings.Join(j.inventory.LoadBalancer.Hosts, " and "))
 	}
 }

@@ -21,16 +21,16 @@ type Backup struct {
 	Size int64     `json:"size"` // in bytes
 }
 
-// The newest backup is too old after oldBackup, or after seldomBackup times the backup interval if
-// that is longer.
+// The newest backup is too old if its age exceeds both oldBackup and seldomBackup times the backup
+// interval.
 const (
 	oldBackup    = 2 * day
 	seldomBackup = 3
 )
 
 // backups checks the age of the newest snapshot across all members, because only the leader takes
-// snapshots. It reports no age if a member is unreachable, because that member may have a newer
-// one.
+// snapshots. It skips the age check if a member is unreachable, because that member may have a
+// newer snapshot.
 func (j *judge) backups() {
 	e := j.doc.Etcd
 	if e == nil {
@@ -54,7 +54,7 @@ func (j *judge) backups() {
 			since = began
 		}
 		if trouble := plan.BackupTrouble(facts); trouble != "" {
-			j.find(Warning, h.Name, "its backup of etcd "+trouble, fmt.Sprintf("`journalctl -u %s` says why; `systemctl start %[1]s` tries again", plan.BackupUnit))
+			j.find(Warning, h.Name, "its etcd backup "+trouble, fmt.Sprintf("`journalctl -u %s` shows why; `systemctl start %[1]s` tries again", plan.BackupUnit))
 		}
 	}
 	text := "there is no backup of etcd"
@@ -67,7 +67,7 @@ func (j *judge) backups() {
 	}
 	hint := ""
 	if e.Leader != "" {
-		hint = fmt.Sprintf("`systemctl start %s` on %s, whose member leads, takes one now", plan.BackupUnit, e.Leader)
+		hint = fmt.Sprintf("to take a backup now, run `systemctl start %s` on %s, the etcd leader", plan.BackupUnit, e.Leader)
 	}
 	j.find(Warning, "", text, hint)
 }

@@ -35,7 +35,7 @@ func (j *judge) ends() {
 			found, _ := facts.Certificates(r.Wanted.Path)
 			certificate, end = found.PEM, End{Name: shortName(r.Wanted.Path), Host: item.Step.Host, RenewedBy: byKubelet}
 		case resource.Authority:
-			certificate, end = r.Certificate, End{Name: "authority " + r.Name, RenewedBy: byOperator}
+			certificate, end = r.Certificate, End{Name: "CA " + r.Name, RenewedBy: byOperator}
 		default:
 			continue
 		}
@@ -58,15 +58,16 @@ func (j *judge) ends() {
 	}
 	slices.SortStableFunc(j.doc.Ends, func(a, b End) int { return a.Time.Compare(b.Time) })
 	apply := "`kinstall apply " + j.inventory.Path + "`"
-	j.due(due[byApply], apply+" renews what is due")
-	j.due(due[byKubelet], "its kubelet has not renewed it, `journalctl -u kubelet` says why; "+apply+" does")
+	j.due(due[byApply], apply+" renews the certificates that are due")
+	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
-		text, _, _ := strings.Cut(p.Summary, ", and with it") // the plan lists the affected certificates
-		j.find(Warning, "", text, "`kinstall plan "+j.inventory.Path+"` says how to renew it")
+		text, _, _ := strings.Cut(p.Summary, "; this affects") // the plan lists the affected certificates
+		j.find(Warning, "", text, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")
 	}
 }
 
-// due reports overdue certificates in one finding, which names the first to expire.
+// due adds one finding for all certificates that are due for renewal. The finding names the
+// certificate that expires first.
 func (j *judge) due(all []End, hint string) {
 	if len(all) == 0 {
 		return
@@ -78,7 +79,7 @@ func (j *judge) due(all []End, hint string) {
 	}
 	text := fmt.Sprintf("its certificate %s %s", first.Name, When(first.Time, j.doc.Time))
 	if len(all) > 1 {
-		text += fmt.Sprintf("; %d are due in all", len(all))
+		text += fmt.Sprintf("; %d certificates are due for renewal in total", len(all))
 	}
 	j.find(severity, first.Host, text, hint)
 }
@@ -89,13 +90,13 @@ func When(end, now time.Time) string {
 	days := int(end.Truncate(day).Sub(now.Truncate(day)) / day)
 	switch {
 	case end.Before(now):
-		return "ended on " + date
+		return "expired on " + date
 	case days == 0:
-		return "ends today, at " + end.Format("15:04 UTC")
+		return "expires today, at " + end.Format("15:04 UTC")
 	case days == 1:
-		return "ends tomorrow, " + date
+		return "expires tomorrow, " + date
 	}
-	return fmt.Sprintf("ends in %d days, on %s", days, date)
+	return fmt.Sprintf("expires in %d days, on %s", days, date)
 }
 
 // shortName returns a certificate's path relative to its pki directory.

@@ -39,8 +39,8 @@ func (j *judge) etcd() {
 	j.etcdData()
 	found, err := j.Observed.Cluster.EtcdMembers()
 	if err != nil {
-		j.find(Critical, "", "etcd does not answer", "")
-		return // the findings about its units give the cause
+		j.find(Critical, "", "etcd does not respond", "")
+		return // the findings for the etcd units explain the cause
 	}
 	e.Alarms = append(e.Alarms, found.Alarms...)
 	healthy := 0
@@ -64,20 +64,20 @@ func (j *judge) etcd() {
 			j.find(Error, "", fmt.Sprintf("a member that was added to etcd has never started (%s)", strings.Join(m.PeerURLs, ", ")), "")
 			continue
 		}
-		j.find(Error, m.Name, because("its member of etcd is down", t.text), t.hint)
+		j.find(Error, m.Name, because("its etcd member is down", t.text), t.hint)
 	}
 	if !found.Quorum {
-		j.find(Critical, "", fmt.Sprintf("etcd has no quorum: %d of %d members are healthy", healthy, len(found.Members)), "start the machines of the others; if they are lost for good, `kinstall restore "+j.inventory.Path+" -from HOST` goes on with what a host that is left has")
+		j.find(Critical, "", fmt.Sprintf("etcd has no quorum: %d of %d members are healthy", healthy, len(found.Members)), "start the machines of the other members; if they are permanently lost, `kinstall restore "+j.inventory.Path+" -from HOST` restores the cluster from a remaining member")
 	}
 	for _, alarm := range e.Alarms {
 		hint := ""
 		if strings.HasPrefix(alarm, "NOSPACE") {
-			hint = "its database has reached its quota, nothing can be written: `kinstall plan " + j.inventory.Path + "` says how to make room"
+			hint = "the database has reached its quota and rejects writes: `kinstall plan " + j.inventory.Path + "` explains how to free space"
 		}
 		j.find(Critical, "", "etcd has raised the alarm "+alarm, hint)
 	}
 	if len(e.Alarms) == 0 && e.Size*100 >= e.Quota*largeDatabase {
-		j.find(Warning, "", fmt.Sprintf("etcd's database has %s of the %s that it may reach", Size(e.Size), Size(e.Quota)),
-			"raise quota-backend-bytes in the inventory, etcd { args }, before nothing can be written")
+		j.find(Warning, "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
+			"raise quota-backend-bytes in the inventory's etcd { args } before etcd starts to reject writes")
 	}
 }

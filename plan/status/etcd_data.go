@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// etcdData reports lost data and adds the cause to crashing members. It runs before the
-// other checks, so that a cause is listed above its symptoms.
+// etcdData reports lost etcd data, and adds the cause of the crash to the finding of each crashing
+// member. It runs before the other etcd checks, so that a cause is listed above its symptoms.
 func (j *judge) etcdData() {
 	for _, p := range j.EtcdDataProblems() {
 		j.find(Critical, p.Host, p.Summary, p.Hint)
@@ -18,7 +18,7 @@ func (j *judge) etcdData() {
 	found, err := j.Observed.Cluster.EtcdMembers()
 	quorum := err == nil && found.Quorum
 	if quorum && j.EtcdHistoryUnchecked() {
-		j.find(Warning, "", "it is unknown whether etcd's database is as new as its snapshots: etcd did not answer a read", "run `kinstall status` again")
+		j.find(Warning, "", "could not check whether etcd's database is as recent as its snapshots: a read request to etcd failed", "run `kinstall status` again")
 	}
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {
 		member := process{h.Name, etcdUnit}
@@ -44,8 +44,8 @@ func (j *judge) etcdData() {
 	}
 }
 
-// crashMessage shortens a JSON line of etcd's logger to its level, message and error. The
-// probe may have truncated the line. Other lines are returned unchanged.
+// crashMessage shortens a JSON line from etcd's log to its level, message and error. The line may
+// be truncated. A line in another format is returned unchanged.
 func crashMessage(line string) string {
 	decoder := json.NewDecoder(strings.NewReader(line))
 	if _, err := decoder.Token(); err != nil {

@@ -37,7 +37,7 @@ func (j *judge) hosts() {
 		observed := j.Observed.Hosts[name]
 		host.New, host.ClockAhead, host.Disk = !j.installed(name), observed.Skew.Seconds(), fullest(observed.Facts.Host)
 		if d := host.Disk; d != nil && d.Used >= fullDisk {
-			j.find(Warning, name, fmt.Sprintf("%s is %d %% full, %s are free", d.Path, d.Used, Size(d.Free)), "`du -xhd2 "+d.Path+" | sort -h | tail` shows what takes the room")
+			j.find(Warning, name, fmt.Sprintf("%s is %d %% full, %s are free", d.Path, d.Used, Size(d.Free)), "`du -xhd2 "+d.Path+" | sort -h | tail` shows the largest directories")
 		}
 		j.doc.Hosts = append(j.doc.Hosts, host)
 	}

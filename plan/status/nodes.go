@@ -20,7 +20,7 @@ func (j *judge) nodes() {
 		}
 		if !found.Exists {
 			if j.installed(host.Name) {
-				j.find(Error, host.Name, "is no node of the cluster", "`kinstall apply "+j.inventory.Path+"` has it register again")
+				j.find(Error, host.Name, "is not registered as a node", "`kinstall apply "+j.inventory.Path+"` registers it again")
 			}
 			continue
 		}

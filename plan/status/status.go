@@ -83,7 +83,8 @@ type Disk struct {
 // Node is the status of a host's Node object.
 type Node struct {
 	Ready bool `json:"ready"`
-	// Trouble is why the node is not ready, or which resource it is running out of.
+	// Trouble is the reason why the node is not ready, or the resource that the node is running out
+	// of.
 	Trouble  string `json:"trouble,omitempty"`
 	Cordoned bool   `json:"cordoned,omitempty"`
 }
@@ -102,7 +103,7 @@ func (doc *Document) Unreachable() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" })
 }
 
-// judge builds a Document.
+// judge holds the state that New needs while it builds a Document.
 type judge struct {
 	*plan.Delta
 	inventory *inventory.Inventory
@@ -127,7 +128,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	}
 	j.hosts()
 	if len(d.Unreachable) == 0 && !slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return !h.New }) {
-		j.find(Critical, "", "nothing is installed yet", "`kinstall apply "+inv.Path+"` does that")
+		j.find(Critical, "", "nothing is installed yet", "run `kinstall apply "+inv.Path+"` to install the cluster")
 	} else {
 		if !j.etcdUnknown() {
 			j.etcd()
@@ -183,10 +184,11 @@ func hintOf(err error) string {
 	return ""
 }
 
-// because appends cause to text, after trimming the prefixes in but from cause.
-func because(text, cause string, but ...string) string {
-	for _, words := range but {
-		cause = strings.TrimPrefix(cause, words)
+// because returns "text: cause", or only text if cause is empty. It first removes the given
+// prefixes from cause.
+func because(text, cause string, prefixes ...string) string {
+	for _, prefix := range prefixes {
+		cause = strings.TrimPrefix(cause, prefix)
 	}
 	if cause == "" {
 		return text
