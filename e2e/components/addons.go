@@ -16,7 +16,7 @@ const (
 
 const traefikVersion, helmVersion = "3.7.1", "4.2.0"
 
-// Helm is where the mirror has that program.
+// Helm is the path of the helm binary in the mirror.
 const Helm = "helm/v" + helmVersion + "/helm"
 
 func addonPieces() []piece {
@@ -24,7 +24,7 @@ func addonPieces() []piece {
 		addonPiece(MetricsServer, "/", "sigs.k8s.io/metrics-server", "/cmd/metrics-server"),
 		addonPiece(LocalPath, "/usr/local/bin/", "github.com/rancher/local-path-provisioner", ""),
 		condaPiece("traefik", traefikVersion, imageFile(Traefik), func(bin, to string) error {
-			const loader = "/lib64/ld-linux-x86-64.so.2" // it needs no library, but is position-independent
+			const loader = "/lib64/ld-linux-x86-64.so.2" // traefik needs no shared library, but as a position-independent executable it needs the loader
 			img := binaryImage(Traefik, "/usr/local/bin/", "traefik", filepath.Join(bin, "traefik"))
 			img.layer = append(img.layer, entry{name: "lib64/", mode: 0o755}, entry{name: loader[1:], mode: 0o755, from: loader})
 			return img.write(to)
@@ -39,7 +39,8 @@ func helmPiece() piece {
 	})
 }
 
-// addonPiece makes an image of one program, which lies in a module of the image's version.
+// addonPiece builds an image that contains one Go program. The version in tag is also the version
+// of the program's module.
 func addonPiece(tag, dir, module, below string) piece {
 	_, version, _ := strings.Cut(tag, ":")
 	build := goModule{Require: []moduleVersion{{module, version}}, Programs: []string{module + below}}
@@ -57,7 +58,7 @@ func addonPiece(tag, dir, module, below string) piece {
 	}
 }
 
-// condaPiece makes a file of a program that conda-forge has built. It needs micromamba.
+// condaPiece creates a mirror file from a conda-forge package. It requires micromamba.
 func condaPiece(name, version string, file File, write func(bin, to string) error) piece {
 	return piece{
 		name: name, version: version, recipe: []string{"conda-forge", file.Path}, files: []File{file},

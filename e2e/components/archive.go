@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// entry is one entry of a tar archive. writeTar uses a fixed owner, time and order, so that
-// archives are reproducible.
+// entry is one entry of a tar archive. A file sets one of from, data and link. writeTar uses a
+// fixed owner, time and order, so that archives are reproducible.
 type entry struct {
 	name string // path in the archive; a directory ends with "/"
 	mode int64  // permission bits
-	from string // file to copy the content from, or
-	data string // the content itself, or
-	link string // the target of a symbolic link
+	from string // path of the file to copy the content from
+	data string // literal content
+	link string // target of a symbolic link
 }
 
 // timestamp returns the modification time for all archive entries and images. It is the Unix epoch,

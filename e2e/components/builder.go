@@ -32,15 +32,14 @@ const (
 	goarch = "amd64"
 )
 
-// parallelPieces bounds how many pieces are built at once. The compiler already
-// uses every core; a second piece fills the gaps (linking, downloads, gzip).
+// parallelPieces is the maximum number of concurrent builds. The compiler already uses every core.
+// A second build uses the idle time during linking, downloads and compression.
 const parallelPieces = 2
 
 // heartbeat is the interval between progress messages of a running build.
 const heartbeat = time.Minute
 
-// Builder fills a mirror. The zero value is not ready: set Versions, usually to
-// Default().
+// Builder builds components into a mirror. Set Versions before use, usually to Default().
 type Builder struct {
 	// CacheDir/mirror is the mirror. CacheDir/components holds the built pieces and their logs.
 	// Empty means DefaultCacheDir.

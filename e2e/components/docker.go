@@ -22,7 +22,7 @@ func dockerPiece(v Versions, packages *debian) piece {
 					return err
 				}
 				if name == "docker.io" && upstream(version) != v.Docker {
-					return fmt.Errorf("debian's package is version %s, not %s: docker comes from there, so ask for %s",
+					return fmt.Errorf("the Debian package has version %s, not %s: docker is taken from that package, so use version %s",
 						version, v.Docker, upstream(version))
 				}
 				dir = unpacked // all packages are extracted into the same directory

@@ -8,9 +8,9 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// flannelPiece builds flanneld as in flannel's GitHub release, and its image. The binary is static,
-// and uses cgo for the udp backend. Unlike the official image, this one has no iptables, which
-// flannel does not call when its packet filter management is disabled.
+// flannelPiece builds the flanneld binary of flannel's GitHub release, and an image for it. The
+// binary is static, and uses cgo for the udp backend. Unlike the official image, this image has no
+// iptables. flannel does not call iptables when its packet filter management is disabled.
 func flannelPiece(v Versions) piece {
 	const module = "github.com/flannel-io/flannel"
 	version := "v" + v.Flannel

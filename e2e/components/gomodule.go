@@ -13,12 +13,12 @@ import (
 	"strings"
 )
 
-// goModule builds programs in a temporary module that requires their modules. It is plain data, and
-// also serves as the piece's recipe.
+// goModule builds programs in a temporary module that requires their modules. It is plain data, so
+// it is also used as the piece's recipe.
 //
-// Require lists only the programs' own modules. Each one determines the versions of its
-// dependencies, as it would as the main module. `go build -mod=mod` adds those to go.mod and
-// go.sum. `go mod tidy` is not run, because it would also fetch all test dependencies.
+// Require lists only the programs' own modules. Each of these modules determines the versions of
+// its dependencies, as if it were the main module. `go build -mod=mod` adds the dependencies to
+// go.mod and go.sum. `go mod tidy` is not run, because it would also fetch all test dependencies.
 type goModule struct {
 	Require  []moduleVersion
 	Replace  []replacement
@@ -41,11 +41,12 @@ type replacement struct {
 	New moduleVersion
 }
 
-// ownModule is the path of the temporary module, and so the import path of the program in Main. It
-// is never published.
+// ownModule is the path of the temporary module, which is also the import path of the program in
+// Main. The module is never published.
 const ownModule = "kinstall.example/program"
 
-// goLanguage is the Go language version of Main. Dependencies that need a newer one raise it.
+// goLanguage is the Go language version of Main. The go command raises it if a dependency needs a
+// newer version.
 const goLanguage = "1.26.0"
 
 func (m goModule) goMod() string {

@@ -13,8 +13,8 @@ import (
 // packetFilterPackages contain the programs that kube-router calls, and their libraries.
 var packetFilterPackages = []string{"iptables", "libxtables12", "libnftnl11", "libmnl0", "ipset", "libipset13", "libc6"}
 
-// kubeRouterPiece builds the kube-router image. The official image is based on Alpine. This one has
-// Debian's iptables, in the same variant as Debian hosts.
+// kubeRouterPiece builds the kube-router image. The official image is based on Alpine. This image
+// has Debian's iptables instead, with the same backend (nftables) as Debian hosts.
 func kubeRouterPiece(v Versions, packages *debian) piece {
 	const module = "github.com/cloudnativelabs/kube-router/v2"
 	version := "v" + v.KubeRouter

@@ -22,8 +22,8 @@ type File struct {
 	bare bool
 }
 
-// Mirror is a directory with the layout that `wget -x` of the official locations would create. It
-// can replace them as the source of artifacts.
+// Mirror is a directory with the layout that `wget -x` of the official download URLs would create.
+// An inventory can use it as the source of artifacts.
 //
 // Its files are hard links into the builder's cache, so do not modify them in place. To test an
 // altered or truncated download, copy the file first.
@@ -87,7 +87,7 @@ func (f File) line(digest string) string {
 
 func validDigest(s string) (string, error) {
 	if b, err := hex.DecodeString(s); err != nil || len(b) != sha256.Size {
-		return "", fmt.Errorf("%.80q is no sha-256", s)
+		return "", fmt.Errorf("%.80q is not a sha-256 digest", s)
 	}
 	return strings.ToLower(s), nil
 }

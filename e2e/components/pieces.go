@@ -1,6 +1,6 @@
 package components
 
-// clusterPieces lists what a cluster needs, the longest build first.
+// clusterPieces returns the components of a basic cluster, with the slowest build first.
 func clusterPieces(v Versions) []piece {
 	packages := &debian{}
 	return []piece{

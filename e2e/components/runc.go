@@ -8,8 +8,8 @@ import (
 )
 
 // runcPiece takes runc from Debian's package, which has seccomp support. A runc built from its Go
-// module alone lacks that and fails to start pods. Unlike the official binary, it is linked
-// dynamically, so hosts need libseccomp2, which every Debian system has.
+// module alone has no seccomp support and fails to start pods. Unlike the official binary, Debian's
+// runc is linked dynamically. Hosts therefore need libseccomp2, which every Debian system has.
 func runcPiece(v Versions, packages *debian) piece {
 	folder := "github.com/opencontainers/runc/releases/download/v" + v.Runc + "/"
 	program := folder + "runc." + goarch
@@ -22,7 +22,7 @@ func runcPiece(v Versions, packages *debian) piece {
 				return err
 			}
 			if upstream(version) != v.Runc {
-				return fmt.Errorf("debian's package is version %s, not %s: runc comes from there, so ask for %s",
+				return fmt.Errorf("the Debian package has version %s, not %s: runc is taken from that package, so use version %s",
 					version, v.Runc, upstream(version))
 			}
 			return os.Rename(filepath.Join(dir, "usr", "sbin", "runc"), w.file(program))

@@ -118,7 +118,7 @@ func openStore(ctx context.Context, dir string, waiting func()) (*store, error) 
 		return nil, fmt.Errorf("components: lock %s: %w", lock.Name(), err)
 	}
 	s.lock = lock
-	// This builder holds the lock, so any build in progress belongs to one that died.
+	// This builder holds the lock, so any temporary files are leftovers of a builder that crashed.
 	if err := os.RemoveAll(s.tmp()); err != nil {
 		return nil, errors.Join(fmt.Errorf("components: clear the cache: %w", err), s.close())
 	}
@@ -232,10 +232,10 @@ func seal(key, dir string, files []File) (stamp, error) {
 	note := func(name string) error {
 		info, err := os.Lstat(filepath.Join(dir, "files", filepath.FromSlash(name)))
 		if err != nil {
-			return fmt.Errorf("built, but without %s: %w", name, err)
+			return fmt.Errorf("the build did not create %s: %w", name, err)
 		}
 		if !info.Mode().IsRegular() || info.Size() == 0 {
-			return fmt.Errorf("built, but %s is empty or no regular file", name)
+			return fmt.Errorf("the build output %s is empty or not a regular file", name)
 		}
 		st.Files[name] = status{Size: info.Size(), ModTime: info.ModTime()}
 		return nil
@@ -282,7 +282,7 @@ func (s *store) publish(p piece) error {
 	return nil
 }
 
-// link atomically replaces the path to with a hard link to the path from.
+// link atomically creates or replaces the file "to" as a hard link to the file "from".
 func link(from, to, tmp string) error {
 	source, err := os.Lstat(from)
 	if err != nil {

@@ -19,8 +19,8 @@ type Versions struct {
 	Docker     string // must be the upstream version of Debian's package, too
 }
 
-// PreviousKubernetes is a release of the minor version before Default's. Upgrade tests start from
-// it.
+// PreviousKubernetes is a Kubernetes release that is one minor version older than the default.
+// Upgrade tests start from it.
 const PreviousKubernetes = "1.35.4"
 
 // Default returns the lab's default versions.
@@ -34,7 +34,7 @@ func Default() Versions {
 		Pause:      "3.10.1",
 		Runc:       "1.1.5",
 		Flannel:    "0.28.4",
-		KubeRouter: "2.1.0", // the newest that the module proxy has
+		KubeRouter: "2.1.0", // the newest version on the module proxy
 		Docker:     "20.10.24",
 	}
 }

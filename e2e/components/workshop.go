@@ -53,7 +53,7 @@ func (w *workshop) mkdir(name string) (string, error) {
 // output.
 const errorLines = 30
 
-// killDelay is how long a cancelled command has to end before it is killed.
+// killDelay is the time that a canceled command has to exit before it is killed.
 const killDelay = 10 * time.Second
 
 // command is one program to run.
@@ -63,15 +63,16 @@ type command struct {
 	argv []string
 }
 
-// run runs a command and returns its standard output. Both outputs go to the
-// log as well. When ctx ends, the command's whole process group is sent TERM.
+// run runs a command and returns its standard output. Standard output and standard error are also
+// written to the log. When ctx is canceled, the command's process group receives SIGTERM.
 func (w *workshop) run(ctx context.Context, c command) ([]byte, error) {
 	fmt.Fprintf(w.log, "+ %s\n", strings.Join(c.argv, " "))
 	var stdout, both bytes.Buffer
 	cmd := exec.CommandContext(ctx, c.argv[0], c.argv[1:]...)
 	cmd.Dir = c.dir
 	cmd.Env = append(os.Environ(), c.env...)
-	// Two goroutines copy the two outputs.
+	// Standard output and standard error are copied concurrently, so the shared writer needs a
+	// lock.
 	shared := &lockedWriter{w: io.MultiWriter(w.log, &both)}
 	cmd.Stdout = io.MultiWriter(&stdout, shared)
 	cmd.Stderr = shared

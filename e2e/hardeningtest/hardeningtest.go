@@ -23,7 +23,8 @@ type Seen struct {
 	// Files maps paths to their metadata, and includes everything under /etc/kubernetes. Missing
 	// files have no entry.
 	Files map[string]File
-	// Kubelet and Proxy are the configuration files, nil where there is none.
+	// Kubelet and Proxy are the parsed configuration files of the kubelet and kube-proxy. Each is
+	// nil if the host does not have the file.
 	Kubelet, Proxy map[string]any
 	// Anonymous is the anonymous part of the API server's AuthenticationConfiguration,
 	// nil where there is none.
@@ -101,7 +102,7 @@ func CheckTest(test any, seen Seen) string {
 			return checkAnonymous(server, seen.Anonymous)
 		}
 	default:
-		panic(fmt.Sprintf("nobody checks a %T", test))
+		panic(fmt.Sprintf("no check is implemented for %T", test))
 	}
 	return ""
 }
@@ -193,7 +194,7 @@ func Where(test any) string {
 	case hardening.AnonymousPaths:
 		return "`anonymous` of the API server's AuthenticationConfiguration"
 	}
-	panic(fmt.Sprintf("nobody knows where to look for a %T", test))
+	panic(fmt.Sprintf("no description is implemented for %T", test))
 }
 
 func holds(is hardening.Is, value string, set bool) bool {

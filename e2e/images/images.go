@@ -1,6 +1,5 @@
-// Package images holds the sources of the small programs that the lab puts into
-// container images. It only carries them: e2e/components builds each one in a
-// module of its own.
+// Package images embeds the sources of the small programs that the lab puts into container images.
+// Package e2e/components builds each program in a separate module.
 package images
 
 import (
@@ -20,20 +19,19 @@ var stream string
 //go:embed coredns/main.go
 var coreDNS string
 
-// Pause returns the source of the pod sandbox's program; it needs nothing but
-// the standard library.
+// Pause returns the source of the pod sandbox's program. It uses only the standard library.
 func Pause() string { return pause }
 
-// Fetch returns the source of the HTTP client of test workloads; it needs
-// nothing but the standard library.
+// Fetch returns the source of the HTTP client for test workloads. It uses only the standard
+// library.
 func Fetch() string { return fetch }
 
-// Stream returns the source of the program that measures throughput and latency;
-// it needs nothing but the standard library.
+// Stream returns the source of the program that measures throughput and latency. It uses only the
+// standard library.
 func Stream() string { return stream }
 
-// CoreDNS returns the source of a CoreDNS with a cluster's plugins, without the
-// build constraint that keeps it out of this module.
+// CoreDNS returns the source of a CoreDNS main package with the plugins that a cluster needs. It
+// removes the build constraint that excludes the file from this module.
 func CoreDNS() string {
 	return strings.TrimPrefix(coreDNS, "//go:build ignore\n")
 }

@@ -12,8 +12,8 @@ const (
 	prefixBitsV6 = 64
 )
 
-// subnet is one network of the lab. The lab's own namespace (the operator's side) has Gateway on
-// its bridge and routes between the subnets.
+// subnet is one network of the lab. The lab's network namespace has the Gateway address on its
+// bridge, and routes between the subnets.
 type subnet struct {
 	Prefix  netip.Prefix `json:"prefix"`
 	Gateway netip.Addr   `json:"gateway"`
@@ -46,15 +46,15 @@ func checkMachines(machines []Machine) error {
 			return fmt.Errorf("machine %s: address %q is not an IPv4 address", m.Name, m.Address)
 		}
 		if b := m.Address.As4(); b[3] == 0 || b[3] == 255 || m.Address.IsLoopback() || m.Address.IsMulticast() {
-			return fmt.Errorf("machine %s: address %s can't be held by a host of a /%d network", m.Name, m.Address, prefixBits)
+			return fmt.Errorf("machine %s: address %s is not a valid host address in a /%d network", m.Name, m.Address, prefixBits)
 		}
 		if m.AddressV6.IsValid() && (!m.AddressV6.Is6() || m.AddressV6.Is4In6() || m.AddressV6.Zone() != "" || m.AddressV6.IsLoopback() ||
 			m.AddressV6.IsMulticast() || m.AddressV6.IsLinkLocalUnicast() || m.AddressV6 == subnetOf(m.AddressV6).Addr()) {
-			return fmt.Errorf("machine %s: address %s can't be held by a host of an IPv6 network", m.Name, m.AddressV6)
+			return fmt.Errorf("machine %s: address %s is not a valid host address in an IPv6 network", m.Name, m.AddressV6)
 		}
 		for _, address := range m.addresses() {
 			if other, taken := holder[address]; taken {
-				return fmt.Errorf("machine %s: address %s is already that of %s", m.Name, address, other)
+				return fmt.Errorf("machine %s: address %s is already used by %s", m.Name, address, other)
 			}
 			holder[address] = m.Name
 		}
@@ -63,8 +63,8 @@ func checkMachines(machines []Machine) error {
 }
 
 // planSubnets returns the machines' subnets, sorted, each with a gateway address that no machine
-// uses. An existing subnet keeps its gateway, because running machines route through it. A new one
-// gets the highest free address, starting at .254 (::fffe).
+// uses. An existing subnet keeps its gateway, because running machines route through it. A new
+// subnet gets the highest free address, counting down from .254 (::fffe).
 func planSubnets(machines []Machine, before []subnet) ([]subnet, error) {
 	taken := map[netip.Addr]string{}
 	var addresses []netip.Addr
@@ -126,5 +126,5 @@ func gatewayOf(a netip.Addr, subnets []subnet) (netip.Addr, error) {
 			return s.Gateway, nil
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("address %s lies in no network of the lab", a)
+	return netip.Addr{}, fmt.Errorf("address %s is not in any network of the lab", a)
 }

@@ -79,7 +79,7 @@ func parseHierarchies(mountinfo, own string) ([]hierarchy, error) {
 		seen[h.Controllers] = true
 		rel, err := filepath.Rel(left[3], paths[h.Controllers])
 		if err != nil || strings.HasPrefix(rel, "..") {
-			return nil, fmt.Errorf("cgroup hierarchy %s: the caller's cgroup %s lies outside of what is mounted (%s)", h.Mount, paths[h.Controllers], left[3])
+			return nil, fmt.Errorf("cgroup hierarchy %s: the caller's cgroup %s is outside the mounted subtree (%s)", h.Mount, paths[h.Controllers], left[3])
 		}
 		h.Path = path.Join(h.Mount, rel)
 		found = append(found, h)
@@ -103,9 +103,9 @@ func legacy(hs []hierarchy) bool {
 	return slices.ContainsFunc(hs, func(h hierarchy) bool { return !h.V2 })
 }
 
-// machineCgroups returns a machine's cgroup in each hierarchy. On v1 it is below the caller's
-// cgroup, so that the caller's limits apply to the lab. On pure v2 it is below the root, because a
-// cgroup with processes, such as the caller's, cannot delegate controllers.
+// machineCgroups returns a machine's cgroup in each hierarchy. With cgroup v1, it is below the
+// caller's cgroup, so that the caller's limits apply to the lab. With only cgroup v2, it is below
+// the root. The caller's cgroup has processes, and such a cgroup cannot delegate controllers.
 func machineCgroups(hs []hierarchy, lab, machine string) []string {
 	var dirs []string
 	for _, h := range hs {
@@ -118,9 +118,9 @@ func machineCgroups(hs []hierarchy, lab, machine string) []string {
 	return dirs
 }
 
-// createCgroup creates dir and the lab's cgroups above it. handDown enables the parents'
-// controllers for their children on v2. In the hybrid layout, v2 is used only to find and kill
-// processes, so the host's settings stay unchanged.
+// createCgroup creates dir and the lab's cgroups above it. If handDown is true, it enables the
+// parents' cgroup v2 controllers for their children. In the hybrid layout, handDown is false: v2 is
+// used only to find and kill processes, and the host's settings must stay unchanged.
 func createCgroup(dir string, handDown bool) error {
 	parent := path.Dir(dir)
 	if strings.Contains(parent, "/"+cgroupName) { // a lab cgroup, which may be only partly set up

@@ -65,7 +65,7 @@ func (l *Lab) Supported() error {
 func canUnshare() error {
 	result := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread is thrown away
+		runtime.LockOSThread() // never unlocked, so that Go discards the thread
 		result <- unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_FS)
 	}()
 	return <-result

@@ -117,7 +117,7 @@ func (l *Lab) progress(format string, args ...any) {
 	fmt.Fprintf(l.Progress, format+"\n", args...)
 }
 
-// lock excludes other commands that change the lab.
+// lock takes the lock that serializes the commands that change the lab.
 func (l *Lab) lock(ctx context.Context) (unlock func(), err error) {
 	if err := os.MkdirAll(stateRoot, 0o755); err != nil {
 		return nil, err
@@ -136,9 +136,9 @@ type labState struct {
 }
 
 // Up makes the lab contain exactly these machines, all running, connected and accepting SSH.
-// Running machines are unchanged, stopped ones boot with their existing disk, missing ones boot
-// with a new disk, and unlisted ones are removed. A machine whose address or release changed is
-// replaced and loses its disk.
+// Running machines are unchanged. Stopped machines boot with their existing disk, and missing
+// machines boot with a new disk. Unlisted machines are removed. A machine whose address or release
+// changed is replaced and loses its disk.
 //
 // If necessary, Up first installs Debian packages on the host and builds the root file system. It
 // does not clean up after an error. If a machine does not respond, the error includes the last
@@ -296,7 +296,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	}
 	if namespaceExists(l.namespace()) {
 		if left, err := run(ctx, "", "ip", "netns", "pids", l.namespace()); err == nil && strings.TrimSpace(left) != "" {
-			l.progress("still running on the operator's side, now without a network: process %s", strings.Join(strings.Fields(left), ", "))
+			l.progress("still running in the lab's network namespace, now without a network: process %s", strings.Join(strings.Fields(left), ", "))
 		}
 		// Remove the bridges explicitly, because remaining processes keep the namespace alive.
 		for _, name := range []string{bridge, tunnelBridge} {
@@ -319,7 +319,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	return nil
 }
 
-// machineNames lists the machines the lab has, running or not, sorted.
+// machineNames returns the sorted names of the lab's machines, including stopped machines.
 func (l *Lab) machineNames() ([]string, error) {
 	entries, err := os.ReadDir(filepath.Join(l.dir(), "machines"))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -14,21 +14,21 @@ type limit struct {
 	needed uint64
 }
 
-// hostLimits are the limits that labs have reached in practice. The values match those that
-// kinstall sets on nodes, so a machine that applies them at boot changes nothing on the host.
+// hostLimits are the limits that labs have reached in practice. kinstall sets the same values on
+// nodes, so a machine that applies them at boot changes nothing on the host.
 //
 // Four Kubernetes machines use about 110 inotify instances, which the kernel counts per user across
-// all machines. Debian allows 128, and a kubelet that gets none starts no static pod. Other shared
-// limits are not close: such a lab uses 35 of 1,024 neighbor entries, 107 of 1,000,000 keys, 4 of
-// 4,096 terminals and 620 of 32,768 process IDs.
+// all machines. Debian allows 128, and a kubelet without an inotify instance starts no static pod.
+// The same lab stays far below the other shared limits: it uses 35 of 1,024 neighbor entries, 107
+// of 1,000,000 keys, 4 of 4,096 terminals and 620 of 32,768 process IDs.
 var hostLimits = []limit{
 	{"fs.inotify.max_user_instances", 8192},
 	{"fs.inotify.max_user_watches", 1048576},
 }
 
-// raiseLimits raises the limits under sysctls (/proc/sys) that are too low, until the host reboots,
-// and reports them. It never lowers a limit. A failure is only reported, because one lab may still
-// fit.
+// raiseLimits raises each limit that is too low, and reports the change. sysctls is the path of
+// /proc/sys. The new values last until the host reboots. A failure is only reported, because the
+// current limit may be enough for one lab.
 func raiseLimits(sysctls string, limits []limit, progress func(string, ...any)) {
 	var raised []string
 	for _, l := range limits {
@@ -48,6 +48,6 @@ func raiseLimits(sysctls string, limits []limit, progress func(string, ...any)) 
 		raised = append(raised, fmt.Sprintf("%s %d → %d", l.key, found, l.needed))
 	}
 	if len(raised) > 0 {
-		progress("raising limits of this machine that all machines of labs share, until it is booted again: %s", strings.Join(raised, ", "))
+		progress("raising kernel limits that all lab machines share, until this machine reboots: %s", strings.Join(raised, ", "))
 	}
 }

@@ -74,7 +74,7 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey
 	}
 	id := make([]byte, 16)
 	rand.Read(id)
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // a version 4 UUID, as machine-id(5) has it
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // a version 4 UUID, as machine-id(5) specifies
 	state := machineState{Name: m.Name, Address: m.Address, AddressV6: m.AddressV6, Release: m.Release, Second: m.SecondCable, ID: hex.EncodeToString(id), Root: root}
 	files, err := identityFiles(state, login)
 	if err != nil {
@@ -120,8 +120,8 @@ func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 	return files, nil
 }
 
-// write stores the file in upper. It copies the mode and owner of the parent directories from root,
-// because an overlay shows those of the upper layer.
+// write stores the file in the overlay's upper layer. It copies the mode and owner of the parent
+// directories from root, because an overlay uses the mode and owner from the upper layer.
 func (f diskFile) write(upper, root string) error {
 	parent := ""
 	for _, part := range strings.Split(filepath.Dir(f.path), "/") {
@@ -190,8 +190,8 @@ func nspawnArguments(s machineState, container, namespace, dir, modules, release
 	}
 }
 
-// boot starts an existing, stopped machine and waits for its sshd. It does not wait if the
-// machine's cable is cut. An error includes the last lines of the console.
+// boot starts an existing, stopped machine and waits for its sshd. It does not wait if the machine
+// is disconnected from the network. An error includes the last lines of the console.
 func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, modules string) error {
 	began := time.Now()
 	dir := l.machineDir(machine)
@@ -200,7 +200,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 		return err
 	}
 	if _, err := os.Stat(state.Root); err != nil {
-		return fmt.Errorf("machine %s: the root file system its disk lies over is gone (%w); take the lab down", machine, err)
+		return fmt.Errorf("machine %s: the base root file system of its disk is missing (%w); take the lab down", machine, err)
 	}
 	gateway, err := gatewayOf(state.Address, subnets)
 	if err != nil {
@@ -231,7 +231,8 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 			return fmt.Errorf("machine %s: %w", machine, err)
 		}
 	}
-	// No DNS server runs at the gateway, but lookups fail immediately instead of timing out.
+	// No DNS server runs at the gateway. Using its address makes lookups fail immediately instead
+	// of timing out.
 	resolver := diskFile{path: "etc/resolv.conf", content: []byte("nameserver " + gateway.String() + "\n"), mode: 0o644}
 	if _, err := os.Readlink(filepath.Join(state.Root, resolver.path)); err == nil { // systemd-resolved writes it
 		resolver.path, resolver.content = "etc/systemd/resolved.conf", []byte("[Resolve]\nDNS="+gateway.String()+"\n")
@@ -284,11 +285,11 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 	}
 	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // reap the process if this one is still running
+		_ = cmd.Wait() // reap the supervisor if it exits before this process does
 		close(ended)
 	}()
 	if l.isCut(machine) {
-		l.progress("%s: started with its cable cut", machine)
+		l.progress("%s: started, disconnected from the network", machine)
 		return nil
 	}
 	if err := l.awaitSSH(ctx, state.machine(), ended); err != nil {
@@ -306,7 +307,7 @@ func (l *Lab) awaitSSH(ctx context.Context, m Machine, ended <-chan struct{}) er
 	err := poll(ctx, 50*time.Millisecond, func() bool {
 		select {
 		case <-ended:
-			lastErr = errors.New("it ended during its boot")
+			lastErr = errors.New("it stopped during boot")
 			return true
 		default:
 		}
@@ -347,8 +348,8 @@ func (l *Lab) readBanner(ctx context.Context, host netip.Addr) error {
 	return nil
 }
 
-// shutDown asks a machine to shut down and returns when it has, or after
-// shutdownTimeout, or when ctx ends.
+// shutDown asks a machine to shut down. It returns when the machine has stopped, after
+// shutdownTimeout, or when ctx is canceled.
 func (l *Lab) shutDown(ctx context.Context, machine string) {
 	p, err := readProcess(filepath.Join(l.machineDir(machine), "pid"))
 	if err != nil || p.signal(syscall.SIGTERM) != nil {
@@ -357,12 +358,12 @@ func (l *Lab) shutDown(ctx context.Context, machine string) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	if poll(ctx, 20*time.Millisecond, func() bool { return !p.alive() }) != nil {
-		l.progress("%s: doesn't shut down in time, cutting its power", machine)
+		l.progress("%s: did not shut down in time, powering it off", machine)
 	}
 }
 
-// cutPower kills every process of a machine, and removes its cable, network namespace and cgroups.
-// The disk is kept. cutPower is idempotent.
+// cutPower kills every process of a machine, and removes its veth pairs, network namespace and
+// cgroups. The disk is kept. cutPower is idempotent.
 func (l *Lab) cutPower(ctx context.Context, machine string) error {
 	dir := l.machineDir(machine)
 	// Kill the supervisor first, so that it cannot boot the machine again.
@@ -400,7 +401,7 @@ func (l *Lab) cutPower(ctx context.Context, machine string) error {
 	return nil
 }
 
-// remove shuts a machine down and removes all that belongs to it.
+// remove shuts a machine down and deletes its disk and other resources.
 func (l *Lab) remove(ctx context.Context, machine string) error {
 	l.shutDown(ctx, machine)
 	if err := l.cutPower(ctx, machine); err != nil {

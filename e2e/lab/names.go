@@ -29,7 +29,7 @@ func checkLabName(name string) error {
 // NameFor returns a stable lab name that is unique to a directory, so that the same tests in two
 // checkouts do not remove each other's machines. name must be at most 25 bytes long.
 func NameFor(name, dir string) string {
-	// If the path cannot be resolved, no other checkout shares its lab either.
+	// Errors are ignored, because an unresolved path also identifies the checkout.
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
@@ -53,7 +53,7 @@ func kernelName(lab, machine string) string {
 	if machine == "" {
 		readable = lab
 	}
-	// A dot in an interface name reads like a VLAN.
+	// Replace dots, because a dot in an interface name usually denotes a VLAN.
 	plain := regexp.MustCompile(`[^a-z0-9-]`).ReplaceAllString(readable, "-")
 	digest := hex.EncodeToString(identity(lab, machine))[:6]
 	return plain[:min(len(plain), maxKernelName-1-len(digest))] + "-" + digest
@@ -68,8 +68,8 @@ func macAddress(lab, machine string) net.HardwareAddr {
 	return mac
 }
 
-// containerName is unique on the host, unlike the machine's host name, which
-// other labs may use too.
+// containerName returns a name that is unique on the host. The machine's host name is not unique,
+// because other labs may use it too.
 func containerName(lab, machine string) string {
 	return kernelName(lab, machine)
 }

@@ -35,8 +35,9 @@ func removeNamespace(ctx context.Context, name string) error {
 	return err
 }
 
-// ensureNetwork creates the lab's namespace and bridges if they are missing. It sets exactly the
-// gateway addresses of subnets, and enables forwarding between them.
+// ensureNetwork creates the lab's namespace and bridges if they are missing. It adds the gateway
+// addresses of subnets, removes the obsolete gateway addresses of before, and enables forwarding
+// between the subnets.
 func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error {
 	ns := l.namespace()
 	if !namespaceExists(ns) {
@@ -117,7 +118,7 @@ func (l *Lab) setCable(ctx context.Context, machine string, up bool) error {
 	return err
 }
 
-// unplug removes a machine's cable and network namespace.
+// unplug removes a machine's veth pairs and network namespace.
 func (l *Lab) unplug(ctx context.Context, machine string) error {
 	if namespaceExists(l.namespace()) {
 		for _, cable := range []string{kernelName(l.name, machine), kernelName(l.name, secondCable(machine))} {
@@ -129,7 +130,8 @@ func (l *Lab) unplug(ctx context.Context, machine string) error {
 	return removeNamespace(ctx, kernelName(l.name, machine))
 }
 
-// secondCable returns the base name of a machine's second cable. It is never a valid machine name.
+// secondCable returns the base name of a machine's second veth pair. The result is never a valid
+// machine name.
 func secondCable(machine string) string { return machine + "+1" }
 
 // removeLink removes an interface of the lab's namespace, if it is there.
@@ -141,8 +143,8 @@ func (l *Lab) removeLink(ctx context.Context, name string) error {
 	return err
 }
 
-// DialContext connects to address ("IP:PORT", no names) from the operator's side of the lab. It is
-// for tests that talk to a machine directly.
+// DialContext connects to address ("IP:PORT", no host names) from the lab's network namespace. It
+// is for tests that connect to a machine directly.
 func (l *Lab) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	// Name resolution would run in another thread, outside the namespace.
 	if _, err := netip.ParseAddrPort(address); err != nil {
@@ -156,8 +158,8 @@ func (l *Lab) DialContext(ctx context.Context, network, address string) (net.Con
 	return conn, err
 }
 
-// Listen listens on address ("IP:PORT") on the operator's side of the lab, which the machines see
-// as the external network.
+// Listen listens on address ("IP:PORT") in the lab's network namespace, which the machines see as
+// the external network.
 func (l *Lab) Listen(network, address string) (net.Listener, error) {
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return nil, fmt.Errorf("listen at %s in lab %s: %w", address, l.name, err)
@@ -188,7 +190,7 @@ func (l *Lab) ListenPacket(network, address string) (net.PacketConn, error) {
 func inNamespace(name string, f func() error) error {
 	result := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread is thrown away
+		runtime.LockOSThread() // never unlocked, so that Go discards the thread
 		result <- func() error {
 			fd, err := unix.Open(namespacePath(name), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			if err != nil {

@@ -26,7 +26,7 @@ func (l *Lab) find(machine string) (machineState, error) {
 	if err != nil {
 		return machineState{}, err
 	}
-	have := "it has none: bring it up first"
+	have := "it has no machines: run lab up first"
 	if len(names) > 0 {
 		have = "it has " + strings.Join(names, ", ")
 	}
@@ -68,8 +68,8 @@ func (l *Lab) isCut(machine string) bool {
 	return err == nil
 }
 
-// Cut disconnects the machine's cable, so that eth0 loses its carrier. The cable stays disconnected
-// across reboots, until Heal or Up.
+// Cut disconnects the machine from the network, so that eth0 loses its carrier. The machine stays
+// disconnected across reboots, until Heal or Up.
 func (l *Lab) Cut(ctx context.Context, machine string) error {
 	return l.change(ctx, "cut", machine, func(machineState) error {
 		if err := os.WriteFile(l.cutMark(machine), nil, 0o600); err != nil {
@@ -82,7 +82,7 @@ func (l *Lab) Cut(ctx context.Context, machine string) error {
 	})
 }
 
-// Heal plugs the machine's cable in again.
+// Heal reconnects the machine to the network.
 func (l *Lab) Heal(ctx context.Context, machine string) error {
 	return l.change(ctx, "heal", machine, func(machineState) error { return l.heal(ctx, machine) })
 }
@@ -97,13 +97,13 @@ func (l *Lab) heal(ctx context.Context, machine string) error {
 	return l.setCable(ctx, machine, true)
 }
 
-// Stop cuts the machine's power: all its processes are killed immediately. The disk is kept.
+// Stop powers off the machine: all its processes are killed immediately. The disk is kept.
 func (l *Lab) Stop(ctx context.Context, machine string) error {
 	return l.change(ctx, "stop", machine, func(machineState) error { return l.cutPower(ctx, machine) })
 }
 
-// Start boots a stopped machine with its existing disk. It waits for sshd, unless the cable is cut.
-// A running machine is unchanged.
+// Start boots a stopped machine with its existing disk. It waits for sshd, unless the machine is
+// disconnected from the network. A running machine is unchanged.
 func (l *Lab) Start(ctx context.Context, machine string) error {
 	return l.change(ctx, "start", machine, func(machineState) error { return l.start(ctx, machine) })
 }
@@ -142,13 +142,13 @@ func (l *Lab) start(ctx context.Context, machine string) error {
 	return l.boot(ctx, machine, lab.Subnets, modules)
 }
 
-// State is what a machine is doing.
+// State is the power and network state of a machine.
 type State string
 
 // The states of a machine.
 const (
 	Running State = "running"
-	Cut     State = "cut" // running, its cable pulled
+	Cut     State = "cut" // running, but disconnected from the network
 	Stopped State = "stopped"
 )
 

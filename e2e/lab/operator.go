@@ -20,26 +20,25 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// OperatorDir returns the folder with what an operator needs to reach the
-// machines, each file with mode 0600:
+// OperatorDir returns the directory with the SSH files for connecting to the machines. Each file
+// has mode 0600:
 //
-//	id_ed25519    private key that root and the user "operator" (passwordless
-//	              sudo) of every machine accept
+//	id_ed25519    private key for root and for the user "operator" (passwordless
+//	              sudo) on every machine
 //	known_hosts   the machines' host keys, by name and address
 //	ssh_config    makes "ssh -F ssh_config NAME" work inside the lab's network
 //
-// Its path depends on the lab's name alone. It exists while the lab is up.
+// The path depends only on the lab's name. The directory exists while the lab is up.
 func (l *Lab) OperatorDir() string { return filepath.Join(l.dir(), "operator") }
 
-// Exec prepares a command that runs on the operator's side of the lab's network,
-// with the caller's environment and
+// Exec prepares a command that runs in the lab's network namespace. The command gets the caller's
+// environment and these variables:
 //
 //	KINSTALL_VAR_lab     OperatorDir, as the inventory's variable "lab"
 //	KINSTALL_VAR_mirror  MirrorDir, as the inventory's variable "mirror"
 //
-// The prepared process becomes the command (no parent in between), so signals
-// and exit codes are the command's own. If the lab isn't up, starting it fails
-// with an error that says so.
+// No wrapper process stays between the caller and the command, so signals and exit codes pass
+// directly. If the lab is not up, starting the command returns an error.
 func (l *Lab) Exec(ctx context.Context, argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + namespacePath(l.namespace()), "--"}, argv...)...)
 	cmd.Env = append(os.Environ(), "KINSTALL_VAR_lab="+l.OperatorDir(), "KINSTALL_VAR_mirror="+l.MirrorDir())
@@ -68,10 +67,10 @@ func (l *Lab) SSH(ctx context.Context, host string, command ...string) *exec.Cmd
 
 func (l *Lab) sshConfigPath() string { return filepath.Join(l.OperatorDir(), "ssh_config") }
 
-// loginKey is the public half of the operator's key.
+// loginKey is the public key that the machines accept for SSH logins.
 type loginKey struct{ authorized []byte }
 
-// ensureOperatorKey returns the operator's key, making it if there is none.
+// ensureOperatorKey returns the SSH login key, and generates it if it is missing.
 func (l *Lab) ensureOperatorKey() (loginKey, error) {
 	if err := os.MkdirAll(l.OperatorDir(), 0o700); err != nil {
 		return loginKey{}, err

@@ -54,14 +54,14 @@ type TakenError struct {
 func (e *TakenError) Error() string {
 	gone := ""
 	if _, err := os.Stat(e.Owner.Checkout); errors.Is(err, fs.ErrNotExist) {
-		gone = ", which is no longer there"
+		gone = ", which no longer exists"
 	}
 	return fmt.Sprintf(`lab %s belongs to another checkout: %s%s
   up for    %s
   since     %s (%s ago)
   machines  %d running, %d stopped
-This is %s. The machines hold a cluster of the other one's authorities, so this one can't use them. Either
-  give this one a lab of its own beside it, under another name:  KINSTALL_LAB=NAME make lab  (or lab -name NAME up INVENTORY)
+This is %s. The cluster on the machines uses the other checkout's CAs, so this checkout can't use them. Either
+  start a separate lab for this checkout, under another name:  KINSTALL_LAB=NAME make lab  (or lab -name NAME up INVENTORY)
   or remove the other lab, with its machines' disks:  lab -name %s down`,
 		e.Lab, e.Owner.Checkout, gone, e.Owner.Inventory, e.Owner.Since.Format("2006-01-02 15:04:05"), e.now.Sub(e.Owner.Since).Round(time.Second),
 		e.Running, e.Stopped, e.Wanted, e.Lab)

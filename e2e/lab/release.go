@@ -54,8 +54,8 @@ var (
 		"bird2", "dnsmasq", "docker.io", "docker-registry", "golang-cfssl", "haproxy", "keepalived", "libnginx-mod-stream",
 		"network-manager", "nginx", "openvswitch-switch", "prometheus-node-exporter", "rabbitmq-server",
 	}
-	// In Debian 12, docker.io also installs these: the CLI, and a library that Docker's own release
-	// needs.
+	// In Debian 12, docker.io also installs the CLI and a library that Docker's static release
+	// needs. Debian 13 needs them listed separately.
 	trixieOffline = slices.Concat(debianOffline, []string{"docker-cli", "libdevmapper1.02.1"})
 )
 

@@ -62,10 +62,9 @@ func (r recipe) key() string {
 	return hex.EncodeToString(sum[:])[:12]
 }
 
-// buildRoot returns the folder of the shared root file system under cache,
-// building it first if it isn't there (one to two minutes, needs the host's
-// network). Concurrent callers wait for one build. mirror is the Debian mirror's
-// URL, or empty for debootstrap's default.
+// buildRoot returns the directory of the shared root file system under cache, and builds it if it
+// is missing. A build takes one to two minutes and needs network access. Concurrent callers wait
+// for the same build. mirror is the Debian mirror's URL, or empty for debootstrap's default.
 func buildRoot(ctx context.Context, r recipe, cache, mirror string, progress func(string, ...any)) (string, error) {
 	root := filepath.Join(cache, "root-"+r.key())
 	if _, err := os.Stat(root); err == nil {
@@ -95,7 +94,7 @@ func buildRoot(ctx context.Context, r recipe, cache, mirror string, progress fun
 
 	progress("building the root file system, once (Debian %s, one to two minutes; log: %s)", r.Suite, logFile)
 	// debootstrap mounts /proc in the target and starts many processes. Private namespaces ensure
-	// that neither outlives this build.
+	// that the mount and the processes end with this build.
 	private := []string{"--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"}
 	bootstrap := append(private, "debootstrap", "--variant=minbase", "--include="+strings.Join(r.Installed, ","), r.Suite, partial)
 	if mirror != "" {
@@ -193,8 +192,8 @@ var moduleTable = []struct{ symbol, path string }{
 	{"CONFIG_WIREGUARD", "kernel/drivers/net/wireguard/wireguard.ko"},
 }
 
-// builtinModules returns the files from moduleTable that the kernel configuration has built in. It
-// omits the others, so that modprobe correctly fails for them.
+// builtinModules returns the paths from moduleTable of the modules that are built into the kernel.
+// It omits the other modules, so that modprobe correctly fails for them.
 func builtinModules(config string) []string {
 	set := map[string]bool{}
 	for _, line := range strings.Split(config, "\n") {
@@ -211,9 +210,9 @@ func builtinModules(config string) []string {
 	return paths
 }
 
-// moduleDir returns the directory to mount as /lib/modules/RELEASE in the machines. That is the
-// host's own directory or, for a kernel without loadable modules, a generated one under cache that
-// lists the built-in modules.
+// moduleDir returns the directory to mount as /lib/modules/RELEASE in the machines. Normally this
+// is the host's directory. For a kernel without loadable modules, moduleDir generates a directory
+// under cache that lists the built-in modules.
 func moduleDir(ctx context.Context, cache, release string) (string, error) {
 	host := filepath.Join("/lib/modules", release)
 	if _, err := os.Stat(host); err == nil {
@@ -250,7 +249,7 @@ func kernelConfig(release string) (string, error) {
 	}
 	data, err := os.ReadFile("/boot/config-" + release)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", errors.New("neither /proc/config.gz nor /boot/config-" + release + " is there")
+		return "", errors.New("neither /proc/config.gz nor /boot/config-" + release + " exists")
 	}
 	return string(data), err
 }

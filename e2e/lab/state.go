@@ -15,8 +15,8 @@ import (
 )
 
 // lockFile takes an exclusive lock on file, and creates the file if necessary. If the lock is busy,
-// it calls waiting once and waits until ctx ends. The returned function releases the lock, as does
-// the end of the process.
+// lockFile calls the function waiting once, and retries until ctx is canceled. The returned
+// function releases the lock. The lock is also released when the process exits.
 func lockFile(ctx context.Context, file string, waiting func()) (unlock func(), err error) {
 	var f *os.File
 	var failure error
@@ -101,7 +101,7 @@ func removeTree(dir string) error {
 			below = append(below, fields[4])
 		}
 	}
-	for i := len(below) - 1; i >= 0; i-- { // the last mounted first
+	for i := len(below) - 1; i >= 0; i-- { // unmount in reverse order of mounting
 		if err := unix.Unmount(below[i], unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
 			return fmt.Errorf("unmount %s: %w", below[i], err)
 		}

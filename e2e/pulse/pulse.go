@@ -26,7 +26,8 @@ type Request struct {
 
 func (r Request) String() string { return fmt.Sprintf("%s: %v", r.Begun.Format("15:04:05.000"), r.Err) }
 
-// Span is an outage: the time between two successful requests with a failed one between them.
+// Span is an outage: the time between two successful requests that have at least one failed request
+// between them.
 type Span struct{ From, Until time.Time }
 
 // Away returns the duration of the longest outage.
@@ -44,7 +45,7 @@ func Start(ask func() error) (stop func() Seen) {
 	var seen Seen
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	answered, lost := time.Now(), false // start of the last successful request; whether one failed since
+	answered, lost := time.Now(), false // answered is the start of the last successful request; lost is true if a later request failed
 	once := func(begun time.Time) {
 		err := ask()
 		mu.Lock()

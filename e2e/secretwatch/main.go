@@ -27,7 +27,7 @@ import (
 type Request struct {
 	// Directories are watched recursively, including new subdirectories.
 	Directories []string `json:"directories"`
-	// Except are directories that are left out.
+	// Except lists the directories that are not watched.
 	Except []string `json:"except"`
 	// Secrets are strings that must not appear in a file that other users can read.
 	Secrets []string `json:"secrets"`
@@ -38,7 +38,7 @@ type Report struct {
 	// Readable lists the files that exposed a secret, with their mode at the time: "/etc/a.key
 	// (0644)".
 	Readable []string `json:"readable"`
-	// Processes are all arguments and environment variables of processes, each once.
+	// Processes lists the arguments and environment variables of all processes, without duplicates.
 	Processes []string `json:"processes"`
 	// Files counts the file checks, and Samples counts the scans of all processes.
 	Files   int `json:"files"`
@@ -140,7 +140,7 @@ func (w *watch) failed(err error) {
 	w.report.Errors = append(w.report.Errors, err.Error())
 }
 
-// files checks each file that is created, written or changed in mode.
+// files checks each file when it is created or written, or when its mode changes.
 func (w *watch) files(ended <-chan struct{}) {
 	for {
 		select {

@@ -1,14 +1,14 @@
-// Ask asks servers for something small, ten times a second each, over a new
-// connection every time, until its standard input ends.
+// Ask sends ten small requests per second to each server, until its standard input is closed. Every
+// request uses a new connection.
 //
-//	ask AUTHORITIES SERVER-NAME SERVER…
+//	ask CA-FILE SERVER-NAME TARGET…
 //
-// AUTHORITIES is a PEM file, SERVER-NAME the name in the servers' certificates. A
-// SERVER is the ADDRESS:PORT of one that speaks TLS, the URL of another one, or
-// dns:NAME, which asks the machine's own name servers.
-// A line for each server says how many requests were made, how many of them
-// failed, and for how many seconds at most none succeeded. Standard error has a
-// line for each that failed: when it was begun, as nanoseconds since 1970, and why.
+// CA-FILE is a PEM file, and SERVER-NAME is the name in the servers' certificates. A TARGET is the
+// ADDRESS:PORT of a TLS server, an http:// URL, or dns:NAME to query the machine's DNS servers.
+//
+// Standard output has one line for each server: the number of requests, the number of failures, and
+// the longest outage in seconds. Standard error has one line for each failed request: its start
+// time in Unix nanoseconds, and the error.
 package main
 
 import (
@@ -27,11 +27,11 @@ import (
 	"github.com/kinstall/kinstall/e2e/pulse"
 )
 
-// patience with one request.
-const patience = 5 * time.Second
+// requestTimeout limits the duration of one request.
+const requestTimeout = 5 * time.Second
 
 func main() {
-	err := errors.New("usage: ask AUTHORITIES SERVER-NAME SERVER…")
+	err := errors.New("usage: ask CA-FILE SERVER-NAME TARGET…")
 	if len(os.Args) > 3 {
 		err = run(os.Args[1], os.Args[2], os.Args[3:])
 	}
@@ -41,14 +41,14 @@ func main() {
 	}
 }
 
-func run(authorities, name string, addresses []string) error {
-	bundle, err := os.ReadFile(authorities)
+func run(caFile, name string, addresses []string) error {
+	bundle, err := os.ReadFile(caFile)
 	if err != nil {
 		return err
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(bundle) {
-		return fmt.Errorf("%s: no certificate in it", authorities)
+		return fmt.Errorf("%s: no certificate in it", caFile)
 	}
 	servers := make([]func() pulse.Seen, len(addresses))
 	for i, address := range addresses {
@@ -80,9 +80,9 @@ func newServer(roots *x509.CertPool, name, address string) *server {
 	return &server{
 		address: address,
 		url:     url,
-		client: &http.Client{Timeout: patience, Transport: &http.Transport{
+		client: &http.Client{Timeout: requestTimeout, Transport: &http.Transport{
 			DisableKeepAlives: true,
-			DialContext:       (&net.Dialer{Timeout: patience}).DialContext,
+			DialContext:       (&net.Dialer{Timeout: requestTimeout}).DialContext,
 			TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: name, MinVersion: tls.VersionTLS12},
 		}},
 	}
@@ -90,9 +90,9 @@ func newServer(roots *x509.CertPool, name, address string) *server {
 
 func (s *server) once() error {
 	if name, isName := strings.CutPrefix(s.address, "dns:"); isName {
-		patient, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
-		_, err := net.DefaultResolver.LookupHost(patient, name)
+		_, err := net.DefaultResolver.LookupHost(ctx, name)
 		return err
 	}
 	request, err := http.NewRequestWithContext(context.Background(), http.MethodGet, s.url, nil)
@@ -107,7 +107,8 @@ func (s *server) once() error {
 	if _, err := io.Copy(io.Discard, response.Body); err != nil {
 		return err
 	}
-	// A hardened API server tells a stranger that it doesn't know him: an answer, too.
+	// A hardened API server rejects anonymous requests with 401, which also shows that it is
+	// available.
 	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusUnauthorized {
 		return errors.New(response.Status)
 	}
