@@ -218,7 +218,7 @@ func (p *keyPlanner) settled(name string) bool {
 func DescribeStored(found fact.Stored, known bool) string {
 	switch {
 	case !known:
-		return "not known"
+		return "unknown"
 	case found.Count == 0:
 		return "none"
 	case found.First == found.Last || !Encrypted(found.First) && !Encrypted(found.Last):
@@ -234,7 +234,7 @@ func Encrypted(prefix string) bool { return strings.HasPrefix(prefix, fact.Encry
 func StoredUnder(prefix string) string {
 	rest, ok := strings.CutPrefix(prefix, fact.EncryptedPrefix)
 	if !ok {
-		return "in the clear"
+		return "unencrypted"
 	}
 	parts := strings.SplitN(strings.TrimSuffix(rest, ":"), ":", 3)
 	if len(parts) < 3 {

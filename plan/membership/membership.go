@@ -154,7 +154,7 @@ func (c *memberPlanner) sort() {
 		s := c.memberHosts[c.at[i]]
 		switch {
 		case !s.Wanted && s.LeftOut:
-			c.leftOut(s, "leaves etcd")
+			c.leftOut(s, "is being removed from etcd")
 		case !s.Wanted && (!m.Healthy || m.Learner):
 			c.departed = append(c.departed, i)
 		case !s.Wanted:
@@ -167,11 +167,11 @@ func (c *memberPlanner) sort() {
 		switch {
 		case !s.Wanted:
 		case s.Whose.Known() && c.found.ClusterID != 0 && s.Whose.ClusterID != c.found.ClusterID:
-			c.problem(s.Host, fmt.Sprintf("has the data of another etcd in %s: that of cluster %x, and this one is %x", s.Directory, s.Whose.ClusterID, c.found.ClusterID),
+			c.problem(s.Host, fmt.Sprintf("has the data of another etcd cluster in %s: its cluster ID is %x, and this cluster's is %x", s.Directory, s.Whose.ClusterID, c.found.ClusterID),
 				"check that this is the right machine, and that the other cluster is no longer in use: it loses this member. Then move the data aside on the host, and plan again:\n"+MoveAside(s.Directory))
 		case slices.Contains(c.at, j):
 		case s.LeftOut:
-			c.leftOut(s, "is to become a member of etcd")
+			c.leftOut(s, "is being added to etcd")
 		case s.Planned:
 			c.joining = append(c.joining, j)
 		}
@@ -179,19 +179,19 @@ func (c *memberPlanner) sort() {
 }
 
 func (c *memberPlanner) leftOut(s Host, what string) {
-	c.problem(s.Host, fmt.Sprintf("%s, and -limit leaves the host out", what),
-		"add it to -limit, or give the role `etcd` to the hosts that have it in etcd's own list: "+nameMembers(c.found.Members))
+	c.problem(s.Host, fmt.Sprintf("%s, but -limit excludes the host", what),
+		"add the host to -limit, or give the role `etcd` to exactly the hosts in etcd's member list: "+nameMembers(c.found.Members))
 }
 
 // unknown reports a member that matches no known host.
 func (c *memberPlanner) unknown(m fact.EtcdMember) {
 	name := entryOf(m).String()
 	if m.Learner {
-		c.problem("", fmt.Sprintf("%s is being added to etcd by somebody else: it is listed without a vote, and no host of the inventory is reached there", name),
+		c.problem("", fmt.Sprintf("%s is being added to etcd by someone else: it is listed as a learner, and no host in the inventory has its address", name),
 			fmt.Sprintf("wait until that is done and add the host to the inventory; or, if it was abandoned, remove the learner. No data is lost, but its host must join again from the start:\n%s member remove %x", c.etcdctl, m.ID))
 		return
 	}
-	c.problem("", fmt.Sprintf("%s is a member of etcd and not one in the inventory; its members are %s", name, nameMembers(c.found.Members)),
+	c.problem("", fmt.Sprintf("%s is an etcd member but is not in the inventory; etcd's members are %s", name, nameMembers(c.found.Members)),
 		fmt.Sprintf("add its host to the inventory: with the role `etcd` it stays, and without the role kinstall removes it safely. Or check that the other members are healthy, and remove it on one of them; etcd loses its vote, and it can't rejoin with its data:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
@@ -201,7 +201,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	moved := !slices.Contains(m.PeerURLs, s.PeerURL)
 	switch {
 	case moved && (!s.Planned || s.holds(m)):
-		c.problem(s.Host, fmt.Sprintf("is known to etcd as %s, the inventory says %s", strings.Join(m.PeerURLs, ", "), s.PeerURL),
+		c.problem(s.Host, fmt.Sprintf("has the peer URL %s in etcd, but the inventory specifies %s", strings.Join(m.PeerURLs, ", "), s.PeerURL),
 			fmt.Sprintf("revert the address. Or, once the host has the new address, update it in etcd from another member; no data is lost:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
 	case !s.Planned:
 	case s.holds(m):
@@ -210,13 +210,13 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 			c.begun = append(c.begun, i)
 		}
 	case s.Elsewhere != "" && !s.Data:
-		c.problem(s.Host, fmt.Sprintf("has its data of etcd in %s, the inventory says %s", s.Elsewhere, s.Directory),
+		c.problem(s.Host, fmt.Sprintf("has its etcd data in %s, but the inventory specifies %s", s.Elsewhere, s.Directory),
 			"change `data_dir` back; or move the data while etcd is stopped, one member at a time, before you plan again")
 	case served || moved:
 		c.dead, c.live[i] = append(c.dead, i), false
-		c.reasons[i] = "its data is gone: " + s.Directory + " is not there"
+		c.reasons[i] = "its data is lost: " + s.Directory + " is missing"
 		if s.Data {
-			c.reasons[i] = "its data is gone: " + s.Directory + " is " + s.others()
+			c.reasons[i] = "its data is lost: " + s.Directory + " is " + s.others()
 		}
 	default:
 		c.begun, c.live[i] = append(c.begun, i), false
@@ -226,9 +226,9 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 // others describes which member a host's data belongs to.
 func (s Host) others() string {
 	if !s.Whose.Known() {
-		return "without a log that says whose it is"
+		return "data without a write-ahead log that identifies its member"
 	}
-	return fmt.Sprintf("that of member %x, which is not on etcd's list", s.Whose.MemberID)
+	return fmt.Sprintf("the data of member %x, which is not in etcd's member list", s.Whose.MemberID)
 }
 
 // changes reports whether the member list must change. If it is already correct and some members
@@ -257,9 +257,9 @@ func (c *memberPlanner) order() {
 			away = append(away, entryOf(m).String())
 		}
 	}
-	serve := fmt.Sprintf("%d of %d members of etcd serve", live, voters)
+	serve := fmt.Sprintf("%d of %d etcd members are healthy", live, voters)
 	if !c.found.Quorum || 2*live <= voters {
-		why := fmt.Sprintf("; %d are needed to change its list of members", voters/2+1)
+		why := fmt.Sprintf("; %d are needed to change the member list", voters/2+1)
 		for _, i := range c.dead {
 			why += fmt.Sprintf("; %s: %s", entryOf(c.found.Members[i]), c.reasons[i])
 		}
@@ -268,8 +268,8 @@ func (c *memberPlanner) order() {
 		return
 	}
 	if len(away) > 0 && len(c.joining)+len(c.dead) > 0 {
-		c.problem("", fmt.Sprintf("%s does not serve; etcd adds members only while all others do", strings.Join(away, ", ")),
-			"bring it back first; or, if it is gone for good, give its role `etcd` to another host")
+		c.problem("", fmt.Sprintf("%s is unhealthy; etcd adds a member only while all other members are healthy", strings.Join(away, ", ")),
+			"repair it first; or, if it is permanently lost, give its role `etcd` to another host")
 		return
 	}
 
@@ -279,7 +279,7 @@ func (c *memberPlanner) order() {
 	for _, i := range slices.Concat(c.dead, c.departed) {
 		reason := resource.Reason{Cause: resource.Drift, Text: c.reasons[i]}
 		if slices.Contains(c.departed, i) {
-			reason = resource.Reason{Cause: resource.Intent, Text: "left the inventory, and does not answer"}
+			reason = resource.Reason{Cause: resource.Intent, Text: "removed from the inventory, and does not answer"}
 		}
 		c.remove(i, reason, false)
 		if !c.found.Members[i].Learner {
@@ -316,11 +316,11 @@ func (c *memberPlanner) order() {
 	for _, i := range c.leaving {
 		voters, live = voters-1, live-1
 		if 2*live <= voters {
-			c.problem("", fmt.Sprintf("%s can't leave etcd: of the %d members that stay %d would serve, and %d are needed; %s", entryOf(c.found.Members[i]), voters, max(live, 0), voters/2+1, serve),
-				"bring the other members back first, or leave the role `etcd` with more hosts that serve")
+			c.problem("", fmt.Sprintf("%s can't be removed from etcd: of the %d remaining members, %d would be healthy, and %d are needed; %s", entryOf(c.found.Members[i]), voters, max(live, 0), voters/2+1, serve),
+				"repair the other members first, or keep the role `etcd` on more healthy hosts")
 			return
 		}
-		c.remove(i, resource.Reason{Cause: resource.Intent, Text: "left the inventory"}, true)
+		c.remove(i, resource.Reason{Cause: resource.Intent, Text: "removed from the inventory"}, true)
 	}
 }
 
@@ -342,10 +342,10 @@ func (c *memberPlanner) step(s Change) {
 	c.steps = append(c.steps, s)
 }
 
-// clear removes another member's data from a joining host, and stops any etcd process that could
-// still use it.
+// clear moves another member's data aside on a joining host, and stops any etcd process that could
+// still use the data.
 func (c *memberPlanner) clear(s Host) {
-	text := "etcd runs without it"
+	text := "etcd is running without data"
 	if s.Data {
 		text = "it is " + s.others()
 	}

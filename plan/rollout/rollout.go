@@ -46,8 +46,9 @@ type Member struct {
 	// Unchanged means that nothing is written or restarted. The member only gets its health check,
 	// and is rolled back if that fails.
 	Unchanged bool
-	// Inconclusive means that the member's checks can pass although the change is bad. It can't be
-	// the canary, and it waits for the canary if its group has a candidate.
+	// Inconclusive means that the member's checks can pass although the change is bad. Such a
+	// member can't be the canary. It waits for the canary if another member of its group can be
+	// one.
 	Inconclusive bool
 }
 

@@ -44,12 +44,12 @@ type Apply struct {
 	Inventory string    `json:"inventory"` // its path on the machine that ran the apply
 	// Partial is set if the apply failed, was interrupted or left hosts out.
 	Partial bool `json:"partial,omitempty"`
-	// Outdated is set if its inventory undid earlier changes.
+	// Outdated is set if the apply's inventory undid earlier changes.
 	Outdated bool     `json:"outdated,omitempty"`
 	Changes  []Change `json:"changes,omitempty"`
 }
 
-// Change is a setting's fingerprint before and after. An empty one means unset.
+// Change is a setting's fingerprint before and after an apply. An empty fingerprint means unset.
 type Change struct {
 	Setting string `json:"setting"`
 	Before  string `json:"before,omitempty"`
@@ -84,8 +84,9 @@ func (l Log) Undone(settings map[string]string) []Undo {
 // firstMissed returns the index of the oldest apply that the inventory's author has evidently not
 // seen, or len(l.Applies).
 //
-// An inventory that has a value which first appeared in some apply descends from that apply's
-// inventory. Its author has then seen all earlier applies too, and reverts those on purpose.
+// If the inventory has a value that first appeared in some apply, it was derived from that apply's
+// inventory. Its author has then seen all earlier applies too, so any revert of those is
+// deliberate.
 func (l Log) firstMissed(settings map[string]string) int {
 	missed := len(l.Applies)
 	seen := map[[2]string]bool{}
@@ -155,7 +156,7 @@ func (l Log) Append(apply Apply, settings map[string]string, pending func(settin
 		}
 	}
 	apply.Outdated, apply.Changes = len(l.Undone(settings)) > 0, compare(l.Settings, next.Settings)
-	// An apply that changed no setting matters only while it is the last one.
+	// An apply that changed no setting is kept only while it is the most recent.
 	next.Applies = slices.DeleteFunc(slices.Clone(l.Applies), func(a Apply) bool { return len(a.Changes) == 0 })
 	next.Applies = append(next.Applies[max(0, len(next.Applies)+1-maxApplies):], apply)
 	return next
@@ -180,7 +181,7 @@ func (l Log) Format() []byte {
 	}
 }
 
-// Parse decodes what Format wrote.
+// Parse decodes the output of Format.
 func Parse(file []byte) (Log, error) {
 	r, err := gzip.NewReader(bytes.NewReader(file))
 	if err != nil {

@@ -54,7 +54,8 @@ const (
 	// KubeletClientPair holds the client certificate and key of a kubelet that renews its own
 	// certificate.
 	KubeletClientPair = "/var/lib/kubelet/pki/kubelet-client-current.pem"
-	// KubeletServingPair holds the serving certificate and key of such a kubelet.
+	// KubeletServingPair holds the serving certificate and key of a kubelet that renews its own
+	// certificate.
 	KubeletServingPair = "/var/lib/kubelet/pki/kubelet-server-current.pem"
 )
 
@@ -177,7 +178,7 @@ const (
 	SysctlMinimumFile = "/etc/sysctl.d/05-kinstall.conf"
 )
 
-// The repair of settings that other programs remove.
+// Files and units that restore the settings which other programs remove.
 const (
 	// NamesFile holds a copy of kinstall's /etc/hosts block, in case another program overwrites
 	// /etc/hosts.

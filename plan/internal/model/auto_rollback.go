@@ -5,13 +5,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// RevertsItself reports whether an item may cut kinstall off from its host. This applies to
-// changing or removing routes, firewall rules, kernel parameters, the hostname, and the pod
+// RevertsItself reports whether an item may break kinstall's connection to its host. This applies
+// to changing or removing routes, firewall rules, kernel parameters, the hostname, and the pod
 // network's daemons and interfaces. The host rolls such an item back automatically unless kinstall
-// reaches it again over a new connection.
+// reaches the host again over a new connection.
 //
-// Workloads that Kubernetes runs on a host, such as flannel's DaemonSet, are not included. A gate
-// checks them instead.
+// Workloads that Kubernetes runs on a host, such as flannel's DaemonSet, are not included. They get
+// a health check instead.
 func (i Item) RevertsItself() bool {
 	if i.Step.Host == Operator || i.Step.Host == Cluster || !i.Change.Changes() || i.Change.Action == resource.Verify {
 		return false

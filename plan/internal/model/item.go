@@ -29,7 +29,7 @@ type Departure struct {
 	Forgotten bool // permanently lost, so kinstall does not contact it
 	// Block is set for a host that is reset while the user's inventory still lists it.
 	Block   *inventory.Host
-	Unknown bool // no control-plane node has a record of it
+	Unknown bool // no control-plane node has a record of the host
 }
 
 // IsLeaving reports whether a host is one of those being removed.
@@ -51,8 +51,8 @@ type Problem struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// Orphans returns a deletion for each resource in a state file that gone selects, services first.
-// The ordering rules add the edges.
+// Orphans returns a deletion for each resource in a state file for which gone returns true.
+// Services are listed first. The ordering rules add the edges.
 func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
 	var ids []string
 	for id := range state.Resources {
@@ -86,15 +86,16 @@ func MemberChange(changes []membership.Change, action membership.Action, host st
 	return nil
 }
 
-// RemovesLate reports whether a removal is of a healthy member, which keeps running until then.
+// RemovesLate reports whether a removal concerns a healthy etcd member. Such a member keeps running
+// until no client needs it.
 func RemovesLate(changes []membership.Change, r resource.EtcdRemoval) bool {
 	return slices.ContainsFunc(changes, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
 }
 
 // RemovesOldCA reports whether a resource is the last stage of a CA rotation.
 func RemovesOldCA(r resource.Resource) bool {
-	authority, ok := r.(resource.Authority)
-	return ok && authority.Stage == resource.StageForget
+	ca, ok := r.(resource.Authority)
+	return ok && ca.Stage == resource.StageForget
 }
 
 // StepsOf returns the step IDs of the items that satisfy a predicate.
@@ -116,8 +117,9 @@ func APIServerGates(items []Item) []StepID {
 	})
 }
 
-// Originals returns the files and settings that a resource takes over on its host. Other resources
-// either have a remover that knows the previous state, or can't have existed before.
+// Originals returns the existing files and settings that a resource takes over on its host. It
+// returns nil for a resource that can't have existed before, or whose removal already restores the
+// previous state.
 func Originals(item *Item, facts fact.Set) []fact.Original {
 	var all []fact.Original
 	add := func(kind fact.OriginalKind, names ...string) {
@@ -205,7 +207,8 @@ func ItemsByID(items []Item) map[StepID]*Item {
 }
 
 // DropIns returns the orphaned drop-ins of each remaining unit. systemd reads a drop-in as long as
-// it exists, so it is removed during its unit's turn or before the unit starts.
+// the file exists, so the file is removed during its unit's rolling update or before the unit
+// starts.
 func DropIns(items []Item) map[StepID][]StepID {
 	found := map[StepID][]StepID{}
 	isOrphan := func(item Item) bool {

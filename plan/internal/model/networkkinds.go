@@ -37,7 +37,7 @@ func NetworkKinds() []NetworkKind {
 		{Kind: inventory.NetworkFlannel, reached: map[string]string{inventory.FlannelVXLAN: "VXLAN between the hosts, by flannel", inventory.FlannelHostGW: "routes between the hosts, by flannel"}, programs: []resource.ID{layout.UnitID(layout.FlannelUnit), layout.FlannelDaemonSet}, learnt: true},
 		{Kind: inventory.NetworkBird, reached: map[string]string{inventory.BirdOSPF: "routes that hosts learn from each other by OSPF, with bird", inventory.BirdBGP: "routes that hosts learn from each other by BGP, with bird"}, programs: []resource.ID{layout.UnitID(layout.BirdUnit)}, learnt: true, metric: layout.BirdMetric, Withdraws: true},
 		{Kind: inventory.NetworkOpenVSwitch, reached: map[string]string{inventory.TunnelVXLAN: "VXLAN tunnels between Open vSwitch bridges", inventory.TunnelGRE: "GRE tunnels between Open vSwitch bridges"}, programs: []resource.ID{layout.UnitID(layout.SwitchUnit)}},
-		{Kind: inventory.NetworkExternal, reached: map[string]string{"": "a network that is not kinstall's"}},
+		{Kind: inventory.NetworkExternal, reached: map[string]string{"": "an external network that kinstall does not manage"}},
 	}
 }
 

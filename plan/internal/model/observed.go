@@ -15,7 +15,7 @@ import (
 // Observation is the observed state of one host.
 type Observation struct {
 	Facts fact.Set
-	// Skew is how far the host's clock is ahead of the local one, accurate to one round trip.
+	// Skew is how far the host's clock is ahead of the local clock, accurate to one round trip.
 	Skew time.Duration
 	// HostKey is the fingerprint ("SHA256:…") of the host's SSH key, or of the key in its SSH
 	// certificate.
@@ -27,8 +27,8 @@ type Observation struct {
 // Observed is the observed state of all hosts and of the cluster's API.
 type Observed struct {
 	Hosts map[string]Observation
-	// Elsewhere holds the hosts that a limited plan excludes. They answer only queries that concern
-	// the whole cluster.
+	// Elsewhere holds the hosts that -limit excludes. They get only the queries that concern the
+	// whole cluster.
 	Elsewhere map[string]Observation
 	// Leaving holds the hosts that are being removed (Plan.Departures), except permanently lost
 	// ones.

@@ -15,7 +15,7 @@ type Rollout struct {
 	// Before must pass before a running member is changed. It shows that the other members can take
 	// over.
 	Before []resource.Gate
-	// After must pass, and still pass after a settling time, before the change counts as done.
+	// After must pass, and still pass after a short wait, before the change counts as done.
 	// Otherwise the member's files are rolled back.
 	After []resource.Check
 	// Drains are the load balancers that must send the member no new connections during its update.
@@ -55,9 +55,10 @@ const (
 	GroupProxies              = "kube-proxy"
 )
 
-// NeedsRollingUpdate reports whether a member is changed by a rolling update. A running member is, if its
-// group is in service. So is a stopped member that ran before, so that its files are rolled back if
-// it does not start with the new ones.
+// NeedsRollingUpdate reports whether a member is changed by a rolling update. up means that the
+// member is running, and living that its group is in service. A running member needs a rolling
+// update if its group is in service. A stopped member that ran before needs one too, so that its
+// files are rolled back if it does not start with the new files.
 func NeedsRollingUpdate(step Step, facts fact.Set, up, living bool) bool {
 	if up {
 		return living
@@ -99,10 +100,10 @@ func WasHealthy(r resource.Resource, facts fact.Set) bool {
 	return known && !record.Unproven
 }
 
-// IsPart reports whether one of a member's inputs is written during the member's turn. That is so
-// if the step replaces a file that the member reads at startup, or has replaced it without
-// recording that. Packages and images are installed beforehand: the distribution replaces packages,
-// and each image version has its own name.
+// IsPart reports whether one of a member's inputs is written during the member's rolling update.
+// That is the case if the step replaces a file that the member reads at startup, or if an earlier
+// apply replaced the file without recording it. Packages and images are installed beforehand: the
+// distribution replaces packages, and each image version has its own name.
 func IsPart(item Item, facts fact.Set) bool {
 	switch r := item.Step.Resource.(type) {
 	case resource.File, resource.Artifact, resource.Certificate, resource.AuthorityFile, resource.Orphan:

@@ -151,7 +151,7 @@ type software struct {
 
 // OtherSoftware returns the upgradable components other than Kubernetes.
 func OtherSoftware(inv *inventory.Inventory) []software {
-	all := []software{{Versioned{Name: "etcd", Plural: "members of etcd", Found: OfArtifact(layout.ReleaseEtcd)}, inv.Etcd.Version}}
+	all := []software{{Versioned{Name: "etcd", Plural: "etcd members", Found: OfArtifact(layout.ReleaseEtcd)}, inv.Etcd.Version}}
 	if inv.Runtime.Kind == inventory.RuntimeContainerd {
 		all = append(all, software{Versioned{Name: "containerd", Plural: "containerds", Found: OfArtifact(layout.ReleaseContainerd)}, inv.Runtime.Version})
 	}

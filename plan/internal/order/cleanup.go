@@ -9,17 +9,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// removeOldCALast removes the old CA from the pki directory after it is gone from all hosts, and
-// from the copies after that. An interrupted rotation then resumes instead of starting
-// again, and the directory is never older than the copies.
+// removeOldCALast removes the old CA from all hosts first, then from the pki directory, and then
+// from the directory's copies. An interrupted rotation therefore resumes instead of starting again,
+// and the directory is never older than the copies.
 func (g *Graph) removeOldCALast() {
 	g.commit()
 	at := slices.IndexFunc(g.Items, func(item model.Item) bool { return model.RemovesOldCA(item.Step.Resource) })
 	if at < 0 {
 		return
 	}
-	authority := g.Items[at].Step
-	last := append(model.StepsOf(g.Items, model.IsPKICopy), authority.ID())
+	ca := g.Items[at].Step
+	last := append(model.StepsOf(g.Items, model.IsPKICopy), ca.ID())
 	var others []model.StepID
 	for i, item := range g.Items {
 		if i == at || model.IsPKICopy(item) {
@@ -28,12 +28,13 @@ func (g *Graph) removeOldCALast() {
 		item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id model.StepID) bool { return slices.Contains(last, id) })
 		others = append(others, item.Step.ID())
 	}
-	authority.After = append(authority.After, others...)
-	g.record(authority.ID(), others)
+	ca.After = append(ca.After, others...)
+	g.record(ca.ID(), others)
 }
 
-// deleteLast adds the deletions. Each waits for all gates and for the changes on its host, so that
-// a replacement is healthy first. Services are stopped before their files are deleted.
+// deleteLast adds the deletions. Each deletion waits for all health checks and for the changes on
+// its host, so that any replacement is healthy first. Services are stopped before their files are
+// deleted.
 func (g *Graph) deleteLast() {
 	gone := g.orphans
 	g.Items = append(g.Items, g.networkOrphans...)
@@ -73,7 +74,7 @@ func (g *Graph) deleteLast() {
 		if !isProgram(item) {
 			g.wait(id, programs[host]...)
 		}
-		if model.Describe(item.Step.Resource.ID()).Remade { // by a DaemonSet
+		if model.Describe(item.Step.Resource.ID()).Remade { // a DaemonSet would recreate the resource
 			g.wait(id, programs[model.Cluster]...)
 		}
 	}

@@ -88,9 +88,9 @@ func (g *Graph) changeMembers() {
 	g.insert(steps)
 }
 
-// readyToStart returns the steps that must finish on a joining host before its member is added: the
-// unit's dependencies. If the unit existed before, its inputs are excluded, because its rolling
-// update writes them.
+// readyToStart returns the steps that must finish on a joining host before its member is added.
+// These are the etcd unit's dependencies. If the unit existed before, its inputs are excluded,
+// because its rolling update writes them.
 func (g *Graph) readyToStart(unit *model.Item) []model.StepID {
 	if unit == nil {
 		return nil

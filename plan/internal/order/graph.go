@@ -88,8 +88,8 @@ func (g *Graph) record(id model.StepID, before []model.StepID) {
 	g.Edges[id] = append(g.Edges[id], Edges{g.rule, before})
 }
 
-// commit moves the pending edges into Step.After. Only a rule that needs the complete graph calls
-// it: the other rules rely on Step.After holding just the components' edges.
+// commit moves the pending edges into Step.After. Only rules that need the complete graph call
+// commit. The other rules expect Step.After to hold only the edges that components declared.
 func (g *Graph) commit() { g.commitTo(g.Items) }
 
 func (g *Graph) commitTo(items []model.Item) {

@@ -86,7 +86,7 @@ func (k *keyOrder) add(c keyring.Change) {
 		config.Before, config.Read = c.Before, true
 		item.Step.Resource = config
 		item.Change.Fields = config.Keyring.Changes(c.Before)
-		if !item.Change.Changes() { // the file is right now, but an earlier stage adds keys
+		if !item.Change.Changes() { // the file is currently correct, but an earlier stage adds keys
 			item.Change.Action = resource.Update
 			item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "no object needs the other keys any more"}}
 		}
@@ -130,13 +130,13 @@ func isWritten(a resource.Action) bool {
 func reasonOf(c keyring.Change) resource.Reason {
 	switch {
 	case c.Before != nil && c.Before.Equal(c.After):
-		return resource.Reason{Cause: resource.Unknown, Text: "the API server was not seen to have read it as it is"}
+		return resource.Reason{Cause: resource.Unknown, Text: "it is not known whether the API server has loaded the current file"}
 	case c.ForStored:
 		return resource.Reason{Cause: resource.Follows, Text: "stored objects can't be read without these keys"}
 	case c.Stage == keyring.StageWrite:
-		return resource.Reason{Cause: resource.Follows, Text: "every API server can read it by then"}
+		return resource.Reason{Cause: resource.Follows, Text: "every API server can read the new key by then"}
 	}
-	return resource.Reason{Cause: resource.Intent, Text: "before any API server writes with another key, all can read it"}
+	return resource.Reason{Cause: resource.Intent, Text: "all API servers must be able to read a new key before any of them writes with it"}
 }
 
 // put appends a step that waits for the previous one.

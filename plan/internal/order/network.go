@@ -59,14 +59,14 @@ func (g *Graph) newHandover(reroutes bool) *handover {
 		case row.Bridge == "" || !g.Plan.Covers(row.Host):
 		case g.Unreachable[row.Host] != nil && !reroutes: // the route to this host does not change
 		case g.Unreachable[row.Host] != nil:
-			g.Problems = append(g.Problems, model.Problem{Host: row.Host, Summary: "can't be reached, and the pod network changes: its pods would be cut off from the others'",
-				Hint: "make it reachable, or take it out of the inventory; with -limit only the hosts you name are changed"})
+			g.Problems = append(g.Problems, model.Problem{Host: row.Host, Summary: "can't be reached, and the pod network changes: its pods would lose their connection to other hosts' pods",
+				Hint: "make the host reachable, or remove it from the inventory; with -limit, only the hosts that you name are changed"})
 		default:
 			h.hosts = append(h.hosts, row.Host)
 			tools = append(tools, model.IDOf(row.Host, resource.Package{Name: layout.PingPackage})...)
 		}
 	}
-	h.gate(resource.CheckReachable, "", "which hosts' pods reach each other as it is", tools)
+	h.gate(resource.CheckReachable, "", "current pod connectivity between hosts", tools)
 	return h
 }
 
@@ -102,11 +102,11 @@ func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.Ste
 	shared := come(model.Cluster)
 	for _, host := range h.hosts {
 		if came := slices.Concat(come(host), shared); len(came) > 0 {
-			h.gate(resource.CheckReachable, host, "its pods reach the other hosts'", came)
+			h.gate(resource.CheckReachable, host, "its pods reach the pods on other hosts", came)
 		}
 	}
 	if _, learnt := model.LearntRouteMetric(h.inventory); learnt && len(h.gates) > 1 {
-		h.gate(resource.CheckLearnt, "", fmt.Sprintf("every host knows the way to every other by %s", h.inventory.Network.Kind), nil)
+		h.gate(resource.CheckLearnt, "", fmt.Sprintf("every host has a %s route to every other host", h.inventory.Network.Kind), nil)
 	}
 	return arriving
 }
@@ -127,7 +127,7 @@ func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
 	for _, host := range h.all {
 		turn[host] = h.last
 		if gone := gone[host]; len(gone) > 0 && pods[host] {
-			h.gate(resource.CheckStillReachable, host, "its pods do so without the previous network", gone)
+			h.gate(resource.CheckStillReachable, host, "its pods still reach other hosts without the previous network", gone)
 		}
 	}
 	return turn
@@ -198,9 +198,9 @@ func (g *Graph) reroutes(leaving []model.Item) bool {
 	})
 }
 
-// removeOldNetwork orders the removal of a network's resources. Each waits for its host's position in the
-// chain, and for the daemons that would recreate it. Resources that other hosts may still use wait
-// for the end.
+// removeOldNetwork orders the removal of a network's resources. Each removal waits for its host's
+// steps in turn[host], and for the removal of the daemons that would recreate the resource.
+// Resources that other hosts may still use wait for the steps in end.
 func (g *Graph) removeOldNetwork(leaving []model.Item, turn map[string][]model.StepID, end []model.StepID) {
 	programs := map[string][]model.StepID{}
 	var all []model.StepID

@@ -20,8 +20,8 @@ import (
 // rotation, a load balancer that reads ca.crt replaces that file in its rolling update, before the
 // other readers restart.
 type Phase struct {
-	Title   string // as a plan names it
-	name    string // in `before` and `after` of a step, see inventory.Phases; "" for none
+	Title   string // the title in a plan
+	name    string // the name in a step block's `before` and `after` (see inventory.Phases), or ""
 	Changes string // the changes that the phase makes, for the docs
 	Check   string // the health check that dependent steps wait for, or ""
 	// A service belongs to the phase that lists its group, a gate to the phase that lists its
@@ -51,18 +51,18 @@ var UpgradePhases = []*Phase{
 
 var (
 	phaseCAs = &Phase{
-		Title: "authorities", Changes: "CAs, keys and the lock file are written on your workstation, and copied to the control-plane nodes",
+		Title: "CAs and keys", Changes: "CAs, keys and the lock file are written on your workstation, and copied to the control-plane nodes",
 		kinds: []resource.Kind{resource.KindAuthority, resource.KindEncryptionKey, resource.KindLockFile, resource.KindPKICopy},
 	}
 	phaseDrain = &Phase{
-		Title: "drain", Changes: "nodes of hosts that leave the inventory are drained", Check: "their pods have gone",
+		Title: "drain", Changes: "the nodes of removed hosts are drained", Check: "their pods are evicted",
 		kinds: []resource.Kind{resource.KindDrain},
 	}
 	phasePreparation = &Phase{
-		Title: "preparation", name: "preparation", Changes: "binaries, packages, files and certificates come to the hosts; kernel, names and swap are set",
+		Title: "preparation", name: "preparation", Changes: "binaries, packages, files and certificates are installed; kernel settings, host names and swap are configured",
 	}
 	phaseEtcd = &Phase{
-		Title: "etcd", name: "etcd", Changes: "etcd's members, and who is one", Check: "all are healthy under one leader",
+		Title: "etcd", name: "etcd", Changes: "etcd members and the member list", Check: "all members are healthy and have one leader",
 		groups: []string{model.GroupEtcd},
 		gates:  []resource.CheckKind{resource.CheckEtcd},
 		kinds:  []resource.Kind{resource.KindEtcdSnapshot, resource.KindEtcdRestore, resource.KindEtcdData, resource.KindEtcdLearner, resource.KindEtcdVoter, resource.KindEtcdMember},
@@ -73,42 +73,42 @@ var (
 		kinds:  []resource.Kind{resource.KindImage},
 	}
 	phaseNetwork = &Phase{
-		Title: "pod network", name: "network", Changes: "routes, firewall rules and programs of the pod network", Check: "where it follows another one, host by host: pods reach each other",
+		Title: "pod network", name: "network", Changes: "routes, firewall rules and daemons of the pod network", Check: "when the network is replaced: pods reach each other after each host",
 		groups: []string{model.GroupNetworks},
 		gates:  []resource.CheckKind{resource.CheckReachable, resource.CheckLearnt},
 		kinds:  []resource.Kind{resource.KindInterimRoutes},
 	}
 	phaseControlPlane = &Phase{
-		Title: "masters", name: "masters", Changes: "kubelets of masters, API servers, then controller managers and schedulers", Check: "`/readyz` of each API server",
+		Title: "control plane", name: "masters", Changes: "control-plane kubelets, API servers, then controller managers and schedulers", Check: "`/readyz` of each API server",
 		groups: []string{model.GroupControlPlaneKubelets, model.GroupAPIServers, model.GroupControllers},
 		gates:  []resource.CheckKind{resource.CheckAPIServer},
 		kinds:  []resource.Kind{resource.KindEncryptionConfig, resource.KindEncryptionStage, resource.KindRewrite},
 	}
 	// PhaseBalancers starts the load balancers and their virtual IP.
 	PhaseBalancers = &Phase{
-		Title: "load balancers", name: "masters", Changes: "load balancers, and the address that they share", Check: "the API answers at the cluster's endpoint",
+		Title: "load balancers", name: "masters", Changes: "load balancers and their VIP", Check: "the API answers at the cluster's endpoint",
 		groups: []string{model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP},
 		gates:  []resource.CheckKind{resource.CheckEndpoint, resource.CheckVirtualAddress},
 	}
 	phaseServers = &Phase{
-		Title: "API servers", name: "masters", Changes: "load balancers, then API servers, to which they send nothing new meanwhile", Check: "`/readyz` of each, and at the cluster's endpoint",
+		Title: "API servers", name: "masters", Changes: "load balancers, then API servers, which get no new connections during their update", Check: "`/readyz` of each API server and of the cluster's endpoint",
 		groups:   append([]string{model.GroupAPIServers}, PhaseBalancers.groups...),
 		gates:    append([]resource.CheckKind{resource.CheckAPIServer}, PhaseBalancers.gates...),
 		kinds:    phaseControlPlane.kinds,
 		upgrades: []resource.ID{layout.PodID(layout.APIServerPod)}, hosts: controlPlaneNodes,
 	}
 	phaseControllers = &Phase{
-		Title: "controllers", name: "masters", Changes: "controller managers and schedulers", Check: "each says that it is well",
+		Title: "controllers", name: "masters", Changes: "controller managers and schedulers", Check: "each passes its health check",
 		groups:   []string{model.GroupControllers},
 		upgrades: []resource.ID{layout.PodID(layout.ControllerPod), layout.PodID(layout.SchedulerPod)}, hosts: controlPlaneNodes,
 	}
 	phaseControlPlaneKubelets = &Phase{
-		Title: "kubelets of masters", name: "masters", Changes: "kubelets of masters", Check: "their nodes are Ready",
+		Title: "control-plane kubelets", name: "masters", Changes: "kubelets of control-plane nodes", Check: "their nodes are Ready",
 		groups:   []string{model.GroupControlPlaneKubelets},
 		upgrades: []resource.ID{layout.UnitID(layout.KubeletUnit)}, hosts: controlPlaneNodes,
 	}
 	phaseAccess = &Phase{
-		Title: "access rules", name: "masters", Changes: "what API servers and kubelets may do",
+		Title: "access rules", name: "masters", Changes: "RBAC rules for API servers and kubelets",
 	}
 	phaseWorkers = &Phase{
 		Title: "workers and kube-proxies", name: "workers", Changes: "kubelets of workers, kube-proxies; labels and taints of all nodes", Check: "all nodes are Ready",
@@ -118,24 +118,24 @@ var (
 		upgrades: []resource.ID{layout.UnitID(layout.KubeletUnit)}, hosts: otherHosts,
 	}
 	phaseObjects = &Phase{
-		Title: "DNS", name: "dns", Changes: "DNS, and flannel where Kubernetes runs it", Check: "pods start on every node, reach each other and resolve names",
+		Title: "DNS", name: "dns", Changes: "cluster DNS, and flannel if it runs as a DaemonSet", Check: "pods start on every node, reach each other and resolve names",
 		gates: []resource.CheckKind{resource.CheckUsable},
 		kinds: []resource.Kind{resource.KindObject, resource.KindWorkloadRestart},
 	}
 	phaseAddons = &Phase{
-		Title: "add-ons", name: "addons", Changes: "what enforces network policies, and objects of the blocks `addon`", Check: "their pods are ready",
+		Title: "add-ons", name: "addons", Changes: "the network policy controller, and the objects of `addon` blocks", Check: "their pods are ready",
 		gates: []resource.CheckKind{resource.CheckAddon},
 		kinds: []resource.Kind{resource.KindRelease},
 	}
 	phaseSteps = &Phase{
-		Title: "steps", Changes: "packages, files, units and commands of the blocks `step`, but for those with `before`, which belong to the preparation", Check: "each unit runs, before that of the next host is touched",
+		Title: "steps", Changes: "packages, files, units and commands of `step` blocks; a step with `before` belongs to the preparation phase", Check: "each unit is running before the next host is changed",
 	}
 	phaseCleanup = &Phase{
-		Title: "cleanup", Changes: "what is not wanted any more goes, members of etcd that served until now among it",
+		Title: "cleanup", Changes: "obsolete resources are deleted, and healthy etcd members that lost their role are removed",
 		gates: []resource.CheckKind{resource.CheckStillReachable},
 	}
 	phaseDepartures = &Phase{
-		Title: "departures", Changes: "hosts that left the inventory are stopped, cleared and forgotten",
+		Title: "host removal", Changes: "removed hosts are stopped and cleaned up, and their records are deleted",
 		kinds: []resource.Kind{resource.KindContainers, resource.KindReset, resource.KindHost},
 	}
 )
@@ -158,12 +158,12 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return g.phaseOfGroup(model.GroupVirtualIP)
 		case model.IsLeaving(g.Leaving, s.Host), g.Uninstalling, kind == resource.KindNode, kind == resource.KindHost:
 			return phaseDepartures
-		case g.Plan.Has(s.Host, layout.UnitOfDropIn(r.Was)): // systemd reads it as long as it is there
+		case g.Plan.Has(s.Host, layout.UnitOfDropIn(r.Was)): // systemd reads a drop-in as long as it exists
 			return phasePreparation
 		}
 		return phaseCleanup
 	case resource.Authority:
-		if model.RemovesOldCA(r) { // when no host trusts the old one any more
+		if model.RemovesOldCA(r) { // after no host trusts the old CA
 			return phaseCleanup
 		}
 	case resource.PKICopy:

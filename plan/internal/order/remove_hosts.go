@@ -36,9 +36,9 @@ func (g *Graph) removeHosts() {
 	}
 }
 
-// independent returns the steps in some that don't depend, even indirectly, on any step in others.
-// A service's inputs are written during its rolling update, so they inherit the service's
-// dependencies.
+// independent returns the steps in the list some that don't depend, even indirectly, on any step in
+// the list others. A service's inputs are written during its rolling update, so they inherit the
+// service's dependencies.
 func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 	if len(others) == 0 {
 		return some
@@ -69,7 +69,7 @@ func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 	return slices.DeleteFunc(slices.Clone(some), func(id model.StepID) bool { return waits[id] })
 }
 
-// removeHost adds the removal of one host, in the order described at the top of departures.go.
+// removeHost adds the removal of one host, in the order described at the top of model/item.go.
 // elsewhere are the steps on other hosts that must finish before the host stops. It returns the
 // steps after which nothing runs on the host.
 func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped []model.StepID) {
@@ -103,12 +103,12 @@ func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped
 	if l.Unknown {
 		return stopped
 	}
-	text := "left the inventory; data on it stay"
+	text := "removed from the inventory; its data is kept"
 	switch {
 	case l.Forgotten:
-		text = "gone for good; nothing is changed on it"
+		text = "permanently lost; nothing is changed on it"
 	case g.Reset != nil:
-		text = "left the cluster; it is as before kinstall"
+		text = "removed from the cluster; its original state is restored"
 	}
 	g.add(model.Cluster, resource.Orphan{Was: resource.Host{Name: l.Name}.ID()},
 		resource.Change{Action: resource.Delete, Reasons: []resource.Reason{{Cause: resource.Intent, Text: text}}}, slices.Concat(last, elsewhere))
@@ -123,10 +123,10 @@ func (g *Graph) Uninstall(host string) {
 	g.commitTo(g.Items[first:])
 }
 
-// clearHost adds the deletion of every resource in a host's state file. It stops the kubelet, then the
-// kubelet's containers, then the other services, and then deletes the rest. A reset also restores
-// the host's original files and settings. clear returns all these steps, and the steps after which
-// no service runs.
+// clearHost adds the deletion of every resource in a host's state file. It stops the kubelet, then
+// the kubelet's containers, then the other services, and then deletes the rest. A reset also
+// restores the host's original files and settings. clearHost returns all these steps, and the steps
+// after which no service runs.
 func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (all, stopped []model.StepID) {
 	state, runtime := facts.Host.State, component.RuntimeKind{}
 	for _, r := range component.RuntimeKinds() {
@@ -203,7 +203,7 @@ func (g *Graph) restoreOriginals(host string, facts fact.Set, after []model.Step
 	}
 	change, err := g.Reset.Diff(facts)
 	if err != nil {
-		g.Problems = append(g.Problems, model.Problem{Host: host, Summary: fmt.Sprintf("what was there before kinstall is not known: %v", err), Hint: "look at " + fact.OriginalsPath + " on the host"})
+		g.Problems = append(g.Problems, model.Problem{Host: host, Summary: fmt.Sprintf("the host's original state is unknown: %v", err), Hint: "check " + fact.OriginalsPath + " on the host"})
 		return nil
 	}
 	if !change.Changes() {
@@ -227,7 +227,8 @@ func (g *Graph) add(host string, r resource.Resource, change resource.Change, af
 	return step.ID()
 }
 
-// ofAddon reports whether a step changes, checks or deletes something of an add-on.
+// ofAddon reports whether a resource belongs to an add-on, or is the deletion of an add-on's
+// resource.
 func ofAddon(r resource.Resource) bool {
 	orphan, ok := r.(resource.Orphan)
 	return ok && orphan.OfAddon() || component.AddonOf(r) != ""

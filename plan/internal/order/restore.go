@@ -13,8 +13,8 @@ import (
 // crashLoop is how long a container must run before the kubelet resets its restart backoff.
 const crashLoop = 10 * time.Minute
 
-// restore adds the steps that restore the snapshot on all members. No member stops before all
-// have the data ready, and none starts before all have stopped.
+// restore adds the steps that restore the snapshot on all etcd members. No member stops until all
+// members have the data ready, and no member starts until all have stopped.
 func (g *Graph) restore() {
 	if len(g.Restores) == 0 {
 		return
@@ -57,7 +57,7 @@ func (g *Graph) restore() {
 	}
 	for i := range g.Items {
 		if item := &g.Items[i]; item.Step.Host == model.Cluster && item.Change.Action == resource.Deferred {
-			item.Change.Reasons = []resource.Reason{{Cause: resource.Unknown, Text: "the cluster will have what the backup has"}}
+			item.Change.Reasons = []resource.Reason{{Cause: resource.Unknown, Text: "the cluster's objects will be those of the backup"}}
 		}
 	}
 	g.restartControlPlane(g.Restores[0].Now != "")
@@ -81,7 +81,7 @@ func (g *Graph) restartControlPlane(served bool) {
 			continue // a pod that crash-loops without etcd has nothing cached
 		}
 		item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(found.PID)
-		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: it has newer versions of objects in memory than etcd will have, and would go by them"}}
+		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: its cache has newer object versions than the restored etcd, and it would keep using them"}}
 	}
 }
 

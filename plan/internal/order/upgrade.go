@@ -11,10 +11,12 @@ import (
 )
 
 // upgradeInOrder enforces the Kubernetes version skew policy. The components of each phase in
-// UpgradePhases wait for those of the two phases before. Earlier phases are implied.
+// UpgradePhases wait for the components of the two previous phases, and through them for all
+// earlier phases.
 //
 // On a new control-plane node, the kubelet is installed before the API server that it runs. On a
-// running one the order is reversed, and the API server's gate does not wait for the kubelet.
+// running node the order is reversed, and the API server's health check does not wait for the
+// kubelet.
 func (g *Graph) upgradeInOrder() {
 	if !g.Upgrading {
 		return

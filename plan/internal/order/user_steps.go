@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// commandsOneAtATime runs a user step's `run` on one host at a time, so that a failure stops it before
-// the next host.
+// commandsOneAtATime runs a user step's `run` command on one host at a time, so that a failure
+// stops the step before it reaches the next host.
 func (g *Graph) commandsOneAtATime() {
 	last := map[resource.ID][]model.StepID{}
 	for _, item := range g.Items {
@@ -22,7 +22,8 @@ func (g *Graph) commandsOneAtATime() {
 	}
 }
 
-// startedBeforeStopped starts a user's unit on its new hosts before it is stopped on the old ones.
+// startedBeforeStopped starts a user's unit on its new hosts before the unit is stopped on its old
+// hosts.
 func (g *Graph) startedBeforeStopped() {
 	for _, s := range g.Plan.Inventory.Steps {
 		its := func(item model.Item) bool {
@@ -43,9 +44,9 @@ func (g *Graph) changesOf(s *inventory.UserStep) (own map[string][]model.StepID,
 	return own, all
 }
 
-// stepsAfterPhases makes a user step with `after` wait for that phase and all earlier ones: for
-// their changes on the step's host, and for their gates. Of the node gates, it waits only for that
-// of its own host.
+// stepsAfterPhases makes a user step with `after` wait for that phase and all earlier phases. The
+// step waits for their changes on its own host, and for their health checks. It does not wait for
+// the Ready checks of other nodes.
 func (g *Graph) stepsAfterPhases() {
 	for _, s := range g.Plan.Inventory.Steps {
 		if s.After == "" {
@@ -93,7 +94,7 @@ func (g *Graph) stepsBeforePhases() {
 	}
 }
 
-// span returns the positions of the first and last phase with this name in inventories.
+// span returns the positions of the first and last phase that an inventory refers to by this name.
 func (g *Graph) span(name string) (first, last int) {
 	first = slices.IndexFunc(g.Phases(), func(p *Phase) bool { return p.name == name })
 	for last = first; g.Phases()[last+1].name == name; {

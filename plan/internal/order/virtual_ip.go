@@ -44,10 +44,10 @@ func LeadsToEndpoint(s *model.Step) bool {
 
 // virtualIPMovesOnce orders keepalived changes so that the virtual IP moves at most once.
 //
-// New keepalived hosts start before old ones are removed. The old ones stop while the remaining
-// hosts still accept their VRRP advertisements, so they resign and another host takes over. If they
+// New keepalived hosts start before old hosts are removed. The old hosts stop while the remaining
+// hosts still accept their VRRP advertisements, so that they can hand over the address. If they
 // stopped later, their advertisements would be ignored and two hosts would hold the address. The
-// current holder is changed last.
+// host that currently holds the address is changed last.
 func (g *Graph) virtualIPMovesOnce() {
 	vip := g.Plan.Inventory.VirtualAddress()
 	if !vip.IsValid() {
