@@ -11,17 +11,18 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// addonJudge holds what the parts of an add-on's diff share.
+// addonJudge holds the state that the diff of all add-ons shares.
 type addonJudge struct {
 	*Delta
 	blocked  map[string]HealthFinding
 	changed  map[string]bool      // add-ons that have a change
 	expanded map[resource.ID]bool // the objects of releases
-	// removed are the objects that an upgrade takes out of its release.
+	// removed are the objects that an upgrade removes from a release.
 	removed []Item
-	// unrendered is an add-on whose objects are not known, if there is one.
+	// unrendered names an add-on whose chart could not be rendered, or is "".
 	unrendered string
-	// uncertain has the API groups in which a chart may have more objects than its preview, with the add-on.
+	// uncertain maps an API group to an add-on whose chart may have more objects of that group than
+	// its preview shows.
 	uncertain map[string]string
 }
 
@@ -30,7 +31,7 @@ func (d *Delta) judgeAddons() *addonJudge {
 	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}, uncertain: map[string]string{}}
 	d.objects = map[StepID]fact.Object{}
 	owners := map[component.ObjectIdentity]string{}
-	existing := map[StepID]string{} // namespaces, with their add-ons
+	existing := map[StepID]string{} // the add-on of each existing namespace
 	for _, item := range d.Items {
 		if o, ok := item.Step.Resource.(resource.Object); ok {
 			found, err := d.Observed.Cluster.Object(o.ID().Name())
@@ -38,7 +39,7 @@ func (d *Delta) judgeAddons() *addonJudge {
 				delete(owners, component.Identify(o, found.ClusterScoped))
 			}
 			if record, _ := d.Plan.clusterRecord(d.Observed, o.ID()); o.SelfDeleting && !found.Exists && record.Content == o.Digest() {
-				*item.Change = resource.Change{Action: resource.NoOp, Record: record} // it has run
+				*item.Change = resource.Change{Action: resource.NoOp, Record: record} // the object has run and deleted itself
 			} else if err == nil {
 				j.objects[item.Step.ID()] = found
 			}
@@ -46,7 +47,7 @@ func (d *Delta) judgeAddons() *addonJudge {
 				existing[item.Step.ID()] = o.Owner
 			}
 		}
-		// An add-on need not wait for another one whose namespace it shares, if that exists.
+		// An add-on need not wait for another add-on's namespace if that namespace already exists.
 		if addon := AddonOf(item.Step.Resource); addon != "" {
 			item.Step.After = slices.DeleteFunc(slices.Clone(item.Step.After), func(id StepID) bool { return existing[id] != "" && existing[id] != addon })
 		}
@@ -64,7 +65,7 @@ func (d *Delta) judgeAddons() *addonJudge {
 	return j
 }
 
-// ObservedObject returns what the change of an object was computed from.
+// ObservedObject returns the observed object that a step's change was computed from.
 func (d *Delta) ObservedObject(id StepID) (fact.Object, bool) {
 	if found, ok := d.objects[id]; ok {
 		return found, true
@@ -81,7 +82,7 @@ func (j *addonJudge) noteChanges(items ...Item) {
 	}
 }
 
-// block notes the first reason why an add-on can't be applied.
+// block records the first reason why an add-on can't be applied.
 func (j *addonJudge) block(addon, cause, hint string) {
 	if _, known := j.blocked[addon]; !known {
 		j.blocked[addon] = HealthFinding{Host: Cluster, Summary: fmt.Sprintf("add-on %s is not applied: %s", addon, cause), Hint: hint}
@@ -95,8 +96,8 @@ func crdGroup(o resource.Object) string {
 	return ""
 }
 
-// expand returns the steps of a release's objects: those of the crds folders, which kinstall
-// applies before the release, and the others. earlier are the items before the release.
+// expand returns the steps for a release's objects. crds come from the chart's crds folders, and
+// kinstall applies them before the release. earlier are the items before the release.
 func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.ObjectIdentity]string) (crds, objects []Item) {
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
@@ -114,7 +115,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 	}
 	if found.Failed != "" && !deferred {
 		j.block(release.Name, fmt.Sprintf("its chart can't be rendered for this cluster: %s (%s)", found.Failed, release.Place),
-			"correct the values, or name the add-on that the chart needs in `after`")
+			"correct the values, or list the add-on that the chart needs in `after`")
 	}
 	add := func(o fact.ReleaseObject, r resource.Object, after []StepID) Item {
 		r.APIVersion, r.Kind, r.Namespace, r.Name, r.Manifest, r.YAML = o.APIVersion, o.Kind, o.Namespace, o.Name, o.Manifest, o.YAML
@@ -136,7 +137,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		return owner, taken
 	}
 	for _, o := range found.CRDs {
-		if _, taken := claim(o); !taken { // as in Helm, the first one wins
+		if _, taken := claim(o); !taken { // as in Helm, the first definition wins
 			crds = append(crds, add(o, resource.Object{IfOwned: true}, start))
 		}
 	}
@@ -151,7 +152,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		switch owner, taken := claim(o); {
 		case taken && owner != release.Name && o.Kind != "Namespace" && o.Kind != "CustomResourceDefinition" && byHelm:
 			j.block(release.Name, fmt.Sprintf("its chart has %s, which %s also defines", title, ownerName(owner)), "remove the object from one of them")
-		case taken, j.Plan.index().Has(Cluster, added.Step.Resource.ID()): // the latter is a release's namespace
+		case taken, j.Plan.index().Has(Cluster, added.Step.Resource.ID()): // the plan has its own step for a release's namespace
 		case deferred && found.Action == "" && !found.Preview && o.Found != nil:
 			*added.Change = resource.Change{Action: resource.NoOp} // the next plan shows any drift that is left
 			fallthrough
@@ -181,15 +182,16 @@ func ownerName(addon string) string {
 	return "add-on " + addon
 }
 
-// ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory, or was until now.
+// ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory or was recorded by
+// an earlier apply.
 func (d *Delta) ManagesRelease(name string) bool {
 	id := resource.NewID(resource.KindRelease, name)
 	_, recorded := d.Plan.clusterRecord(d.Observed, id)
 	return recorded || d.Plan.index().Has(Cluster, id)
 }
 
-// deferRelease has a chart rendered during the apply if earlier steps may change its output,
-// and reports whether that is so.
+// deferRelease defers the rendering of a chart to the apply if earlier steps may change the output.
+// It reports whether rendering is deferred.
 func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item) bool {
 	release, _ := item.Step.Resource.(resource.Release)
 	var cause string
@@ -220,10 +222,10 @@ func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item)
 	return cause != ""
 }
 
-// afterOf returns the add-ons that an add-on comes after, directly or not.
+// afterOf returns the add-ons that an add-on depends on through `after`, directly or indirectly.
 func (j *addonJudge) afterOf(addon string) []string {
 	names := []string{addon}
-	for _, a := range slices.Backward(j.Plan.Inventory.Addons) { // `after` names only earlier ones
+	for _, a := range slices.Backward(j.Plan.Inventory.Addons) { // `after` can name only earlier add-ons
 		if slices.Contains(names, a.Name) {
 			names = append(names, a.After...)
 		}
@@ -231,7 +233,8 @@ func (j *addonJudge) afterOf(addon string) []string {
 	return names[1:]
 }
 
-// extendGate has an add-on's gate wait for the objects of its release, and check their pods.
+// extendGate makes an add-on's health check wait for the objects of its release, and check their
+// pods.
 func (j *addonJudge) extendGate(addon string, items []Item) {
 	id := component.AddonGate(addon, nil).ID()
 	at := slices.IndexFunc(j.Items, func(item Item) bool { return item.Step.Host == Cluster && item.Step.Resource.ID() == id })
@@ -239,7 +242,8 @@ func (j *addonJudge) extendGate(addon string, items []Item) {
 	gate, _ := step.Resource.(resource.Gate)
 	gate.Asks = slices.Clone(gate.Asks)
 	for _, item := range items {
-		// The release's step reports the workloads that Helm applies: a preview may have others.
+		// The release's own step reports the workloads that Helm applies, because they may differ
+		// from the preview.
 		if o, _ := item.Step.Resource.(resource.Object); o.Workload() && !o.ByHelm {
 			gate.Asks = append(gate.Asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// findBroken reports the add-ons whose pods are not ready, and blocks those that would fail.
-// It must run after the gates' actions are known.
+// findBroken reports the add-ons whose pods are not ready, and blocks the add-ons that would fail.
+// It must run after activateGates.
 func (j *addonJudge) findBroken() {
 	unready := map[string]bool{}
 	for _, item := range j.Items {
@@ -39,7 +39,7 @@ func (j *addonJudge) findBroken() {
 			if j.Summary().HostsChanged == 0 {
 				j.block(a.Name, fmt.Sprintf("it comes after add-on %s, whose pods are not ready", name), "apply again when they are")
 			} else if gate := j.byStep()[NewStepID(Cluster, component.AddonGate(name, nil).ID())]; gate != nil {
-				gate.Change.Action = resource.Wait // the changes on the hosts may fix it
+				gate.Change.Action = resource.Wait // the changes on the hosts may fix the add-on
 			}
 		}
 	}
@@ -54,8 +54,8 @@ func kubectl(verb string, o resource.Object) string {
 	return command
 }
 
-// checkRefusal blocks an object's add-on if the API server did not accept the dry run, unless
-// another change of this apply may remove the cause.
+// checkRefusal blocks an object's add-on if the API server rejected the dry run, unless another
+// change of this apply may remove the cause.
 func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Object) {
 	anyChange := func(is func(Item) bool) bool {
 		return slices.ContainsFunc(j.Items, func(other Item) bool {
@@ -66,7 +66,8 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 	case found.Failed != "" && !anyChange(mayRepairWebhook):
 		j.block(o.Owner, fmt.Sprintf("%s can't be changed now: %s (%s)", o.Title(), found.Failed, o.Place), "fix the webhook or policy that the message names, and apply again")
 	case found.Failed != "":
-		// It is retried until the timeout. The steps that may fix it must not wait for it.
+		// The object is retried until the timeout. The steps that may fix the cause must not wait
+		// for the object.
 		for _, other := range j.Items {
 			_, isGate := other.Step.Resource.(resource.Gate)
 			if i := slices.Index(other.Step.After, item.Step.ID()); i >= 0 && !isGate && AddonOf(other.Step.Resource) != "" {
@@ -77,7 +78,7 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 				other.Step.After = slices.DeleteFunc(slices.Clone(other.Step.After), func(id StepID) bool { return id == gate })
 			}
 		}
-	case found.Refused == "", j.Upgrade != nil: // it will be applied to API servers of the next version
+	case found.Refused == "", j.Upgrade != nil: // after an upgrade, the newer API servers may accept the object
 	case anyChange(func(other Item) bool { return mayChangeRefusal(other, o) }):
 	case found.Immutable:
 		j.block(o.Owner, fmt.Sprintf("%s: %s (%s)", o.Title(), found.Refused, o.Place),
@@ -87,8 +88,9 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 	}
 }
 
-// mayChangeRefusal is true of a change to an object's CRD, and of an upgrade whose hooks may
-// delete the object first.
+// mayChangeRefusal reports whether a change may make the API server accept an object. That is the
+// case for a change to the object's CRD, and for a release upgrade whose hooks may delete the
+// object first.
 func mayChangeRefusal(change Item, o resource.Object) bool {
 	switch r := change.Step.Resource.(type) {
 	case resource.Object:
@@ -99,7 +101,8 @@ func mayChangeRefusal(change Item, o resource.Object) bool {
 	return false
 }
 
-// mayRepairWebhook is true of any object that is applied, because it may be a part of the webhook's server.
+// mayRepairWebhook reports whether a change may fix a failing webhook. Any applied object counts,
+// because it may be part of the webhook's server.
 func mayRepairWebhook(change Item) bool {
 	_, applied := change.Step.Resource.(resource.Object)
 	return applied || deletesWebhook(change)
@@ -110,13 +113,13 @@ func deletesWebhook(change Item) bool {
 	return change.Change.Action == resource.Delete && o.Group() == "admissionregistration.k8s.io"
 }
 
-// dropBlocked takes the blocked add-ons out of the delta, together with the add-ons, deletions
-// and steps of the user's that need them. It must run after all edges are there.
+// dropBlocked removes the blocked add-ons from the delta, together with the add-ons, deletions and
+// user steps that depend on them. It must run after all edges have been added.
 func (j *addonJudge) dropBlocked() {
 	if len(j.blocked) == 0 {
 		return
 	}
-	items, dropped := j.byStep(), map[StepID]string{} // by the add-on that is to blame
+	items, dropped := j.byStep(), map[StepID]string{} // dropped maps a step to the add-on that blocks it
 	for more := true; more; {
 		more = false
 		for _, item := range j.Items {
@@ -150,7 +153,7 @@ func (j *addonJudge) dropBlocked() {
 	}
 }
 
-// neededCause returns the add-on that is to blame if an item needs a step that was dropped.
+// neededCause returns the add-on that blocks one of an item's dependencies, or "".
 func neededCause(item Item, items map[StepID]*Item, dropped map[StepID]string) string {
 	release, isRelease := item.Step.Resource.(resource.Release)
 	for _, id := range item.Step.After {

@@ -11,19 +11,20 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// removedFrom returns the deletion of an object that a release's step takes out of the release.
-// Helm deletes it, between its hooks; this step shows that, and deletes it if Helm did not.
+// removedFrom returns the deletion of an object that is removed from a release. Helm normally
+// deletes the object, between its hooks. This step shows the deletion in the plan, and deletes the
+// object if Helm did not.
 func removedFrom(release Item, name string) Item {
 	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true}.Remembered()}
 	change, _ := orphan.Diff(fact.Set{}) // never fails
 	return Item{Step: &Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, Change: &change}
 }
 
-// wantedObjects finds the step that wants an object, by the object's UID or identity.
+// wantedObjects finds the step that manages an object, by the object's UID or identity.
 type wantedObjects struct {
 	byUID map[string]StepID
-	// ByName has two entries for each object: with and without its namespace. The scope of a
-	// kind is known only when an object of it is looked up.
+	// byName has two entries for each object: with and without its namespace. Whether a kind is
+	// namespaced is known only when one of its objects is looked up.
 	byName map[component.ObjectIdentity]StepID
 }
 
@@ -60,11 +61,11 @@ func (j *addonJudge) wantedBy(w wantedObjects, id resource.ID) StepID {
 	return w.byName[component.Identify(o, live.ClusterScoped)]
 }
 
-// prune decides on the objects and releases that have left the inventory. It adds those of
-// add-ons to the delta, and returns the other orphans.
+// prune handles the objects and releases that were removed from the inventory. It adds the
+// deletions that belong to add-ons to the delta, and returns the other orphans.
 //
-// An object that the inventory still wants under another ID is only forgotten, after the step
-// that wants it has recorded it.
+// An object that the inventory still has under another ID is not deleted. Only its old record is
+// dropped, after the new step has recorded the object.
 func (j *addonJudge) prune(orphans []Item) (others []Item) {
 	wanted, seen := j.wantedObjects(), map[StepID]bool{}
 	for _, item := range j.Items {
@@ -104,7 +105,7 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 			others = append(others, item)
 			continue
 		case claimant != "":
-			j.postponeDeletion(orphan.Was, "the chart of add-on "+claimant+" is not rendered yet, and may have it")
+			j.postponeDeletion(orphan.Was, "the chart of add-on "+claimant+" is not rendered yet, and may contain it")
 			continue
 		case live.Keep || orphan.Stays():
 			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
@@ -128,18 +129,19 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 	return others
 }
 
-// isPolicyController is true of kube-router's objects, which the hosts' firewall rules wait for.
-// Earlier versions did not record the add-on's name.
+// isPolicyController reports whether an orphan is an object of kube-router. The hosts' firewall
+// rules wait for these objects. Earlier versions did not record the add-on's name.
 func isPolicyController(orphan resource.Orphan) bool {
 	o, _ := resource.ParseObjectID(orphan.Was)
 	return orphan.Record.Addon == component.PolicyAddon || orphan.Record.Addon == "" && o.Name == "kube-router"
 }
 
 func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
-	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s has left the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
+	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s was removed from the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
 }
 
-// uninstall completes the deletion of a release, and reports whether it belongs in the delta.
+// uninstall fills in the deletion of a release, and reports whether the deletion belongs in the
+// delta.
 func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 	id := item.Step.Resource.ID()
 	found, err := j.Observed.Cluster.Release(id.Name())
@@ -149,8 +151,8 @@ func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 	case found.Failed != "":
 		j.postponeDeletion(id, found.Failed)
 	case j.unrendered != "":
-		j.postponeDeletion(id, "the chart of add-on "+j.unrendered+" is not rendered yet, and may have its objects")
-	case found.Action == "": // somebody has uninstalled it
+		j.postponeDeletion(id, "the chart of add-on "+j.unrendered+" is not rendered yet, and may contain its objects")
+	case found.Action == "": // the release is already uninstalled
 		*item.Change = resource.Change{Action: resource.NoOp}
 		return true
 	default:
@@ -161,7 +163,7 @@ func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 			o, _ := resource.ParseObjectID(removal.Step.Resource.ID())
 			j.removed = append(j.removed, removal)
 			if step := j.wantedBy(wanted, o.ID()); step != "" && o.Kind != "Namespace" {
-				// If that add-on fails, this release stays.
+				// If the add-on that takes over the object fails, this release is kept.
 				item.Step.After, moved = append(item.Step.After, step), true
 			}
 		}

@@ -227,15 +227,15 @@ func OperatorFiles(inv *inventory.Inventory) []string {
 	return component.OperatorFiles(inv)
 }
 
-// PolicyFiles lists those of OperatorFiles that API servers are started with, and
-// whether they hold secrets.
+// PolicyFiles returns the files among OperatorFiles that configure the API servers, and whether
+// each holds secrets.
 func PolicyFiles(inv *inventory.Inventory) map[string]bool {
 	return component.PolicyFiles(inv)
 }
 
-// CheckPolicies reads files of the operator's machine as the API servers that would
-// be started with them do, and says all that is wrong with them, with file and
-// line. contents holds PolicyFiles, by path; one that is not there is not judged.
+// CheckPolicies parses the local policy files as the API servers would, and reports every error
+// with its file and line. contents holds the PolicyFiles by path. A file that is not in contents is
+// not checked.
 func CheckPolicies(inv *inventory.Inventory, contents map[string][]byte) hcl.Diagnostics {
 	return component.CheckPolicies(inv, contents)
 }

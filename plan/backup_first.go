@@ -14,11 +14,11 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// backupFirst adds a snapshot of etcd before an upgrade, a rotation or a change of etcd's
-// members. If no snapshot can be taken, the plan lists a risk and continues: the change
-// may be the repair.
+// backupFirst adds a snapshot of etcd before an upgrade, a rotation or a change of etcd's members.
+// If no snapshot can be taken, the plan shows a warning and continues, because the change may be
+// what repairs etcd.
 //
-// It runs after postpone, so that a postponed change takes no snapshot.
+// backupFirst runs after postpone, so that no snapshot is taken for a postponed change.
 func (d *Delta) backupFirst() {
 	inv := d.Plan.Inventory
 	label, change := d.riskyChange()
@@ -36,12 +36,13 @@ func (d *Delta) backupFirst() {
 	snapshot := &Step{Host: host, Resource: backup, Block: model.BlockBackup}
 	items := d.byStep()
 	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: layout.EtcdBackupCert}} {
-		// On a host that loses the etcd role, these are orphans and are removed last.
+		// On a host that loses the etcd role, the directory and the certificate are orphans and are
+		// removed last.
 		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.index().Has(host, needed.ID()) {
 			snapshot.After = model.SortedIDs(append(snapshot.After, id))
 		}
 	}
-	created, _ := backup.Diff(fact.Set{}) // it can't fail
+	created, _ := backup.Diff(fact.Set{}) // never fails
 	d.reorder(func(g *order.Graph) { g.AddSnapshot(Item{Step: snapshot, Change: &created}) })
 }
 

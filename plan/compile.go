@@ -9,24 +9,24 @@ import (
 
 // Compile returns the desired state of every host as a plan.
 //
-// The lock must hold a digest for each of Releases(inv) that the inventory does not pin; ProposeLock
-// returns such a lock. The plan shows it as a change of the lock file, whose current content is
-// before (nil if there is no file). files holds the content of each of OperatorFiles(inv).
+// lock must hold a digest for each of Releases(inv) that the inventory does not pin. ProposeLock
+// returns such a lock. before is the current content of the lock file, or nil if there is no file;
+// the plan shows the difference. files holds the content of each of OperatorFiles(inv).
 //
 // All errors are reported together as diagnostics, and the plan is then nil. The order of host
 // blocks affects only the order of steps, never the content of a file.
-func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, authorities Authorities, files map[string][]byte) (*Plan, hcl.Diagnostics) {
-	s, diags := component.Compile(inv, lock, before, authorities, files)
+func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, cas Authorities, files map[string][]byte) (*Plan, hcl.Diagnostics) {
+	s, diags := component.Compile(inv, lock, before, cas, files)
 	if s == nil {
 		return nil, diags
 	}
-	return &Plan{Inventory: inv, Steps: s.Steps, Addresses: s.Addresses, fingerprints: s.Fingerprints, keyring: s.Keyring, keys: authorities.EncryptionKeys(), pki: s.PKI}, diags
+	return &Plan{Inventory: inv, Steps: s.Steps, Addresses: s.Addresses, fingerprints: s.Fingerprints, keyring: s.Keyring, keys: cas.EncryptionKeys(), pki: s.PKI}, diags
 }
 
 // Rotate returns a plan for the rotation of a CA. That CA's approaching expiry does not block the
 // plan.
-func (p *Plan) Rotate(authority string) *Plan {
+func (p *Plan) Rotate(ca string) *Plan {
 	other := p.clone()
-	other.rotates = authority
+	other.rotates = ca
 	return other
 }

@@ -34,7 +34,7 @@ var impactOrder = []Impact{ImpactDataLoss, ImpactDecryption, ImpactHostRemoval, 
 type DestructiveChange struct {
 	Impact  Impact
 	Summary string // a full sentence that names the hosts or objects
-	Hint    string // how to avoid or prepare for it; may be empty
+	Hint    string // how to avoid the effect or prepare for it; may be empty
 }
 
 // Destructive returns the delta's destructive changes, the most severe first.
@@ -79,7 +79,8 @@ func firstNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// destructiveFor returns one change whose summary names all subjects, or none without subjects.
+// destructiveFor returns one change whose summary names all subjects. It returns nil if there are
+// no subjects.
 func destructiveFor(subjects []string, impact Impact, format, hint string) []DestructiveChange {
 	if len(subjects) == 0 {
 		return nil
@@ -228,8 +229,9 @@ func (d *Delta) shortenedRetention() []DestructiveChange {
 	return all
 }
 
-// decryptedResources compares the API servers' keys with the inventory and not with the planned
-// steps, because a problem such as a missing key file suppresses those steps.
+// decryptedResources reports resources that will be stored unencrypted. It compares the API
+// servers' keys with the inventory instead of the planned steps, because a problem such as a
+// missing key file suppresses those steps.
 func (d *Delta) decryptedResources() []DestructiveChange {
 	if d.Plan.Dismantles() {
 		return nil
@@ -247,7 +249,7 @@ func (d *Delta) decryptedResources() []DestructiveChange {
 	return destructiveFor(slices.Compact(names), ImpactDecryption, "all %s are decrypted and stored in etcd as plaintext", "to keep them encrypted, list them in `resources` of the `encryption` block")
 }
 
-// removedHosts also reports hosts that stay in the inventory and lose a role.
+// removedHosts reports the hosts that are removed from the cluster, and the hosts that lose a role.
 func (d *Delta) removedHosts() []DestructiveChange {
 	if d.Plan.Dismantles() {
 		return nil // see resetHosts
@@ -275,7 +277,7 @@ func (d *Delta) removedHosts() []DestructiveChange {
 	}
 	hint := "to keep a host, put its `host` block back into the inventory"
 	if d.Plan.reset != nil && len(d.Plan.reset.hosts) > 0 {
-		hint = "" // the command line names them
+		hint = "" // the user named the hosts on the command line
 	}
 	return slices.Concat(
 		destructiveFor(hosts, ImpactHostRemoval, "hosts are removed from the cluster: %s", hint),

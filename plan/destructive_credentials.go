@@ -17,17 +17,17 @@ import (
 // retiredKeys reports the last stage of a rotation, and shared secrets that are overwritten.
 func (d *Delta) retiredKeys() []DestructiveChange {
 	var all []DestructiveChange
-	for _, authority := range changesOfType[resource.Authority](d) {
+	for _, ca := range changesOfType[resource.Authority](d) {
 		switch {
-		case authority.Stage != resource.StageForget:
-		case authority.Name == AuthorityServiceAccount:
+		case ca.Stage != resource.StageForget:
+		case ca.Name == AuthorityServiceAccount:
 			all = append(all, DestructiveChange{ImpactCredentials, "service account tokens that the old key signed stop working",
 				"recreate the tokens that are stored in Secrets or used outside the cluster"})
-		case authority.Name == AuthorityKubernetes:
-			all = append(all, DestructiveChange{ImpactCredentials, fmt.Sprintf("kubeconfigs and certificates that the old CA %q signed stop working", authority.Name),
+		case ca.Name == AuthorityKubernetes:
+			all = append(all, DestructiveChange{ImpactCredentials, fmt.Sprintf("kubeconfigs and certificates that the old CA %q signed stop working", ca.Name),
 				"issue new kubeconfigs with `kinstall kubeconfig`"})
 		default:
-			all = append(all, DestructiveChange{ImpactCredentials, fmt.Sprintf("certificates that the old CA %q signed stop working", authority.Name),
+			all = append(all, DestructiveChange{ImpactCredentials, fmt.Sprintf("certificates that the old CA %q signed stop working", ca.Name),
 				"reissue the certificates of your own clients"})
 		}
 	}

@@ -50,7 +50,7 @@ func (d *Delta) outageCause(item Item) string {
 	case id == EtcdUnit && d.etcdVoters() == 1:
 		return fmt.Sprintf("the only etcd member, on %s, restarts", host)
 	case id == EtcdUnit && d.etcdVoters() == 2:
-		return fmt.Sprintf("etcd on %s restarts: one of two members is no quorum", host)
+		return fmt.Sprintf("etcd on %s restarts: one of two members is not a quorum", host)
 	case item.Step.Rollout != nil && item.Step.Rollout.Group == model.GroupBalancers && d.soleBalancer(host):
 		return fmt.Sprintf("the load balancer on %s restarts", host)
 	}

@@ -27,13 +27,14 @@ type Delta struct {
 	Problems []Problem
 	// Risks are warnings to review before an apply.
 	Risks []Problem
-	// Disruptions are the changes of settings that can do harm. Destructive includes them.
+	// Disruptions are the setting changes that can cause harm. Destructive includes them.
 	Disruptions []Disruption
 	// Health lists defects of the running cluster, and checks that could not run.
 	Health []HealthFinding
-	// BlockedAddons are left out of Items, because they would fail. Health has the reasons.
+	// BlockedAddons are the add-ons that are left out of Items because they would fail. Health has
+	// the reasons.
 	BlockedAddons []string
-	// Upgrade is the change of versions; nil where they stay.
+	// Upgrade describes the version changes. It is nil if no version changes.
 	Upgrade *Upgrade
 	// Leaving lists the hosts that are being removed.
 	Leaving []Departure
@@ -49,7 +50,7 @@ type Delta struct {
 	keyRecord   keyset.Record            // the control-plane nodes' current record of the cluster's keys
 }
 
-// Diff compares the plan with what was observed.
+// Diff compares the plan with the observed state.
 func (p *Plan) Diff(observed Observed) *Delta {
 	if p.Dismantles() {
 		return p.dismantle(observed)
@@ -87,7 +88,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.replaceAPIServersWithKubelets()
 	delta.Turns = delta.turns()
 	delta.checkExternalNetwork()
-	delta.checkSettings(observed.Cluster) // as observed, because a restore discards the delta's copy
+	delta.checkSettings(observed.Cluster) // not delta.Observed, which has no cluster facts during a restore
 	delta.postpone()
 	delta.backupFirst()
 	delta.refuseWrongMachines()
@@ -106,8 +107,8 @@ func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
 	return d
 }
 
-// findOrphans returns the deletions of recorded resources that the plan no longer has. Those that
-// carry pod traffic are returned separately. expanded are the objects of Helm releases.
+// findOrphans returns the deletions of recorded resources that the plan no longer has. Resources
+// that carry pod traffic are returned separately. expanded are the objects of Helm releases.
 func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (network, other []Item) {
 	p, observed := d.Plan, d.Observed
 	wanted := map[resource.ID]bool{} // reused for each host
@@ -213,7 +214,7 @@ func (d *Delta) diffStep(planned Step, found fact.Set) (Item, error) {
 	return Item{Step: &step, Change: &change}, nil
 }
 
-// activateGates turns on each gate that depends on a change.
+// activateGates enables each gate (health check) that depends on a change.
 func (d *Delta) activateGates() {
 	changed := map[StepID]bool{}
 	for i := range d.Items {
@@ -230,7 +231,7 @@ func (d *Delta) activateGates() {
 	}
 }
 
-// Summary counts what a delta would do.
+// Summary counts the changes of a delta.
 type Summary struct {
 	Create         int `json:"create"`
 	Change         int `json:"change"`
@@ -244,8 +245,8 @@ type Summary struct {
 	Unreachable    int `json:"unreachable"`
 	// Later is the number of changes that wait for unreachable hosts.
 	Later int `json:"later"`
-	// Of the resources that would change, those of the cluster's API and etcd's
-	// keys, and those on the operator's machine: they belong to no host.
+	// Cluster counts the changes to Kubernetes objects and etcd keys. Operator counts the changes
+	// on the local machine. Neither belongs to a host.
 	Cluster  int `json:"cluster"`
 	Operator int `json:"operator"`
 }

@@ -23,8 +23,8 @@ func encryptionQueries(h inventory.Host) []fact.Query {
 	return resource.EncryptionConfig{Path: layout.EncryptionFile}.Queries()
 }
 
-// StoredQueries ask which keys the objects in etcd are encrypted with. Every plan needs the
-// answer: after etcd's data was replaced, the API servers may be unable to read it.
+// StoredQueries returns the queries for the keys that the objects in etcd are encrypted with. Every
+// plan needs the answer: after etcd's data was replaced, the API servers may be unable to read it.
 func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	holders, _ := p.keyholders(observed)
 	unknown := func(string) (fact.Stored, bool) { return fact.Stored{}, false }
@@ -109,8 +109,8 @@ func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Pr
 		}
 	}
 	if missing {
-		return []Problem{{Host: Cluster, Summary: layout.EncryptionFile + ", with the keys that API servers encrypt with, is gone from every master",
-			Hint: "put it back from a backup, before an API server starts anew"}}
+		return []Problem{{Host: Cluster, Summary: layout.EncryptionFile + ", which holds the API servers' encryption keys, is missing on every control-plane node",
+			Hint: "restore the file from a backup before any API server restarts"}}
 	}
 	for _, key := range all {
 		if !key.Secret() || len(changes) == 0 && !slices.ContainsFunc(p.keyring.Keys(), key.Is) {
@@ -122,11 +122,11 @@ func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Pr
 		switch {
 		case !exists && given:
 		case !exists:
-			problems = append(problems, Problem{Host: Operator, Summary: fmt.Sprintf("%s is not there, and the API server of %s has the %s", name, user[key], key),
-				Hint: fmt.Sprintf("put it back from a backup; or write into it, readable by you alone, what stands as `secret` of %s in %s on %s", key.Name, layout.EncryptionFile, user[key])})
+			problems = append(problems, Problem{Host: Operator, Summary: fmt.Sprintf("%s is missing, but the API server of %s uses the %s", name, user[key], key),
+				Hint: fmt.Sprintf("restore the file from a backup. Or create it, readable only by you, with the `secret` value of %s in %s on %s", key.Name, layout.EncryptionFile, user[key])})
 		case file.Fingerprint != key.Fingerprint:
-			problems = append(problems, Problem{Host: Operator, Summary: fmt.Sprintf("%s is another key than the %s that the API server of %s has", name, key, user[key]),
-				Hint: "put the former file back, and give the new key a name of its own (encryption.key)"})
+			problems = append(problems, Problem{Host: Operator, Summary: fmt.Sprintf("%s differs from the %s that the API server of %s uses", name, key, user[key]),
+				Hint: "restore the previous file, and give the new key a different name (encryption.key)"})
 		}
 	}
 	return problems
@@ -144,7 +144,7 @@ func duplicateKMSProblems(changes []keyring.Change) []Problem {
 				}
 			}
 			if len(lists) > 1 {
-				return []Problem{{Host: Cluster, Summary: fmt.Sprintf("the resources that the %s encrypts can't be changed one by one: it may stand in one list of keys only", key),
+				return []Problem{{Host: Cluster, Summary: fmt.Sprintf("the resources that the %s encrypts can't be changed individually: a plugin may appear in only one key list", key),
 					Hint: "switch to the secretbox provider and apply; then switch back to the plugin with all resources. Removing the encryption block instead would store them as plaintext in between"}}
 			}
 		}
@@ -156,7 +156,7 @@ func duplicateKMSProblems(changes []keyring.Change) []Problem {
 func (p *Plan) withoutKeys() []Problem {
 	var problems []Problem
 	for _, host := range p.Elsewhere(inventory.RoleMaster) {
-		problems = append(problems, Problem{Host: host, Summary: "its API server has to have the keys of all others, which change, and -limit leaves the host out", Hint: "add it to -limit, or plan without"})
+		problems = append(problems, Problem{Host: host, Summary: "the encryption keys change, and every API server needs them, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
 	}
 	return problems
 }

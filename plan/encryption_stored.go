@@ -44,11 +44,12 @@ func (p *Plan) storedKeys(holders []keyring.Holder, observed Observed) (resource
 			stored := resource.KeyOf([]byte(prefix))
 			key, ok := p.findKey(stored, holders)
 			if key != resource.InTheClear() && !anyHolds(holders, key) {
-				// API servers get keys only with an encryption block, and a generated key would be the wrong one.
+				// API servers get keys only if the inventory has an encryption block. A newly
+				// generated key can't decrypt the data.
 				ok = ok && len(p.keyring) > 0 && (key.KMS() || key.Fingerprint != "")
 			}
 			if !ok {
-				problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("%s lie in etcd %s, which no API server has", name, keyring.StoredUnder(prefix)),
+				problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("%s are stored in etcd %s, which no API server has", name, keyring.StoredUnder(prefix)),
 					Hint: p.provideKeyHint(stored) + ". Then run:\nkinstall apply " + model.ShellWord(p.Inventory.Path)})
 				continue
 			}

@@ -15,8 +15,8 @@ import (
 
 var bootstrapID = resource.NewID(resource.KindFile, layout.BootstrapFile)
 
-// adjustForMembership adjusts a step, and the facts that it is compared with, for the planned etcd membership
-// changes. These affect the bootstrap file and the etcd unit.
+// adjustForMembership adapts a step, and the facts that it is compared with, to the planned changes
+// of etcd's members. Only the bootstrap file and the etcd unit are affected.
 func (d *Delta) adjustForMembership(step Step, facts fact.Set) (Step, fact.Set) {
 	switch step.Resource.ID() {
 	case bootstrapID:

@@ -15,9 +15,9 @@ import (
 var damagedData = regexp.MustCompile(`(?i)tocommit|raft log|bbolt|freepages|freelist|page\b|invalid database|checksum|crc mismatch|wal(?:pb)?:|` +
 	`snapshot file|snap\.db|recover v3 backend|corrupt|data inconsistency|already been bootstrapped`)
 
-// EtcdCrashHint returns the next step for a member that crashes with this log: replace it if
-// the others have a quorum, restore if they have none. It returns "" if the log has no
-// crash line or points to another cause, such as a bad flag.
+// EtcdCrashHint returns advice for an etcd member that crashes with this log. The advice is to
+// replace the member if the other members have a quorum, and otherwise to restore etcd. It returns
+// "" if the log has no crash line or points to another cause, such as a bad flag.
 func (d *Delta) EtcdCrashHint(host, log string) string {
 	inv, facts := d.Plan.Inventory, d.Observed.Facts(host)
 	line := fact.CrashLine(log)
@@ -27,7 +27,7 @@ func (d *Delta) EtcdCrashHint(host, log string) string {
 	condition := "the member's data is damaged or was rolled back. "
 	if !damagedData.MatchString(line) {
 		if unit, _ := facts.Unit(layout.EtcdService); fact.Hint(log) != "" || unit.Running() && unit.Trouble() == "" {
-			return "" // a member that was healthy before this apply crashes because of the change
+			return "" // the member was healthy before this apply, so the change caused the crash
 		}
 		condition = "`journalctl -u etcd` has the full log. The following helps if the member's data is damaged. "
 	}

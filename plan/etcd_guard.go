@@ -30,7 +30,7 @@ done
 [ $# = 0 ] || ls -t -- "$@" | sed 's|/wal/[^/]*$||; s|^|moved |' | uniq
 `
 
-// etcdDataQueries ask a member for its data and for the history of its snapshots.
+// etcdDataQueries returns the queries for a member's data and the history of its snapshots.
 func etcdDataQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleEtcd) {
 		return nil
@@ -68,7 +68,8 @@ func (d *Delta) EtcdDataProblems() []Problem {
 	return append(d.missingEtcdData(), diverged...)
 }
 
-// missingEtcdData reports members that have lost their data and have no quorum to get it from.
+// missingEtcdData reports members that have lost their data when there is no quorum to copy the
+// data from.
 func (d *Delta) missingEtcdData() []Problem {
 	inv := d.Plan.Inventory
 	var empty, lost, snapshots []string
@@ -159,7 +160,8 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	item.Step.Resource = unit
 }
 
-// protectEtcdData adds the problems, hints and permits that concern etcd's data.
+// protectEtcdData adds the problems and hints about etcd's data. It also allows new members to
+// start without data.
 func (d *Delta) protectEtcdData() {
 	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // listed first because they cause other problems
 	if found, err := d.Observed.Cluster.EtcdMembers(); err == nil && found.Quorum && d.EtcdHistoryUnchecked() {

@@ -83,8 +83,8 @@ func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
 	return nil
 }
 
-// divergence says why the database does not continue the host's history, or returns "" if
-// it does. checked is false if the facts about the cluster are not enough to tell.
+// divergence explains why etcd's database is not a continuation of the host's snapshots, or returns
+// "" if it is. checked is false if the cluster's facts are not enough to decide.
 func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	found, err := cluster.EtcdMembers()
 	switch {
@@ -107,9 +107,9 @@ func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	return "", true
 }
 
-// CheckEtcdHistory reports a database that does not continue the history of the snapshots
-// on the hosts. cluster holds etcd's answers, which must be newer than those of the hosts.
-// checked is false if an answer is missing.
+// CheckEtcdHistory reports an etcd database that lacks data which the hosts' snapshots have.
+// cluster holds etcd's answers, which must be newer than the hosts' facts. checked is false if an
+// answer is missing.
 func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked bool) {
 	if d.Plan.restores != nil {
 		return nil, true
@@ -153,16 +153,16 @@ func (d *Delta) EtcdHistoryUnchecked() bool {
 	return !checked
 }
 
-// acceptCommand marks all snapshots on a host as those of an earlier history. Its argument
-// is the quoted backup directory.
+// acceptCommand marks all snapshots on a host as part of an earlier history. Its argument is the
+// quoted backup directory.
 const acceptCommand = "cd %[1]s && ls etcd-*.db >.earlier-history"
 
 func acceptHint(inv *inventory.Inventory, hosts []string) string {
 	return fmt.Sprintf("run `"+acceptCommand+"` on %s", quoted(inv.Backup.Directory), model.Enumerate(hosts))
 }
 
-// acceptScript is acceptCommand for a host that may have no snapshots. It also clears the
-// failure of a backup that refused to continue the earlier history.
+// acceptScript is acceptCommand for a host that may have no snapshots. It also resets the failed
+// state of the backup service, which fails when the history has diverged.
 func acceptScript(inv *inventory.Inventory) string {
 	return fmt.Sprintf("if ls %[1]s/etcd-*.db >/dev/null 2>&1; then\n\t("+acceptCommand+" && sync .earlier-history .)\n\tsystemctl reset-failed %[2]s 2>/dev/null || true\nfi\n",
 		quoted(inv.Backup.Directory), layout.BackupService)

@@ -52,7 +52,7 @@ func (p *Plan) ElsewhereAsked() []string {
 	})
 }
 
-// Elsewhere returns the hosts with a role that a limited plan excludes, in inventory order. The
+// Elsewhere returns the hosts that have this role and that -limit excludes, in inventory order. The
 // role "" matches all hosts.
 func (p *Plan) Elsewhere(role string) []string {
 	var names []string
@@ -83,8 +83,8 @@ func LacksData(inv *inventory.Inventory, facts fact.Set) bool {
 // memberChanges computes the changes that make etcd's member list match the inventory, or the
 // problems that block them.
 //
-// If etcd answers, its own list is authoritative. If it does not, etcd does not exist yet, its
-// first start was interrupted, or it is down. Then only the hosts' facts are checked, and no
+// If etcd answers, its own list is authoritative. If etcd does not answer, it is not installed yet,
+// its first start was interrupted, or it is down. Then only the hosts' facts are checked, and no
 // membership change is planned.
 func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) {
 	if len(p.Inventory.With(inventory.RoleEtcd)) == 0 {
@@ -136,7 +136,7 @@ func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Pro
 	var problems []Problem
 	for _, s := range memberHosts {
 		if s.Whose.ClusterID == answering {
-			problems = append(problems, Problem{Host: s.Host, Summary: fmt.Sprintf("its etcd goes on with the data of an earlier cluster; %s have begun another one together", model.Enumerate(hosts[most])),
+			problems = append(problems, Problem{Host: s.Host, Summary: fmt.Sprintf("its etcd still runs with the data of an earlier cluster; %s have formed a new cluster", model.Enumerate(hosts[most])),
 				Hint: fmt.Sprintf("first check which cluster has your objects. If this one does, keep it with `kinstall restore FILE -from %s`. Otherwise move its data aside on the host, which takes the earlier cluster's objects out of service, and apply again:\n%s", s.Host, membership.MoveAside(s.Directory))})
 		}
 	}
@@ -194,7 +194,7 @@ func (p *Plan) withoutServers(changes []membership.Change, found fact.EtcdMember
 	}
 	var problems []Problem
 	for _, host := range p.Elsewhere(inventory.RoleMaster) {
-		problems = append(problems, Problem{Host: host, Summary: "its API server is to learn of the change of etcd's members, and -limit leaves the host out", Hint: "add it to -limit, or plan without"})
+		problems = append(problems, Problem{Host: host, Summary: "etcd's members change, and every API server needs the new list, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
 	}
 	return problems
 }
@@ -229,22 +229,22 @@ func guessMembers(p *Plan, observed Observed) []Problem {
 		switch {
 		case !h.Has(inventory.RoleEtcd):
 			if WasMember(inv, facts) {
-				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has the data of a member of etcd in %s and not the role `etcd`; whether it is one still can't be asked, because etcd does not answer", inv.Etcd.DataDir),
+				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has etcd member data in %s but not the role `etcd`; etcd does not answer, so kinstall can't check whether the host is still a member", inv.Etcd.DataDir),
 					Hint: "give the host the role `etcd` again, and start etcd. Only if it was already removed from etcd, move its data aside on the host; if it is still a member, etcd loses a vote and possibly its latest data:\n" + membership.MoveAside(layout.MemberDirectory(inv))})
 			}
 		case LacksData(inv, facts):
 			if lived && inPlan && !hasHeldData(facts) { // missingEtcdData reports hosts that lost their data
-				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has no data of etcd (%s is not there), though the cluster has lived, and etcd does not answer", layout.MemberDirectory(inv)),
+				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has no etcd data (%s is missing) although the cluster has run before, and etcd does not answer", layout.MemberDirectory(inv)),
 					Hint: "start the members that have their data. If the role `etcd` is new on this host, remove it until etcd answers. If `data_dir` was changed, change it back. If no member has data, restore a backup (`kinstall restore`); everything written since that backup is lost"})
 			}
 		case len(facts.Host.State.Resources) == 0 && exists(facts, layout.MemberDirectory(inv)) && !exists(facts, layout.BootstrapFile):
-			problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has the data of an earlier etcd in %s, with which the new cluster would begin", layout.MemberDirectory(inv)),
+			problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("has leftover etcd data in %s, which the new cluster would start with", layout.MemberDirectory(inv)),
 				Hint: "check that this is the right machine, and that the earlier cluster is no longer in use: it loses this member. Then move the data aside on the host:\n" + membership.MoveAside(layout.MemberDirectory(inv))})
 		default:
 			other := initialClusterOf(facts, begun)
 			if other != "" && !said[other] {
 				said[other] = true
-				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("its etcd was begun with the members %s, the inventory says %s; etcd does not answer", other, membersOf(begun)),
+				problems = append(problems, Problem{Host: h.Name, Summary: fmt.Sprintf("its etcd was bootstrapped with the members %s, but the inventory specifies %s; etcd does not answer", other, membersOf(begun)),
 					Hint: fmt.Sprintf("revert the hosts' roles and addresses, and start etcd. If the other members are lost, keep this member's data with `%s`. Only if the first installation was interrupted, move the data aside on each member; the cluster then starts without any objects:\n%s",
 						p.restoreCommand("-from", h.Name), membership.MoveAside(layout.MemberDirectory(inv)))})
 			}
@@ -286,7 +286,7 @@ func checkNewEtcdCluster(p *Plan, observed Observed, begun map[string]bool) []Pr
 	if !atWork || len(founders) == 0 || len(silent) == 0 {
 		return nil
 	}
-	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("etcd does not answer, and %s can't be asked: if its data is there, %s would found another etcd beside it", model.Enumerate(silent), model.Enumerate(founders)),
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("etcd does not answer, and %s can't be reached: if etcd's data is there, %s would create a second etcd cluster", model.Enumerate(silent), model.Enumerate(founders)),
 		Hint: fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", model.Enumerate(silent))}}
 }
 

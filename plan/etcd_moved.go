@@ -14,9 +14,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// movedMembers recognizes etcd members that kept their data and got new addresses. etcd stores its
-// members' addresses, and needs a quorum at the old ones to change them. Without that quorum, the
-// only fix is to restore the latest data with the new addresses.
+// movedMembers detects etcd members that kept their data and got new addresses. etcd stores its
+// members' addresses, and changing them needs a quorum at the old addresses. Without that quorum,
+// the only fix is to restore the latest data with the new addresses.
 func (p *Plan) movedMembers(observed Observed) []Problem {
 	inv := p.Inventory
 	members := inv.With(inventory.RoleEtcd)
@@ -64,9 +64,9 @@ func (d *Delta) apiServersMoved() bool {
 // controlPlaneGroups are the rolling updates that keep the API available.
 var controlPlaneGroups = []string{model.GroupAPIServers, model.GroupControllers, model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupControlPlaneRuntimes, model.GroupControlPlaneKubelets}
 
-// restartsTogether reports whether an item is changed without a rolling update, because the
-// API is down anyway. Each member would otherwise wait for peers that can't be healthy
-// before they have been changed too. Workers keep their rolling updates.
+// restartsTogether reports whether an item is changed without a rolling update, because the API is
+// down anyway. In a rolling update, each member would wait for peers that can't be healthy until
+// they are changed too. Workers keep their rolling updates.
 func (d *Delta) restartsTogether(item Item) bool {
 	return slices.Contains(controlPlaneGroups, item.Step.Rollout.Group) && (d.Plan.restores != nil || d.apiServersMoved())
 }

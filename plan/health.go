@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// HealthFinding is a defect of the running cluster, or a check that could not run.
-// Unlike a Problem it does not block an apply, which may be what fixes it.
+// HealthFinding is a defect of the running cluster, or a check that could not run. Unlike a
+// Problem, it does not block an apply, because the apply may fix the defect.
 type HealthFinding struct {
 	Host    string `json:"host"` // or "(cluster)"
 	Summary string `json:"summary"`
@@ -27,7 +27,7 @@ func (d *Delta) HealthUnknown() bool {
 	return d.Observed.ClusterErr != nil || slices.ContainsFunc(d.Health, func(f HealthFinding) bool { return f.Unknown })
 }
 
-// healthQueries ask the API whether a new pod would start.
+// healthQueries returns the API queries that show whether a new pod would start.
 func healthQueries(inv *inventory.Inventory) []fact.Query {
 	if !inv.Kubernetes() {
 		return nil
@@ -35,7 +35,7 @@ func healthQueries(inv *inventory.Inventory) []fact.Query {
 	return append(DNSServiceQueries(inv), fact.Query{Kind: fact.KindHealth, Args: dnsAddresses(inv)})
 }
 
-// healthJudge turns evidence into findings, and adds the repairs that are safe to a delta.
+// healthJudge turns observed facts into findings, and adds safe repairs to a delta.
 type healthJudge struct {
 	*Delta
 	found fact.Health
@@ -71,7 +71,8 @@ func (j *healthJudge) report(host, summary, hint string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: hint})
 }
 
-// reportRepair reports a defect that a step repairs. The action completes "kinstall apply …".
+// reportRepair reports a defect that a step repairs. action is the rest of a sentence that begins
+// with "kinstall apply".
 func (j *healthJudge) reportRepair(host, summary string, step *Item, action string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID()})
 }
@@ -89,8 +90,9 @@ func (j *healthJudge) item(id StepID) *Item {
 	return j.items[id]
 }
 
-// mayRestart is false during a rotation, which advances only when a plan has no other
-// changes: a restart that does not help would be repeated forever.
+// mayRestart reports whether a repair may restart a component. During a rotation it may not: a
+// rotation advances only when a plan has no other changes, so a restart that does not help would
+// block it forever.
 func (j *healthJudge) mayRestart() bool { return j.Plan.rotates == "" }
 
 func (j *healthJudge) webhooks() {

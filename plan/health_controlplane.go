@@ -60,7 +60,7 @@ func (j *healthJudge) defaultRBAC() {
 // controllers reports a controller manager or scheduler that runs but does not act.
 func (j *healthJudge) controllers() {
 	if len(j.found.RBAC) > 0 {
-		return // that is the likely cause, and it is reported
+		return // missing RBAC rules are the likely cause, and are already reported
 	}
 	inv := j.Plan.Inventory
 	args := map[string]map[string]string{layout.ControllerPod: inv.ControllerManager.Args, layout.SchedulerPod: inv.Scheduler.Args}
@@ -148,8 +148,8 @@ func (j *healthJudge) unitUptime(host, name string) time.Duration {
 }
 
 // verifyControllers checks the controller manager and the scheduler when the only API server or the
-// only etcd member restarts. They exit if no API server answers for ten seconds, and the kubelet
-// backs off before it restarts them.
+// only etcd member restarts. Both components exit if no API server answers for ten seconds, and the
+// kubelet backs off before it restarts them.
 func (d *Delta) verifyControllers() {
 	inv := d.Plan.Inventory
 	masters := inv.With(inventory.RoleMaster)
@@ -170,7 +170,7 @@ func (d *Delta) verifyControllers() {
 	for _, name := range []string{layout.ControllerPod, layout.SchedulerPod} {
 		if item := items[NewStepID(masters[0].Name, layout.PodID(name))]; item != nil && item.Change.Action == resource.NoOp {
 			item.Change.Action = resource.Verify
-			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "may end while no API server answers"})
+			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "may exit while no API server answers"})
 		}
 	}
 }

@@ -135,7 +135,8 @@ func (j *healthJudge) coreDNS() {
 			j.report(Cluster, denied, "check your authorizers: `kubectl auth can-i -A "+j.found.DNSDenied+" --as system:serviceaccount:kube-system:coredns` shows the reason")
 		}
 	}
-	// A restart of the API server, or of the kubelet, which issues new tokens, may have fixed it.
+	// Ignore rejections from before the last restart of the API server or the kubelet. The restart
+	// may have fixed the cause, because a kubelet issues new tokens.
 	i := slices.IndexFunc(j.found.DNSRejected, func(pod fact.RejectedPod) bool {
 		uptime, _ := j.uptime(layout.APIServerPod)
 		return pod.Age <= min(uptime, j.unitUptime(pod.Node, KubeletUnit))

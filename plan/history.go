@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/keyring"
 )
 
-// keepsHistory reports whether a host stores the apply history. The hosts of ControlPlane do; if
-// there are none, the first three hosts of the inventory do.
+// keepsHistory reports whether a host stores the apply history. The hosts that ControlPlane returns
+// store it. If there are none, the first three hosts of the inventory store it.
 func (p *Plan) keepsHistory(h inventory.Host) bool {
 	switch x := p.index(); {
 	case p.fingerprints == nil:
@@ -41,7 +41,7 @@ func historyQueries(p *Plan, h inventory.Host) []fact.Query {
 type storedHistory struct {
 	log       history.Log // the newest copy
 	installed []string    // hosts of this cluster that keep a copy, or should
-	fresh     []string    // hosts that will keep one once they are installed
+	fresh     []string    // hosts that will keep a copy once they are installed
 	inSync    bool        // all installed hosts have the newest copy
 	err       error       // why a copy is unreadable; nil if another copy is readable
 }
@@ -165,8 +165,8 @@ func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 	return HistoryFile{hosts, next.Format()}
 }
 
-// appendRun records a run. A setting that the run undoes keeps its recorded value until it is
-// undone everywhere, so that the next plan of an outdated inventory warns again.
+// appendRun records a run. If the run reverts a setting, the recorded value is kept until the
+// revert is complete on all hosts. The next plan from an outdated inventory then warns again.
 func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log {
 	complete := succeeded && !d.Plan.limited && len(d.Unreachable) == 0 && d.Plan.restores == nil
 	if s.log.Settings == nil && len(s.installed) > 0 {
@@ -184,9 +184,9 @@ func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log 
 	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, pending)
 }
 
-// settingsBeforeHistory estimates the settings of a cluster that an earlier version installed:
-// the inventory's, without the hosts and the encryption that this delta adds. These are the two
-// changes that are most harmful to undo.
+// settingsBeforeHistory estimates the settings of a cluster that has no history because an earlier
+// version installed it. The estimate is the inventory's settings, without the hosts and the
+// encryption that this delta adds. Undoing those two changes would do the most harm.
 func (d *Delta) settingsBeforeHistory() map[string]string {
 	added := map[string]bool{}
 	for name, o := range d.Observed.Hosts {

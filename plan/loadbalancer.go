@@ -10,7 +10,8 @@ import (
 )
 
 // oldPort returns the port that a host's balancer currently listens on, or 0 if that port is
-// unknown or already the desired one. The configuration's content is observed only if it differs.
+// unknown or already the desired port. The configuration file's content is observed only if it
+// differs from the plan.
 func (d *Delta) oldPort(host string) int {
 	inv := d.Plan.Inventory
 	b, _ := component.BalancerOf(inv)
@@ -38,8 +39,8 @@ func (d *Delta) withOldPorts(r *Rollout) *Rollout {
 	return &own
 }
 
-// replaceBalancers tells a new load balancer's unit which old balancer it replaces on its host. The
-// old one keeps listening until the new one takes over the port.
+// replaceBalancers records, in a new load balancer's unit, which old balancer it replaces on its
+// host. The old balancer keeps listening until the new one takes over the port.
 func (d *Delta) replaceBalancers(gone []Item) {
 	next, balanced := component.BalancerOf(d.Plan.Inventory)
 	if !balanced {

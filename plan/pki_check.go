@@ -20,9 +20,8 @@ var trustFiles = map[string]string{
 	AuthorityKubernetes: layout.CAFile, AuthorityEtcd: layout.EtcdCAFile, AuthorityFrontProxy: layout.FrontProxyCAFile, AuthorityServiceAccount: layout.SaPublicFile,
 }
 
-// trustedKeys returns the keys that kinstall has installed on a host for one CA. It
-// returns nil if the host has none, or if someone edited the file: that is drift, and
-// apply repairs it.
+// trustedKeys returns the keys that kinstall has installed on a host for one CA. It returns nil if
+// the host has none, or if someone edited the file. Such an edit is drift, which apply repairs.
 func (p *Plan) trustedKeys(facts fact.Set, name string) []string {
 	path, state := trustFiles[name], facts.Host.State
 	file, err := facts.File(path)
@@ -36,7 +35,7 @@ func (p *Plan) trustedKeys(facts fact.Set, name string) []string {
 	return keyset.Trusted(file.Content)
 }
 
-// trustedByHosts returns trustedKeys for each of the hosts that has some.
+// trustedByHosts returns the result of trustedKeys for each host that has any keys.
 func (p *Plan) trustedByHosts(observed Observed, hosts []*inventory.Host, name string) [][]string {
 	var all [][]string
 	for _, h := range hosts {
@@ -49,8 +48,8 @@ func (p *Plan) trustedByHosts(observed Observed, hosts []*inventory.Host, name s
 	return all
 }
 
-// KeyRecord returns the current record of the cluster's keys, and the hosts that have a
-// copy with that record and can decrypt it. The record is zero if no host has one.
+// KeyRecord returns the current record of the cluster's keys. hosts are those whose copy of the pki
+// directory has that record and can be decrypted. The record is zero if no host has one.
 func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []string) {
 	var records []keyset.Record
 	var holders []string // "" where the key is missing
@@ -202,7 +201,7 @@ func (d *Delta) checkRetiredEncryptionKey() []Problem {
 	for _, h := range holders {
 		for name := range h.Ring {
 			if h.Ring.Of(name)[0].Name == wanted {
-				return nil // it still encrypts: the rotation is not finished, and may be undone
+				return nil // the key is still in use: the rotation is not finished, and may be undone
 			}
 		}
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // PKIPlan returns a plan that only compares the pki directory with the control-plane
-// nodes, for commands that compile nothing. See Plan.CheckPKI. authorities may be nil.
-func PKIPlan(inv *inventory.Inventory, authorities Authorities) *Plan {
-	p := &Plan{Inventory: inv, pki: component.NewPKICopy(inv, authorities)}
+// nodes, for commands that compile nothing. See Plan.CheckPKI. cas may be nil.
+func PKIPlan(inv *inventory.Inventory, cas Authorities) *Plan {
+	p := &Plan{Inventory: inv, pki: component.NewPKICopy(inv, cas)}
 	if p.pki == nil {
 		p.pki = &resource.PKICopy{}
 	}

@@ -58,7 +58,7 @@ func (p *Plan) index() *model.Index {
 	return p.cached
 }
 
-// Limit returns the plan for some hosts only. It keeps the steps on the local machine, and the
+// Limit returns the plan for the given hosts only. It keeps the steps on the local machine, and the
 // cluster's steps unless they concern an excluded host. Edges to removed steps are dropped.
 func (p *Plan) Limit(hosts []string) *Plan {
 	if len(hosts) == 0 {

@@ -8,7 +8,7 @@ import (
 )
 
 // runPreflight runs the preflight checks. It also plans the changes of etcd's members and of the
-// encryption keys, because those can fail with a problem too.
+// encryption keys, because planning them can report problems too.
 func (d *Delta) runPreflight() {
 	p, x, observed := d.Plan, d.Plan.index(), d.Observed
 	var memberProblems, keyProblems []Problem

@@ -18,7 +18,7 @@ func (p *Plan) Queries(host string) []fact.Query {
 		queries = append(queries, hostQueries(p, h)...)
 	}
 	asked := fact.Merge(queries...)
-	if host == Cluster && len(asked) > 0 { // else nobody needs the API
+	if host == Cluster && len(asked) > 0 { // otherwise nothing needs the API
 		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p), healthQueries(p.Inventory))
 	}
 	if host != Cluster || !p.limited || len(asked) == 0 {
@@ -43,8 +43,8 @@ func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	}
 }
 
-// clusterRecord returns what the control-plane nodes have recorded of an object or a release,
-// even if -limit leaves them out.
+// clusterRecord returns the control-plane nodes' record of an object or a release. It also reads
+// nodes that -limit excludes.
 func (p *Plan) clusterRecord(observed Observed, id resource.ID) (fact.Record, bool) {
 	for _, h := range ControlPlane(p.Inventory) {
 		facts, _ := observed.Learnt(h.Name)
@@ -55,8 +55,8 @@ func (p *Plan) clusterRecord(observed Observed, id resource.ID) (fact.Record, bo
 	return fact.Record{}, false
 }
 
-// AddonQueries returns the questions for the API that depend on the hosts' records: one for each
-// release, wanted or not, and one for each object that has left the inventory.
+// AddonQueries returns the API queries that depend on the hosts' records: one for each desired or
+// recorded release, and one for each object that was removed from the inventory.
 func (p *Plan) AddonQueries(observed Observed) []fact.Query {
 	var queries []fact.Query
 	shared, wanted := p.index().ClusterState(observed), map[resource.ID]bool{}

@@ -28,8 +28,8 @@ func (p *Plan) Forget(hosts []string) *Plan {
 }
 
 // Departures returns the hosts that control-plane nodes have recorded and the inventory no longer
-// lists, sorted by name. A limited plan has none. A restore has none either, because no API server
-// could drain the nodes; the next apply removes them.
+// lists, sorted by name. A plan with -limit removes no hosts. Neither does a restore, because no
+// API server could drain the nodes; the next apply removes them.
 func (p *Plan) Departures(observed Observed) []Departure {
 	return p.departures(p.index().ClusterState(observed))
 }
@@ -91,11 +91,11 @@ func checkDepartures(p *Plan, observed Observed, leaving []Departure) []Problem 
 	var problems []Problem
 	inv := p.Inventory
 	for _, l := range leaving {
-		forget := fmt.Sprintf("if the machine is gone for good, say so: -forget %s", l.Name)
-		prefix := "left the inventory, "
+		forget := fmt.Sprintf("if the machine is permanently lost, use -forget %s", l.Name)
+		prefix := "was removed from the inventory, "
 		if l.Block != nil {
-			forget = fmt.Sprintf("if the machine is gone for good, remove its block, and apply with -forget %s", l.Name)
-			prefix = "is to leave, "
+			forget = fmt.Sprintf("if the machine is permanently lost, remove its block and apply with -forget %s", l.Name)
+			prefix = "is being removed, "
 		}
 		say := func(hint, format string, args ...any) {
 			problems = append(problems, Problem{Host: l.Name, Summary: prefix + fmt.Sprintf(format, args...), Hint: hint})
@@ -104,36 +104,36 @@ func checkDepartures(p *Plan, observed Observed, leaving []Departure) []Problem 
 		if i := slices.IndexFunc(inv.Hosts, func(h inventory.Host) bool {
 			return h.Address.String() == l.Address && h.SSH.Port == l.Port
 		}); i >= 0 && !l.Forgotten {
-			say("a node keeps its name for life: call the host "+l.Name+" again; or take it out of the inventory, apply, and add it under its new name",
-				"and %s is at its address %s: a host can't be renamed", inv.Hosts[i].Name, l.Address)
+			say("a node's name can't change: name the host "+l.Name+" again; or remove it from the inventory, apply, and then add it under its new name",
+				"but %s has its address %s: a host can't be renamed", inv.Hosts[i].Name, l.Address)
 			continue
 		}
 		if e := inv.Cluster.Endpoint; e.Host == l.Address || e.Address.IsValid() && e.Address.String() == l.Address {
-			say("let `endpoint` lead to a host that stays, or to a load balancer on one, first",
-				"and cluster.endpoint leads to it (%s): all clients of the API would be cut off", e)
+			say("first point `endpoint` to a remaining host, or to a load balancer on one",
+				"but cluster.endpoint points to it (%s): all API clients would lose access", e)
 		}
 		if inv.Kubernetes() {
 			switch node, err := observed.Cluster.Node(l.Name); {
 			case err != nil && (slices.Contains(l.Roles, inventory.RoleMaster) || slices.Contains(l.Roles, inventory.RoleWorker)):
-				say("bring the API back first", "and its node can't be drained: the API server does not answer")
+				say("make the API server available first", "but its node can't be drained: the API server does not answer")
 			case node.Exists && !l.Forgotten:
 				problems = append(problems, preflight.BarePods(l.Name, node.Pods)...)
 				if arriving := arriving(p, observed); inv.Network.Bridged() && len(arriving) > 0 {
-					hint := "one after the other: put the host block back, apply, and remove it then"
+					hint := "make one change at a time: restore the host block and apply, then remove the block"
 					if l.Block != nil {
-						hint = fmt.Sprintf("remove the block of %s first, if that was reset already; else apply before", strings.Join(arriving, ", "))
+						hint = fmt.Sprintf("if %s was already reset, remove its block first; otherwise run apply first", strings.Join(arriving, ", "))
 					}
 					say(hint,
-						"while %s would come: where pods are would change on all hosts before its own have gone", strings.Join(arriving, ", "))
+						"but the same apply adds %s: pod routes would change on all hosts before this node is drained", strings.Join(arriving, ", "))
 				}
 			}
 		}
 		switch state := o.Facts.Host.State; {
 		case l.Forgotten:
 		case o.Err != nil:
-			say("bring it back, and apply again; or, "+forget, "and can't be reached at %s: %s", net.JoinHostPort(cmp.Or(l.SSHAddress, l.Address), strconv.Itoa(l.Port)), strings.TrimPrefix(o.Err.Error(), l.Name+": "))
+			say("make the host reachable and apply again; or, "+forget, "but can't be reached at %s: %s", net.JoinHostPort(cmp.Or(l.SSHAddress, l.Address), strconv.Itoa(l.Port)), strings.TrimPrefix(o.Err.Error(), l.Name+": "))
 		case state.Cluster != "" && state.Cluster != inv.Cluster.Name:
-			say("forget it here: -forget "+l.Name, "and belongs to the cluster %q by now", state.Cluster)
+			say("remove its record from this cluster: -forget "+l.Name, "but now belongs to the cluster %q", state.Cluster)
 		}
 	}
 	return append(problems, checkMasters(p, observed)...)
@@ -177,6 +177,6 @@ func checkMasters(p *Plan, observed Observed) []Problem {
 		return nil
 	}
 	names := slices.Sorted(maps.Keys(nodes))
-	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("all masters of the inventory are new, but %s %s of a cluster that lives: another one would be founded", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
-		Hint: "keep a master that serves until the new ones do: add them, apply, and remove the old ones then. If those are lost for good, install the nodes anew"}}
+	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("all control-plane nodes in the inventory are new, but %s %s of an existing cluster: this would create a second cluster", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
+		Hint: "keep a healthy control-plane node until the new ones run: add them, apply, and then remove the old ones. If the old ones are permanently lost, reinstall the nodes"}}
 }

@@ -78,7 +78,7 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 	for id := range p.index().ClusterState(observed).Resources {
 		if id := resource.ID(id); id.Kind() == resource.KindHost {
 			if _, stays := p.index().Host(id.Name()); !stays {
-				delta.Risks = append(delta.Risks, Problem{Host: id.Name(), Summary: "left the inventory, and is not reset with the others", Hint: "put its block back first, or leave the machine as it is"})
+				delta.Risks = append(delta.Risks, Problem{Host: id.Name(), Summary: "was removed from the inventory, so it is not reset with the other hosts", Hint: "restore its host block first, or leave the machine as it is"})
 			}
 		}
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A restore replaces etcd's data and nothing else: CAs and keys always come from pki.dir.
-// The checks here compare the backup with that directory and with the inventory. Encryption
-// keys are checked in storedkeys.go.
+// A restore replaces etcd's data and nothing else: CAs and keys always come from pki.dir. The
+// checks here compare the backup with that directory and with the inventory. Encryption keys are
+// checked in encryption_stored.go.
 
 // checkBackup returns the reasons why the backup can't be restored to this cluster.
 func (p *Plan) checkBackup() []Problem {
@@ -64,8 +64,8 @@ func (p *Plan) checkBackupVersions() []Problem {
 	return problems
 }
 
-// backupSharesNoCA reports whether the backup names its CAs and shares neither a CA nor the
-// service account key with pki.dir. A rotation replaces only one of them.
+// backupSharesNoCA reports whether the backup's CAs are known, and the backup shares neither a CA
+// nor the service account key with pki.dir. A rotation replaces only one of these keys at a time.
 func (p *Plan) backupSharesNoCA() bool {
 	contents := p.restores.Contents
 	if !p.Inventory.Kubernetes() { // its only CA may have been rotated
@@ -126,7 +126,7 @@ func publicKeysIn(bundle []byte) []string {
 	return keys
 }
 
-// backupRisks lists what has changed since the backup, and what could not be checked.
+// backupRisks warns about changes since the backup, and about checks that could not run.
 func (p *Plan) backupRisks() []Problem {
 	if p.restores == nil || !p.Inventory.Kubernetes() {
 		return nil

@@ -40,8 +40,8 @@ type KeptFile struct {
 	Secret bool   // the saved copy is deleted as soon as no rollback needs it
 }
 
-// turns returns the members that need a rolling update: those that are running, or were before. New
-// members start without waiting, because the others may need them.
+// turns returns the members that need a rolling update: those that are running or have run before.
+// New members start without waiting, because the other members may need them.
 //
 // A member that runs but has never passed a health check needs no rolling update. After an
 // unfinished first installation, runtimes and load balancers may run without any API server. Their
@@ -109,9 +109,9 @@ func (d *Delta) turns() []Turn {
 	return turns
 }
 
-// restoreInputs returns the files that etcd starts with in a restore, where it has no
-// rolling update. An API server shares the CA file with etcd and must not claim it: etcd
-// would wait for the API server, which waits for etcd.
+// restoreInputs returns the input files of etcd during a restore, in which etcd has no rolling
+// update. An API server shares the CA file with etcd. The file must not become part of the API
+// server's rolling update, or etcd and the API server would wait for each other.
 func (d *Delta) restoreInputs() map[StepID]bool {
 	inputs := map[StepID]bool{}
 	for _, member := range d.restores {
@@ -157,9 +157,9 @@ func (ended expiredCertificates) servedBy(member *Step) bool {
 
 func (d *Delta) byStep() map[StepID]*Item { return model.ItemsByID(d.Items) }
 
-// reloadBalancers reloads the balancers that an interrupted apply left with a drained API server.
-// The plan fixes the configuration file, but would not otherwise know that the balancer has loaded
-// the drained version.
+// reloadBalancers reloads the load balancers that an interrupted apply left with a drained API
+// server. The plan fixes the configuration file, but would not otherwise know that the balancer has
+// loaded the configuration without that server.
 func (d *Delta) reloadBalancers() {
 	for i := range d.Items {
 		step := d.Items[i].Step
@@ -175,7 +175,7 @@ func (d *Delta) reloadBalancers() {
 			if unit != nil && unit.Change.Action == resource.NoOp {
 				change := unit.Change
 				change.Action = resource.Reload
-				change.Reasons = append(change.Reasons, resource.Reason{Cause: resource.Drift, Text: "reload: an apply that died has it leave out " + step.Host})
+				change.Reasons = append(change.Reasons, resource.Reason{Cause: resource.Drift, Text: "reload: an interrupted apply left it configured without " + step.Host})
 			}
 		}
 	}
@@ -183,8 +183,8 @@ func (d *Delta) reloadBalancers() {
 
 // withoutUnreadyNode returns a step's rollout without the Ready check of its own node, if that node
 // is not Ready before the change. The node may depend on this step (a kubelet needs its runtime,
-// the API server's image needs Docker), so an interrupted installation could never finish. Kubelets
-// always keep the check, and a final gate checks all nodes.
+// the API server's image needs Docker), so with the check an interrupted installation could never
+// finish. Kubelets always keep the check, and a final health check covers all nodes.
 func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	if d.staysReady(step.Host) || step.Resource.ID() == layout.UnitID(KubeletUnit) {
 		return step.Rollout

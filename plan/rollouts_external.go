@@ -68,7 +68,7 @@ func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
 	step := items[turn.Step].Step
 	node, _ := d.Observed.Cluster.Node(step.Host)
 	switch {
-	case hasOwnCNI(d.Observed.Facts(step.Host)): // this apply removes it
+	case hasOwnCNI(d.Observed.Facts(step.Host)): // this apply removes kinstall's CNI configuration
 		return false
 	case step.Resource.ID() != layout.UnitID(KubeletUnit):
 		return d.staysReady(step.Host)

@@ -35,7 +35,7 @@ type settingChange struct {
 	// prepared accepts the change of an immutable setting as a disruption: the user has
 	// followed the rule's procedure, or the plan undoes an edit on the host.
 	prepared bool
-	// text replaces the generated description of a disruption, or the reason of a refusal.
+	// text replaces the generated description of a disruption, or the reason for a refusal.
 	text string
 }
 
@@ -187,8 +187,8 @@ func (c settingsCheck) clusterInUse() bool {
 	return false
 }
 
-// inService reports whether a unit on a host has been in real use. The units of an unfinished first
-// installation have not.
+// inService reports whether a unit on a host has been in real use. That is not the case for the
+// units of an unfinished first installation.
 func (c settingsCheck) inService(facts fact.Set, unit string) bool {
 	record, known := facts.Host.State.Record(string(layout.UnitID(unit)))
 	return known && (c.inUse || !record.Unproven)

@@ -49,7 +49,7 @@ func (c settingsCheck) apiServerFlag(name string) []string {
 	return values
 }
 
-// serviceCIDRQueries ask the API for the Service ranges that the cluster uses.
+// serviceCIDRQueries returns the API query for the Service ranges that the cluster uses.
 func serviceCIDRQueries(p *Plan) []fact.Query {
 	if !p.Inventory.Kubernetes() {
 		return nil
@@ -85,8 +85,8 @@ func (c settingsCheck) serviceCIDRs() []settingChange {
 	return changes
 }
 
-// domain reads the cluster domain from the issuer of service account tokens. An issuer of
-// another form was set by hand; apiServerDisruptions reports it.
+// domain reads the cluster domain from the issuer of service account tokens. An issuer with a
+// different format was set by hand, and apiServerDisruptions reports it.
 func (c settingsCheck) domain() []settingChange {
 	issuers := c.apiServerFlag("service-account-issuer")
 	if !c.inUse || len(issuers) == 0 || slices.Contains(issuers, component.ServiceAccountIssuer(c.inventory)) {

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// nodeSettings compares the files on each host with the planned ones. Those have the
-// settings of pools and host blocks merged in, so it does not matter where a value is set.
+// nodeSettings compares the files on each host with the planned files. The planned files include
+// the settings of pools and host blocks, so it does not matter where a value is set.
 func (c settingsCheck) nodeSettings() []settingChange {
 	var changes []settingChange
 	for _, h := range c.reachedHosts() {
@@ -51,7 +51,7 @@ func immutableKubeletSettings() []kubeletSetting {
 	}
 }
 
-// resolve returns the value that the kubelet uses, given those of the flag and the file.
+// resolve returns the value that the kubelet uses, given its flag and its configuration file.
 func (s kubeletSetting) resolve(flag string, config map[string]any) string {
 	value := cmp.Or(flag, nestedValue(config, s.field), s.fallback)
 	if on, err := strconv.ParseBool(value); err == nil {
@@ -63,8 +63,8 @@ func (s kubeletSetting) resolve(flag string, config map[string]any) string {
 // checkpointsQuery names the query that runs checkpointPolicies.
 const checkpointsQuery = "kubelet-checkpoints"
 
-// checkpointPolicies prints FILE:"policyName":"NAME" for each checkpoint of an installed
-// kubelet. judgePolicies handles the leftovers on other hosts.
+// checkpointPolicies prints FILE:"policyName":"NAME" for each checkpoint of a kubelet that kinstall
+// installed. A preflight check handles leftover checkpoints on other hosts.
 const checkpointPolicies = `installed && cd /var/lib/kubelet && grep -s -o -H '"policyName":"[^"]*"' cpu_manager_state memory_manager_state`
 
 var checkpointLine = regexp.MustCompile(`^(\w+):"policyName":"(.*)"$`)

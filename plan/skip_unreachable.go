@@ -47,9 +47,9 @@ func subjectHost(r resource.Resource) string {
 	return ""
 }
 
-// postpone skips the unreachable hosts. Changes that could harm those hosts, or others through
-// them, move to Later together with their dependents. The remaining steps lose their edges to
-// skipped steps.
+// postpone skips the unreachable hosts. A change that could harm those hosts, or that is unsafe
+// without them, moves to Later together with its dependents. The remaining steps lose their edges
+// to skipped steps.
 func (d *Delta) postpone() {
 	missing := d.Skipped()
 	if len(missing) == 0 {
@@ -75,7 +75,7 @@ func (d *Delta) postpone() {
 			d.Later = append(d.Later, Postponed{item, reason.text})
 		default:
 			if _, waits := reasons[NewStepID(item.Step.Host, layout.UnitID(KubeletUnit))]; waits && item.Step.Rollout != nil {
-				item.Step.Rollout = d.withoutUnreadyNode(*item.Step) // no kubelet, no node
+				item.Step.Rollout = d.withoutUnreadyNode(*item.Step) // the node can't become Ready without its kubelet
 			}
 			here[id] = true
 			items = append(items, item)
@@ -98,7 +98,7 @@ func (d *Delta) TooFew() []Problem {
 	case 0:
 		return nil
 	case len(d.Plan.Hosts()):
-		return []Problem{{Host: Cluster, Summary: "no host can be reached", Hint: "nothing is left to go on with"}}
+		return []Problem{{Host: Cluster, Summary: "no host can be reached", Hint: "make at least one host reachable"}}
 	}
 	var problems []Problem
 	count := func(counts func(inventory.Host) bool) (reachable, all int, missing []string) {
@@ -118,20 +118,20 @@ func (d *Delta) TooFew() []Problem {
 	few := func(reachable, all, needed int, what, why string, missing []string) {
 		if all > 0 && reachable < needed {
 			problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("%d of %d %s can be reached, %d are needed %s", reachable, all, what, needed, why),
-				Hint: "bring back " + strings.Join(missing, " or ") + " first; -skip-unreachable does not go on without them"})
+				Hint: "make " + strings.Join(missing, " or ") + " reachable first; -skip-unreachable can't continue without them"})
 		}
 	}
 	member := func(h inventory.Host) bool { return h.Has(inventory.RoleEtcd) }
 	master := func(h inventory.Host) bool { return h.Has(inventory.RoleMaster) }
 	reachable, all, missing := count(member)
-	few(reachable, all, all/2+1, "members of etcd", "for a quorum", missing)
+	few(reachable, all, all/2+1, "etcd members", "for a quorum", missing)
 	if len(problems) > 0 {
 		return problems
 	}
 	reachable, all, missing = count(func(h inventory.Host) bool { return member(h) || master(h) })
-	few(reachable, all, all/2+1, "masters and members of etcd", "to be sure that no other kinstall is at work", missing)
+	few(reachable, all, all/2+1, "control-plane nodes and etcd members", "to be sure that no other kinstall is running", missing)
 	if reachable, all, missing = count(master); len(problems) == 0 {
-		few(reachable, all, 1, "masters", "to reach the cluster's API", missing)
+		few(reachable, all, 1, "control-plane nodes", "to reach the cluster's API", missing)
 	}
 	return problems
 }
@@ -206,7 +206,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 			}
 		case resource.EncryptionStage, resource.Rewrite:
 			if master := d.unreachableControlPlaneNode(); master != "" {
-				hold(item.Step, "the API server of %s must have the keys of all others", master)
+				hold(item.Step, "the API server of %s needs the same encryption keys as the others", master)
 			}
 		case resource.EtcdRemoval:
 			if model.RemovesLate(d.members, r) { // its service stays as well
@@ -215,7 +215,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 		case resource.AuthorityFile:
 			if slices.ContainsFunc(item.Change.Reasons, func(why resource.Reason) bool { return why.Cause == resource.Intent }) {
 				others[r.Authority] = true
-				hold(item.Step, "another authority would cut off %s", names)
+				hold(item.Step, "replacing the CA would disconnect %s", names)
 			}
 		case resource.Gate:
 			if lost := d.balancersLost(); r.Kind == resource.CheckEndpoint && len(lost) > 0 {
@@ -225,7 +225,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 	}
 	for _, item := range d.Items {
 		if c, ok := item.Step.Resource.(resource.Certificate); ok && others[c.Authority] && item.Change.Changes() {
-			hold(item.Step, "another authority would cut off %s", names)
+			hold(item.Step, "replacing the CA would disconnect %s", names)
 		}
 	}
 	for _, turn := range d.Turns {
@@ -233,7 +233,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 		if !turn.Down && !turn.Unchanged {
 			for _, gate := range step.Rollout.Before {
 				if host := d.unreachableHostOf(gate.Check); host != "" {
-					hold(step, "the others might not do without it: %s can't be asked", host)
+					hold(step, "the other members may be unable to take over: %s can't be reached", host)
 				}
 			}
 		}
@@ -291,9 +291,9 @@ func (d *Delta) unupgradedAPIServer(item Item) string {
 	return d.unreachableControlPlaneNode()
 }
 
-// postponeDependents also postpones every step that depends on a postponed one. A service and the
-// files of its rolling update are postponed together. A gate still runs if only an update of an
-// existing resource is postponed.
+// postponeDependents also postpones every step that depends on a postponed step. A service and the
+// files of its rolling update are postponed together. A health check still runs if only an update
+// of an existing resource is postponed.
 func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 	turns, created := map[StepID]*Turn{}, map[StepID]bool{}
 	for _, item := range d.Items {
@@ -313,7 +313,7 @@ func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 		reasons[id] = because
 		return true
 	}
-	for more := len(reasons) > 0; more; { // some edges lead back in the order of items
+	for more := len(reasons) > 0; more; { // repeat, because a step may wait for a later item
 		more = false
 		for _, item := range d.Items {
 			if item.Change.Action == resource.NoOp {
@@ -337,7 +337,7 @@ func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 	}
 }
 
-// skipIdleGates turns off each gate whose dependencies are all unchanged or postponed.
+// skipIdleGates disables each health check whose dependencies are all unchanged or postponed.
 func (d *Delta) skipIdleGates(reasons map[StepID]postponement) {
 	changes := map[StepID]bool{}
 	for i := range d.Items {

@@ -37,7 +37,7 @@ const kubernetesName = "Kubernetes"
 func (u Upgraded) String() string {
 	text := fmt.Sprintf("%s %s → %s", u.Name, strings.Join(u.From, ", "), u.To)
 	if u.Begun {
-		text += " (begun)"
+		text += " (in progress)"
 	}
 	return text
 }
@@ -85,7 +85,7 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 		u.Software = append(u.Software, s)
 		u.minor = slices.ContainsFunc(s.From, func(from string) bool { return inventory.MinorsBetween(from, target) != 0 })
 		if inventory.CompareVersions(s.From[len(s.From)-1], target) > 0 && !u.minor {
-			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: Kubernetes goes back from %s to %s, and loses what was mended in between", s.From[len(s.From)-1], target))
+			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: Kubernetes changes from %s to %s, and loses the bug fixes in between", s.From[len(s.From)-1], target))
 		}
 		if len(preflight.CheckSkew(p.index(), o)) == 0 {
 			u.Risks = append(u.Risks, p.skewFixed(o)...)
@@ -99,7 +99,7 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 		}
 		u.Software = append(u.Software, s)
 		if last := s.From[len(s.From)-1]; inventory.CompareVersions(last, s.To) > 0 {
-			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: %s goes back from %s to %s", s.Name, last, s.To))
+			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: %s changes from %s to %s", s.Name, last, s.To))
 		}
 	}
 	if len(u.Software) == 0 {
@@ -123,7 +123,7 @@ func (p *Plan) skewFixed(o Observed) []string {
 	for _, program := range model.KubernetesComponents()[1:] {
 		for _, group := range model.ByVersion(p.index().Versions(o, program)) {
 			if inventory.MinorsBetween(oldest.Version, group.Version) > 0 && inventory.MinorsBetween(group.Version, p.Inventory.Cluster.Version) == 0 {
-				risks = append(risks, fmt.Sprintf("version skew: %s, newer than the API server of %s, which is %s; the API servers come first and mend that",
+				risks = append(risks, fmt.Sprintf("version skew: %s, newer than the API server of %s, which is %s; this upgrade fixes the skew by changing the API servers first",
 					group.State(program), oldest.Host, oldest.Version))
 			}
 		}
@@ -160,12 +160,12 @@ func (p *Plan) deprecated(o Observed) []string {
 			continue // not queried, because the minor version does not change
 		}
 		if found.Err != "" {
-			text := fmt.Sprintf("deprecated APIs: whether somebody uses what %s lacks is not known: %s", minor, found.Err)
+			text := fmt.Sprintf("deprecated APIs: could not check whether clients use APIs that %s has removed: %s", minor, found.Err)
 			asked[text] = append(asked[text], f.Host)
 		}
 		for _, api := range found.APIs {
 			if model.ReleaseForm.MatchString(api.Removed+".0") && inventory.CompareVersions(api.Removed, minor) <= 0 {
-				text := fmt.Sprintf("deprecated API: %s is in use, and %s lacks it; its clients have to change first", api, minor)
+				text := fmt.Sprintf("deprecated API: %s is in use, but %s has removed it; update its clients first", api, minor)
 				asked[text] = append(asked[text], f.Host)
 			}
 		}

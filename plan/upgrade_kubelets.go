@@ -9,10 +9,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// adjustKubeletRollouts adjusts the rollouts of kubelets that change version. For a minor upgrade it drains the
-// node. A kubelet identifies static pods by a hash of their fields, which differs between versions.
-// Upgrading a control-plane kubelet may therefore restart the control plane on that node, so it
-// also gets the static pods' checks.
+// adjustKubeletRollouts adjusts the rollouts of kubelets that change version. For a minor upgrade,
+// the node is drained.
+//
+// A kubelet identifies static pods by a hash of their fields, and the hash differs between
+// versions. Upgrading a control-plane kubelet may therefore restart the control plane on that node,
+// so that kubelet also gets the static pods' health checks.
 func (d *Delta) adjustKubeletRollouts() {
 	if !d.Upgrade.kubernetes() {
 		return
@@ -40,7 +42,7 @@ func (d *Delta) adjustKubeletRollouts() {
 		if len(pods[host]) > 0 && inventory.MinorsBetween(version, d.Plan.Inventory.Cluster.Version) != 0 {
 			rollout.After = append(rollout.After, resource.Check{
 				Kind: resource.CheckTakenUp, Host: host, Process: resource.Process{Host: host, Pod: layout.APIServerPod},
-				Text: "the kubelet of " + host + " has taken up its static pods",
+				Text: "the kubelet of " + host + " is running its static pods",
 			})
 		}
 		for _, pod := range pods[host] {

@@ -30,8 +30,9 @@ func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...stri
 	return []fact.Query{{Kind: fact.KindPodView, Name: component.CheckPods, Args: append([]string{api.String(), dns, name}, peers...)}}
 }
 
-// PodPeer returns the address that a host's check pod must reach: that of the pod on the next Ready
-// node by name, so that all pods form a ring. It returns "" if there is no other pod.
+// PodPeer returns the address that a host's check pod must reach. This is the address of the pod on
+// the next Ready node in name order, so that all pods form a ring. It returns "" if there is no
+// other pod.
 func PodPeer(cluster fact.Set, host string) string {
 	pods, _ := cluster.Pods(component.CheckPods)
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p fact.ClusterPod) bool {
@@ -62,7 +63,7 @@ func (u Unusable) String() string {
 		_, of, _ := strings.Cut(string(u.Step), "/")
 		return "node " + resource.ID(of).Name() + ": " + u.Text
 	}
-	return "the name service: " + u.Text
+	return "cluster DNS: " + u.Text
 }
 
 // Unusable returns the observed failures that keep pods from working: first for the nodes, in
@@ -124,21 +125,21 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		case trouble != "":
 			say(fact.Hint(trouble), "%s", trouble)
 		case pod.Name == "":
-			say("", "no pod is started there: %s has none on it", component.CheckPods)
+			say("", "no pod starts there: %s has no pod on this node", component.CheckPods)
 		case pod.Address == "" && pod.Trouble == "":
 			say("", "pods don't start there: %s waits for its sandbox", pod.Name)
 		case pod.Address == "":
 			say(fact.Hint(pod.Trouble), "pods don't start there: %s", pod.Trouble)
 		case len(unreached) > 0:
-			say(droppedHint(inv), "pods there don't reach those on %s", strings.Join(unreached, ", "))
+			say(droppedHint(inv), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
 		case served && view.API == fact.Silent:
-			say(droppedHint(inv), "pods there don't reach the API at its service address")
+			say(droppedHint(inv), "pods there can't reach the API at its service address")
 		case served && available && !service.Wrong && view.DNS == fact.Silent:
-			say(droppedHint(inv), "pods there get no answer from the name service")
+			say(droppedHint(inv), "pods there get no answer from cluster DNS")
 		case served && view.API == fact.Answers && view.Host == fact.Silent:
-			say(fmt.Sprintf("without a default route the service network needs one of its own: `ip route add %s dev %s`, and the same in the host's network configuration",
+			say(fmt.Sprintf("a host without a default route needs a route to the service network: run `ip route add %s dev %s`, and add the route to the host's network configuration",
 				inv.Cluster.ServiceCIDR, cmp.Or(o.Hosts[h.Name].Facts.Host.Interface, "INTERFACE")),
-				"the host's own programs don't reach the API at its service address, its pods do")
+				"processes on the host can't reach the API at its service address, although its pods can")
 		}
 	}
 	if dnsKnown == nil && !available && served && (complete || inv.Network.Bridged()) {
@@ -156,15 +157,15 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 
 // droppedHint lists likely causes when hosts reach each other but pods don't.
 func droppedHint(inv *inventory.Inventory) string {
-	const firewall = "where the hosts reach each other and pods don't, something drops their packets: a firewall, "
+	const firewall = "if the hosts reach each other but pods don't, the pods' packets are dropped by a firewall "
 	if inv.Overhead() == 0 {
-		return firewall + "or a cloud that does not know the pods' addresses (source/destination check, allowed address pairs): docs/guides/networks.md says how to allow them"
+		return firewall + "or by a cloud network that does not know the pods' addresses (source/destination check, allowed address pairs): docs/guides/networks.md explains how to allow them"
 	}
-	return firewall + "on a host or between them, that does not let the network's tunnels pass (docs/guides/networks.md)"
+	return firewall + "that blocks the network's tunnels, on a host or between hosts (docs/guides/networks.md)"
 }
 
-// verifyUnusable makes apply check again the nodes and workloads on which pods are not usable. It
-// plans no change, because no file that kinstall writes would fix them.
+// verifyUnusable makes apply recheck the nodes and workloads whose pods don't work. It plans no
+// change, because no file that kinstall writes would fix them.
 func (d *Delta) verifyUnusable() {
 	unusable := d.Plan.Unusable(d.Observed)
 	if len(unusable) == 0 {
@@ -205,6 +206,6 @@ func (d *Delta) registerAgain() {
 		change := unit.Change
 		change.Action = resource.Restart
 		change.Reasons = append(change.Reasons, resource.Reason{Cause: resource.Drift, Text: "restart: its node was deleted, and a kubelet registers only when it starts"})
-		d.Items[i].Change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: "deleted from the cluster; comes back with its kubelet's restart"}}
+		d.Items[i].Change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: "deleted from the cluster; its kubelet registers it again after the restart"}}
 	}
 }

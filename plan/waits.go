@@ -73,7 +73,7 @@ type waits struct {
 	at     map[StepID]int
 	rank   []int   // topological rank, higher than that of all dependencies; 0 means not visited
 	before [][]int // changes and gates that a step waits for, also through unchanged steps; sorted
-	cut    [][]int // before, without the implied edges
+	cut    [][]int // the same as before, without the implied edges
 	ranked []int   // all steps, sorted by rank
 	seen   []int   // the last search that visited each step
 }
@@ -131,7 +131,7 @@ const longWalk = 4096
 // reduced returns the transitive reduction of a step's dependencies.
 func (w *waits) reduced(i int) []int {
 	all := slices.Clone(w.before[i])
-	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // highest rank first, so none depends on an earlier one
+	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // highest rank first, so that no entry depends on an earlier entry
 	walk, lowest, steps := w.rank[i], w.rank[all[len(all)-1]], 0
 	var kept []int
 	for _, b := range all {

@@ -10,8 +10,8 @@ import (
 )
 
 // refuseWrongMachines reports machines that were installed as another host of this cluster, as
-// happens when two addresses are swapped. These problems replace all others, which follow from the
-// mix-up and whose hints would rename the machine or delete its data.
+// happens when two addresses are swapped. These problems replace all other problems. The others
+// only follow from the mix-up, and their hints would rename the machine or delete its data.
 func (d *Delta) refuseWrongMachines() {
 	byHostKey := d.hostsByKey()
 	var problems []Problem
@@ -33,7 +33,7 @@ func (d *Delta) refuseWrongMachines() {
 		}
 	}
 	for _, l := range d.Leaving {
-		if o, ok := d.Observed.Leaving[l.Name]; ok && l.Block != nil { // others are pinned to their SSH host key
+		if o, ok := d.Observed.Leaving[l.Name]; ok && l.Block != nil { // other removed hosts are identified by their recorded SSH host key
 			check(l.Name, l.Block.Address.String(), o)
 		}
 	}
