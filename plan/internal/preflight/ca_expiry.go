@@ -32,21 +32,21 @@ func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []m
 		if !ends || left >= p.Inventory.Cluster.CertRenewBefore || left > 0 && a.Name == rotating {
 			continue
 		}
-		when := fmt.Sprintf("ends on %s, in %d days", end.UTC().Format(time.DateOnly), int(left/(24*time.Hour)))
+		when := fmt.Sprintf("expires on %s, in %d days", end.UTC().Format(time.DateOnly), int(left/(24*time.Hour)))
 		if left <= 0 {
-			when = fmt.Sprintf("ended on %s, %d days ago", end.UTC().Format(time.DateOnly), int(-left/(24*time.Hour)))
+			when = fmt.Sprintf("expired on %s, %d days ago", end.UTC().Format(time.DateOnly), int(-left/(24*time.Hour)))
 		}
-		hint := fmt.Sprintf("give it a new certificate for the same key, in %s, and keep a copy of the old one: what it signed stays valid, and apply brings the new one to the hosts\n"+
+		hint := fmt.Sprintf("in %s, keep a copy of the old CA certificate and create a new one for the same key: the certificates that the CA signed stay valid, and apply copies the new one to the hosts\n"+
 			"openssl x509 -in %[2]s-ca.crt -signkey %[4]s -days %[3]d -out %[2]s-ca.new && mv %[2]s-ca.new %[2]s-ca.crt",
 			p.Inventory.PKI.Dir, a.Name, int(a.Validity/(24*time.Hour)), KeyToSignWith(p.Inventory, a))
 		if left > 0 {
-			hint = fmt.Sprintf("`kinstall rotate %s %s` replaces it by a new one while the cluster goes on", p.Inventory.Path, a.Name)
+			hint = fmt.Sprintf("`kinstall rotate %s %s` replaces the CA while the cluster keeps running", p.Inventory.Path, a.Name)
 		}
 		if a.Remote || !a.SelfSigned() {
-			hint = fmt.Sprintf("have it certified anew for the same key, and put that certificate in the place of the old one in %s/%s-ca.crt: what it signed stays valid, and apply brings the new one to the hosts", p.Inventory.PKI.Dir, a.Name)
+			hint = fmt.Sprintf("get a new CA certificate for the same key, and replace %s/%s-ca.crt with it: the certificates that the CA signed stay valid, and apply copies the new one to the hosts", p.Inventory.PKI.Dir, a.Name)
 		}
 		problems = append(problems, model.Problem{Host: model.Operator,
-			Summary: fmt.Sprintf("the authority %q %s, and with it what it signed: %s", a.Name, when, strings.Join(signedBy(p, a.Name), ", ")),
+			Summary: fmt.Sprintf("the CA %q %s, and with it the certificates that it signed: %s", a.Name, when, strings.Join(signedBy(p, a.Name), ", ")),
 			Hint:    hint})
 	}
 	return problems
@@ -77,11 +77,11 @@ func LocalTime(p *model.Index, o model.Observed) (time.Time, bool) {
 }
 
 // signedBy returns the sorted names of the host certificates that a CA signs.
-func signedBy(p *model.Index, authority string) []string {
+func signedBy(p *model.Index, ca string) []string {
 	var names []string
 	for _, row := range component.CertificateTable() {
 		for _, h := range p.Inventory.Hosts {
-			if row.Authority == authority && row.On(p.Inventory, h) {
+			if row.Authority == ca && row.On(p.Inventory, h) {
 				names = append(names, strings.TrimPrefix(strings.TrimPrefix(row.Path, layout.PKIDir+"/"), path.Dir(layout.KubeletCert)+"/"))
 			}
 		}

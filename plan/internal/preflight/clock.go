@@ -32,8 +32,8 @@ func CheckClocks(p *model.Index, observed model.Observed, unreachable map[string
 		}
 	}
 	if asked > 1 && len(problems) == asked && most-least <= limit {
-		return []model.Problem{{Host: model.Operator, Summary: fmt.Sprintf("the clock of this machine is off by %s: those of all %d hosts agree on another time", most.Abs().Round(10*time.Millisecond), asked),
-			Hint: "synchronise this machine; it dates the certificates that it signs"}}
+		return []model.Problem{{Host: model.Operator, Summary: fmt.Sprintf("the clock of this machine is off by %s: the clocks of all %d hosts agree with each other", most.Abs().Round(10*time.Millisecond), asked),
+			Hint: "synchronise this machine's clock; it determines the validity period of the certificates that kinstall signs"}}
 	}
 	return problems
 }

@@ -14,8 +14,8 @@ import (
 // previously used machines, in which a cluster would fail or cause damage.
 type HostCondition struct {
 	Name string
-	// State and remedy are the text for docs/reference/preflight.md: when the check fails, and how
-	// to fix it.
+	// State and Remedy are the text for docs/reference/preflight.md: when the check fails, and how
+	// to fix the host.
 	State, Remedy string
 	on            component.Condition // nil: all hosts
 	// Script is a script for the host's sh, which may use the functions of provision/probe/probe.sh.

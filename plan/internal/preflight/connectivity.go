@@ -87,8 +87,8 @@ func RemotePorts(p *model.Index, from inventory.Host) []RemotePort {
 func Connectivity() HostCondition {
 	return HostCondition{
 		Name:   "reach",
-		State:  "a firewall keeps hosts from ports of others that the inventory needs; they are tried from host to host",
-		Remedy: "let the hosts' and the pods' networks in; the plan has the command for ufw; firewalld is told by kinstall itself",
+		State:  "a firewall blocks a port that one host must reach on another; kinstall probes the ports from host to host",
+		Remedy: "allow traffic from the host and pod networks; for ufw the plan prints the command; kinstall configures firewalld itself",
 		Script: `has bash && has timeout || exit
 echo tried
 try() { # SECONDS ADDRESS,PORT...: prints those that answer
@@ -124,8 +124,8 @@ if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
 func UFW() HostCondition {
 	return HostCondition{
 		Name:   "ufw",
-		State:  "a ufw keeps pods from the API server of its host, though other hosts get through",
-		Remedy: "let the pods' network in; the plan has the command",
+		State:  "ufw blocks pods from the API server on this host, although other hosts can connect",
+		Remedy: "allow traffic from the pod network; the plan prints the command",
 		Script: `grep -qs '^ENABLED=yes' /etc/ufw/ufw.conf || exit
 echo 'in force'
 if grep -qs '^DEFAULT_INPUT_POLICY="*ACCEPT' /etc/default/ufw; then echo 'any 0.0.0.0/0'; fi
@@ -133,8 +133,8 @@ awk '$2 == "tuple" && ($4 == "allow" || $4 == "limit") && $NF ~ /^in/ { print $6
 	}
 }
 
-// keepsPods reports whether a host's ufw blocks pods, which connect from their own addresses, from
-// its API server.
+// keepsPods reports whether a host's ufw blocks connections from pod addresses to the host's API
+// server.
 func keepsPods(inv *inventory.Inventory, host inventory.Host, facts fact.Set) bool {
 	lines, err := facts.Condition(UFW().Name)
 	return err == nil && len(lines) > 0 && component.OnControlPlane(inv, host) && !slices.ContainsFunc(lines[1:], func(line string) bool {
@@ -159,8 +159,8 @@ func keepsPods(inv *inventory.Inventory, host inventory.Host, facts fact.Set) bo
 func serviceRoute() HostCondition {
 	return HostCondition{
 		Name:   "service-route",
-		State:  "there is no default route, and none to the service network: the host's own programs and pods on its network reach no service",
-		Remedy: "add a route for the service network; the plan has the command",
+		State:  "the host has no default route and no route to the Service network, so host processes and host-network pods can't reach Services",
+		Remedy: "add a route for the Service network; the plan prints the command",
 		on: func(inv *inventory.Inventory, h inventory.Host) bool {
 			return h.IsNode() && inv.KubeProxy.Mode != component.ProxyNone && inv.Cluster.ServiceCIDR.Addr().Is4()
 		},
@@ -169,8 +169,8 @@ func serviceRoute() HostCondition {
 			return []string{p.Inventory.Cluster.ServiceCIDR.Addr().Next().String()}
 		},
 		evaluate: func(p *model.Index, host inventory.Host, _ []string, facts fact.Host) []model.Problem {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("knows no way to the service network %s: it has no default route", p.Inventory.Cluster.ServiceCIDR),
-				Hint: fmt.Sprintf("add a route, and the same to the host's network configuration, so that it is there after a reboot:\nip route add %s dev %s", p.Inventory.Cluster.ServiceCIDR, facts.Interface)}}
+			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has no route to the service network %s: it has no default route", p.Inventory.Cluster.ServiceCIDR),
+				Hint: fmt.Sprintf("add a route, and also add it to the host's network configuration so that it survives a reboot:\nip route add %s dev %s", p.Inventory.Cluster.ServiceCIDR, facts.Interface)}}
 		},
 	}
 }
@@ -206,7 +206,7 @@ func CheckConnectivity(p *model.Index, observed model.Observed, unreachable map[
 		facts, _ := observed.Learnt(h.Name)
 		if c == nil || len(c.ports) == 0 {
 			if keepsPods(p.Inventory, h, facts) {
-				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("ufw keeps pods from port %d (the API server)", layout.APIServerPort), Hint: openPortHint(p.Inventory, h, facts)})
+				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("ufw blocks pods from port %d (the API server)", layout.APIServerPort), Hint: openPortHint(p.Inventory, h, facts)})
 			}
 			continue
 		}
@@ -216,11 +216,11 @@ func CheckConnectivity(p *model.Index, observed model.Observed, unreachable map[
 		slices.Sort(c.ports)
 		slices.Sort(c.from)
 		c.ports, c.from = slices.Compact(c.ports), slices.Compact(c.from)
-		who := "other hosts don't"
+		who := "other hosts can't"
 		if len(c.from) < len(tried[h.Name]) {
 			who = model.Enumerate(c.from) + " can't"
 		}
-		problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("a firewall stands before it: %s get through to port %s", who, model.Enumerate(c.ports)), Hint: openPortHint(p.Inventory, h, facts)})
+		problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("is behind a firewall: %s connect to port %s", who, model.Enumerate(c.ports)), Hint: openPortHint(p.Inventory, h, facts)})
 	}
 	return problems
 }
@@ -248,16 +248,16 @@ func openPortHint(inv *inventory.Inventory, host inventory.Host, facts fact.Set)
 		add(inv.Cluster.PodCIDR.String())
 	}
 	if lines, err := facts.Condition(UFW().Name); err == nil && len(lines) > 0 {
-		who, commands := "the cluster's networks in", "for n in "+strings.Join(networks, " ")+"; do ufw allow from $n; done"
+		who, commands := "traffic from the cluster's networks", "for n in "+strings.Join(networks, " ")+"; do ufw allow from $n; done"
 		if ports := component.PublicPorts(inv, host); len(ports) > 0 {
-			who += ", and clients from anywhere to what is for them"
+			who += ", and from any client to the public ports"
 			for _, port := range ports {
 				commands += fmt.Sprintf("\nufw allow %d/tcp", port)
 			}
 		}
-		return "let " + who + ":\n" + commands
+		return "allow " + who + ":\n" + commands
 	}
-	return fmt.Sprintf("let these networks in: %s. `nft list ruleset` shows the host's own rules; in a cloud, look at its security group, too", strings.Join(networks, ", "))
+	return fmt.Sprintf("allow traffic from these networks: %s. `nft list ruleset` shows the host's own rules; in a cloud, also check its security group", strings.Join(networks, ", "))
 }
 
 // opensItself reports whether the apply will change a host's firewalld zone to open the required

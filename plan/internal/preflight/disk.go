@@ -22,8 +22,8 @@ func diskConditions() []HostCondition {
 	return []HostCondition{
 		{
 			Name:   "pressure",
-			State:  "less room or fewer inodes are free than kubelets want (by default 10 % where pods have their data, 15 % where images lie, 5 % of inodes): the node would evict its pods from its first minute",
-			Remedy: "free some, or set `evictionHard` in the kubelet's settings",
+			State:  "free disk space or free inodes are below the kubelet's eviction thresholds (by default 10 % for pod data, 15 % for images, 5 % of inodes), so the node would evict its pods immediately",
+			Remedy: "free up disk space or inodes, or set `evictionHard` in the kubelet's settings",
 			on: func(_ *inventory.Inventory, h inventory.Host) bool {
 				return h.IsNode() && h.Kubelet.Settings["evictionHard"] == nil
 			},
@@ -35,8 +35,8 @@ func diskConditions() []HostCondition {
 		},
 		{
 			Name:   "mounts",
-			State:  "a file system for programs or data is mounted read-only, or with `noexec` where programs and containers run from, as hardening guides advise for /var",
-			Remedy: "mount it anew without that option, also in /etc/fstab",
+			State:  "a file system for binaries or data is mounted read-only, or one that binaries and containers run from is mounted with `noexec`, as hardening guides advise for /var",
+			Remedy: "remount it without that option, and update /etc/fstab",
 			Script: beforeInstall + `has findmnt || exit
 for p; do
 	q=$p
@@ -54,13 +54,13 @@ done`,
 		},
 		{
 			Name:   "immutable",
-			State:  "a file that the installation changes is protected by `chattr +i`, as hardening guides advise for the lists of users",
-			Remedy: "take the attribute away until kinstall is done",
+			State:  "a file that the installation changes is immutable (`chattr +i`), as hardening guides advise for the user and group files",
+			Remedy: "remove the attribute until the installation is complete",
 			Script: beforeInstall + `lsattr -d /etc /etc/hosts /etc/fstab /etc/passwd /etc/shadow /etc/group /etc/gshadow /usr/local/bin | sed -n 's/^[^ ]*[ia][^ ]* //p'`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				return []model.Problem{{
-					Host: host.Name, Summary: fmt.Sprintf("not even root may change %s, which chattr protects", model.Enumerate(lines)),
-					Hint: "take that away, at least until kinstall is done:\nchattr -i -a " + strings.Join(lines, " "),
+					Host: host.Name, Summary: fmt.Sprintf("chattr protects %s from changes, even by root", model.Enumerate(lines)),
+					Hint: "remove the protection, at least until the installation is complete:\nchattr -i -a " + strings.Join(lines, " "),
 				}}
 			},
 		},
@@ -115,7 +115,7 @@ func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.H
 		what, of string
 		least    int
 	}{
-		{"room", kubeletData, 10}, {"room", images, 15}, {"inodes", kubeletData, 5}, {"inodes", images, 5},
+		{"space", kubeletData, 10}, {"space", images, 15}, {"inodes", kubeletData, 5}, {"inodes", images, 5},
 	} {
 		match := tableLine.FindStringSubmatch(lines[i])
 		if match == nil {
@@ -131,8 +131,8 @@ func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.H
 		}
 		said[match[3]] = true
 		found = append(found, model.Problem{
-			Host: host.Name, Summary: fmt.Sprintf("the file system %s, where %s lies, has %.0f %% of its %s free; with less than %d %% the kubelet evicts its pods", match[3], check.of, free/all*100, check.what, check.least),
-			Hint: "free some, or set `evictionHard` in the settings of the kubelet",
+			Host: host.Name, Summary: fmt.Sprintf("the file system %s, which contains %s, has %.0f %% of its %s free; below %d %% the kubelet evicts pods", match[3], check.of, free/all*100, check.what, check.least),
+			Hint: "free up disk space or inodes, or set `evictionHard` in the kubelet's settings",
 		})
 	}
 	return found
@@ -154,12 +154,12 @@ func judgeMounts(p *model.Index, host inventory.Host, lines []string, _ fact.Hos
 			wrong               bool
 		}{
 			{"ro", "is mounted read-only", "rw", true},
-			{"noexec", "is mounted with noexec, so that no program and no container could run from there", "exec", places[i].runs},
+			{"noexec", "is mounted with noexec, so binaries and containers can't run from it", "exec", places[i].runs},
 		} {
 			if option.wrong && slices.Contains(options, option.name) {
 				found = append(found, model.Problem{
-					Host: host.Name, Summary: fmt.Sprintf("%s, where %s lies, %s", mount, path.Clean(places[i].path), option.text),
-					Hint: fmt.Sprintf("mount it otherwise, in /etc/fstab, too; or give %s a file system of its own:\nmount -o remount,%s %s", places[i].path, option.remount, mount),
+					Host: host.Name, Summary: fmt.Sprintf("%s, which contains %s, %s", mount, path.Clean(places[i].path), option.text),
+					Hint: fmt.Sprintf("remount it and update /etc/fstab, or give %s its own file system:\nmount -o remount,%s %s", places[i].path, option.remount, mount),
 				})
 			}
 		}

@@ -17,8 +17,8 @@ func dnsConditions() []HostCondition {
 	return []HostCondition{
 		{
 			Name:   "resolver",
-			State:  "the host asks a name server of its own at a loopback address (dnsmasq, unbound), or has none: CoreDNS would ask itself, and end",
-			Remedy: "name the servers behind it in `dns { upstreams }`",
+			State:  "the host uses a DNS server at a loopback address (dnsmasq, unbound), or has no DNS server: CoreDNS would forward queries to itself and exit",
+			Remedy: "list the upstream DNS servers in `dns { upstreams }`",
 			on: func(inv *inventory.Inventory, h inventory.Host) bool {
 				return h.IsNode() && inv.DNS.Kind == component.DNSCoreDNS && len(inv.DNS.Upstreams) == 0
 			},
@@ -31,14 +31,14 @@ grep -s '^nameserver' "$f"`,
 		},
 		{
 			Name:   "wildcard",
-			State:  "names that don't exist are answered by the domains in `search` of /etc/resolv.conf: pods inherit those, and would be led astray for every name outside",
-			Remedy: "take such a domain out of `search`; it is told as a risk",
+			State:  "a `search` domain in /etc/resolv.conf resolves names that don't exist (wildcard DNS): pods inherit the domain and would get wrong addresses for external names",
+			Remedy: "remove the domain from `search`; this check is only a warning",
 			on:     component.OnNodes,
 			Script: beforeInstall + `grep -qs -E '^(search|domain)[[:blank:]]+[^.[:blank:]]' /etc/resolv.conf || exit
 timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				address, _, _ := strings.Cut(lines[0], " ")
-				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("a domain in `search` of its /etc/resolv.conf answers for names that don't exist (with %s): pods would be led there for names outside of the cluster; take it out of `search`", address), Hint: ""}}
+				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("a `search` domain in its /etc/resolv.conf resolves names that don't exist (to %s): pods would get that address for names outside the cluster; remove the domain from `search`", address), Hint: ""}}
 			},
 			risk: true,
 		},
@@ -51,8 +51,8 @@ timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
 func endpointNamed() HostCondition {
 	return HostCondition{
 		Name:   "endpoint",
-		State:  "/etc/hosts leads the endpoint's name to another address, as that of an earlier cluster: programs would ask both",
-		Remedy: "take the name out of that line; the plan has the command",
+		State:  "/etc/hosts maps the endpoint's name to another address, such as that of an earlier cluster: clients would use both addresses",
+		Remedy: "remove the name from that line; the plan prints the command",
 		Script: beforeInstall + `sed 's/#.*//' /etc/hosts | while read -r at names; do
 	for name in $names; do
 		case $name/$at in "$1/$2" | "$1/127."* | "$1/::1") ;; "$1/"*) echo "$at" ;; esac
@@ -70,8 +70,8 @@ done`,
 			var found []model.Problem
 			for _, address := range lines {
 				found = append(found, model.Problem{
-					Host: host.Name, Summary: fmt.Sprintf("its /etc/hosts leads %s, the cluster's endpoint, to %s; it is to lead to %s", endpoint.Host, address, endpoint.Address),
-					Hint: fmt.Sprintf("take the name out of that line:\nsed -i -E '/^[[:blank:]]*%s[[:blank:]]/s/[[:blank:]]%s([[:blank:]]|$)/\\1/' /etc/hosts", regexp.QuoteMeta(address), regexp.QuoteMeta(endpoint.Host)),
+					Host: host.Name, Summary: fmt.Sprintf("its /etc/hosts maps the cluster's endpoint %s to %s instead of %s", endpoint.Host, address, endpoint.Address),
+					Hint: fmt.Sprintf("remove the name from that line:\nsed -i -E '/^[[:blank:]]*%s[[:blank:]]/s/[[:blank:]]%s([[:blank:]]|$)/\\1/' /etc/hosts", regexp.QuoteMeta(address), regexp.QuoteMeta(endpoint.Host)),
 				})
 			}
 			return found
@@ -82,7 +82,7 @@ done`,
 // judgeResolver checks the DNS servers in the resolv.conf that pods inherit. The first line is that
 // file's path.
 func judgeResolver(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
-	const hint = "name servers that pods can reach in the inventory, those that this one asks:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"
+	const hint = "in the inventory, list DNS servers that pods can reach, such as the upstream servers of the local one:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"
 	for _, line := range lines[1:] {
 		words := strings.Fields(line)
 		if len(words) < 2 {
@@ -90,12 +90,12 @@ func judgeResolver(_ *model.Index, host inventory.Host, lines []string, _ fact.H
 		}
 		bare, _, _ := strings.Cut(words[1], "%")
 		if address, err := netip.ParseAddr(bare); err == nil && address.IsLoopback() {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("asks a name server at %s, which is the host itself and out of its pods' reach: CoreDNS would ask itself, and end", address), Hint: hint}}
+			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("uses a DNS server at the loopback address %s, which pods can't reach: CoreDNS would forward queries to itself and exit", address), Hint: hint}}
 		}
 	}
 	if len(lines) == 1 {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has no name server in %s, so that CoreDNS could not answer for names outside of the cluster", lines[0]),
-			Hint: "name some in the inventory, or \"none\" where there is nothing outside:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}}
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has no DNS server in %s, so CoreDNS could not resolve names outside the cluster", lines[0]),
+			Hint: "list DNS servers in the inventory, or \"none\" if there are no external names to resolve:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}}
 	}
 	return nil
 }

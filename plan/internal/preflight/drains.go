@@ -41,11 +41,11 @@ func DrainRisks(p *model.Index, observed model.Observed) []model.Problem {
 		found, _ := observed.Cluster.Node(node.Name)
 		for _, pod := range found.Pods {
 			if pod.Budget != "" {
-				way := "drain = false in the rollout block changes the kubelet without a drain"
+				way := "drain = false in the rollout block upgrades the kubelet without a drain"
 				if node.Schedule == resource.Drained {
 					way = fmt.Sprintf("add a replica or relax the budget first. `kubectl delete pod -n %s %s` ignores the budget, interrupts the workload and loses the pod's emptyDir data", pod.Namespace, pod.Name)
 				}
-				risks = append(risks, model.Problem{Host: node.Name, Summary: fmt.Sprintf("the disruption budget %s forbids to evict %s now: a drain would wait for %s, and be given up; %s", pod.Budget, pod, p.Inventory.Rollout.DrainTimeout, way)})
+				risks = append(risks, model.Problem{Host: node.Name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: a drain would time out after %s; %s", pod.Budget, pod, p.Inventory.Rollout.DrainTimeout, way)})
 			}
 		}
 	}
@@ -71,7 +71,7 @@ func BarePods(node string, pods []fact.NodePod) []model.Problem {
 	}
 	return []model.Problem{{
 		Host:    node,
-		Summary: fmt.Sprintf("can't be drained: no controller would make these pods again elsewhere: %s%s", strings.Join(bare, ", "), more),
+		Summary: fmt.Sprintf("can't be drained: no controller would recreate these pods on another node: %s%s", strings.Join(bare, ", "), more),
 		Hint:    "run them from a Deployment, StatefulSet or Job. Or delete them; nothing recreates them, and their emptyDir data is lost:\n" + strings.Join(commands, "\n"),
 	}}
 }

@@ -22,7 +22,7 @@ func CheckEtcdSpace(p *model.Index, observed model.Observed) []model.Problem {
 	}
 	ctl := component.Etcdctl(p.Inventory)
 	return []model.Problem{{Host: model.Cluster, Summary: "etcd's database has reached its quota (alarm NOSPACE): nothing can be written to the cluster",
-		Hint: "raise it in the inventory, and apply: etcd { args = { \"quota-backend-bytes\" = 8589934592 } }. Or make room by hand, on a member:\n" +
+		Hint: "raise the quota in the inventory, and apply: etcd { args = { \"quota-backend-bytes\" = 8589934592 } }. Or free up space manually, on a member:\n" +
 			strings.Join([]string{
 				ctl + " compact $(" + ctl + " endpoint status -w fields | sed -n 's/^\"Revision\" : //p')",
 				ctl + " defrag --cluster && " + ctl + " alarm disarm",

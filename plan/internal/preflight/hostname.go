@@ -16,8 +16,8 @@ func CheckHostname(inv *inventory.Inventory, host inventory.Host, o model.Observ
 	if inv.Preparation.SetHostname || sameMachine(found, host.MachineName()) {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("the machine at %s calls itself %q, not %q", cmp.Or(o.SSH.Address, host.Address.String()), found, host.MachineName()),
-		Hint: fmt.Sprintf("check the address; if it is right, say `hostname = %q` in the host block, or have the machine renamed: `set_hostname = true` in the `preparation` block", found)}}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("the machine at %s has the hostname %q, not %q", cmp.Or(o.SSH.Address, host.Address.String()), found, host.MachineName()),
+		Hint: fmt.Sprintf("check the address; if it is correct, set `hostname = %q` in the host block, or rename the machine with `set_hostname = true` in the `preparation` block", found)}}
 }
 
 // sameMachine reports whether two hostnames are equal, ignoring case and a domain on one of them.

@@ -57,7 +57,7 @@ func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 		if oneMachine(group) {
 			said[group[0].host+" "+others] = true
 			problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("is the same machine as %s: the machine-id %s and the addresses %s are the same", others, id, strings.Join(group[0].addresses, ", ")),
-				Hint: "name each machine once: correct the address, port or bastion of one of them, or take it out of the inventory"})
+				Hint: "list each machine once: correct the address, port or bastion of one of the hosts, or remove that host from the inventory"})
 			continue
 		}
 		problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("has the same machine-id as %s: %s", others, id),
@@ -68,7 +68,7 @@ func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 		if said[group[0].host+" "+othersOf(group)] {
 			continue
 		}
-		problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("shows the same SSH host key as %s: %s", othersOf(group), group[0].hostKey),
+		problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("has the same SSH host key as %s: %s", othersOf(group), group[0].hostKey),
 			Hint: "if these are one machine, list it once. If they are clones, give all but one new host keys. The old keys are lost, so update known_hosts on every client:\n" +
 				"rm -f /etc/ssh/ssh_host_* && ssh-keygen -A && systemctl restart ssh"})
 	}

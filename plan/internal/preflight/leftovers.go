@@ -29,8 +29,8 @@ func leftovers() []HostCondition {
 	return []HostCondition{
 		{
 			Name:   "installers",
-			State:  "another installer's cluster is there: k3s, RKE2, k0s or MicroK8s",
-			Remedy: "use another machine, or back up that cluster and uninstall it with the command that the plan names; its workloads and data are lost",
+			State:  "another Kubernetes distribution is installed: k3s, RKE2, k0s or MicroK8s",
+			Remedy: "use another machine, or back up that cluster and uninstall it with the command that the plan prints; its workloads and data are lost",
 			on:     component.OnContainers,
 			Script: beforeInstall + existing,
 			args: func(*model.Index, inventory.Host) []string {
@@ -45,7 +45,7 @@ func leftovers() []HostCondition {
 				for _, i := range installers {
 					for _, line := range lines {
 						if line == i.file {
-							found = append(found, model.Problem{Host: host.Name, Summary: i.name + " is installed, whose programs would fight with the cluster's", Hint: "use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n" + i.remove})
+							found = append(found, model.Problem{Host: host.Name, Summary: i.name + " is installed, and its components would conflict with the cluster's", Hint: "use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n" + i.remove})
 						}
 					}
 				}
@@ -54,7 +54,7 @@ func leftovers() []HostCondition {
 		},
 		{
 			Name:   "static-pods",
-			State:  "a file in " + layout.ManifestDirectory + " would start a second API server, controller manager, scheduler or etcd: kubeadm's, or a copy (kubelets read files of any name)",
+			State:  "a file in " + layout.ManifestDirectory + " would start a second API server, controller manager, scheduler or etcd: a kubeadm manifest, or a backup copy (the kubelet reads files of any name)",
 			Remedy: "move it out of that directory",
 			on:     component.OnControlPlane,
 			Script: `cd ` + layout.ManifestDirectory + ` || exit
@@ -68,7 +68,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 					}
 					file := layout.ManifestDirectory + "/" + name
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: fmt.Sprintf("the kubelet would start the pod in %s, which is another one of the control plane's", file),
+						Host: host.Name, Summary: fmt.Sprintf("the kubelet would start a duplicate control-plane pod from %s", file),
 						Hint: "move it out of that directory:\nmv " + model.ShellWord(file) + " /root/",
 					})
 				}
@@ -77,8 +77,8 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 		},
 		{
 			Name:   "cni",
-			State:  "another network's configuration in " + path.Dir(layout.CNIConfig) + " comes before kinstall's by its name: the runtime takes the first one, and pods wait for its plugin for ever",
-			Remedy: "give it a name that the runtime does not read",
+			State:  "another network's CNI configuration in " + path.Dir(layout.CNIConfig) + " sorts before kinstall's: the runtime uses the first file, so pods would wait for that plugin forever",
+			Remedy: "rename the file so that the runtime ignores it",
 			on:     component.OnBridgedCNI,
 			Script: `cd ` + path.Dir(layout.CNIConfig) + ` && for f in *.conf *.conflist *.json; do [ -e "$f" ] && echo "$f"; done`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
@@ -86,8 +86,8 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 				for _, name := range lines {
 					if file := path.Dir(layout.CNIConfig) + "/" + name; file < layout.CNIConfig {
 						found = append(found, model.Problem{
-							Host: host.Name, Summary: fmt.Sprintf("pods would get the network of %s, whose name comes before that of kinstall's own file", file),
-							Hint: "if that network is no more, have the runtime forget it:\nmv " + model.ShellWord(file) + " " + model.ShellWord(file+".old"),
+							Host: host.Name, Summary: fmt.Sprintf("pods would use the CNI configuration %s, whose name sorts before kinstall's file", file),
+							Hint: "if that network is no longer used, rename the file so that the runtime ignores it:\nmv " + model.ShellWord(file) + " " + model.ShellWord(file+".old"),
 						})
 					}
 				}
@@ -96,7 +96,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 		},
 		{
 			Name:     "policies",
-			State:    "an earlier kubelet's checkpoint names another CPU or memory policy, with which the new one refuses to start",
+			State:    "an earlier kubelet's checkpoint has a different CPU or memory manager policy, so the new kubelet would refuse to start",
 			Remedy:   "set the same policy in `kubelet.settings`, or remove the checkpoint; only the CPU and memory assignments of the old pods are lost",
 			on:       component.OnNodes,
 			Script:   beforeInstall + `grep -s -o -H '"policyName":"[^"]*"' /var/lib/kubelet/cpu_manager_state /var/lib/kubelet/memory_manager_state`,
@@ -104,23 +104,23 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 		},
 		{
 			Name:   "cilium",
-			State:  "Cilium's programs are in the kernel, and answer for services in the place of kube-proxy",
+			State:  "Cilium's eBPF programs are still loaded, and would handle Service traffic instead of kube-proxy",
 			Remedy: "check that no cluster uses them, then remove them and reboot; pods that still use Cilium lose their network",
 			on:     component.OnBridged,
 			Script: beforeInstall + existing,
 			args:   func(*model.Index, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
 			evaluate: func(_ *model.Index, host inventory.Host, _ []string, _ fact.Host) []model.Problem {
-				return []model.Problem{{Host: host.Name, Summary: "Cilium's programs are still in the kernel, and would answer for services", Hint: "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
+				return []model.Problem{{Host: host.Name, Summary: "Cilium's eBPF programs are still loaded, and would handle Service traffic", Hint: "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
 			},
 		},
 		{
 			Name:   "docker",
-			State:  "Docker runs here with containers of its own, and shares containerd with the cluster",
-			Remedy: "they go on running; the plan tells how many there are",
+			State:  "Docker runs its own containers on the host, and will share containerd with the cluster",
+			Remedy: "the containers keep running; the plan reports how many there are",
 			on:     component.OnContainerd,
 			Script: beforeInstall + `[ -S /run/docker.sock ] && has docker && timeout 10 docker ps -q | grep -c .`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
-				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("Docker runs %s here: they go on running, and Docker will use the containerd that kinstall installs", containers(lines[0])), Hint: ""}}
+				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("Docker runs %s here: containers keep running, and Docker will use the containerd that kinstall installs", containers(lines[0])), Hint: ""}}
 			},
 			risk: true,
 		},
@@ -153,7 +153,7 @@ func judgePolicies(_ *model.Index, host inventory.Host, lines []string, _ fact.H
 		}
 		if was = strings.Trim(was, `"`); was != wanted {
 			found = append(found, model.Problem{
-				Host: host.Name, Summary: fmt.Sprintf("an earlier kubelet had the %s %q, with whose checkpoint %s the new one (%q) would not start", setting, was, file, wanted),
+				Host: host.Name, Summary: fmt.Sprintf("an earlier kubelet used the %s %q; its checkpoint %s would keep the new kubelet (%q) from starting", setting, was, file, wanted),
 				Hint: fmt.Sprintf("set %s = %q in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:\nrm %s", setting, was, file),
 			})
 		}

@@ -50,7 +50,7 @@ var kernelNeeds = []kernelNeed{
 	{"veth", component.OnBridged, "the pods' bridge", bootOther},
 	{"br_netfilter", component.OnBridged, "the pods' bridge", bootOther},
 	{"vxlan", onVXLAN, `network "flannel" with backend = "vxlan"`, "set backend = \"host-gw\" if all nodes are on one link, or " + bootOther},
-	{"ip_set", func(inv *inventory.Inventory, h inventory.Host) bool { return inv.Network.Policies && h.IsNode() }, "policies = true in the block network", "leave policies out, or " + bootOther},
+	{"ip_set", func(inv *inventory.Inventory, h inventory.Host) bool { return inv.Network.Policies && h.IsNode() }, "policies = true in the network block", "remove policies, or " + bootOther},
 	{"nf_tables", onProxyMode(component.ProxyNFTables), fmt.Sprintf("kube_proxy.mode = %q", component.ProxyNFTables), "set kube_proxy.mode = \"iptables\", or " + bootOther},
 	{"ip_vs", onProxyMode(component.ProxyIPVS), fmt.Sprintf("kube_proxy.mode = %q", component.ProxyIPVS), fmt.Sprintf("set kube_proxy.mode = %q, or boot a kernel with IPVS", component.ProxyNFTables)},
 }
@@ -104,8 +104,8 @@ func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o model.Observ
 	}
 	hint := "stop that program, or set backend = \"host-gw\""
 	if process == "" {
-		process = "the kernel, for a tunnel of somebody else's"
-		hint = "`ip -d link show type vxlan` shows it: remove that interface with the network it belongs to, or set backend = \"host-gw\""
+		process = "the kernel, for a tunnel that kinstall does not manage"
+		hint = "find the interface with `ip -d link show type vxlan` and remove it together with its network, or set backend = \"host-gw\""
 	}
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("UDP port %d, which flannel needs, is taken by %s", vxlanPort, process), Hint: hint}}
 }
@@ -148,8 +148,8 @@ func CheckLink(p *model.Index, host inventory.Host, o model.Observation) []model
 	if rest := len(beyond) - 3; rest > 0 {
 		beyond, more = beyond[:3], fmt.Sprintf(" and %d more", rest)
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("reaches %s%s through a router only; its own networks are %s", strings.Join(beyond, ", "), more, strings.Join(o.Facts.Host.Networks, ", ")),
-		Hint: fmt.Sprintf("routers don't know the pods' addresses, so that network %q can't work here; use network \"flannel\" with backend = \"vxlan\"", inv.Network.Kind)}}
+	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("reaches %s%s only through a router; its own networks are %s", strings.Join(beyond, ", "), more, strings.Join(o.Facts.Host.Networks, ", ")),
+		Hint: fmt.Sprintf("routers have no routes to pod addresses, so network %q can't work here; use network \"flannel\" with backend = \"vxlan\"", inv.Network.Kind)}}
 }
 
 // packetSize returns the size of the largest pod packet between hosts, including the network's
@@ -209,14 +209,14 @@ func checkPath(p *model.Index, host inventory.Host, o model.Observation) []model
 		if err != nil || !found.Answers || found.Fits {
 			continue
 		}
-		text := fmt.Sprintf("packets of %d bytes to %s (%s) are lost on the way", size, peer.Name, peer.Address)
-		hint := "find out what on the way has a smaller MTU (tracepath), and set `mtu` in the network block to what passes"
+		text := fmt.Sprintf("packets of %d bytes to %s (%s) are dropped", size, peer.Name, peer.Address)
+		hint := "find the path MTU with tracepath, and set `mtu` in the network block to that value"
 		if overhead := inv.Overhead(); overhead > 0 {
-			hint += fmt.Sprintf(" less the network's %d", overhead)
+			hint += fmt.Sprintf(" minus the network's overhead of %d bytes", overhead)
 		}
 		if found.Largest > 0 {
-			text += fmt.Sprintf("; %d pass", found.Largest)
-			hint = fmt.Sprintf("set `mtu = %d` in the network block, or mend the way", found.Largest-inv.Overhead())
+			text += fmt.Sprintf("; the path MTU is %d", found.Largest)
+			hint = fmt.Sprintf("set `mtu = %d` in the network block, or raise the path MTU", found.Largest-inv.Overhead())
 		}
 		problems = append(problems, model.Problem{Host: host.Name, Summary: text, Hint: hint})
 	}
@@ -259,7 +259,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 			for _, n := range networks {
 				if n.prefix.Contains(parsed) && bridge != address {
 					devices[name] = true
-					problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, which is of %s %s", name, text, n.what, n.prefix),
+					problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, which is inside %s %s", name, text, n.what, n.prefix),
 						Hint: fmt.Sprintf("choose another %s. Or, if an older cluster left it behind, run `ip link delete %s`; whatever uses the interface loses its connection", n.attribute, name)})
 				}
 			}
@@ -280,7 +280,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 				if route.Via != "" {
 					way = "via " + route.Via + " " + way
 				}
-				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has a route to %s (%s), which is of %s %s", route.Destination, way, n.what, n.prefix),
+				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has a route to %s (%s), which is inside %s %s", route.Destination, way, n.what, n.prefix),
 					Hint: fmt.Sprintf("choose another %s. Or run `ip route delete %s`; the host then loses its route to that network", n.attribute, route.Destination)})
 			}
 		}
@@ -293,7 +293,7 @@ func checkDuplicate(_ *inventory.Inventory, host inventory.Host, o model.Observa
 		return nil
 	}
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, answers for %s", o.Facts.Host.Duplicate, host.Address),
-		Hint: "give one of the two another address; `ip neigh` on a third one, and the switches, say where it is"}}
+		Hint: "change the address of one of the two machines; to find the other machine, use `ip neigh` on a third one, and the switches' MAC tables"}}
 }
 
 // checkOverrides reports files that would override kinstall's kernel parameters, such as
@@ -307,7 +307,7 @@ func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []
 			}
 		}
 	}
-	if len(later[layout.SysctlMinimumFile]) == 0 { // this file is read first, so nothing overrides the other one either
+	if len(later[layout.SysctlMinimumFile]) == 0 { // this file is read first, so nothing overrides layout.SysctlFile either
 		return nil
 	}
 	var problems []model.Problem
@@ -321,8 +321,8 @@ func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []
 			file, value = layout.SysctlMinimumFile, "at least "+value
 		}
 		if line, ok := later[file][dotted(wanted.Key)]; ok && !wanted.Allows(line.Value) {
-			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("at boot, %s sets %s = %s, later than kinstall's own %s sets %s", line.File, line.Key, line.Value, file, value),
-				Hint: "remove that line; what is to be otherwise belongs into `sysctls` of the preparation block"})
+			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("at boot, %s sets %s = %s, which overrides kinstall's %s (%s)", line.File, line.Key, line.Value, file, value),
+				Hint: "remove that line; to use another value, set it in `sysctls` in the preparation block"})
 		}
 	}
 	return problems

@@ -38,7 +38,7 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 	if o.Facts.Host.State.Resources[string(resource.NewID(resource.KindFile, layout.SwitchScript))] == nil {
 		for _, name := range []string{layout.PodSwitch, layout.UnderlaySwitch} {
 			if _, there := links[name]; there {
-				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has a bridge %s already, which network %q makes for itself", name, n.Kind), Hint: "rename it; kinstall takes over nobody else's"})
+				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("already has a bridge %s, which network %q needs to create", name, n.Kind), Hint: "rename the bridge; kinstall does not take over bridges that it did not create"})
 			}
 		}
 	}
@@ -50,15 +50,15 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 	}
 	tun, err := o.Facts.File(layout.TunDevice)
 	if module, noModule := o.Facts.Module("tun"); err == nil && !tun.Exists && noModule == nil && module.Exists { // if the module is not loaded yet, loading it creates the device
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has no %s, which datapath = %q needs", layout.TunDevice, n.Datapath), Hint: "load the module tun; in a container, bind the device"})
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has no %s, which datapath = %q needs", layout.TunDevice, n.Datapath), Hint: "load the tun module; in a container, bind-mount the device"})
 	}
 	if _, there := links[n.Interface]; len(links) > 0 && !there {
 		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has no interface %s, which datapath = %q needs for its tunnels", n.Interface, n.Datapath),
-			Hint: "set `interface` in the network block to one that carries nothing else"})
+			Hint: "set `interface` in the network block to a dedicated interface"})
 	}
 	if addresses := o.Facts.Host.Interfaces[n.Interface]; len(addresses) > 0 {
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s and would be taken into a switch", n.Interface, addresses[0]),
-			Hint: "choose an interface without an address, or take the address out of the host's own configuration; kinstall gives tunnel_address to the switch"})
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, but would be added to an Open vSwitch bridge", n.Interface, addresses[0]),
+			Hint: "choose an interface without an address, or remove the address from the host's network configuration; kinstall assigns tunnel_address to the bridge"})
 	}
 	return problems
 }

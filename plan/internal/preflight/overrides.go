@@ -19,8 +19,8 @@ func overrides() []HostCondition {
 	return []HostCondition{
 		{
 			Name:   "drop-ins",
-			State:  "a drop-in replaces the command line of a unit that kinstall writes, as that of the package kubeadm does with the kubelet's",
-			Remedy: "mask it by a link of its name, or rename it; packages stay",
+			State:  "a systemd drop-in overrides the command line of a unit that kinstall writes, as the kubeadm package does for the kubelet",
+			Remedy: "mask the drop-in with a link of the same name, or rename it; packages can stay installed",
 			Script: `found=
 set -- "$@" service
 for unit; do
@@ -39,8 +39,8 @@ grep -s -H -E '^[[:blank:]]*(ExecStart|Type|User|RootDirectory|RootImage)=' $fou
 		},
 		{
 			Name:   "modules",
-			State:  "a file in modprobe.d keeps a module of the kernel from being loaded at boot, as hardening guides advise for overlay",
-			Remedy: "take the line out",
+			State:  "a file in modprobe.d prevents a kernel module from loading at boot, as hardening guides advise for overlay",
+			Remedy: "remove the line",
 			on:     component.OnContainers,
 			Script: `names=
 for m; do names="$names${names:+|}$m"; done
@@ -63,8 +63,8 @@ grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(
 						continue
 					}
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: fmt.Sprintf("%s keeps the kernel module %s, which containers need, from being loaded: %s", file, words[1], strings.Join(words, " ")),
-						Hint: fmt.Sprintf("take that line out of the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*%s[[:blank:]]/d' %s", words[1], model.ShellWord(file)),
+						Host: host.Name, Summary: fmt.Sprintf("%s prevents loading the kernel module %s, which containers need: %s", file, words[1], strings.Join(words, " ")),
+						Hint: fmt.Sprintf("remove that line from the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*%s[[:blank:]]/d' %s", words[1], model.ShellWord(file)),
 					})
 				}
 				return found
@@ -72,8 +72,8 @@ grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(
 		},
 		{
 			Name:   "forwarding",
-			State:  "a firewall of the host's own drops what is forwarded, as templates for nftables.conf do, or rules of iptables-legacy that an earlier Docker left: pods' packets are, and no rule of another table lets them through",
-			Remedy: "let the pod network through; the plan has the command",
+			State:  "the host's firewall drops forwarded packets, including pod traffic, and rules in other tables can't override that; typical causes are nftables.conf templates and iptables-legacy rules left by Docker",
+			Remedy: "allow forwarding for the pod network; the plan prints the command",
 			on:     component.OnBridged,
 			// kinstall's own rules are in the iptables FORWARD chain. A chain that accepts more
 			// than replies and pings may accept pod traffic, so it is not reported. On a running
@@ -110,8 +110,8 @@ fi`,
 						from, to = "-s", "-d"
 					}
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: what + " drops what is forwarded, pods' packets among it",
-						Hint: "let the pod network through, also where that firewall is set at boot:\n" + fmt.Sprintf(rule, from) + " && " + fmt.Sprintf(rule, to),
+						Host: host.Name, Summary: what + " drops forwarded packets, including pod traffic",
+						Hint: "allow forwarding for the pod network, and add the same rules to the firewall's boot configuration:\n" + fmt.Sprintf(rule, from) + " && " + fmt.Sprintf(rule, to),
 					})
 				}
 				return found
@@ -151,8 +151,8 @@ func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Ho
 			commands = "mkdir -p " + path.Dir(mask) + " && ln -s /dev/null " + model.ShellWord(mask)
 		}
 		found = append(found, model.Problem{
-			Host: host.Name, Summary: fmt.Sprintf("%s replaces %s of kinstall's own %s", file, strings.TrimSpace(setting), strings.TrimSuffix(unit, ".d")),
-			Hint: "have systemd leave it out:\n" + commands + " && systemctl daemon-reload",
+			Host: host.Name, Summary: fmt.Sprintf("%s overrides %s of kinstall's %s", file, strings.TrimSpace(setting), strings.TrimSuffix(unit, ".d")),
+			Hint: "disable the drop-in:\n" + commands + " && systemctl daemon-reload",
 		})
 	}
 	return found

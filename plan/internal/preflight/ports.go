@@ -36,15 +36,14 @@ func CheckPorts(inv *inventory.Inventory, host inventory.Host, o model.Observati
 		}
 		hint := "stop that program, or choose another host"
 		if slices.Contains(clusterPrograms, process) {
-			hint = "it is an earlier cluster's; if nobody needs that any more, end its programs and containers:\n" + StopCluster
+			hint = "the process belongs to an earlier cluster; if that cluster is no longer needed, stop its processes and containers:\n" + StopCluster
 		}
 		if b, _ := component.BalancerOf(inv); balancing[port] != "" {
-			hint = "stop that program, or choose another `port` in the block load_balancer"
+			hint = "stop that program, or choose another `port` in the load_balancer block"
 			if process == b.Program {
-				// The balancer's own program holds the port, and kinstall keeps its existing
-				// configuration.
-				hint = fmt.Sprintf("that is %[1]s's own configuration, which stays: take port %[2]d out of it, or choose another `port` in the block load_balancer. It stands in:\n"+
-					"grep -rnw %[2]d /etc/%[1]s", process, port)
+				// The load balancer itself listens on the port, because of existing configuration
+				// that kinstall keeps.
+				hint = fmt.Sprintf("the port is in %[1]s's existing configuration, which kinstall keeps: remove port %[2]d from it, or choose another `port` in the load_balancer block. To find the line:\n"+"grep -rnw %[2]d /etc/%[1]s", process, port)
 			}
 		}
 		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("port %d, which %s needs, is taken by %s", port, need[port], by), Hint: hint})

@@ -71,7 +71,7 @@ func UntestedDistributions(p *model.Index, observed model.Observed, unreachable 
 			continue
 		}
 		told[facts.OSName] = true
-		risks = append(risks, model.Problem{Host: name, Summary: fmt.Sprintf("runs %q, which kinstall accepts and has not been tried on", facts.OSName), Hint: "try it on a machine that nobody needs first"})
+		risks = append(risks, model.Problem{Host: name, Summary: fmt.Sprintf("runs %q, which kinstall accepts but has not been tested on", facts.OSName), Hint: "test it on a spare machine first"})
 	}
 	return risks
 }
@@ -82,14 +82,14 @@ func CheckSystem(_ *inventory.Inventory, host inventory.Host, o model.Observatio
 	facts := o.Facts.Host
 	switch release, known := distribution.Of(&facts); {
 	case !known:
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which kinstall does not know", facts.OSName), Hint: "use " + distribution.Choice()})
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which kinstall does not support", facts.OSName), Hint: "use " + distribution.Choice()})
 	case release.Support == distribution.Refused:
 		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which is too old for kinstall", facts.OSName), Hint: "use " + distribution.Choice()})
 	}
 	switch found := facts.Architecture; {
 	case found == host.Arch():
 	case found == inventory.ArchitectureAMD64 || found == inventory.ArchitectureARM64:
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q, and the inventory says %q", found, host.Arch()), Hint: fmt.Sprintf("write architecture = %q into its block", found)})
+		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q, but the inventory specifies %q", found, host.Arch()), Hint: fmt.Sprintf("set architecture = %q in its host block", found)})
 	default:
 		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q", found), Hint: "only amd64 and arm64 hosts can be installed"})
 	}
@@ -112,16 +112,16 @@ func checkPackages(p *model.Index, host inventory.Host, o model.Observation) []m
 	return problems
 }
 
-// CheckAddress reports a host that lacks its address in the inventory.
+// CheckAddress reports a host that does not have the address that the inventory specifies.
 func CheckAddress(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	addresses := o.Facts.Host.Addresses
 	if !slices.Contains(addresses, host.Address.String()) {
 		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.Address, strings.Join(addresses, ", ")),
-			Hint: "`address` must be the host's own; another one to log in by is `ssh { address }`"}}
+			Hint: "`address` must be assigned to the host; to connect through another address, set `ssh { address }`"}}
 	}
 	if host.AddressV6.IsValid() && !slices.Contains(addresses, host.AddressV6.String()) {
 		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.AddressV6, strings.Join(addresses, ", ")),
-			Hint: "`address_v6` must be the host's own, set before kinstall comes; look whether IPv6 is turned off (net.ipv6.conf.all.disable_ipv6)"}}
+			Hint: "`address_v6` must already be assigned to the host; check whether IPv6 is disabled (net.ipv6.conf.all.disable_ipv6)"}}
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func CheckInterface(inv *inventory.Inventory, host inventory.Host, o model.Obser
 		return nil
 	}
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has %s on %s and %s on %s", host.Address, first, host.AddressV6, second),
-		Hint: "flannel wants both addresses on one interface; name another `address_v6`, or use network \"routes\""}}
+		Hint: "flannel requires both addresses on one interface; set another `address_v6`, or use network \"routes\""}}
 }
 
 // diskNeeded is the disk space for binaries and images, plus a margin.
@@ -159,7 +159,7 @@ func checkDisk(_ *inventory.Inventory, host inventory.Host, o model.Observation)
 // CheckOwner refuses a host that another cluster's inventory manages.
 func CheckOwner(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	if owner := o.Facts.Host.State.Cluster; owner != "" && owner != inv.Cluster.Name {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("belongs to the cluster %q", owner), Hint: "remove it from that cluster first; " + fact.StatePath + " on the host says what is installed"}}
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("belongs to the cluster %q", owner), Hint: "remove it from that cluster first; " + fact.StatePath + " on the host lists what is installed"}}
 	}
 	return nil
 }

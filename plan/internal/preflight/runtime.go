@@ -22,8 +22,8 @@ func CheckRuntime(inv *inventory.Inventory, host inventory.Host, o model.Observa
 	for _, r := range component.RuntimeKinds() {
 		installed := o.Facts.Host.State.Resources[string(layout.UnitID(r.Unit))] != nil
 		if installed && r.Kind != inv.Runtime.Kind {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its containers run in %s, and the inventory says runtime %q", r.Kind, inv.Runtime.Kind),
-				Hint: "set the runtime back; to change it, take the host out of the inventory, install it anew, and add it again"}}
+			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its containers run in %s, but the inventory specifies runtime %q", r.Kind, inv.Runtime.Kind),
+				Hint: "set the previous runtime again; to change the runtime, remove the host from the inventory, reinstall it, and add it again"}}
 		}
 	}
 	if inv.Runtime.Kind == inventory.RuntimeDocker {
@@ -61,16 +61,16 @@ func checkDockerSource(rt inventory.Runtime, host inventory.Host, o model.Observ
 			return problems
 		}
 		if o.Facts.Host.State.Resources[string(resource.NewID(resource.KindArtifact, layout.ReleaseDocker))] != nil {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its Docker comes from a release, and the inventory says package %q", rt.Package),
-				Hint: "set `version` again; to change it, take the host out of the inventory, install it anew, and add it again"}}
+			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its Docker was installed from a release, but the inventory specifies package %q", rt.Package),
+				Hint: "set `version` again; to switch to the package, remove the host from the inventory, reinstall it, and add it again"}}
 		}
 		return nil
 	}
 	var problems []model.Problem
 	for _, name := range dockerPackages() {
 		if found, err := o.Facts.Package(name); err == nil && found.Installed {
-			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the package %s, and the inventory says Docker %s from its release", name, rt.Version),
-				Hint: "remove that package first, or leave `version` out and set `package`"})
+			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the package %s, but the inventory specifies the Docker release %s", name, rt.Version),
+				Hint: "remove that package first, or set `package` instead of `version`"})
 		}
 	}
 	return problems
@@ -100,7 +100,7 @@ func checkDockerPackage(rt inventory.Runtime, host inventory.Host, o model.Obser
 		return nil
 	}
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its package %s is Docker %s, and cri-dockerd %s needs Docker %s or newer", rt.Package, version, rt.CRIDockerdVersion, rt.DockerNeeded()),
-		Hint: "set `version` in the runtime block to take Docker's own release, or a newer `package`"}}
+		Hint: "set `version` in the runtime block to install Docker's own release, or set a newer `package`"}}
 }
 
 // dockerPackages returns the known packages that contain Docker Engine.

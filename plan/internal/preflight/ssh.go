@@ -26,7 +26,7 @@ func PortsForwarded(h inventory.Host) []int {
 func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	var problems []model.Problem
 	add := func(what string, names ...string) {
-		var blamed, mends []string
+		var blamed, fixes []string
 		for _, s := range o.SSH.Settings {
 			if !slices.Contains(names, s.Name) {
 				continue
@@ -34,7 +34,7 @@ func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) 
 			blame := s.Name + " " + s.Value
 			if s.Path != "" {
 				blame += fmt.Sprintf(" (%s:%d)", s.Path, s.Line)
-				mends = append(mends, fmt.Sprintf("sed -i '%ds|.*|%s|' %s", s.Line, sshWanted(s, o.SSH.Closed), s.Path))
+				fixes = append(fixes, fmt.Sprintf("sed -i '%ds|.*|%s|' %s", s.Line, sshWanted(s, o.SSH.Closed), s.Path))
 			}
 			blamed = append(blamed, blame)
 		}
@@ -42,8 +42,8 @@ func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) 
 		if names[0] == "MaxSessions" {
 			hint = "set `MaxSessions 10`, the default, in its /etc/ssh/sshd_config"
 		}
-		if len(mends) > 0 {
-			hint = "on the host, as root:\n" + strings.Join(append(mends, "systemctl reload ssh"), " && ")
+		if len(fixes) > 0 {
+			hint = "on the host, as root:\n" + strings.Join(append(fixes, "systemctl reload ssh"), " && ")
 		}
 		if len(blamed) > 0 {
 			what += ": " + strings.Join(blamed, ", ")
@@ -51,7 +51,7 @@ func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) 
 		problems = append(problems, model.Problem{Host: host.Name, Summary: what, Hint: hint})
 	}
 	if len(o.SSH.Closed) > 0 {
-		add("its sshd forwards no TCP connections, by which kinstall reaches etcd and the API", "AllowTcpForwarding", "DisableForwarding", "PermitOpen")
+		add("its sshd does not allow TCP forwarding, which kinstall needs to reach etcd and the API server", "AllowTcpForwarding", "DisableForwarding", "PermitOpen")
 	}
 	if o.SSH.SessionsNeeded > 0 {
 		add(fmt.Sprintf("its sshd allows %d sessions on a connection, and kinstall needs %d", o.SSH.Sessions, o.SSH.SessionsNeeded), "MaxSessions")

@@ -30,8 +30,8 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 	servers := model.ByVersion(p.Versions(o, model.APIServerVersion()))
 	if len(servers) > 1 && inventory.MinorsBetween(servers[0].Version, servers[len(servers)-1].Version) > 1 {
 		oldest, newest := servers[0], servers[len(servers)-1]
-		return []model.Problem{{Host: oldest.Place(), Summary: fmt.Sprintf("%s, and %s: they may be one minor version apart, not more", oldest.State(model.APIServerVersion()), newest.State(model.APIServerVersion())),
-			Hint: fmt.Sprintf("set %s in the cluster block, and take away the older manifest on %s; the next apply installs it anew:\nmv %s /root/", setVersion(newest.Version), oldest.Hosts(), layout.ManifestPath(layout.APIServerPod))}}
+		return []model.Problem{{Host: oldest.Place(), Summary: fmt.Sprintf("%s, and %s: they may be at most one minor version apart", oldest.State(model.APIServerVersion()), newest.State(model.APIServerVersion())),
+			Hint: fmt.Sprintf("set %s in the cluster block, and move the older manifest away on %s; the next apply reinstalls it:\nmv %s /root/", setVersion(newest.Version), oldest.Hosts(), layout.ManifestPath(layout.APIServerPod))}}
 	}
 	oldest := target // the oldest API server version
 	if len(servers) > 0 {
@@ -42,21 +42,21 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 	for i, program := range model.KubernetesComponents() {
 		for _, group := range model.ByVersion(p.Versions(o, program)) {
 			distance := inventory.MinorsBetween(group.Version, target)
-			what := fmt.Sprintf("%s, and the inventory says %s", group.State(program), target)
+			what := fmt.Sprintf("%s, but the inventory specifies %s", group.State(program), target)
 			switch {
 			case distance < 0 && i == 0:
 				newer = true
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": Kubernetes does not go back a minor version, because an older one may not be able to read what a newer one has stored",
-					Hint: fmt.Sprintf("set %s in the cluster block again; what did not come so far yet is upgraded then. To go back for good, restore a snapshot of etcd from before the upgrade into a new cluster", setVersion(group.Version))})
+				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": Kubernetes can't be downgraded to an earlier minor version, which may be unable to read the newer version's data",
+					Hint: fmt.Sprintf("set %s in the cluster block again; apply then upgrades the remaining components. To downgrade, restore an etcd snapshot from before the upgrade into a new cluster", setVersion(group.Version))})
 			case distance < 0 && !newer:
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": nothing may be newer than the API servers",
+				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no component may be newer than the API servers",
 					Hint: fmt.Sprintf("set %s in the cluster block: the API servers are upgraded to it first", setVersion(group.Version))})
 			case distance > program.Behind && program.Behind == 1 && !skipped:
 				skipped = i == 0
 				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no minor version may be skipped", Hint: passThrough(nextMinor(group.Version), target)})
 			case distance > program.Behind && program.Behind > 1:
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: fmt.Sprintf("%s: API servers of %s support no %s that are more than %d minor versions older", what, minor, program.Plural, program.Behind),
-					Hint: fmt.Sprintf("upgrade %s first: set %s in the cluster block, which the API servers have, and apply; then set it to %q again", group.Hosts(), setVersion(oldest), target)})
+				problems = append(problems, model.Problem{Host: group.Place(), Summary: fmt.Sprintf("%s: API servers of %s do not support %s that are more than %d minor versions older", what, minor, program.Plural, program.Behind),
+					Hint: fmt.Sprintf("upgrade %s first: set %s (the API servers' version) in the cluster block and apply; then set it to %q again", group.Hosts(), setVersion(oldest), target)})
 			}
 		}
 	}
@@ -67,9 +67,9 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 func passThrough(minor, target string) string {
 	patch := inventory.PatchOf(minor)
 	if patch == "" {
-		return fmt.Sprintf("upgrade to a patch of %s first, with a kinstall that knows it; this one knows %s", minor, strings.Join(inventory.SupportedMinors(), ", "))
+		return fmt.Sprintf("upgrade to a patch release of %s first, with a kinstall version that supports it; this version supports %s", minor, strings.Join(inventory.SupportedMinors(), ", "))
 	}
-	return fmt.Sprintf("go to %s first: set %s in the cluster block (or another patch of %s) and apply, then set it to %q again", minor, setVersion(patch), minor, target)
+	return fmt.Sprintf("upgrade to %s first: set %s in the cluster block (or another patch of %s) and apply, then set it to %q again", minor, setVersion(patch), minor, target)
 }
 
 // CheckLeftOut refuses a minor upgrade that would leave an API server behind, because components on
@@ -89,12 +89,12 @@ func CheckLeftOut(p *model.Index, o model.Observed) []model.Problem {
 	}
 	var problems []model.Problem
 	if len(left) > 0 {
-		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("-limit leaves out API servers that are older than %s: %s; what is upgraded on other hosts would be newer than they are", target, model.Enumerate(left)),
-			Hint: "leave -limit away, or name all masters; workers can be left for later"})
+		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("-limit excludes API servers that are older than %s: %s; upgraded components on other hosts would be newer than these API servers", target, model.Enumerate(left)),
+			Hint: "omit -limit, or include all control-plane nodes; workers can be upgraded later"})
 	}
 	if len(silent) > 0 {
-		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the API server of %s can't be asked for its version, and a new minor version needs all of them: none may be older by more than one, and nothing newer than any", model.Enumerate(silent)),
-			Hint: "make the host reachable; or take it out of the inventory first, if it is gone for good"})
+		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("can't read the version of the API server on %s; a minor upgrade needs the versions of all API servers, because none may be more than one minor version behind, or older than another component", model.Enumerate(silent)),
+			Hint: "make the host reachable; or, if it is permanently lost, remove it from the inventory first"})
 	}
 	return problems
 }
@@ -111,8 +111,8 @@ func CheckRunningKubelets(p *model.Index, o model.Observed) []model.Problem {
 			continue
 		}
 		state := cmp.Or(unit.Trouble(), unit.ActiveState)
-		problems = append(problems, model.Problem{Host: f.Host, Summary: fmt.Sprintf("%s does not run (%s), which has to start the API server's new version", layout.KubeletUnit, state),
-			Hint: fmt.Sprintf("start it first: set %s in the cluster block again and apply, or look at it on the host:\nsystemctl status %s", setVersion(f.Version), layout.KubeletUnit)})
+		problems = append(problems, model.Problem{Host: f.Host, Summary: fmt.Sprintf("%s is not running (%s), but it must start the new version of the API server", layout.KubeletUnit, state),
+			Hint: fmt.Sprintf("start it first: set %s in the cluster block again and apply, or check it on the host:\nsystemctl status %s", setVersion(f.Version), layout.KubeletUnit)})
 	}
 	return problems
 }
@@ -124,18 +124,18 @@ func CheckEtcdVersions(p *model.Index, o model.Observed) []model.Problem {
 	var problems []model.Problem
 	etcd := model.OtherSoftware(p.Inventory)[0].Versioned
 	for _, group := range model.ByVersion(p.Versions(o, etcd)) {
-		what := fmt.Sprintf("%s, and the inventory says %s", group.State(etcd), target)
+		what := fmt.Sprintf("%s, but the inventory specifies %s", group.State(etcd), target)
 		first := inventory.EtcdBefore(inventory.MinorOf(target))
 		switch distance := inventory.MinorsBetween(group.Version, target); {
 		case distance < 0:
-			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": etcd does not go back a minor version with the data it has",
+			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": etcd can't be downgraded to an earlier minor version with its existing data",
 				Hint: fmt.Sprintf("set %s in the etcd block again", setVersion(group.Version))})
 		case distance > 1:
 			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no minor version may be skipped",
-				Hint: fmt.Sprintf("set `version` in the etcd block to the newest patch of %s and apply, then go on to %s", nextMinor(group.Version), target)})
+				Hint: fmt.Sprintf("set `version` in the etcd block to the newest patch of %s and apply, then upgrade to %s", nextMinor(group.Version), target)})
 		case distance == 1 && first != "" && inventory.CompareVersions(group.Version, first) < 0:
-			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + fmt.Sprintf(": members that were removed long ago may come back, unless etcd was %s or newer before", first),
-				Hint: fmt.Sprintf("set %s in the etcd block and apply, then go on to %s; see https://etcd.io/blog/2025/zombie_members_upgrade/", setVersion(first), target)})
+			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + fmt.Sprintf(": members that were removed long ago may reappear, unless etcd is first upgraded to %s or newer", first),
+				Hint: fmt.Sprintf("set %s in the etcd block and apply, then upgrade to %s; see https://etcd.io/blog/2025/zombie_members_upgrade/", setVersion(first), target)})
 		}
 	}
 	return problems
@@ -145,9 +145,9 @@ func CheckEtcdVersions(p *model.Index, o model.Observed) []model.Problem {
 func CheckEtcdQuorum(o model.Observed) []model.Problem {
 	members, err := o.Cluster.EtcdMembers()
 	if err != nil || members.Quorum {
-		return nil // if etcd does not answer, a gate waits for it before the API servers change
+		return nil // if etcd does not answer, a later step waits for etcd before the API servers change
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: "etcd has no leader that a majority follows", Hint: "heal etcd before an upgrade: look at its members' logs\njournalctl -u " + layout.EtcdService}}
+	return []model.Problem{{Host: model.Cluster, Summary: "etcd has no quorum", Hint: "repair etcd before an upgrade; check the logs of its members:\njournalctl -u " + layout.EtcdService}}
 }
 
 // upgradeNeeds is the disk space for the new binaries and images while the old ones are kept.
@@ -163,7 +163,7 @@ func CheckUpgradeDisk(p *model.Index, o model.Observed) []model.Problem {
 		}
 		for _, path := range []string{"/", "/var/lib"} {
 			if free, known := facts.Host.DiskFree[path]; known && free < upgradeNeeds {
-				problems = append(problems, model.Problem{Host: name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed for the new version beside the one that runs", path, free>>20, int64(upgradeNeeds)>>20), Hint: "free some space, or grow the disk"})
+				problems = append(problems, model.Problem{Host: name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed to install the new version beside the running one", path, free>>20, int64(upgradeNeeds)>>20), Hint: "free some space, or grow the disk"})
 				break
 			}
 		}

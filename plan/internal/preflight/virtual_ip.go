@@ -12,12 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CheckVirtualAddress reports a virtual IP that is outside the host's networks, or that an
-// unrelated machine holds. The second check is skipped if a load balancer host may hold the
+// CheckVirtualAddress reports a virtual IP that is outside the host's networks, or that is assigned
+// to an unrelated machine. The second check is skipped if a load balancer host may have the
 // address.
 //
-// A duplicate router ID on the link can't be detected here. It is harmless, because advertisements
-// are sent only to the other hosts and accepted only from them.
+// A duplicate VRRP router ID on the link can't be detected here. A duplicate is harmless, because
+// the load balancer hosts exchange advertisements only with each other.
 func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed model.Observed, unreachable map[string]error) []model.Problem {
 	if !component.OnVirtualAddress(inv, host) {
 		return nil
@@ -33,8 +33,8 @@ func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 		}
 	}
 	if len(networks) > 0 && !inside {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("load_balancer.vip is %s, which is of none of its networks (%s)", vip, strings.Join(networks, ", ")),
-			Hint: "choose a free address of the network that the load balancer's hosts are on"}}
+		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("load_balancer.vip is %s, which is outside the host's networks (%s)", vip, strings.Join(networks, ", ")),
+			Hint: "choose a free address in the network of the load balancer's hosts"}}
 	}
 	if slices.ContainsFunc(inv.LoadBalancer.Hosts, func(name string) bool { return unreachable[name] != nil }) {
 		return nil
@@ -52,5 +52,5 @@ func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 		return nil
 	}
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, has load_balancer.vip %s", found.MAC, vip),
-		Hint: "choose a free address, or take it from that machine; `ip neigh` and the switches say where it is"}}
+		Hint: "choose a free address, or remove the VIP from that machine; to find the machine, use `ip neigh` and the switches' MAC tables"}}
 }
