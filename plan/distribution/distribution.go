@@ -26,7 +26,7 @@ const (
 type Family struct {
 	Name    string
 	Manager Manager
-	// The distribution's default firewall and security module, for the reference.
+	// The distribution's default firewall and security module, for the reference documentation.
 	Firewall, Confinement string
 }
 
@@ -52,7 +52,7 @@ type Release struct {
 	Glibc string
 	// Docker is the version of the docker.io package if that is outdated, and otherwise "".
 	Docker string
-	// Remark is a note for the reference.
+	// Remark is a note for the reference documentation.
 	Remark string
 }
 

@@ -25,8 +25,8 @@ const (
 	KindPackage  Kind = "package"  // Name: distribution package, as Debian calls it
 	KindSysctl   Kind = "sysctl"   // Name: dotted key
 	KindModule   Kind = "module"   // Name: kernel module
-	KindRoute    Kind = "route"    // Name: destination prefix, or RouteOfMetric's
-	KindRoutes   Kind = "routes"   // Name: RoutesOfMetric's
+	KindRoute    Kind = "route"    // Name: destination prefix, or the result of RouteOfMetric
+	KindRoutes   Kind = "routes"   // Name: the result of RoutesOfMetric
 	KindFirewall Kind = "firewall" // Name: iptables rule specification, see resource.FirewallRule
 	KindSwitch   Kind = "switch"   // Name: bridge of Open vSwitch
 	KindImage    Kind = "image"    // Name: image reference in containerd's k8s.io namespace
@@ -43,7 +43,7 @@ const (
 	KindKeyring Kind = "keyring"
 	// KindCondition's Name is the name of a preflight check's host condition.
 	KindCondition Kind = "condition"
-	// KindStaticPod's Name is that of the pod in its manifest: "kube-apiserver".
+	// KindStaticPod's Name is the pod's name in its manifest: "kube-apiserver".
 	KindStaticPod Kind = "staticpod"
 	// KindPodView's Name is NAMESPACE/NAME of a DaemonSet. The query runs from its pod on the host.
 	KindPodView Kind = "podview"
@@ -169,21 +169,21 @@ const Loadable = "loadable"
 // built-in modules.
 const Unlisted = "unlisted"
 
-// Route is the answer to a route query: what `ip route show exact PREFIX` says.
+// Route is the answer to a route query, from `ip route show exact PREFIX`.
 type Route struct {
 	Exists bool
 	Via    string // next hop; "" for a directly connected network
 	Device string
 }
 
-// RouteOfMetric returns the query name for the route with this destination and metric. A
-// destination alone names the route that packets take.
+// RouteOfMetric returns the query name for the route with this destination and metric. A query name
+// without a metric selects the route that packets take.
 func RouteOfMetric(destination string, metric int) string {
 	return fmt.Sprintf("%s metric %d", destination, metric)
 }
 
-// RoutesOfMetric names all routes of the main table that have a metric, of both
-// families.
+// RoutesOfMetric returns the query name for all IPv4 and IPv6 routes with this metric in the main
+// table.
 func RoutesOfMetric(metric int) string { return fmt.Sprintf("metric %d", metric) }
 
 // Routes is the answer to a routes query.
@@ -237,13 +237,13 @@ type Node struct {
 	// someone else cordoned it.
 	Unschedulable bool
 	Cordon        string
-	// Pods are those that a drain would evict, sorted; only if asked for.
+	// Pods lists the pods that a drain would evict, sorted. It is set only if Query.Pods is true.
 	Pods []NodePod
 	// Ready is the status of the node's Ready condition. Reason and Message explain it.
 	Ready           bool
 	Reason, Message string
-	// Pressure are the conditions under which the node takes no pods or evicts them, by
-	// name and in the kubelet's words: "DiskPressure: kubelet has disk pressure".
+	// Pressure lists the node's active pressure conditions, each with the kubelet's message:
+	// "DiskPressure: kubelet has disk pressure".
 	Pressure []string
 	// Heartbeat is the time of the kubelet's last heartbeat, by the node's clock.
 	Heartbeat time.Time
@@ -291,14 +291,14 @@ type Object struct {
 	// last applied manifest, or "" if an older kinstall did not record it.
 	Managed bool
 	Applied string
-	// Differences are what an apply would change: by path ("spec.ports.0.port"),
-	// a digest of the value before and after.
+	// Differences maps the path of each field that an apply would change ("spec.ports.0.port") to a
+	// digest of its old and new value.
 	Differences map[string]string
 
 	UID           string
 	ClusterScoped bool
-	// Failed is why the object could not be checked, for example a webhook that is down.
-	// Unlike Refused, it may pass without a change of the manifest.
+	// Failed is why the object could not be checked, for example a webhook that is down. Unlike
+	// Refused, the failure may go away without a change to the manifest.
 	Failed string
 	// Immutable is true if Refused is about a field that can't be changed.
 	Immutable bool
@@ -318,7 +318,7 @@ type Workload struct {
 // NetworkPolicies summarizes the network policies of the whole cluster.
 type NetworkPolicies struct {
 	Count      int
-	Namespaces []string // that have some, sorted
+	Namespaces []string // the namespaces that have policies, sorted
 	// Enforced means that a known network policy controller runs in addition to the pod network.
 	Enforced bool
 }
@@ -342,7 +342,7 @@ type Stored struct {
 	WrongKey string
 }
 
-// All reports whether all objects have a prefix or, if it is "", are unencrypted.
+// All reports whether all objects have this prefix. For "", it reports whether all are unencrypted.
 func (s Stored) All(prefix string) bool {
 	if s.Count == 0 {
 		return true
@@ -395,7 +395,7 @@ type EtcdAccess struct {
 
 // DeprecatedAPI is an API that a later release removes.
 type DeprecatedAPI struct {
-	Group, Version, Resource string // Group is "" for the core's
+	Group, Version, Resource string // Group is "" for the core group
 	Removed                  string // the first release without it: "1.36"
 }
 
@@ -420,7 +420,7 @@ type EtcdMember struct {
 	ID       uint64
 	Name     string   // "" if the member was added but has never started
 	PeerURLs []string // "https://10.27.53.32:2380"
-	// ClientURLs is empty until the member has served for the first time.
+	// ClientURLs is empty until the member has started for the first time.
 	ClientURLs []string
 	Learner    bool
 	// Healthy means that the member answered and has a leader. It is false if the member was not
@@ -437,13 +437,13 @@ type EtcdMembers struct {
 	ClusterID uint64 // 0 if it is not known
 	Leader    uint64 // the ID of the member that leads, 0 for none
 	Revision  int64  // 0 if it is not known
-	// Quorum means that a quorum has confirmed the list. Otherwise it is the last list that one
-	// member knew.
+	// Quorum is true if a quorum has confirmed the list. Otherwise the list is one member's local
+	// copy, and may be outdated.
 	Quorum bool
-	// Full says that a database has reached its quota: etcd takes no writes until the
-	// alarm NOSPACE is disarmed.
+	// Full is true if a database has reached its quota. etcd then rejects writes until the NOSPACE
+	// alarm is disarmed.
 	Full bool
-	// Alarms are all that are active: "CORRUPT on wudang".
+	// Alarms lists all active alarms: "CORRUPT on wudang".
 	Alarms []string
 }
 
@@ -472,32 +472,32 @@ type Host struct {
 	Time         time.Time // the host's clock when the probe began
 	OS           string    // ID of os-release: "debian"
 	OSVersion    string    // VERSION_ID
-	OSLike       []string  // ID_LIKE: the distributions that it was made from
+	OSLike       []string  // ID_LIKE: the distributions that this one derives from
 	OSName       string    // PRETTY_NAME
 	Kernel       string
-	Architecture string // dpkg's or uname's word, normalised to Go's: "amd64"
+	Architecture string // from dpkg or uname, converted to Go's name: "amd64"
 	MachineID    string
 	CPUs         int
 	MemoryBytes  int64
 	SwapActive   []string         // devices and files in use, from /proc/swaps
-	SwapUnits    []string         // units that may turn swap on at boot: of type swap, and services known for it
+	SwapUnits    []string         // swap units, and services that are known to turn swap on at boot
 	CgroupV2     bool             // /sys/fs/cgroup is the unified hierarchy
-	DiskFree     map[string]int64 // bytes free at /, /var/tmp, /var/lib and what has a disk of its own there
+	DiskFree     map[string]int64 // bytes free at /, /var/tmp, /var/lib and data directories that have their own file system
 	DiskUsed     map[string]int   // percentage of disk space used at the same paths
 	Listening    map[int]string   // TCP port → process name ("" if unknown)
 	ListeningUDP map[int]string   // UDP port → process name ("": unknown, or the kernel)
 	Addresses    []string         // the host's own IP addresses
-	// Interfaces are those of the host with their IPv4 addresses and prefix
-	// lengths: "docker0" → "10.1.10.1/24".
+	// Interfaces maps each interface to its IPv4 addresses with prefix lengths: "docker0" →
+	// "10.1.10.1/24".
 	Interfaces map[string][]string
-	Networks   []string        // their prefixes, which are reachable without a router
+	Networks   []string        // the directly connected networks, which are reachable without a router
 	Links      map[string]Link // all interfaces, by name
-	// Holders are the interfaces by their addresses, of both families.
+	// Holders maps each IPv4 and IPv6 address to its interface.
 	Holders map[string]string
-	// Interface and MTU are those that carry the address the inventory names.
+	// Interface is the interface that has the host's inventory address, and MTU is its MTU.
 	Interface string
 	MTU       int
-	Routes    []HostRoute // the main table's, IPv4
+	Routes    []HostRoute // the IPv4 routes of the main table
 	// Sysctls are the assignments in the files that set kernel parameters at
 	// boot, in the order in which they take effect (sysctl.d(5)).
 	Sysctls []SysctlLine
@@ -541,8 +541,7 @@ type Set struct {
 // NewSet returns an empty set for a host.
 func NewSet(host Host) Set { return Set{Host: host, answers: map[Key]any{}} }
 
-// Put records an answer; value is one of this package's answer types and must
-// fit the kind. For the observer and for tests.
+// Put stores an answer. value must have the answer type of the key's kind.
 func (s Set) Put(key Key, value any) { s.answers[key] = value }
 
 // Has reports whether a query was answered.
@@ -679,8 +678,7 @@ func (s Set) With(key Key, value any) Set {
 // EtcdMembersKey is the key of etcd's member list in a Set.
 var EtcdMembersKey = Key{Kind: KindEtcdMembers}
 
-// EtcdMembers returns etcd's list of members; it is not observed where etcd
-// does not answer.
+// EtcdMembers returns etcd's member list, or ErrNotObserved if etcd did not answer.
 func (s Set) EtcdMembers() (EtcdMembers, error) {
 	return get[EtcdMembers](s.answers, KindEtcdMembers, "")
 }

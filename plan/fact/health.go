@@ -66,7 +66,7 @@ func (u Unit) Trouble() string {
 	case u.waitsForRestart(), u.ActiveState == "activating" && u.flapping():
 		state = "crashes"
 	case u.Running() && u.flapping():
-		state = "runs, but not for long"
+		state = "running, but unstable"
 	default:
 		return ""
 	}
@@ -161,7 +161,7 @@ func (p Pod) Trouble() string {
 	case !p.Running:
 		return "does not run: restarted " + times(p.Attempt)
 	case p.Attempt > 1 && p.Age <= Settling && p.Before > 0 && p.Before <= Settling:
-		return "runs, but not for long: restarted " + times(p.Attempt)
+		return "running, but unstable: restarted " + times(p.Attempt)
 	}
 	return ""
 }

@@ -1,11 +1,12 @@
 package fact
 
-// Questions about add-ons, which the API server answers.
+// Queries about add-ons. The API server answers them.
 const (
 	// KindRelease's Name is NAMESPACE/NAME of a Helm release. WantSHA256 is the fingerprint
 	// that the hosts have recorded for it.
 	KindRelease Kind = "release"
-	// KindLiveObject's Name is like KindObject's. It is asked of objects that may be deleted.
+	// KindLiveObject's Name has the same form as KindObject's. The query is used for objects that
+	// may be deleted.
 	KindLiveObject Kind = "liveobject"
 )
 
@@ -19,7 +20,7 @@ const (
 	Uninstall HelmAction = "uninstall"
 )
 
-// ReleaseOperation is the state of a Helm release, and what would change it.
+// ReleaseOperation is the state of a Helm release, and the Helm action that would update it.
 type ReleaseOperation struct {
 	Revision  int    // the latest; 0 if there is no release
 	Status    string // of that revision: "deployed", "failed", …
@@ -27,8 +28,8 @@ type ReleaseOperation struct {
 
 	Action       HelmAction // "" if the release is up to date
 	ValuesChange bool
-	Reason       string // for an action that neither the chart's version nor the values explain
-	Hooks        []Hook // that the action runs, in order
+	Reason       string // why Action is needed, if neither the chart's version nor the values change
+	Hooks        []Hook // the hooks that Action runs, in order
 	// Fingerprint identifies the chart, values and APIs of a release that is up to date.
 	Fingerprint string
 	// Preview is true if the chart was rendered without the cluster. The real objects may differ.
@@ -44,16 +45,16 @@ type Hook struct {
 // Release is the answer to a release query.
 type Release struct {
 	ReleaseOperation
-	Chart  string   // the inventory's, as NAME-VERSION
+	Chart  string   // the chart in the inventory, as NAME-VERSION
 	Groups []string // API groups whose CRDs the chart may need
-	// Invalid is a mistake in the chart or its values. Failed is why the chart could not be
-	// rendered for the cluster as it is now; Objects are then a preview, if there is one.
+	// Invalid describes an error in the chart or its values. Failed is why the chart could not be
+	// rendered for the cluster in its current state. Objects then holds a preview, if one exists.
 	Invalid, Failed string
 
 	CRDs    []ReleaseObject // of the chart's crds folders
 	Objects []ReleaseObject
-	// HookObjects are the names of all hooks' objects, and Removed those of the objects that the
-	// action takes out of the release. There is a LiveObject for each of the latter.
+	// HookObjects names the objects of all hooks. Removed names the objects that the action removes
+	// from the release. Each removed object also has a LiveObject answer.
 	HookObjects, Removed []string
 	Moved                bool // another release has taken over some of its objects
 }
@@ -65,7 +66,7 @@ type ReleaseObject struct {
 	Manifest []byte
 	YAML     string
 	Found    *Object // nil in a preview
-	// Regenerated is true of an existing Secret whose generated values would be replaced.
+	// Regenerated is true for an existing Secret whose generated values would be replaced.
 	Regenerated bool
 }
 

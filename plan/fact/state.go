@@ -64,7 +64,8 @@ type Record struct {
 	// Host (hosts) holds the connection settings, for use after the host is removed from the
 	// inventory.
 	Host *HostRecord `json:"host,omitempty"`
-	// Addon (objects, releases) is the add-on that it belongs to. Earlier versions did not record it.
+	// Addon (objects, releases) is the add-on that the resource belongs to. Earlier versions did
+	// not record it.
 	Addon string `json:"addon,omitempty"`
 }
 

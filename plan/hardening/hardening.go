@@ -27,7 +27,7 @@ const (
 type Rule struct {
 	// ID is the benchmark's control number, or "" for an additional rule.
 	ID string
-	// Demand is the requirement, as the reference shows it.
+	// Demand is the requirement, as the reference documentation shows it.
 	Demand string
 	// Level is the lowest level that includes the rule: inventory.HardeningBaseline or
 	// inventory.HardeningCIS.
@@ -38,7 +38,7 @@ type Rule struct {
 	// Since and Until are the first and last Kubernetes minor versions that support the rule's
 	// setting. "" means no limit.
 	Since, Until string
-	// Tests must all hold: each is a Flag, Setting, Files, Absent, User, Authorizers or
+	// Tests must all pass. Each is a Flag, Setting, Files, Absent, User, Authorizers or
 	// AnonymousPaths.
 	Tests []any
 	// Note explains a difference from the benchmark.

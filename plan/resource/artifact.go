@@ -53,7 +53,7 @@ func (a Artifact) Diff(facts fact.Set) (Change, error) {
 		}
 		switch {
 		case found.Exists && found.Type != "file":
-			return Change{}, fmt.Errorf("%s: a %s is in the way of a file; move it aside", m.To, found.Type)
+			return Change{}, fmt.Errorf("%s: expected a file, found a %s; move it aside", m.To, found.Type)
 		case !found.Exists:
 			missing++
 			if known {

@@ -59,7 +59,7 @@ func (k StorageKey) Secret() bool {
 func (k StorageKey) String() string {
 	switch k.Provider {
 	case providerIdentity:
-		return "in the clear"
+		return "unencrypted"
 	case providerKMS:
 		return "KMS plugin " + k.Name
 	}
@@ -139,7 +139,7 @@ func (r Keyring) Words(resource string) string {
 	for i, k := range r.Of(resource) {
 		word := k.String()
 		if i == 1 {
-			word = "read also: " + word
+			word = "also decrypts: " + word
 		}
 		words = append(words, word)
 	}
@@ -204,7 +204,7 @@ func (k StorageKey) provider(secrets func(name string) ([]byte, error)) (apiserv
 	}
 	found := Fingerprint(secret)
 	if k.Fingerprint != "" && k.Fingerprint != found {
-		return apiserverv1.ProviderConfiguration{}, k, fmt.Errorf("%s is another one than the plan was made with", k)
+		return apiserverv1.ProviderConfiguration{}, k, fmt.Errorf("%s has changed since the plan was made", k)
 	}
 	k.Fingerprint = found
 	key := []apiserverv1.Key{{Name: k.Name, Secret: base64.StdEncoding.EncodeToString(secret)}}
@@ -218,13 +218,13 @@ func (k StorageKey) provider(secrets func(name string) ([]byte, error)) (apiserv
 func ParseKeyring(line string) (Keyring, error) {
 	text, ok := strings.CutPrefix(strings.TrimRight(line, "\n"), keysComment)
 	if !ok {
-		return nil, errors.New("it does not say whose keys are in it: kinstall did not write it")
+		return nil, errors.New("the file does not list its keys, so kinstall did not write it")
 	}
 	var r Keyring
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&r); err != nil {
-		return nil, errors.New("what it says of its keys can't be read: kinstall did not write it, or a newer one did")
+		return nil, errors.New("the file's list of keys can't be parsed: kinstall did not write it, or a newer version did")
 	}
 	return r, nil
 }
@@ -243,7 +243,7 @@ func ParseStorageSecret(text []byte) ([]byte, error) {
 	secret := make([]byte, base64.StdEncoding.DecodedLen(len(packed)))
 	n, err := base64.StdEncoding.Strict().Decode(secret, packed)
 	if err != nil {
-		return nil, errors.New("holds no base64; expected a key as `head -c 32 /dev/urandom | base64` writes it")
+		return nil, errors.New("is not valid base64; expected a key such as the output of `head -c 32 /dev/urandom | base64`")
 	}
 	return secret[:n], nil
 }
@@ -257,7 +257,7 @@ func CheckStorageSecret(provider string, length int) error {
 	if slices.Contains(lengths, length) {
 		return nil
 	}
-	return fmt.Errorf("holds a key of %d bytes; %s takes %s, in base64", length, provider, text)
+	return fmt.Errorf("holds a key of %d bytes; %s requires %s, in base64", length, provider, text)
 }
 
 // EncryptionKey is the secret of a StorageKey. It is stored on the local machine, next to the CAs.
@@ -284,8 +284,8 @@ func (k EncryptionKey) Diff(fact.Set) (Change, error) {
 	change := Change{Action: NoOp}
 	switch {
 	case k.Exists && k.Encrypt && !k.Encrypted:
-		change = Change{Action: Update, Sensitive: true, Fields: []Field{{Name: "key", Before: "in the clear", After: encrypted}}}
-		change.because(Intent, "it lies in the clear")
+		change = Change{Action: Update, Sensitive: true, Fields: []Field{{Name: "key", Before: "unencrypted", After: encrypted}}}
+		change.because(Intent, "it is stored unencrypted")
 	case !k.Exists:
 		change = Change{Action: Create, Sensitive: true, Fields: []Field{{Name: "key", After: "new, random"}}}
 		if k.Given != nil {
@@ -360,7 +360,7 @@ func (c EncryptionConfig) Diff(facts fact.Set) (Change, error) {
 		change.because(Intent, "changed in the inventory")
 	case !seen:
 		change.Action = Update
-		change.because(Unknown, "the API server was not seen to have read it as it is")
+		change.because(Unknown, "no apply has verified that the API server loaded the current file")
 	}
 	if change.Action != NoOp {
 		change.Fields = c.Keyring.Changes(found)

@@ -94,8 +94,8 @@ func (a Authority) Diff(fact.Set) (Change, error) {
 			return change, nil
 		}
 		if a.Encrypt && !a.Encrypted && !a.Remote {
-			change = Change{Action: Update, Sensitive: true, Fields: []Field{{Name: key, Before: "in the clear", After: encrypted}}}
-			change.because(Intent, "its "+key+" lies in the clear")
+			change = Change{Action: Update, Sensitive: true, Fields: []Field{{Name: key, Before: "unencrypted", After: encrypted}}}
+			change.because(Intent, "its "+key+" is stored unencrypted")
 		}
 		return change, nil
 	}
@@ -192,7 +192,7 @@ func (f AuthorityFile) Diff(facts fact.Set) (Change, error) {
 		return Change{}, fmt.Errorf("%s: the host has a %s that is not in the pki directory; if kinstall installed the host, restore %q with `kinstall recover` or from a backup: a new key would invalidate everything that the old one signed", f.Path, f.Part, f.Authority)
 	case !found.Exists:
 		change.Action = Create
-		change.Fields = []Field{{Name: "holds", After: fmt.Sprintf("%s of authority %s", f.Part, f.Authority)}}
+		change.Fields = []Field{{Name: "holds", After: fmt.Sprintf("%s of %s", f.Part, f.Authority)}}
 		if f.Part == PartShared {
 			change.Fields[0].After = "the secret " + f.Authority
 		}

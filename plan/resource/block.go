@@ -120,11 +120,11 @@ func cutBlock(content, begin, end string) (before, inside, after string, found b
 		case bare == begin && state == outside:
 			state = within
 		case bare == begin:
-			return "", "", "", false, fmt.Errorf("the line %q stands there twice; remove one block by hand", begin)
+			return "", "", "", false, fmt.Errorf("the line %q occurs twice; remove one block by hand", begin)
 		case bare == end && state == within:
 			state = beyond
 		case bare == end:
-			return "", "", "", false, fmt.Errorf("the line %q has no beginning; remove it by hand", end)
+			return "", "", "", false, fmt.Errorf("the line %q has no matching BEGIN line; remove it by hand", end)
 		default:
 			parts[state].WriteString(line)
 		}

@@ -73,7 +73,7 @@ func (c Certificate) InputDigest(facts fact.Set) (string, bool) {
 // Text describes the specification for display in a plan, one property per line.
 func (c Certificate) Text() string {
 	return describeCertificate(c.CommonName, c.Organization, c.DNSNames, c.Addresses, c.Usages(), c.Key.Or(), c.Authority,
-		fmt.Sprintf("validity      %s, renewed %s before it ends", days(c.Validity), days(c.RenewBefore)))
+		fmt.Sprintf("validity %s, renewed %s before it expires", days(c.Validity), days(c.RenewBefore)))
 }
 
 // Usages returns the extended key usages: "server", "client" or both.
@@ -149,14 +149,14 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 		return change, nil
 	}
 	if found.Type != "file" {
-		return Change{}, fmt.Errorf("%s: a %s is in the way of a certificate; move it aside", c.Path, found.Type)
+		return Change{}, fmt.Errorf("%s: expected a certificate, found a %s; move it aside", c.Path, found.Type)
 	}
 	cert, rest, err := firstCertificate(found.Content)
 	if err != nil {
 		change.because(Drift, err.Error())
 	} else {
 		if !bytes.Equal(bytes.TrimSpace(rest), bytes.TrimSpace(c.Chain)) {
-			change.because(Intent, "its chain is not that of authority "+c.Authority)
+			change.because(Intent, "its chain does not match CA "+c.Authority)
 		}
 		change.Reasons = append(change.Reasons, c.judge(cert, facts.Host.Time, known && record.Files[c.Path] == found.SHA256)...)
 	}
@@ -228,12 +228,12 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 	}
 	withIssuer := false
 	if len(c.Issuer) == 0 {
-		reasons = append(reasons, Reason{Follows, "authority " + c.Authority + " will be created"})
+		reasons = append(reasons, Reason{Follows, "CA " + c.Authority + " will be created"})
 	} else if issuer, err := ParseCertificate(c.Issuer); err != nil || (!issuedHere || !namesKeyOf(cert, issuer)) && cert.CheckSignatureFrom(issuer) != nil {
 		if c.issuedBefore(cert) {
-			reasons = append(reasons, Reason{Intent, "the authority " + c.Authority + " is replaced"})
+			reasons = append(reasons, Reason{Intent, "the CA " + c.Authority + " is replaced"})
 		} else {
-			reasons = append(reasons, Reason{Drift, "not issued by authority " + c.Authority})
+			reasons = append(reasons, Reason{Drift, "not issued by CA " + c.Authority})
 		}
 	} else {
 		// A certificate never outlives its CA, so a renewed one would expire on the same day. The
@@ -265,8 +265,7 @@ func (c Certificate) issuedBefore(cert *x509.Certificate) bool {
 	return false
 }
 
-// namesKeyOf reports whether cert's authority key identifier matches the issuer's key (RFC 5280,
-// 4.2.1.1).
+// namesKeyOf reports whether cert's AuthorityKeyId matches the issuer's key (RFC 5280, 4.2.1.1).
 func namesKeyOf(cert, issuer *x509.Certificate) bool {
 	return len(issuer.SubjectKeyId) > 0 && bytes.Equal(cert.AuthorityKeyId, issuer.SubjectKeyId)
 }
@@ -280,7 +279,7 @@ func compareNames(found, want []string) []Reason {
 	}
 	for _, n := range sorted(found) {
 		if !slices.Contains(want, n) {
-			reasons = append(reasons, Reason{Intent, "SAN " + n + " too many"})
+			reasons = append(reasons, Reason{Intent, "SAN " + n + " no longer wanted"})
 		}
 	}
 	return reasons

@@ -17,18 +17,18 @@ const (
 	// CheckEtcd with a host passes if that member is healthy and the members have one leader.
 	// Without a host, every member must be healthy, and there must be no alarm.
 	CheckEtcd CheckKind = "etcd"
-	// CheckEtcdWithout passes if etcd can do without the member on Host.
+	// CheckEtcdWithout passes if etcd keeps its quorum while the member on Host is down.
 	CheckEtcdWithout CheckKind = "etcd-without"
 	CheckAPIServer   CheckKind = "apiserver" // /readyz of the instance on Host, serving the wanted certificate
 	CheckHealthz     CheckKind = "healthz"   // the component on Host reports at URL that it is healthy
 	CheckDocker      CheckKind = "docker"    // Docker on Host answers
 	CheckContainerd  CheckKind = "containerd"
-	// CheckEndpoint: /readyz through the cluster's endpoint; with a host,
+	// CheckEndpoint passes if /readyz answers through the cluster's endpoint or, with a host,
 	// through the load balancer on that host.
 	CheckEndpoint CheckKind = "endpoint"
 	// CheckVirtualAddress passes if exactly one load balancer host has the virtual IP, and /readyz
-	// answers there. With a host, in a rolling update, one or more holders are enough: two hosts
-	// may hold the address until all have the change.
+	// answers there. With a host, in a rolling update, several hosts may have the address, because
+	// that can happen until all hosts are updated.
 	CheckVirtualAddress CheckKind = "virtual-address"
 	// CheckVirtualAddressWithout passes if a host other than Host could take over the virtual IP.
 	CheckVirtualAddressWithout CheckKind = "virtual-address-without"
@@ -50,7 +50,7 @@ const (
 	// CheckUsable passes if pods start on every node and reach the API, each other and the cluster
 	// DNS, and no node is short of resources.
 	CheckUsable CheckKind = "usable"
-	// CheckAddon: the pods of an add-on are ready.
+	// CheckAddon passes if the pods of an add-on are ready.
 	CheckAddon CheckKind = "addon"
 )
 
@@ -58,27 +58,27 @@ const (
 func (k CheckKind) Seen() string {
 	switch k {
 	case CheckProcess:
-		return "a new process runs, and goes on running"
+		return "a new process starts and keeps running"
 	case CheckEtcd:
 		return "it is healthy and follows a leader"
 	case CheckEtcdWithout:
-		return "the other members are healthy under one leader"
+		return "the other members are healthy and have one leader"
 	case CheckAPIServer:
-		return "/readyz, with the certificate on the disk"
+		return "/readyz answers, with the certificate that is on disk"
 	case CheckHealthz:
-		return "it says that it is well"
+		return "it reports that it is healthy"
 	case CheckDocker, CheckContainerd:
 		return "the runtime answers"
 	case CheckEndpoint:
 		return "the API answers through it"
 	case CheckVirtualAddress:
-		return "the API answers at the address"
+		return "the API answers at the VIP"
 	case CheckVirtualAddressWithout:
-		return "another host can have it"
+		return "another host can take over the VIP"
 	case CheckTakenUp:
-		return "it has taken up its static pods"
+		return "it has synced its static pods"
 	case CheckNode:
-		return "its node has reported Ready since"
+		return "its node has reported Ready since the restart"
 	}
 	return string(k)
 }

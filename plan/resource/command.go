@@ -48,7 +48,7 @@ func (c Command) Diff(facts fact.Set) (Change, error) {
 	case slices.Contains(code, "0"):
 		return done, nil
 	case slices.Contains(code, "124"), slices.Contains(code, "137"): // timeout(1)
-		return Change{}, fmt.Errorf("its condition has not ended within %d s: %s", UnlessSeconds, c.Unless)
+		return Change{}, fmt.Errorf("its condition did not finish within %d s: %s", UnlessSeconds, c.Unless)
 	}
 	run.because(driftOrMissing(facts, c.ID()), "runs unless: "+c.Unless)
 	return run, nil

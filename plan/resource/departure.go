@@ -59,9 +59,9 @@ func (c Containers) Queries() []fact.Query { return nil }
 func (c Containers) Diff(fact.Set) (Change, error) {
 	change := Change{Action: Delete}
 	if c.All {
-		change.because(Follows, "all containers of a runtime that came with kinstall")
+		change.because(Follows, "all containers, because kinstall installed the runtime")
 	} else {
-		change.because(Follows, "without a kubelet nobody stops them")
+		change.because(Follows, "they would keep running without a kubelet")
 	}
 	return change, nil
 }

@@ -62,9 +62,9 @@ func (d Directory) Diff(facts fact.Set) (Change, error) {
 		return change, nil
 	case found.Type != "directory":
 		if found.Type == "link" { // programs can miss mounts below a symbolic link
-			return Change{}, fmt.Errorf("%s: a link to %s is in the way of a directory; remove it, and have that directory mounted in its place (`mount --bind`, and a line in /etc/fstab)", d.Path, found.Target)
+			return Change{}, fmt.Errorf("%s: expected a directory, found a link to %s; remove the link, and bind-mount the target there instead (`mount --bind`, and a line in /etc/fstab)", d.Path, found.Target)
 		}
-		return Change{}, fmt.Errorf("%s: a %s is in the way of a directory; move it aside", d.Path, found.Type)
+		return Change{}, fmt.Errorf("%s: expected a directory, found a %s; move it aside", d.Path, found.Type)
 	}
 	compareOwnership(&change, facts, d.ID(), own, found)
 	for _, inner := range d.Inner {

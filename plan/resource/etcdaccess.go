@@ -139,7 +139,7 @@ func (a EtcdAccess) extra(found fact.EtcdAccess) (steps []EtcdAccessStep) {
 func (a EtcdAccess) Locked(found fact.EtcdAccess) string {
 	for _, user := range []string{EtcdRootUser, a.Own} {
 		if !slices.Contains(found.Users[user], EtcdRootRole) {
-			return fmt.Sprintf("etcd's user %q has not the role %q", user, EtcdRootRole)
+			return fmt.Sprintf("etcd's user %q does not have the role %q", user, EtcdRootRole)
 		}
 	}
 	return ""
@@ -162,11 +162,11 @@ func (a EtcdAccess) Diff(facts fact.Set) (Change, error) {
 	switch {
 	case a.Enabled && !found.Enabled && len(found.Users)+len(found.Roles) == 0:
 		change.Action = Create
-		change.because(Intent, "each client may do what its program needs")
+		change.because(Intent, "each client gets only the permissions that it needs")
 	case a.Enabled && !found.Enabled:
-		change.because(Unknown, "etcd looks at no users: it was told not to, or an apply ended before it did")
+		change.because(Unknown, "etcd's authentication is off: someone disabled it, or an apply ended before enabling it")
 	case !a.Enabled:
-		change.because(Intent, "every certificate of etcd's authority may do everything")
+		change.because(Intent, "every certificate signed by the etcd CA gets full access")
 	default:
 		change.because(Drift, "users or roles are not as planned")
 	}

@@ -102,7 +102,7 @@ func (s EtcdSnapshot) Diff(facts fact.Set) (Change, error) {
 		return Change{Action: NoOp}, nil
 	}
 	change := Change{Action: Create, Fields: []Field{{Name: "data", After: s.Snapshot.String()}}}
-	change.because(Intent, "made ready beside what etcd has, while it runs")
+	change.because(Intent, "staged next to the current data while etcd keeps running")
 	return change, nil
 }
 
@@ -141,7 +141,7 @@ func (r EtcdRestore) Diff(facts fact.Set) (Change, error) {
 		change.Action = Replace
 		change.Fields = append(change.Fields, Field{Name: "kept", Before: r.Directory + "/member", After: r.Aside()})
 	}
-	change.because(Intent, "etcd stops; what was written since the snapshot is lost")
+	change.because(Intent, "etcd stops; all data written since the snapshot is lost")
 	return change, nil
 }
 

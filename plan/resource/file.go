@@ -175,7 +175,7 @@ func diffContent(facts fact.Set, id ID, path, want, digest string, own Ownership
 		change.Fields = own.fieldsOfNew()
 		return change, nil
 	case found.Type != "file":
-		return Change{}, fmt.Errorf("%s: a %s is in the way of a file; move it aside", path, found.Type)
+		return Change{}, fmt.Errorf("%s: expected a file, found a %s; move it aside", path, found.Type)
 	}
 	if found.SHA256 != digest {
 		change.Action = Update

@@ -73,7 +73,7 @@ func (z FirewalldZone) Diff(facts fact.Set) (Change, error) {
 	for _, f := range []struct {
 		name          string
 		before, after []string
-	}{{"lets in", sources, z.Sources}, {"open to all", ports, wanted}} {
+	}{{"allows", sources, z.Sources}, {"open to all", ports, wanted}} {
 		if !slices.Equal(f.before, f.after) {
 			change.Fields = append(change.Fields, Field{Name: f.name, Before: strings.Join(f.before, ", "), After: strings.Join(f.after, ", ")})
 		}
@@ -87,7 +87,7 @@ func (z FirewalldZone) Diff(facts fact.Set) (Change, error) {
 		change.Action = Update
 	default:
 		change.Action = Update
-		change.because(Drift, "firewalld has not read it")
+		change.because(Drift, "firewalld has not loaded it")
 	}
 	change.compareRecord(facts, z.ID(), change.Record.Digest)
 	return change, nil

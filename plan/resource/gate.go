@@ -13,8 +13,8 @@ type Gate struct {
 	// Without are the etcd members on skipped hosts, which CheckEtcd does not query. A quorum must
 	// still be healthy.
 	Without []string
-	// Asks are cluster queries whose answers show, without waiting, that the condition no longer
-	// holds.
+	// Asks are cluster queries. Their answers show at plan time whether the check would currently
+	// fail.
 	Asks []fact.Query
 }
 

@@ -58,7 +58,7 @@ func (i Image) Diff(facts fact.Set) (Change, error) {
 		}
 	case found.Digest != change.Record.Content && found.Digest != "":
 		change.Action = Replace
-		change.because(Drift, "names another image than the one imported")
+		change.because(Drift, "the name now refers to a different image than the imported one")
 		change.Fields = append(change.Fields, Field{Name: "image", Before: found.Digest, After: record.Content})
 		return change, nil
 	default:

@@ -40,11 +40,11 @@ const (
 	KindEtcdRestore   Kind = "etcd-restore"  // EtcdRestore
 	KindContainers    Kind = "containers"    // Containers
 	KindReset         Kind = "reset"         // Reset
-	// KindRotatedCertificate is that of RotatedCertificate.
+	// KindRotatedCertificate is the kind of RotatedCertificate.
 	KindRotatedCertificate Kind = "rotatedcert"
 	KindJoined             Kind = "joined"      // Joined
 	KindServingCertificate Kind = "servingcert" // ServingCertificate
-	// KindEncryptionConfig is that of EncryptionConfig, KindEncryptionStage that of
+	// KindEncryptionConfig and KindEncryptionStage are the kinds of EncryptionConfig and
 	// EncryptionStage.
 	KindEncryptionConfig Kind = "encryption"
 	KindEncryptionStage  Kind = "encryption-stage"
@@ -52,14 +52,14 @@ const (
 	// On the local machine.
 	KindAuthority Kind = "authority" // Authority
 	KindLockFile  Kind = "lock"      // LockFile
-	// KindEncryptionKey is that of EncryptionKey.
+	// KindEncryptionKey is the kind of EncryptionKey.
 	KindEncryptionKey Kind = "encryption-key"
 	// On the cluster's API, and in its etcd.
 	KindNode     Kind = "node"    // Node
 	KindObject   Kind = "object"  // Object
 	KindRelease  Kind = "release" // Release
 	KindEtcdKeys Kind = "etcd"    // EtcdKeys
-	// KindEtcdAccess is that of EtcdAccess.
+	// KindEtcdAccess is the kind of EtcdAccess.
 	KindEtcdAccess Kind = "etcd-access"
 	KindGate       Kind = "gate" // Gate
 	// Changes of etcd's own list of members.
@@ -68,13 +68,13 @@ const (
 	KindEtcdMember  Kind = "etcd-member"  // EtcdRemoval
 	KindDrain       Kind = "drain"        // Drain
 	KindRewrite     Kind = "rewrite"      // Rewrite
-	// KindWorkloadRestart is that of WorkloadRestart.
+	// KindWorkloadRestart is the kind of WorkloadRestart.
 	KindWorkloadRestart Kind = "workload-restart"
-	// Only recorded.
+	// Only a record in the state file.
 	KindHost Kind = "host" // Host
 )
 
-// Scope says where resources of a kind are.
+// Scope specifies where the resources of a kind exist and where they are recorded.
 type Scope string
 
 // The scopes.
@@ -88,9 +88,9 @@ const (
 // Descriptor holds the properties of a kind. Package provision applies and removes resources.
 type Descriptor struct {
 	Scope Scope
-	// Removable kinds are deleted when the inventory no longer has them. Other kinds are either
-	// never recorded, or only lose their record: hosts may rely on them by now (packages, kernel
-	// parameters, the hostname), or they may hold data (directories).
+	// Removable kinds are deleted when the inventory no longer has them. Other kinds are never
+	// recorded, or only lose their record. They are kept because the host may now rely on them
+	// (packages, kernel parameters, the hostname), or because they may hold data (directories).
 	Removable bool
 	// Shared kinds may be added by several components of one host. Their edges are merged.
 	Shared bool
@@ -170,8 +170,8 @@ var descriptors = map[Kind]Descriptor{
 	KindObject:   {Scope: ScopeCluster, Removable: true, StartedBy: Update},
 	KindRelease:  {Scope: ScopeCluster, Removable: true},
 	KindEtcdKeys: {Scope: ScopeCluster, Removable: true, CarriesPods: true, Remade: true, Outlasts: true},
-	// Removal only drops the record. Undoing it would give full access to certificates that were
-	// issued for limited access.
+	// Removal only drops the record. Disabling authentication would give full access to
+	// certificates that were issued for limited access.
 	KindEtcdAccess:  {Scope: ScopeCluster},
 	KindGate:        {Scope: ScopeCluster},
 	KindEtcdLearner: {Scope: ScopeCluster},

@@ -90,7 +90,7 @@ func (s settings) cause(name, wanted, found string, there bool) (Cause, string) 
 	case !there:
 		return Drift, "removed on the cluster"
 	case !last.known:
-		return Unknown, "differs; what kinstall set before is not recorded"
+		return Unknown, "differs; the value that kinstall last set is not recorded"
 	case last.value == wanted:
 		return Drift, "changed on the cluster"
 	case last.value == found:
@@ -181,7 +181,7 @@ func (n Node) recordOf(found fact.Node) string {
 		case !there && key != ManagedAnnotationsAnnotation:
 			return "not yet marked as managed by kinstall"
 		case value != n.Managed()[key]:
-			text = "what kinstall sets is not recorded there"
+			text = "kinstall's record of its labels, taints and annotations is out of date"
 		}
 	}
 	return text

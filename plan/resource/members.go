@@ -86,7 +86,7 @@ func (l EtcdLearner) Done(found []fact.EtcdMember) bool {
 
 func (l EtcdLearner) Diff(facts fact.Set) (Change, error) {
 	change := Change{Action: Create, Fields: []Field{{Name: "peer", After: strings.Join(l.Entry.PeerURLs, ", ")}}}
-	change.because(Intent, "joins etcd without a vote until it has caught up")
+	change.because(Intent, "joins etcd as a non-voting learner until it has caught up")
 	return judgeMember(facts, change, l.Done)
 }
 
@@ -108,7 +108,7 @@ func (v EtcdVoter) Done(found []fact.EtcdMember) bool {
 
 func (v EtcdVoter) Diff(facts fact.Set) (Change, error) {
 	change := Change{Action: Update}
-	change.because(Intent, "gets its vote when it has caught up")
+	change.because(Intent, "is promoted to a voting member when it has caught up")
 	return judgeMember(facts, change, v.Done)
 }
 

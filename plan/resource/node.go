@@ -56,7 +56,7 @@ func (n Node) SetsPodCIDRs(found []string) (bool, error) {
 	case len(found) == 0:
 		return true, nil
 	}
-	return false, fmt.Errorf("has the pod network %s, the plan says %s; a node keeps its pod network for life: restore the lock file, or set the host's pod_subnet to the node's. To change it, drain the node, delete the Node object and restart its kubelet; its pods and manually added labels are lost",
+	return false, fmt.Errorf("has the pod network %s, but the plan specifies %s; a node's pod network is immutable: restore the lock file, or set the host's pod_subnet to the node's. To change it, drain the node, delete the Node object and restart its kubelet; its pods and manually added labels are lost",
 		strings.Join(found, ","), strings.Join(n.PodCIDRs, ","))
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Object is an object of the Kubernetes API. It is applied on the server, with the field
-// manager "kinstall", or "helm" if it belongs to a release.
+// Object is a Kubernetes API object. kinstall uses server-side apply with the field manager
+// "kinstall", or "helm" if the object belongs to a release.
 type Object struct {
 	APIVersion string
 	Kind       string
@@ -18,10 +18,10 @@ type Object struct {
 	Name       string
 	Manifest   []byte // JSON
 	YAML       string // without secrets, for plans
-	// Conditional is true if earlier steps change what the server accepts, so that a refusal
-	// at plan time is not final.
+	// Conditional is true if earlier steps may change whether the API server accepts the object. A
+	// rejection at plan time is then not an error.
 	Conditional bool
-	Addon       bool   // it belongs to an add-on
+	Addon       bool   // true if the object belongs to an add-on
 	Owner       string // the name of that add-on
 	Place       string // where the user wrote it, as FILE:LINE; "" for kinstall's own
 
@@ -31,7 +31,7 @@ type Object struct {
 	ByHelm  bool
 	// IfOwned objects are created if they are missing, and updated only if kinstall applied them.
 	IfOwned bool
-	// SelfDeleting is true of a Job with ttlSecondsAfterFinished.
+	// SelfDeleting is true for a Job with ttlSecondsAfterFinished.
 	SelfDeleting bool
 }
 
@@ -47,9 +47,9 @@ func (o Object) key() string {
 	return o.APIVersion + "/" + o.Kind + "/" + o.Namespace + "/" + o.Name
 }
 
-// AppliedAnnotation on an object holds the digest of the manifest that kinstall
-// applied last. It is written with the object, so that it is right whoever
-// applied; it tells a change of the inventory from one on the cluster.
+// AppliedAnnotation holds the digest of the manifest that kinstall last applied. It is stored on
+// the object, so it is correct no matter who ran that apply. The digest distinguishes an inventory
+// change from drift in the cluster.
 const AppliedAnnotation = "kinstall.io/applied"
 
 // Digest identifies the manifest.
@@ -70,7 +70,8 @@ func (o Object) Diff(facts fact.Set) (Change, error) {
 	return o.Compare(&found)
 }
 
-// Compare is Diff for an answer that is not in a set. Nil means that the API does not answer.
+// Compare is like Diff, but takes the observed object directly. found is nil if the API server does
+// not answer.
 func (o Object) Compare(found *fact.Object) (Change, error) {
 	change := Change{Action: Deferred, Text: &Text{Name: "object", After: o.YAML}, Record: o.Remembered()}
 	switch {
@@ -81,7 +82,7 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 	case found.Failed != "":
 		change.Text.Before = found.Live
 		change.because(Unknown, "could not be checked: "+found.Failed)
-	case found.Refused != "" && (found.Exists || o.Addon): // kinstall's own new objects fit the API servers that precede them
+	case found.Refused != "" && (found.Exists || o.Addon): // kinstall's own new objects are valid for the API servers that earlier steps install
 		refusal := found.Refused
 		if o.Place != "" {
 			refusal += " (" + o.Place + ")"
@@ -113,13 +114,13 @@ func (o Object) whyDifferent(found fact.Object) Reason {
 	case found.Applied != "", found.TakenFrom != "":
 		return Reason{Intent, "changed in the inventory"}
 	case found.Managed:
-		return Reason{Unknown, "differs; what kinstall applied before is not recorded"}
+		return Reason{Unknown, "differs; the manifest that kinstall last applied is not recorded"}
 	}
 	return Reason{Missing, "exists, but was not applied by kinstall"}
 }
 
-// Remembered is the record by which the hosts know that kinstall owns the object. The objects
-// of a release have none, because Helm stores their manifests.
+// Remembered returns the state record that marks the object as owned by kinstall. The objects of a
+// release have no record, because Helm stores their manifests.
 func (o Object) Remembered() fact.Record {
 	switch {
 	case o.Release != "":
@@ -159,11 +160,11 @@ func (o Object) Title() string { return o.Kind + " " + strings.TrimPrefix(o.Name
 // OfAddon reports whether the orphan was an object or the release of an add-on.
 func (o Orphan) OfAddon() bool { return o.Record.Digest == addonRecord }
 
-// holding are the kinds whose deletion also deletes other objects or data.
+// holding lists the kinds whose deletion also deletes other objects or data.
 var holding = []string{"Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"}
 
-// Stays reports whether an object stays on the cluster when it leaves its add-on, because
-// others may have put something into it.
+// Stays reports whether an object is kept in the cluster after it is removed from its add-on. Such
+// an object may contain other users' objects or data.
 func (o Orphan) Stays() bool {
 	object, ok := ParseObjectID(o.Was)
 	return ok && o.OfAddon() && slices.Contains(holding, object.Kind)

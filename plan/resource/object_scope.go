@@ -2,10 +2,10 @@ package resource
 
 import "slices"
 
-// ClusterScoped reports whether a kind is one of Kubernetes' own that has no namespaces.
+// ClusterScoped reports whether a kind is a built-in Kubernetes kind that is not namespaced.
 func ClusterScoped(group, kind string) bool { return slices.Contains(clusterScoped, group+"/"+kind) }
 
-// clusterScoped lists these kinds as GROUP/KIND.
+// clusterScoped lists the built-in cluster-scoped kinds as GROUP/KIND.
 var clusterScoped = []string{
 	"/ComponentStatus", "/Namespace", "/Node", "/PersistentVolume",
 	"admissionregistration.k8s.io/MutatingAdmissionPolicy", "admissionregistration.k8s.io/MutatingAdmissionPolicyBinding", "admissionregistration.k8s.io/MutatingWebhookConfiguration",

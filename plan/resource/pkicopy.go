@@ -21,8 +21,8 @@ const (
 // PKICopy is the encrypted copy of the pki directory and the lock file on a
 // control-plane node. Its first line is the record of the cluster's keys.
 type PKICopy struct {
-	// Keys describes the pki directory before the apply. Pending reports that the apply
-	// creates or rotates a key, so the copy's content is known only then.
+	// Keys describes the pki directory before the apply. Pending is true if the apply creates or
+	// rotates a key. The copy's content is then known only during the apply.
 	Keys    keyset.Set
 	Pending bool
 	// Forgets reports that the apply is the last stage of a rotation.

@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Release is the Helm release of an add-on, and has the add-on's name. Its objects are not
-// known before the chart is rendered for the cluster, so they become steps only in a delta.
+// Release is the Helm release of an add-on, and has the add-on's name. Its objects are unknown
+// until the chart is rendered for the cluster, so plan.Diff adds their steps.
 type Release struct {
 	Namespace, Name string
 	Place           string // of the addon block, as FILE:LINE
@@ -21,13 +21,14 @@ func (r Release) ID() ID { return NewID(KindRelease, r.Namespace+"/"+r.Name) }
 // Queries is empty: the query depends on the hosts' state. See plan.Plan.AddonQueries.
 func (r Release) Queries() []fact.Query { return nil }
 
-// Remembered is the record of a release with a fingerprint; "" is one that is not known to be deployed.
+// Remembered returns the release's state record. fingerprint is "" if the release is not known to
+// be deployed.
 func (r Release) Remembered(fingerprint string) fact.Record {
 	return fact.Record{Digest: addonRecord, Content: fingerprint, Addon: r.Name}
 }
 
-// Prefers reports whether the release only waits for another step, and runs even if that
-// fails. That is the case for another add-on's CRD, which the chart may or may not use.
+// Prefers reports whether the dependency on before only affects order: the release runs even if
+// that step fails. This applies to another add-on's CRD, which the chart may not use.
 func (r Release) Prefers(before Resource) bool {
 	o, ok := before.(Object)
 	return ok && o.Kind == "CustomResourceDefinition" && o.Owner != r.Name

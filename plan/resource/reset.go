@@ -26,15 +26,15 @@ func (r Reset) Diff(facts fact.Set) (Change, error) {
 		return Change{Action: NoOp}, err
 	}
 	change := Change{Action: Delete, Evidence: list.SHA256}
-	change.because(Follows, "as it was before kinstall")
+	change.because(Follows, "restores the host to its state before installation")
 	if !list.Exists {
-		change.because(Unknown, "an older kinstall installed it, which did not note what was there before")
+		change.because(Unknown, "installed by an older kinstall, which did not record the original state")
 	}
 	originals, err := r.Originals(facts)
 	if err != nil {
 		return Change{}, err
 	}
-	for _, name := range []string{"removes", "uninstalls", "puts back", "sets"} { // group the fields by verb
+	for _, name := range []string{"removes", "uninstalls", "restores", "sets"} { // group the fields by verb
 		for _, o := range originals {
 			if verb, what := r.undone(o, originals); verb == name {
 				change.Fields = append(change.Fields, Field{Name: verb, After: what})
@@ -60,17 +60,17 @@ func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) 
 		return "uninstalls", o.Name
 	case o.Absent():
 	case o.Kind == fact.OriginalFile:
-		return "puts back", o.Name
+		return "restores", o.Name
 	case o.Kind == fact.OriginalSwap && o.Value != "":
-		return "puts back", "swap"
+		return "restores", "swap"
 	case o.Kind == fact.OriginalSysctl:
 		return "sets", strings.ReplaceAll(o.Name, "/", ".") + "=" + o.Value
 	}
 	return "", ""
 }
 
-// Originals returns the originals that the host saved. Older versions of kinstall saved none. For
-// their directories, kinstall assumes ownership of those that only the cluster uses.
+// Originals returns the originals that the host saved. Older versions of kinstall saved none. On
+// such hosts, a recorded directory counts as created by kinstall if only the cluster uses it.
 func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	list, err := facts.File(fact.OriginalsPath)
 	if err != nil {

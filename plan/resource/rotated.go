@@ -129,7 +129,7 @@ func (c RotatedCertificate) first(facts fact.Set, found fact.Certificates) (Chan
 	}
 	if c.Requested && len(change.Reasons) == 0 {
 		change.Action = Deferred
-		change.because(Unknown, "the kubelet asks for it when it runs")
+		change.because(Unknown, "the kubelet requests it after it starts")
 		return change, nil
 	}
 	if len(change.Reasons) > 0 {
@@ -144,10 +144,10 @@ func (c RotatedCertificate) Text() string {
 	w := c.Wanted
 	validity := fmt.Sprintf("validity      %s, renewed by the kubelet", days(w.Validity))
 	if c.Requested {
-		validity = "validity      the controller manager's, asked for and renewed by the kubelet as kinstall approves"
+		validity = "validity set by the controller manager; the kubelet requests and renews it, and kinstall approves the CSRs"
 	}
 	if c.Join != nil {
-		validity = "validity      the controller manager's, asked for with a token and renewed by the kubelet"
+		validity = "validity set by the controller manager; the kubelet requests it with a token and renews it"
 	}
 	return describeCertificate(w.CommonName, w.Organization, w.DNSNames, w.Addresses, w.Usages(), w.Key.Or(), w.Authority, validity)
 }
@@ -178,7 +178,7 @@ func (j Joined) Diff(facts fact.Set) (Change, error) {
 	change := Change{Action: NoOp}
 	if _, wrong := j.Certificate.judge(facts, found); !found.Exists || len(wrong) > 0 {
 		change.Action = Deferred
-		change.because(Unknown, "the kubelet asks for its certificate when it starts")
+		change.because(Unknown, "the kubelet requests its certificate when it starts")
 	} else if token.Exists {
 		change.Action = Update
 		change.Fields = []Field{{Name: "token", Before: "on the host", Sensitive: true}}

@@ -31,8 +31,8 @@ const (
 // cordonReasons describes each value of CordonAnnotation for display.
 var cordonReasons = map[string]string{
 	CordonForState:     "for its `state` in the inventory",
-	CordonForTurn:      "for a change of its host that did not come to its end",
-	CordonForDeparture: "because its host was to leave",
+	CordonForTurn:      "for a change of its host that did not complete",
+	CordonForDeparture: "because its host was being removed",
 }
 
 // maxPodsShown is the maximum number of evicted pods that a plan lists.
@@ -58,7 +58,7 @@ func (n Node) schedules(change *Change, found fact.Node) {
 		change.because(Intent, "stays cordoned: "+string(n.Schedule)+" in the inventory")
 	case was != "" && found.Cordon == "":
 		change.Fields = append(change.Fields, Field{Name: "annotation", Before: mark(was)})
-		change.because(Drift, "what kinstall cordoned was uncordoned on the cluster")
+		change.because(Drift, "kinstall cordoned the node, but it was uncordoned on the cluster")
 	}
 	if n.Schedule == Drained {
 		change.evict(found.Pods)
@@ -84,7 +84,7 @@ func (c *Change) evict(pods []fact.NodePod) {
 	}
 	text := "drain: " + plural(len(pods), "pod") + " would be evicted"
 	if data > 0 {
-		text += fmt.Sprintf(", %d with data in an emptyDir volume, which ends with it", data)
+		text += fmt.Sprintf(", %d with data in an emptyDir volume, which is lost", data)
 	}
 	c.because(Intent, text)
 }

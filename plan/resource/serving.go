@@ -34,7 +34,7 @@ func (s ServingCertificate) Diff(facts fact.Set) (Change, error) {
 	change := Change{Action: NoOp}
 	if _, wrong := s.Certificate.judge(facts, found); !found.Exists || len(wrong) > 0 {
 		change.Action = Deferred
-		change.because(Unknown, "the kubelet asks for it when it runs; approved of if it fits")
+		change.because(Unknown, "the kubelet requests it after it starts; kinstall approves the CSR if it matches")
 		change.Text = &Text{Name: "certificate", After: s.Certificate.Text()}
 	}
 	return change, nil
@@ -66,17 +66,17 @@ func (c Certificate) Misfits(r CertificateRequest) []string {
 		not("it is for the signer %q", r.Signer)
 	}
 	if r.Username != c.CommonName {
-		not("it was made by %.100q", r.Username)
+		not("it was requested by %.100q", r.Username)
 	}
 	for _, group := range c.Organization {
 		if !slices.Contains(r.Groups, group) {
-			not("who made it is not in the group %s", group)
+			not("the requester is not in the group %s", group)
 		}
 	}
 	// CSRs for RSA keys also request key encipherment.
 	usages := slices.DeleteFunc(sorted(r.Usages), func(u string) bool { return u == "key encipherment" })
 	if want := []string{"digital signature", "server auth"}; !slices.Equal(usages, want) {
-		not("it is to be used for %s", strings.Join(sorted(r.Usages), ", "))
+		not("it requests the usages %s", strings.Join(sorted(r.Usages), ", "))
 	}
 	block, rest := pem.Decode(r.PEM)
 	if block == nil || len(bytes.TrimSpace(rest)) > 0 {
@@ -97,7 +97,7 @@ func (c Certificate) Misfits(r CertificateRequest) []string {
 		not("it is for the organizations %.100q", strings.Join(sorted(subject.Organization), ", "))
 	}
 	if more := len(subject.Names) - len(subject.Organization) - 1; more > 0 {
-		not("its subject says more than a name and organizations: %.100q", subject.String())
+		not("its subject contains more than a name and organizations: %.100q", subject.String())
 	}
 	if len(request.EmailAddresses) > 0 || len(request.URIs) > 0 {
 		not("it is for e-mail addresses or URIs")
@@ -113,7 +113,7 @@ func misfitNames(what string, found, want []string) []string {
 	var misfits []string
 	for _, name := range found {
 		if !slices.Contains(want, name) {
-			misfits = append(misfits, fmt.Sprintf("%s %.100q is not its own", what, name))
+			misfits = append(misfits, fmt.Sprintf("%s %.100q does not belong to the node", what, name))
 		}
 	}
 	for _, name := range want {

@@ -92,7 +92,7 @@ func (p StaticPod) Diff(facts fact.Set) (Change, error) {
 // that started it ended early.
 func (c *Change) unproven() {
 	c.Action = Verify
-	c.because(Unknown, "started by an apply that ended before it was seen to work")
+	c.because(Unknown, "started by an apply that ended before the health check passed")
 }
 
 // RenderWith returns the manifest for the given input digests. Apply calls it when all digests are

@@ -133,7 +133,7 @@ func (s Switch) Diff(facts fact.Set) (Change, error) {
 
 // describePort formats a port's type and options: "vxlan remote_ip=flow".
 func describePort(kind string, options map[string]string) string {
-	words := []string{cmp.Or(kind, "there")}
+	words := []string{cmp.Or(kind, "present")}
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		words = append(words, name+"="+options[name])
 	}

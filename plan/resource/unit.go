@@ -220,7 +220,7 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 	change.Record.Started = found.Started
 	if found.NeedDaemonReload {
 		change.Action = Update
-		change.because(Drift, "systemd has not read its unit file again since that changed")
+		change.because(Drift, "systemd has not reloaded its changed unit file")
 	}
 	return nil
 }
@@ -241,9 +241,9 @@ func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) 
 		switch {
 		case !file.Exists || file.Type == "directory":
 		case file.SHA256 != "" && written != "" && file.SHA256 != written:
-			return fmt.Sprintf("was started with %s as changed on the host", q.Name), nil
+			return fmt.Sprintf("was started with a manually changed %s", q.Name), nil
 		case file.MTime.After(began.Add(-startMargin)) || file.CTime.After(began.Add(-startMargin)):
-			return fmt.Sprintf("runs since before %s was written", q.Name), nil
+			return fmt.Sprintf("was started before %s was written", q.Name), nil
 		}
 	}
 	return "", nil
