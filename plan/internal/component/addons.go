@@ -11,9 +11,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Rendered is the name of an add-on's chart among OperatorFiles. It is not a path, because two
-// add-ons may have the same chart. Compile uses only the first line of its content, to record
-// in the history whether the chart has changed.
+// Rendered returns the key of an add-on's chart in OperatorFiles. The key is not a path, because
+// two add-ons may use the same chart. Compile uses only the first line of the content, so that the
+// history shows whether the chart has changed.
 func Rendered(a *inventory.Addon) string { return a.Chart + " of " + a.Name }
 
 // ManifestsOf returns an add-on's manifests, and Rendered if it has a chart.
@@ -62,7 +62,7 @@ func Identify(o resource.Object, clusterScoped bool) ObjectIdentity {
 	return id
 }
 
-// builtinNamespaces come with Kubernetes.
+// builtinNamespaces are created by Kubernetes itself.
 var builtinNamespaces = []string{"default", "kube-system", "kube-public", "kube-node-lease"}
 
 // addons adds the steps of the addon blocks.
@@ -90,7 +90,7 @@ func (c *Compiler) addons() {
 		}
 		if a.Chart != "" && !slices.Contains(builtinNamespaces, ReleaseOf(a).Namespace) {
 			namespace := object{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": a.Namespace}}.resource()
-			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // the chart may have it, too
+			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // the chart may also contain the namespace
 			if other, ok := owned[Identify(namespace, false)]; !ok {
 				owned[Identify(namespace, false)], objects = namespace, append(objects, namespace)
 			} else if other.Owner != a.Name {
@@ -106,7 +106,7 @@ func (c *Compiler) addons() {
 func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentity]resource.Object) []resource.Object {
 	var objects []resource.Object
 	for _, path := range a.Manifests {
-		found, _ := ManifestObjects(c.operatorFile(path)) // checked
+		found, _ := ManifestObjects(c.operatorFile(path)) // CheckPolicies has reported any problems
 		for _, o := range found {
 			r := o.resource()
 			r.Addon, r.Owner, r.Place = true, a.Name, fmt.Sprintf("%s:%d", path, o.line)
@@ -115,14 +115,14 @@ func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentit
 			case !twice:
 				owned[Identify(r, false)], objects = r, append(objects, r)
 			case !other.Addon || other.Digest() != r.Digest(): // several add-ons may need the same namespace
-				c.fail("Object applied twice", "%s:%d, a manifest of the add-on %q, has %s %s, which another manifest or kinstall itself defines differently.", path, o.line, a.Name, r.Kind, r.Name)
+				c.fail("Object applied twice", "%s:%d, a manifest of the add-on %q, contains %s %s, which another manifest or kinstall itself defines differently.", path, o.line, a.Name, r.Kind, r.Name)
 			}
 		}
 	}
 	return objects
 }
 
-// kindPriority puts the kinds first that other objects need.
+// kindPriority sorts namespaces and CRDs first, because other objects need them.
 func kindPriority(o resource.Object) int {
 	switch o.Kind {
 	case "Namespace":
@@ -133,13 +133,13 @@ func kindPriority(o resource.Object) int {
 	return 2
 }
 
-// addon adds the objects of an add-on one after the other, then its release if it has one, and
-// a gate that waits for its pods whenever one of these changes.
+// addon adds an add-on's objects in order, then its Helm release, if any. A final health check
+// waits for the add-on's pods whenever an object or the release changes.
 func (c *Compiler) addon(name string, objects []resource.Object, before []model.StepID, release ...resource.Resource) {
 	var workloads []fact.Query
 	var steps []model.StepID
 	for _, r := range objects {
-		if r.IfOwned { // the release's namespace, which other add-ons may need before this one's turn
+		if r.IfOwned { // the release's namespace, which other add-ons may need before this one is applied
 			before = append(before, c.Add(model.Cluster, r, c.served()))
 			continue
 		}

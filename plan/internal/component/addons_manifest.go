@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifestObject is an object of a file, and the line at which its document begins.
+// manifestObject is an object in a manifest file, with the line on which its YAML document begins.
 type manifestObject struct {
 	object
 	line int
@@ -33,7 +33,7 @@ func ManifestObjects(content []byte) (objects []manifestObject, problems []FileP
 	for line := range bytes.Lines(content) {
 		if bytes.HasPrefix(line, []byte("---")) {
 			end()
-			document, begin = bytes.Repeat([]byte("\n"), number), 0 // so that problems have the file's lines
+			document, begin = bytes.Repeat([]byte("\n"), number), 0 // pad with newlines, so that problems have the file's line numbers
 		}
 		number++
 		if text := bytes.TrimSpace(line); begin == 0 && len(text) > 0 && text[0] != '#' && !bytes.HasPrefix(line, []byte("---")) {
@@ -43,7 +43,7 @@ func ManifestObjects(content []byte) (objects []manifestObject, problems []FileP
 	}
 	end()
 	if len(objects) == 0 && len(problems) == 0 {
-		problems = []FileProblem{{Text: "there is no object in it"}}
+		problems = []FileProblem{{Text: "it contains no object"}}
 	}
 	return objects, problems
 }
@@ -56,7 +56,7 @@ func objectsOf(document []byte) ([]object, []FileProblem) {
 	case err != nil:
 		return nil, yamlProblems(err)
 	case json.Unmarshal(text, &o) != nil:
-		return nil, []FileProblem{{Text: "it is no object"}}
+		return nil, []FileProblem{{Text: "it is not an object"}}
 	case len(o) == 0: // nothing but comments
 		return nil, nil
 	}
@@ -88,7 +88,7 @@ func (o object) unusable() string {
 	case o.kind() == "":
 		return "it has no kind"
 	case o.text("metadata", "generateName") != "":
-		return "metadata.generateName would make another object each time: give it a name"
+		return "metadata.generateName would create another object on each apply: set metadata.name instead"
 	case o.text("metadata", "name") == "":
 		return "it has no metadata.name"
 	}

@@ -27,8 +27,8 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// stableKinds are those that manifests commonly have. Alpha and beta versions are left out:
-// they lose fields between releases.
+// stableKinds holds the built-in kinds that manifests commonly use. Alpha and beta versions are
+// omitted, because their fields may be removed between releases.
 var stableKinds = sync.OnceValue(func() *runtime.Scheme {
 	scheme, groups := runtime.NewScheme(), runtime.NewSchemeBuilder(
 		admissionregistrationv1.AddToScheme, appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme,
@@ -37,9 +37,8 @@ var stableKinds = sync.OnceValue(func() *runtime.Scheme {
 	return Must(scheme, groups.AddToScheme(scheme))
 })
 
-// mistyped finds what no API server would read in an object of Kubernetes' own stable kinds:
-// unknown fields, and values of the wrong type. It needs no cluster. The object stands in a
-// document at a path, "" or "items[2].".
+// mistyped reports unknown fields and values of the wrong type in an object of a stable built-in
+// kind. It needs no cluster. path is the object's position in document: "" or "items[2].".
 func (o object) mistyped(document []byte, path string) []FileProblem {
 	kind := schema.FromAPIVersionAndKind(o.text("apiVersion"), o.kind())
 	if !stableKinds().Recognizes(kind) {
@@ -52,14 +51,14 @@ func (o object) mistyped(document []byte, path string) []FileProblem {
 	}
 	problem := func(field, text string) FileProblem {
 		var root yamlnode.Node
-		_ = yamlnode.Unmarshal(document, &root) // it was read before
+		_ = yamlnode.Unmarshal(document, &root) // the document has already been parsed once
 		return fileProblemf(outline{&root}.line(path+field), "%s %s: %s %s", o.kind(), o.text("metadata", "name"), strings.TrimPrefix(field, "."), text)
 	}
 	var problems []FileProblem
 	unknown, err := decode(o)
 	for _, err := range unknown {
 		if field, ok := errors.AsType[kjson.FieldError](err); ok {
-			problems = append(problems, problem(field.FieldPath(), "is no field of that kind"))
+			problems = append(problems, problem(field.FieldPath(), "is not a field of that kind"))
 		}
 	}
 	if err == nil {
@@ -70,15 +69,15 @@ func (o object) mistyped(document []byte, path string) []FileProblem {
 		if _, wanted, ok := strings.Cut(err.Error(), " of type "); ok {
 			text = "must be of type " + wanted
 		} else if errors.Is(err, quantity.ErrFormatWrong) || errors.Is(err, quantity.ErrSuffix) || errors.Is(err, quantity.ErrNumeric) {
-			text = "is no quantity: write it like 500m, 2 or 16Gi"
+			text = "is not a quantity such as 500m, 2 or 16Gi"
 		}
 		problems = append(problems, problem(field, text))
 	})
 	return problems
 }
 
-// narrow reports the smallest parts of a value that can't be decoded: the decoder stops at
-// the first, and does not say where that is.
+// narrow reports the smallest parts of a value that can't be decoded. The decoder itself stops at
+// the first error and does not report its position.
 func narrow(value any, path string, decode func(any) error, report func(path string, err error)) {
 	err := decode(value)
 	fields, isMap := value.(map[string]any)

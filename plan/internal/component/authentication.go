@@ -102,9 +102,9 @@ func authenticationContent(inv *inventory.Inventory, files map[string][]byte) []
 }
 
 // authenticator converts an OIDC provider to the API server's configuration type.
-func authenticator(o *inventory.OIDC, authorities []byte) apiserverv1.JWTAuthenticator {
+func authenticator(o *inventory.OIDC, caPEM []byte) apiserverv1.JWTAuthenticator {
 	jwt := apiserverv1.JWTAuthenticator{
-		Issuer: apiserverv1.Issuer{URL: o.IssuerURL, Audiences: o.Audiences, CertificateAuthority: string(onlyCertificates(authorities))},
+		Issuer: apiserverv1.Issuer{URL: o.IssuerURL, Audiences: o.Audiences, CertificateAuthority: string(onlyCertificates(caPEM))},
 		ClaimMappings: apiserverv1.ClaimMappings{
 			Username: apiserverv1.PrefixedClaimOrExpression{Claim: o.UsernameClaim, Prefix: o.UsernamePrefix},
 		},
@@ -158,7 +158,7 @@ func AuthenticationConfig(inv *inventory.Inventory, content []byte) (*apiserverv
 	if AuthenticationVersion(inv.Cluster.Version) == AuthenticationBeta {
 		for i, jwt := range config.JWT {
 			if at := fmt.Sprintf("jwt[%d].issuer.egressSelectorType", i); jwt.Issuer.EgressSelectorType != "" {
-				problems = append(problems, fileProblemf(o.line(at), "%s: Kubernetes knows it since 1.34, and this cluster is of %s", at, inv.Cluster.Version))
+				problems = append(problems, fileProblemf(o.line(at), "%s: requires Kubernetes 1.34 or newer, but the cluster's version is %s", at, inv.Cluster.Version))
 			}
 		}
 	}
@@ -173,17 +173,17 @@ func anonymousProblems(inv *inventory.Inventory, o outline, anonymous *apiserver
 	}
 	line := o.line("anonymous")
 	if _, set := inv.APIServer.Args["anonymous-auth"]; set {
-		return []FileProblem{{line, "api_server.args has anonymous-auth, beside which API servers refuse `anonymous`: leave one of them out"}}
+		return []FileProblem{{line, "API servers reject `anonymous` together with anonymous-auth in api_server.args: remove one of them"}}
 	}
 	if !anonymous.Enabled {
-		return []FileProblem{{line, "requests without credentials are refused everywhere, and probes have none: leave `anonymous` out, for kinstall's limits; or set api_server.args = { anonymous-auth = false }, so that probes do with less"}}
+		return []FileProblem{{line, "anonymous requests are disabled, but health probes have no credentials: remove `anonymous` to use kinstall's limits, or set api_server.args = { anonymous-auth = false }, which switches to simpler probes"}}
 	}
 	if len(anonymous.Conditions) == 0 {
 		return nil
 	}
 	for _, path := range hardening.HealthPaths() {
 		if !slices.ContainsFunc(anonymous.Conditions, func(c apiserverv1.AnonymousAuthCondition) bool { return c.Path == path }) {
-			return []FileProblem{fileProblemf(line, "requests without credentials don't get to %s, where load balancers and probes ask: add it to the conditions, or leave `anonymous` out", path)}
+			return []FileProblem{fileProblemf(line, "anonymous requests can't reach %s, which load balancers and probes query: add the path to the conditions, or remove `anonymous`", path)}
 		}
 	}
 	return nil
@@ -200,7 +200,7 @@ func authorityProblems(content []byte) []FileProblem {
 			break
 		}
 		if block.Type != "CERTIFICATE" {
-			return []FileProblem{fileProblemf(line, "it holds a %s: expected certificates alone", strings.ToLower(block.Type))}
+			return []FileProblem{fileProblemf(line, "it contains a %s: expected only certificates", strings.ToLower(block.Type))}
 		}
 		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
 			return []FileProblem{fileProblemf(line, "a certificate can't be read: %v", err)}
@@ -208,7 +208,7 @@ func authorityProblems(content []byte) []FileProblem {
 		found = true
 	}
 	if !found {
-		return []FileProblem{{Text: "it has no certificate in PEM"}}
+		return []FileProblem{{Text: "it contains no PEM certificate"}}
 	}
 	return nil
 }
@@ -261,13 +261,13 @@ func tokenProblem(record []string, seen map[string]int) string {
 	case len(record) < 3:
 		return fmt.Sprintf("found %d columns, expected three or four: TOKEN,USER,UID,\"GROUP,GROUP\"", len(record))
 	case len(record) > 4:
-		return fmt.Sprintf("found %d columns; several groups stand in quotes: TOKEN,USER,UID,\"GROUP,GROUP\"", len(record))
+		return fmt.Sprintf("found %d columns; put several groups in quotes: TOKEN,USER,UID,\"GROUP,GROUP\"", len(record))
 	case record[0] == "":
-		return "the token is empty, and API servers pass over such a line"
+		return "the token is empty, and API servers ignore such a line"
 	case record[1] == "":
 		return "the user has no name"
 	case seen[record[0]] > 0:
-		return fmt.Sprintf("the token is that of line %d", seen[record[0]])
+		return fmt.Sprintf("the token is the same as on line %d", seen[record[0]])
 	}
 	return ""
 }

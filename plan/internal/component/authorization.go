@@ -169,7 +169,7 @@ func AbacProblems(content []byte) []FileProblem {
 		case p.APIVersion != version || p.Kind != "Policy":
 			problems = append(problems, wrongKind(number, p.APIVersion, p.Kind, version, "Policy"))
 		case p.Spec.User == "" && p.Spec.Group == "":
-			problems = append(problems, FileProblem{number, "it names neither user nor group, and so is nobody's"})
+			problems = append(problems, FileProblem{number, "it names neither user nor group, so it applies to nobody"})
 		case p.Spec.Resource == "" && p.Spec.NonResourcePath == "":
 			problems = append(problems, FileProblem{number, "it names neither resource nor nonResourcePath, and so allows nothing"})
 		}

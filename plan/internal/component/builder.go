@@ -10,18 +10,18 @@ import (
 
 // Builder collects steps while an inventory is compiled.
 type Builder struct {
-	Inventory   *inventory.Inventory
-	lock        inventory.Lock
-	authorities Authorities
-	Steps       []model.Step
-	places      map[model.StepID]int // in steps
-	block       string               // the inventory block of the steps being added
-	user        *inventory.UserStep  // likewise
+	Inventory *inventory.Inventory
+	lock      inventory.Lock
+	store     Authorities
+	Steps     []model.Step
+	places    map[model.StepID]int // each step's index in Steps
+	block     string               // the inventory block of the steps being added
+	user      *inventory.UserStep  // the user step being added, or nil
 }
 
 // NewBuilder returns a builder without steps.
-func NewBuilder(inv *inventory.Inventory, lock inventory.Lock, authorities Authorities) Builder {
-	return Builder{Inventory: inv, lock: lock, authorities: authorities, places: map[model.StepID]int{}}
+func NewBuilder(inv *inventory.Inventory, lock inventory.Lock, store Authorities) Builder {
+	return Builder{Inventory: inv, lock: lock, store: store, places: map[model.StepID]int{}}
 }
 
 // Add appends a step and returns its ID. It panics if the host already has the resource, unless the

@@ -69,10 +69,10 @@ func kubeletServingRow() certificateRow {
 
 // authorityRow is one file on hosts that holds a CA's certificate or key, or a service account key.
 type authorityRow struct {
-	path      string
-	on        Condition
-	authority string
-	part      resource.Part
+	path string
+	on   Condition
+	ca   string
+	part resource.Part
 }
 
 // authorityTable lists the CA and service account key files on hosts. The controller manager signs
@@ -98,12 +98,12 @@ func (c *Compiler) authorityTable() []authorityRow {
 	}...)
 }
 
-// clientCA returns the path of the certificate that verifies API clients, which is the Kubernetes
-// CA's own. If that CA is an intermediate, CAFile also holds the root, which pods may need to
-// verify the API server. CAFile must not verify clients then: any certificate that the root signs
-// would be accepted, with any user and group.
+// clientCA returns the path of the file that verifies API clients. The file holds only the
+// Kubernetes CA's own certificate. If that CA is an intermediate, CAFile also holds the root, which
+// pods may need to verify the API server. CAFile must then not verify clients: any certificate that
+// the root signs would be accepted, with any user and group.
 func (c *Compiler) clientCA() string {
-	if len(c.authorities.Chain(layout.AuthorityKubernetes)) > 0 {
+	if len(c.store.Chain(layout.AuthorityKubernetes)) > 0 {
 		return layout.ClientCAFile
 	}
 	return layout.CAFile
@@ -113,7 +113,7 @@ func (c *Compiler) clientCA() string {
 // controller manager requires a file with exactly one certificate, and clientCA has two during a CA
 // rotation.
 func (c *Compiler) signingCA() string {
-	if c.authorities.SHA256(layout.AuthorityKubernetes, resource.PartOwn) != c.authorities.SHA256(layout.AuthorityKubernetes, resource.PartCertificate) {
+	if c.store.SHA256(layout.AuthorityKubernetes, resource.PartOwn) != c.store.SHA256(layout.AuthorityKubernetes, resource.PartCertificate) {
 		return layout.SigningCAFile
 	}
 	return c.clientCA()
@@ -177,8 +177,8 @@ func subjectAlternatives(names []string) (dns, addresses []string) {
 func (c *Compiler) certificates(h inventory.Host) {
 	for _, row := range c.authorityTable() {
 		if row.on(c.Inventory, h) {
-			file := resource.AuthorityFile{Authority: row.authority, Part: row.part, Path: row.path, SHA256: c.authorities.SHA256(row.authority, row.part)}
-			c.Add(h.Name, file, model.IDOf(model.Operator, resource.Authority{Name: row.authority}), c.parents(h.Name, row.path))
+			file := resource.AuthorityFile{Authority: row.ca, Part: row.part, Path: row.path, SHA256: c.store.SHA256(row.ca, row.part)}
+			c.Add(h.Name, file, model.IDOf(model.Operator, resource.Authority{Name: row.ca}), c.parents(h.Name, row.path))
 		}
 	}
 	for _, row := range CertificateTable() {
@@ -201,8 +201,8 @@ func (c *Compiler) certificate(row certificateRow, h inventory.Host) resource.Ce
 		Path:        row.Path,
 		KeyPath:     layout.KeyFile(row.Path),
 		Authority:   row.Authority,
-		Issuer:      c.authorities.Certificate(row.Authority),
-		Chain:       c.authorities.Chain(row.Authority),
+		Issuer:      c.store.Certificate(row.Authority),
+		Chain:       c.store.Chain(row.Authority),
 		Key:         resource.KeyAlgorithm(c.Inventory.PKI.KeyAlgorithm),
 		Remote:      c.Inventory.PKI.SignerOf(row.Authority) != nil,
 		CommonName:  strings.ReplaceAll(row.CommonName, "%s", h.Name),

@@ -31,9 +31,9 @@ type state struct {
 }
 
 // Compile runs all components. Its arguments and diagnostics are those of plan.Compile.
-func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, authorities Authorities, files map[string][]byte) (*state, hcl.Diagnostics) {
+func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, store Authorities, files map[string][]byte) (*state, hcl.Diagnostics) {
 	c := &Compiler{
-		Builder:   NewBuilder(inv, lock, authorities),
+		Builder:   NewBuilder(inv, lock, store),
 		Templates: templates.New(),
 		merges:    map[string][]byte{},
 		releases:  map[string]Release{},
@@ -100,18 +100,18 @@ type Compiler struct {
 	merges         map[string][]byte        // see merged
 	releases       map[string]Release       // by PinName
 	Subnets        map[string]netip.Prefix  // by host
-	subnetsV6      map[string]netip.Prefix  // by host; none but with dual-stack
+	subnetsV6      map[string]netip.Prefix  // by host; only with dual-stack
 	files          map[string][]byte        // local files, by path
 	modes          map[string]uint32        // of files, by path
 	names          resource.Block           // the block in /etc/hosts, the same on every host
-	namesCopy      resource.File            // of them
+	namesCopy      resource.File            // the copy of that block, see copyOf
 	userImages     []Release                // images that the user names
 	requests       []resource.Object        // see certificateRequests
 	drained        map[string][]model.Drain // by the host of the drained API server
-	containerHosts []*inventory.Host        // with containers, by name
+	containerHosts []*inventory.Host        // hosts that run containers, sorted by name
 	pki            *resource.PKICopy        // see Plan.pki
-	trusted        []string                 // by firewalld, the same on every host
-	// With static routes between hosts only, the same on every host.
+	trusted        []string                 // sources that firewalld allows, the same on every host
+	// Set only for network "routes". Both are the same on every host.
 	routes     *resource.RouteTable
 	routesCopy resource.File
 	diags      hcl.Diagnostics
@@ -130,16 +130,16 @@ func (c *Compiler) check() {
 	inv := c.Inventory
 	for _, path := range OperatorFiles(inv) {
 		if _, ok := c.files[path]; !ok {
-			c.fail("File not readable", "%s, which the inventory names, was not read.", path)
+			c.fail("File not readable", "%s, which the inventory refers to, was not read.", path)
 		}
 	}
 	c.diags = append(c.diags, CheckPolicies(inv, c.files)...)
 	c.checkAtRest()
 	if _, ok := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex); !ok {
-		c.fail("Service network too small", "cluster.service_cidr is %s; the name service needs its address number %d.", inv.Cluster.ServiceCIDR, DNSIndex)
+		c.fail("Service network too small", "cluster.service_cidr is %s; cluster DNS needs address number %d of that network.", inv.Cluster.ServiceCIDR, DNSIndex)
 	}
 	if _, ok := NthAddress(inv.Cluster.ServiceCIDRv6, DNSIndex); !ok && inv.DualStack() {
-		c.fail("Service network too small", "cluster.service_cidr_v6 is %s; the name service needs its address number %d.", inv.Cluster.ServiceCIDRv6, DNSIndex)
+		c.fail("Service network too small", "cluster.service_cidr_v6 is %s; cluster DNS needs address number %d of that network.", inv.Cluster.ServiceCIDRv6, DNSIndex)
 	}
 }
 
@@ -162,7 +162,7 @@ func (c *Compiler) resolveDigestsAndSubnets() {
 			if r.Version == "" {
 				what = r.Image
 			}
-			c.fail("Unknown digest", "Nothing says what SHA-256 %s (%s) must have; pin it in artifacts.sha256 as %q.", what, r.Location, r.PinName())
+			c.fail("Unknown digest", "The SHA-256 of %s (%s) is unknown; pin it in artifacts.sha256 as %q.", what, r.Location, r.PinName())
 		}
 	}
 	var err error
@@ -182,7 +182,7 @@ func (c *Compiler) resolveDigestsAndSubnets() {
 func (c *Compiler) checkFlannelSubnets(attribute string, size int, subnets map[string]netip.Prefix) {
 	for _, h := range c.Inventory.ContainerHosts() {
 		if subnet, ok := subnets[h.Name]; ok && subnet.Bits() != size {
-			c.fail("Pod subnets of different sizes", "Host %q has the pod subnet %s; flannel in etcd wants them all of %d bits (cluster.%s).", h.Name, subnet, size, attribute)
+			c.fail("Pod subnets of different sizes", "Host %q has the pod subnet %s; flannel with the etcd store requires all subnets to be /%d (cluster.%s).", h.Name, subnet, size, attribute)
 		}
 	}
 }
@@ -285,8 +285,8 @@ func (c *Compiler) hardeningFlags(program string) map[string]string {
 	return hardening.Flags(program, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
 }
 
-// directory adds a directory, which several components may do. The step also creates the parent
-// directories instead of waiting for them, so one script creates all of a host's directories.
+// directory adds a directory. Several components may add the same one. The step creates missing
+// parents instead of waiting for them, so one script creates all of a host's directories.
 func (c *Compiler) directory(host, path string, mode uint32, after ...[]model.StepID) {
 	c.Add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
 }
@@ -307,7 +307,7 @@ func (c *Compiler) release(h inventory.Host, name string) Release {
 	if r, ok := c.releases[Release{Name: name, Architecture: h.Arch()}.PinName()]; ok {
 		return r
 	}
-	return c.releases[name] // an archive of the user's
+	return c.releases[name] // a user's image archive
 }
 
 func (c *Compiler) artifact(h inventory.Host, name string, after ...[]model.StepID) resource.Artifact {

@@ -95,7 +95,7 @@ type staticPod struct {
 	args      []setting
 	files     []resource.Input // files that the pod reads at startup
 	reread    []resource.Input // files that the pod reloads when they change
-	alone     []resource.Input // of files, those outside the PKI's directory
+	alone     []resource.Input // the subset of files outside the PKI directory
 	mounted   []mount          // additional mounts
 	writes    []string         // directories that it writes to
 	address   string           // the address of its probes
@@ -271,7 +271,7 @@ func (c *Compiler) serviceNetworks() []string {
 // the node CIDR allocator needs those, and it is off.
 func (c *Compiler) controllerManagerArgs(h inventory.Host) map[string]string {
 	args := map[string]string{
-		"allocate-node-cidrs":              "false", // the plan does
+		"allocate-node-cidrs":              "false", // kinstall assigns the pod subnets
 		"authentication-kubeconfig":        layout.ControllerConfig,
 		"authorization-kubeconfig":         layout.ControllerConfig,
 		"bind-address":                     ControllerBindAddress(c.Inventory, h),
@@ -289,7 +289,7 @@ func (c *Compiler) controllerManagerArgs(h inventory.Host) map[string]string {
 		args["cluster-signing-key-file"] = layout.CAKeyFile
 	}
 	if c.Inventory.Kubelet.Certificates == inventory.CertificatesRotated {
-		// Tokens of an apply that died are deleted when they have expired.
+		// tokencleaner deletes the expired bootstrap tokens of an interrupted apply.
 		args["controllers"] = "*,tokencleaner"
 	}
 	return args

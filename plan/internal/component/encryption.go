@@ -45,7 +45,7 @@ func (c *Compiler) keyring() resource.Keyring {
 	key := resource.StorageKey{Provider: a.Provider, Name: a.Key}
 	if a.Provider == inventory.ProviderKMS {
 		key.Endpoint, key.Timeout = a.Endpoint, a.Timeout
-	} else if file, ok := c.authorities.EncryptionKeys()[a.Key]; ok {
+	} else if file, ok := c.store.EncryptionKeys()[a.Key]; ok {
 		key.Fingerprint = file.Fingerprint
 	} else if given := c.givenKey(); given != nil {
 		key.Fingerprint = resource.Fingerprint(given)
@@ -77,7 +77,7 @@ func (c *Compiler) checkAtRest() {
 		return
 	}
 	const summary = "Encryption key not usable"
-	file, exists := c.authorities.EncryptionKeys()[a.Key]
+	file, exists := c.store.EncryptionKeys()[a.Key]
 	if exists {
 		if err := resource.CheckStorageSecret(a.Provider, file.Length); err != nil {
 			c.fail(summary, "%s: %s.", EncryptionKeyName(c.Inventory, a.Key), err)
@@ -95,14 +95,14 @@ func (c *Compiler) checkAtRest() {
 	case err != nil:
 		c.fail(summary, "%s:1, the key_file at %s: %s.", a.KeyFile, a.KeyPlace, err)
 	case exists && resource.Fingerprint(secret) != file.Fingerprint:
-		c.fail(summary, "%s, the key_file at %s, is another key than %s, which is in use under that name. Give the new one a name of its own in encryption.key.", a.KeyFile, a.KeyPlace, EncryptionKeyName(c.Inventory, a.Key))
+		c.fail(summary, "%s, the key_file at %s, differs from %s, which is already in use under that name. Set a new name for the new key in encryption.key.", a.KeyFile, a.KeyPlace, EncryptionKeyName(c.Inventory, a.Key))
 	}
 }
 
 // encryptionKeys adds the key files on the local machine: the current write key, which is created
 // if it is missing, and all earlier keys.
 func (c *Compiler) encryptionKeys() {
-	keys := c.authorities.EncryptionKeys()
+	keys := c.store.EncryptionKeys()
 	names := slices.Collect(maps.Keys(keys))
 	if a := c.Inventory.AtRest; a != nil && a.Provider != inventory.ProviderKMS {
 		names = append(names, a.Key)

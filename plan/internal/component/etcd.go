@@ -50,7 +50,7 @@ func (c *Compiler) etcd(h inventory.Host) {
 			"Credentials": []string{layout.EtcdServerCert, layout.KeyFile(layout.EtcdServerCert), layout.EtcdPeerCert, layout.KeyFile(layout.EtcdPeerCert)},
 		}),
 	}, credentials...)
-	// The binary is replaced last, because the member is down while that step runs.
+	// The data directory comes last, because the member is stopped while its owner changes.
 	inputs = append(inputs, etcdDirectory(inv))
 	c.addService(h.Name, resource.Unit{Name: layout.EtcdService, Inputs: inputs, NoBlock: true}, c.etcdRollout(h),
 		model.InputSteps(h.Name, inputs), model.IDOf(h.Name, first), model.IDOf(h.Name, c.names), c.etcdGuard(h),
@@ -138,7 +138,7 @@ func (c *Compiler) etcdGate() resource.Gate {
 	return resource.Gate{Check: resource.Check{Kind: resource.CheckEtcd, Text: text}, Watches: c.etcdMembers("")}
 }
 
-// etcdMembers are the processes of all members but the one on a host, "" for all.
+// etcdMembers returns the processes of all members, except the one on the host named without.
 func (c *Compiler) etcdMembers(without string) []resource.Process {
 	var members []resource.Process
 	for _, h := range c.Inventory.With(inventory.RoleEtcd) {
@@ -150,7 +150,7 @@ func (c *Compiler) etcdMembers(without string) []resource.Process {
 	return members
 }
 
-// loopback is the host's own address of the same family.
+// loopback returns the loopback address of the host's IP family.
 func loopback(h inventory.Host) string {
 	if h.Address.Is4() || h.Address.Is4In6() {
 		return "127.0.0.1"
@@ -158,7 +158,8 @@ func loopback(h inventory.Host) string {
 	return net.IPv6loopback.String()
 }
 
-// etcdGuard adds the guard to a member and returns the step that installs it.
+// etcdGuard adds the script and drop-in that stop a member from starting without its data. It
+// returns the drop-in's step.
 func (c *Compiler) etcdGuard(h inventory.Host) []model.StepID {
 	script := c.script(h.Name, layout.EtcdGuardScript, map[string]any{"Log": layout.LogDirectory(c.Inventory), "Permit": layout.EtcdPermit})
 	return model.IDOf(h.Name, c.dropIn(h.Name, layout.EtcdService, layout.EtcdGuardDropIn, "etcd-guard.conf", map[string]any{"Script": layout.EtcdGuardScript, "Permit": layout.EtcdPermit}, model.IDOf(h.Name, script)))

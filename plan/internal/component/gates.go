@@ -12,9 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// gates adds what is waited for between the parts of a bring-up: etcd before
-// the API servers, all of them and the load balancer before the workers, and
-// every node in the end.
+// gates adds the health checks between the stages of an installation. API servers wait for etcd.
+// Workers wait for all API servers and the load balancer. Finally, every node must be Ready.
 func (c *Compiler) gates() {
 	inv := c.Inventory
 	var members, servers [][]model.StepID
@@ -35,10 +34,10 @@ func (c *Compiler) gates() {
 			[]model.StepID{model.ServerStep(h.Name)},
 			model.IDOf(h.Name, resource.Unit{Name: layout.KubeletUnit}))
 	}
-	// All API servers, not just the first: one whose access rules are not read
-	// yet refuses kubelets, who then wait for seconds before they come again.
+	// Wait for all API servers, not just the first. A server that has not loaded its RBAC rules yet
+	// rejects kubelets, which then back off for several seconds.
 	if b, ok := BalancerOf(inv); ok && b.Local {
-		// Where the endpoint for people leads is not seen to: nodes don't dial it.
+		// The cluster endpoint is not checked, because nodes use their local balancer instead.
 		for _, h := range inv.Nodes() {
 			c.Add(model.Cluster, balancerGate(h.Name, b), append(servers, model.IDOf(h.Name, resource.Unit{Name: b.Unit}))...)
 		}
@@ -64,7 +63,7 @@ func (c *Compiler) gates() {
 			},
 				append(after, model.IDOf(h.Name, resource.File{Path: layout.CNIConfig}))...)
 		}
-		// With a network kinstall keeps out of, nodes are Ready when the user brings it.
+		// With an external network, nodes become Ready only after the user installs a CNI plugin.
 	}
 }
 
@@ -89,12 +88,12 @@ func (c *Compiler) endpointGate() resource.Gate {
 	return gate
 }
 
-// balancerGate waits until the API is found through the balancer of a host.
+// balancerGate waits until the API answers through a host's load balancer.
 func balancerGate(host string, b BalancerKind) resource.Gate {
 	return resource.Gate{Check: throughBalancer(host), Watches: []resource.Process{{Host: host, Unit: b.Unit}}}
 }
 
-// served are the steps after which the API serves objects of the cluster.
+// served returns the steps after which the API is available for applying objects.
 func (c *Compiler) served() []model.StepID {
 	if !c.Inventory.BalancesLocally() {
 		return model.IDOf(model.Cluster, c.endpointGate())
@@ -106,8 +105,7 @@ func (c *Compiler) served() []model.StepID {
 	return servers
 }
 
-// servedTo are the steps after which it serves the programs of a host that is no
-// master.
+// servedTo returns the steps after which a worker's components can reach the API.
 func (c *Compiler) servedTo(h inventory.Host) []model.StepID {
 	if b, ok := BalancerOf(c.Inventory); ok && b.Local {
 		return model.IDOf(model.Cluster, balancerGate(h.Name, b))

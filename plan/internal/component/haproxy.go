@@ -32,8 +32,8 @@ func haproxyBalancer() BalancerKind {
 }
 
 // localBalancer describes a node-local HAProxy for the node's own components. It is a separate
-// service, independent of any other use of HAProxy on the host. The distribution's service would
-// only be idle.
+// service, independent of any other use of HAProxy on the host. The distribution's service is not
+// needed.
 func localBalancer() BalancerKind {
 	return BalancerKind{
 		Kind:     inventory.BalancerLocal,

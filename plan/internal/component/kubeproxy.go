@@ -11,16 +11,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// kube-proxy's modes that need more than others.
+// The kube-proxy modes that need special handling.
 const (
 	ProxyNone     = "none"
 	ProxyNFTables = "nftables"
 	ProxyIPVS     = "ipvs"
 )
 
-// proxyHealthz is where a kube-proxy says whether it is well; "" where its
-// user has it say so nowhere.
-// https://kubernetes.io/docs/reference/config-api/kube-proxy-config.v1alpha1/
+// proxyHealthz returns the URL of kube-proxy's health endpoint, or "" if the user has disabled it
+// (https://kubernetes.io/docs/reference/config-api/kube-proxy-config.v1alpha1/).
 func proxyHealthz(inv *inventory.Inventory) string {
 	address := "127.0.0.1:10256"
 	if own, ok := inv.KubeProxy.Settings["healthzBindAddress"].(string); ok {
@@ -37,10 +36,9 @@ func proxyHealthz(inv *inventory.Inventory) string {
 	return "http://" + address + "/livez"
 }
 
-// kubeProxy adds kube-proxy as a systemd service of a node. The API server's own
-// bootstrap lets its user do what it must (the ClusterRoleBinding
-// system:node-proxier). It starts when its node is known to the API, which it would
-// otherwise wait for in ever longer intervals.
+// kubeProxy adds kube-proxy as a systemd service on a node. The default ClusterRoleBinding
+// system:node-proxier grants its permissions. kube-proxy starts after its Node object exists,
+// because it would otherwise retry with a growing backoff.
 func (c *Compiler) kubeProxy(h inventory.Host) {
 	if !OnProxied(c.Inventory, h) {
 		return

@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// OperatorFiles lists the files of the operator's machine whose content
-// belongs into the plan, by absolute path, each once. Some hold secrets. For each
-// add-on with a chart there is Rendered, which is no file.
+// OperatorFiles returns the distinct absolute paths of the local files whose content the plan
+// needs. Some hold secrets. For each add-on with a chart, the list also has the Rendered key, which
+// is not a file.
 func OperatorFiles(inv *inventory.Inventory) []string {
 	var paths []string
 	seen := map[string]bool{"": true}
@@ -48,17 +48,17 @@ func OperatorFiles(inv *inventory.Inventory) []string {
 	return paths
 }
 
-// policyFile is a file of the operator's machine that API servers are started with.
+// policyFile is a local file that configures the API servers or holds an add-on's manifests.
 type policyFile struct {
 	path     string
-	role     string // what the inventory names it as
-	summary  string // of what is wrong with it
-	secret   bool   // nothing of it may be shown
+	role     string // the inventory attribute that refers to the file, for messages
+	summary  string // the summary of diagnostics about the file
+	secret   bool   // the content must never be shown
 	problems func(content []byte) []FileProblem
 }
 
-// policyFiles are those that the inventory names, in its order; none without API
-// servers.
+// policyFiles returns the policy files that the inventory refers to. It returns nil if the cluster
+// has no API servers.
 func policyFiles(inv *inventory.Inventory) []policyFile {
 	const kubeconfig = "Kubeconfig not usable"
 	if !inv.Kubernetes() {
@@ -69,14 +69,14 @@ func policyFiles(inv *inventory.Inventory) []policyFile {
 		for _, w := range a.Webhooks {
 			all = append(all, policyFile{path: w.KubeconfigFile, role: fmt.Sprintf("the kubeconfig_file of the webhook %q", w.Name), summary: kubeconfig, secret: true, problems: WebhookProblems})
 		}
-		all = append(all, policyFile{path: abacPolicies(a), role: "the abac_policy_file of the block authorization", summary: "ABAC policies not usable", problems: AbacProblems})
+		all = append(all, policyFile{path: abacPolicies(a), role: "the abac_policy_file of the authorization block", summary: "ABAC policies not usable", problems: AbacProblems})
 	}
 	if audited(inv) {
 		all = append(all,
-			policyFile{path: inv.Audit.PolicyFile, role: "the policy_file of the block audit", summary: "Audit policy not usable", problems: AuditProblems},
-			policyFile{path: inv.Audit.WebhookFile, role: "the webhook_file of the block audit", summary: kubeconfig, secret: true, problems: WebhookProblems})
+			policyFile{path: inv.Audit.PolicyFile, role: "the policy_file of the audit block", summary: "Audit policy not usable", problems: AuditProblems},
+			policyFile{path: inv.Audit.WebhookFile, role: "the webhook_file of the audit block", summary: kubeconfig, secret: true, problems: WebhookProblems})
 	}
-	all = append(all, policyFile{path: inv.Admission.ConfigFile, role: "the config_file of the block admission", summary: "Admission configuration not usable",
+	all = append(all, policyFile{path: inv.Admission.ConfigFile, role: "the config_file of the admission block", summary: "Admission configuration not usable",
 		problems: func(content []byte) []FileProblem {
 			_, problems := admissionConfig(inv.Admission, content)
 			return problems
@@ -90,19 +90,19 @@ func authenticationFiles(inv *inventory.Inventory) []policyFile {
 	if a == nil {
 		return nil
 	}
-	all := []policyFile{{path: a.ConfigFile, role: "the config_file of the block authentication", summary: "Authentication configuration not usable",
+	all := []policyFile{{path: a.ConfigFile, role: "the config_file of the authentication block", summary: "Authentication configuration not usable",
 		problems: func(content []byte) []FileProblem {
 			_, problems := AuthenticationConfig(inv, content)
 			return problems
 		}}}
 	for _, o := range a.OIDC {
-		all = append(all, policyFile{path: o.CAFile, role: fmt.Sprintf("the ca_file of the provider %q", o.Name), summary: "Authorities not usable", secret: true, problems: authorityProblems})
+		all = append(all, policyFile{path: o.CAFile, role: fmt.Sprintf("the ca_file of the provider %q", o.Name), summary: "CA file not usable", secret: true, problems: authorityProblems})
 	}
-	return append(all, policyFile{path: StaticTokens(inv), role: "the token_file of the block authentication", summary: "Token file not usable", secret: true, problems: TokenProblems})
+	return append(all, policyFile{path: StaticTokens(inv), role: "the token_file of the authentication block", summary: "Token file not usable", secret: true, problems: TokenProblems})
 }
 
-// PolicyFiles lists those of OperatorFiles that API servers are started with, and
-// whether they hold secrets.
+// PolicyFiles maps the path of each API server configuration file and add-on manifest to whether
+// the file may hold secrets.
 func PolicyFiles(inv *inventory.Inventory) map[string]bool {
 	secret := map[string]bool{}
 	for _, file := range policyFiles(inv) {
@@ -111,9 +111,9 @@ func PolicyFiles(inv *inventory.Inventory) map[string]bool {
 	return secret
 }
 
-// CheckPolicies reads files of the operator's machine as the API servers that would
-// be started with them do, and says all that is wrong with them, with file and
-// line. contents holds PolicyFiles, by path; one that is not there is not judged.
+// CheckPolicies validates the PolicyFiles as API servers would, and reports all problems with file
+// and line. contents maps each path to its content. Files that are missing from contents are
+// skipped.
 func CheckPolicies(inv *inventory.Inventory, contents map[string][]byte) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	for _, file := range policyFiles(inv) {
@@ -130,17 +130,17 @@ func CheckPolicies(inv *inventory.Inventory, contents map[string][]byte) hcl.Dia
 	return diags
 }
 
-// operatorFile is the content of one of OperatorFiles.
+// operatorFile returns the content of a file in OperatorFiles.
 func (c *Compiler) operatorFile(path string) []byte {
 	content, ok := c.files[path]
 	if !ok {
-		panic("plan: " + path + " was not read") // check sees to it
+		panic("plan: " + path + " was not read") // Compiler.check reports unread files before this point
 	}
 	return content
 }
 
-// credentialsOfRegistries is a config.json as `docker login` writes it; nil if
-// there are no credentials. It is a secret.
+// credentialsOfRegistries returns a config.json as `docker login` writes it, or nil if there are no
+// credentials. The result is secret.
 func (c *Compiler) credentialsOfRegistries(rt *inventory.Runtime) []byte {
 	type entry struct {
 		Auth string `json:"auth"`
@@ -152,7 +152,7 @@ func (c *Compiler) credentialsOfRegistries(rt *inventory.Runtime) []byte {
 		}
 		name := r.Name
 		if name == inventory.DockerHub {
-			name = "https://index.docker.io/v1/" // its name of old, by which clients look it up
+			name = "https://index.docker.io/v1/" // the legacy name under which clients look up Docker Hub
 		}
 		password := bytes.TrimRight(c.operatorFile(r.PasswordFile), "\r\n")
 		auths[name] = entry{base64.StdEncoding.EncodeToString(append([]byte(r.Username+":"), password...))}

@@ -40,21 +40,21 @@ func (c *Compiler) localSteps(before []byte) {
 	for _, name := range authoritiesOf(c.Inventory) {
 		c.keepsKey(name)
 		a := NewAuthority(c.Inventory, name)
-		a.Exists = c.authorities.Exists(name)
-		a.Certificate = c.authorities.Certificate(name) // nil for the service account signing key
+		a.Exists = c.store.Exists(name)
+		a.Certificate = c.store.Certificate(name) // nil for the service account signing key
 		a.Remote = c.Inventory.PKI.SignerOf(name) != nil
 		a.Encrypt = c.Inventory.PKI.Encryption != nil
-		a.Encrypted = c.authorities.Encrypted(name)
-		a.Stage = c.authorities.Stage(name)
+		a.Encrypted = c.store.Encrypted(name)
+		a.Stage = c.store.Stage(name)
 		c.Add(model.Operator, a)
 	}
 	for _, s := range c.Inventory.Steps {
 		if name := secretOf(s); s.Secret != "" {
-			c.Add(model.Operator, resource.Authority{Name: name, Shared: true, Exists: c.authorities.Exists(name), Encrypt: c.Inventory.PKI.Encryption != nil, Encrypted: c.authorities.Encrypted(name)})
+			c.Add(model.Operator, resource.Authority{Name: name, Shared: true, Exists: c.store.Exists(name), Encrypt: c.Inventory.PKI.Encryption != nil, Encrypted: c.store.Encrypted(name)})
 		}
 	}
 	if c.Inventory.Kubernetes() && !c.signsRequests() {
-		c.warn("Nobody signs requests in the cluster", "The key of the authority %q is with the signer at %s: the controller manager can't sign CertificateSigningRequests. kinstall's own certificates don't need it; what requests certificates of the cluster's API does.", layout.AuthorityKubernetes, c.Inventory.PKI.SignerOf(layout.AuthorityKubernetes).Place)
+		c.warn("The cluster can't sign CSRs", "The key of the CA %q is held by the signer at %s, so the controller manager can't sign CertificateSigningRequests. This does not affect kinstall's own certificates, only clients that request certificates through the Kubernetes API.", layout.AuthorityKubernetes, c.Inventory.PKI.SignerOf(layout.AuthorityKubernetes).Place)
 	}
 	c.encryptionKeys()
 	lock := c.lock
@@ -75,13 +75,13 @@ func (c *Compiler) localSteps(before []byte) {
 // keepsKey warns if an existing CA's key does not use the inventory's algorithm. The key is kept,
 // because a new key would be a new CA and invalidate all certificates that the old one signed. If
 // the inventory sets no algorithm, any key is accepted.
-func (c *Compiler) keepsKey(authority string) {
+func (c *Compiler) keepsKey(ca string) {
 	wanted := resource.KeyAlgorithm(c.Inventory.PKI.KeyAlgorithm)
-	cert, err := resource.ParseCertificate(c.authorities.Certificate(authority))
-	if err != nil || wanted.Or() == resource.KeyDefault || c.Inventory.PKI.SignerOf(authority) != nil {
+	cert, err := resource.ParseCertificate(c.store.Certificate(ca))
+	if err != nil || wanted.Or() == resource.KeyDefault || c.Inventory.PKI.SignerOf(ca) != nil {
 		return
 	}
 	if found := resource.AlgorithmOf(cert.PublicKey); found != wanted {
-		c.warn("Authority keeps its key", "pki.key_algorithm is %q; the authority %q exists, with a key of %s, and keeps it: another one would cut off everything that it signed. Certificates get keys of the new kind.", wanted, authority, found)
+		c.warn("CA keeps its key", "pki.key_algorithm is %q, but the existing CA %q keeps its %s key: a new key would invalidate all certificates that the CA signed. Leaf certificates get keys of the new algorithm.", wanted, ca, found)
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// PolicyAddon is not a valid name for an addon block, so it can't collide with one.
+// PolicyAddon is the name of kube-router's add-on. The name is not valid for an addon block, so it
+// can't collide with a user's add-on.
 const PolicyAddon = "kube-system/kube-router"
 
-// policyObjects adds kube-router, which enforces network policies, as an add-on. Its name is not
-// valid for a user's add-on, so it can't collide with one.
+// policyObjects adds kube-router, which enforces network policies, as an add-on.
 func (c *Compiler) policyObjects() {
 	inv := c.Inventory
 	if !inv.Network.Policies {

@@ -17,22 +17,21 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// DNSCoreDNS is the name service kinstall installs.
+// DNSCoreDNS is the kind of cluster DNS that kinstall installs.
 const DNSCoreDNS = "coredns"
 
-// DNSIndex is the place of the name service in the service network, by
-// Kubernetes' own custom.
+// DNSIndex is the offset of the cluster DNS address in the Service network, by Kubernetes
+// convention.
 const DNSIndex = 10
 
-// noUpstreams is the one upstream that means none.
+// noUpstreams, as the only entry of dns.upstreams, disables forwarding.
 const noUpstreams = "none"
 
-// object is one of the Kubernetes API as JSON-like data. Values of the inventory
-// enter it as data, never as a part of its text, so that none can become a key
-// or an object of its own.
+// object is a Kubernetes object as decoded JSON. Inventory values are set as data and never
+// inserted into YAML text, so they can't inject keys or objects.
 type object map[string]any
 
-// objects are those of a file of YAML documents, in its order.
+// objects renders a template and returns its YAML documents in order.
 func (c *Compiler) objects(name string) []object {
 	var objects []object
 	for _, document := range bytes.Split(c.Templates.Render(name, nil), []byte("\n---\n")) {
@@ -49,8 +48,8 @@ func (o object) kind() string {
 	return o.text("kind")
 }
 
-// set puts a value in at a path of keys (string) and indices (int). What lies
-// above the last step must be there, but for maps, which are made.
+// set stores a value at a path of keys (string) and indices (int). It creates missing maps. Lists
+// and their elements must already exist.
 func (o object) set(value any, path ...any) {
 	at := any(map[string]any(o))
 	for i, step := range path {
@@ -83,7 +82,7 @@ func (o object) set(value any, path ...any) {
 	}
 }
 
-// at returns what stands at a path of keys and indices, nil if nothing does.
+// at returns the value at a path of keys and indices, or nil if there is none.
 func (o object) at(path ...any) any {
 	at := any(map[string]any(o))
 	for _, step := range path {
@@ -116,7 +115,7 @@ func (o object) resource() resource.Object {
 	}
 }
 
-// rbac adds access rules that Kubernetes does not come with.
+// rbac adds the RBAC rules that Kubernetes does not create by default.
 func (c *Compiler) rbac() {
 	for _, o := range c.objects("objects/apiserver-kubelet-client.yaml") {
 		o.set(userKubeletClient, "subjects", 0, "name")
@@ -164,8 +163,8 @@ func (c *Compiler) Corefile() []byte {
 	})
 }
 
-// spread has the pods of a Deployment spread over the values of nodes' labels, as
-// far as there are nodes for it.
+// spread distributes a Deployment's pods across the values of the given node labels. The
+// constraints are preferences and never block scheduling.
 func spread(deployment object, labels []string) {
 	var constraints []any
 	for _, label := range labels {
@@ -179,14 +178,14 @@ func spread(deployment object, labels []string) {
 	}
 }
 
-// dns adds the cluster's name service.
+// dns adds CoreDNS.
 func (c *Compiler) dns() {
 	inv := c.Inventory
 	if inv.DNS.Kind != DNSCoreDNS {
 		return
 	}
 	corefile := c.Corefile()
-	address, _ := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex) // checked
+	address, _ := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex) // Compile has checked the size
 	ready := c.served()
 	var before []model.StepID
 	for _, h := range inv.Nodes() {
@@ -201,11 +200,11 @@ func (c *Compiler) dns() {
 		case "Service":
 			o.set(address.String(), "spec", "clusterIP")
 			if inv.DualStack() {
-				second, _ := NthAddress(inv.Cluster.ServiceCIDRv6, DNSIndex) // checked
+				second, _ := NthAddress(inv.Cluster.ServiceCIDRv6, DNSIndex) // Compile has checked the size
 				o.set([]any{address.String(), second.String()}, "spec", "clusterIPs")
 				o.set([]any{"IPv4", "IPv6"}, "spec", "ipFamilies")
 				o.set("PreferDualStack", "spec", "ipFamilyPolicy")
-				// A cluster of one family refuses it until its API servers know of two.
+				// API servers reject this Service until they are configured for dual-stack.
 				conditional = true
 			}
 		case "Deployment":
@@ -213,7 +212,8 @@ func (c *Compiler) dns() {
 			spread(o, inv.DNS.Spread)
 			tolerateUninitializedNodes(inv, o)
 			o.set(c.reference(layout.ReleaseCoreDNS), "spec", "template", "spec", "containers", 0, "image")
-			// The last: its pods need all the others, and their image where they land.
+			// The Deployment comes last, because its pods need the other objects and the image on
+			// every node.
 			after = append(before, ready...)
 		}
 		r := o.resource()

@@ -10,19 +10,19 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyLister is implemented by Authorities that can describe their keys, as *pki.Store
-// does. Only then do control-plane nodes get a copy, and only then is the directory
-// compared with the cluster.
+// keyLister is implemented by Authorities that can describe their keys, such as *pki.Store. Without
+// it, control-plane nodes get no copy of the pki directory, and the directory is not compared with
+// the cluster.
 type keyLister interface {
 	// Keys describes the directory as it is on disk, without a rotation stage that is
 	// only planned.
 	Keys() keyset.Set
 }
 
-// NewPKICopy describes the pki directory. It returns nil if the cluster has no keys, or
-// if authorities can't list them.
-func NewPKICopy(inv *inventory.Inventory, authorities Authorities) *resource.PKICopy {
-	lister, ok := authorities.(keyLister)
+// NewPKICopy describes the pki directory. It returns nil if the cluster has no keys, or if store
+// can't list them.
+func NewPKICopy(inv *inventory.Inventory, store Authorities) *resource.PKICopy {
+	lister, ok := store.(keyLister)
 	if !ok || len(model.ControlPlane(inv)) == 0 {
 		return nil
 	}
@@ -33,8 +33,8 @@ func NewPKICopy(inv *inventory.Inventory, authorities Authorities) *resource.PKI
 		}
 	}
 	for _, name := range slices.Concat(authoritiesOf(inv), c.Secrets) {
-		c.Pending = c.Pending || !authorities.Exists(name) || authorities.Stage(name) != ""
-		c.Forgets = c.Forgets || authorities.Stage(name) == resource.StageForget
+		c.Pending = c.Pending || !store.Exists(name) || store.Stage(name) != ""
+		c.Forgets = c.Forgets || store.Stage(name) == resource.StageForget
 	}
 	return c
 }
@@ -42,7 +42,7 @@ func NewPKICopy(inv *inventory.Inventory, authorities Authorities) *resource.PKI
 // pkiCopies adds the copy of the pki directory to each control-plane node. It must be
 // called when all steps of the workstation have been added.
 func (c *Compiler) pkiCopies(lock []byte) {
-	c.pki = NewPKICopy(c.Inventory, c.authorities)
+	c.pki = NewPKICopy(c.Inventory, c.store)
 	if c.pki == nil {
 		return
 	}

@@ -57,6 +57,6 @@ func (c *Compiler) checkPlacement(s *inventory.UserStep) {
 		c.fail("Nothing to spread over", "The step %q at %s is spread over the label %q, which no host has. Give its hosts that label, or remove spread.", s.Name, s.Place, s.Spread)
 	}
 	if has := len(c.lock.Steps[s.Name]); has < s.Count {
-		c.warn("Too few hosts for a step", "The step %q at %s gets %d of the %d hosts that it asks for: no other one matches and is active.", s.Name, s.Place, has, s.Count)
+		c.warn("Too few hosts for a step", "The step %q at %s gets only %d of its %d hosts: no other active host matches.", s.Name, s.Place, has, s.Count)
 	}
 }

@@ -168,9 +168,9 @@ func admissionConfig(a inventory.Admission, content []byte) (*apiserverv1.Admiss
 		case slices.Contains(names, plugin.Name):
 			problems = append(problems, fileProblemf(line, "plugin %s is configured twice", plugin.Name))
 		case plugin.Path != "":
-			problems = append(problems, fileProblemf(line, "plugin %s has its configuration in %s, which is not on the hosts: write it below configuration", plugin.Name, plugin.Path))
+			problems = append(problems, fileProblemf(line, "plugin %s refers to the file %s, which is not on the hosts: put its content inline under configuration", plugin.Name, plugin.Path))
 		case plugin.Name == podSecurityPlugin && a.PodSecurity != nil:
-			problems = append(problems, fileProblemf(line, "plugin %s is configured there and by admission.pod_security: leave one of them out", plugin.Name))
+			problems = append(problems, fileProblemf(line, "plugin %s is configured both in this file and by admission.pod_security: remove one of them", plugin.Name))
 		}
 		names = append(names, plugin.Name)
 	}
@@ -230,7 +230,7 @@ func WebhookProblems(content []byte) []FileProblem {
 	}
 	var root yamlnode.Node
 	if yamlnode.Unmarshal(content, &root) != nil || yaml.Unmarshal(content, &config) != nil {
-		return []FileProblem{{Text: "it is no kubeconfig"}}
+		return []FileProblem{{Text: "it is not a kubeconfig"}}
 	}
 	if len(config.Clusters) == 0 || config.CurrentContext == "" {
 		return []FileProblem{{Text: "it has no cluster or no current-context"}}
@@ -242,7 +242,7 @@ func WebhookProblems(content []byte) []FileProblem {
 	}
 	onHosts := func(at, file string) {
 		if file != "" {
-			add(at, "%s is not on the hosts: put its content in place of its name (certificate-authority-data and the like)", file)
+			add(at, "%s is not on the hosts: embed its content instead (for example with certificate-authority-data)", file)
 		}
 	}
 	known := map[string]bool{}
@@ -268,7 +268,7 @@ func WebhookProblems(content []byte) []FileProblem {
 			continue
 		}
 		if of := context.Context.Cluster; !known[of] {
-			add(fmt.Sprintf("contexts[%d]", i), "context %q is of cluster %q, which the file does not have", context.Name, of)
+			add(fmt.Sprintf("contexts[%d]", i), "context %q refers to cluster %q, which the file does not define", context.Name, of)
 		}
 		return problems
 	}

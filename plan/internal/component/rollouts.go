@@ -22,13 +22,13 @@ var groupTitles = []struct{ name, title, program string }{
 	{model.GroupAPIServers, "API servers", ""},
 	{model.GroupControllers, "controller managers, schedulers", ""},
 	{model.GroupBalancers, "load balancers", ""},
-	{model.GroupLocalBalancers, "load balancers of nodes", ""},
-	{model.GroupVirtualIP, "the virtual address", ""},
-	{model.GroupNetworks, "programs of the pod network", ""},
-	{model.GroupControlPlaneRuntimes, "runtimes of masters", "runtimes"},
-	{model.GroupControlPlaneKubelets, "kubelets of masters", kubeletsTitle},
-	{model.GroupWorkerRuntimes, "runtimes of workers", "runtimes"},
-	{model.GroupWorkerKubelets, "kubelets of workers", kubeletsTitle},
+	{model.GroupLocalBalancers, "node-local load balancers", ""},
+	{model.GroupVirtualIP, "the VIP", ""},
+	{model.GroupNetworks, "pod network daemons", ""},
+	{model.GroupControlPlaneRuntimes, "control-plane runtimes", "runtimes"},
+	{model.GroupControlPlaneKubelets, "control-plane kubelets", kubeletsTitle},
+	{model.GroupWorkerRuntimes, "worker runtimes", "runtimes"},
+	{model.GroupWorkerKubelets, "worker kubelets", kubeletsTitle},
 	{model.GroupProxies, "kube-proxies", ""},
 }
 
@@ -115,7 +115,7 @@ func (c *Compiler) etcdRollout(h inventory.Host) model.Rollout {
 	return model.Rollout{
 		Group: model.GroupEtcd,
 		Before: []resource.Gate{{
-			Check:   resource.Check{Kind: resource.CheckEtcdWithout, Host: h.Name, Text: "the other members are healthy under one leader"},
+			Check:   resource.Check{Kind: resource.CheckEtcdWithout, Host: h.Name, Text: "the other members are healthy and have one leader"},
 			Watches: c.etcdMembers(h.Name),
 		}},
 		After: []resource.Check{unitRuns(h.Name, layout.EtcdService), {Kind: resource.CheckEtcd, Host: h.Name, Text: "the member is healthy and follows a leader"}},
@@ -134,7 +134,7 @@ func (c *Compiler) apiServerRollout(h inventory.Host) model.Rollout {
 // controllerRollout returns the rollout of a component that reports its health at /healthz.
 func (c *Compiler) controllerRollout(h inventory.Host, pod string, healthz func(inventory.Host) string) model.Rollout {
 	healthy := func(on inventory.Host) resource.Check {
-		return resource.Check{Kind: resource.CheckHealthz, Host: on.Name, URL: healthz(on), Text: fmt.Sprintf("%s on %s is well", pod, on.Name)}
+		return resource.Check{Kind: resource.CheckHealthz, Host: on.Name, URL: healthz(on), Text: fmt.Sprintf("%s on %s is healthy", pod, on.Name)}
 	}
 	return model.Rollout{
 		Group: model.GroupControllers,
@@ -196,7 +196,7 @@ func networkRollout(host, unit string) *model.Rollout {
 func proxyRollout(host, unit, healthz string) model.Rollout {
 	r := model.Rollout{Group: model.GroupProxies, After: []resource.Check{unitRuns(host, unit)}}
 	if healthz != "" {
-		r.After = append(r.After, resource.Check{Kind: resource.CheckHealthz, Host: host, URL: healthz, Text: "kube-proxy on " + host + " is well"})
+		r.After = append(r.After, resource.Check{Kind: resource.CheckHealthz, Host: host, URL: healthz, Text: "kube-proxy on " + host + " is healthy"})
 	}
 	return r
 }

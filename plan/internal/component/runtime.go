@@ -108,10 +108,10 @@ func (c *Compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 		return // only credentials, which the kubelet handles
 	}
 	dir := "/etc/containerd/certs.d/" + r.Name
-	authority := ""
+	caFile := ""
 	if r.CAFile != "" {
-		authority = dir + "/ca.crt"
-		c.content(h.Name, authority, c.operatorFile(r.CAFile))
+		caFile = dir + "/ca.crt"
+		c.content(h.Name, caFile, c.operatorFile(r.CAFile))
 	}
 	type mirror struct {
 		URL          string
@@ -127,7 +127,7 @@ func (c *Compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 		server = "registry-1.docker.io" // Docker Hub's actual server
 	}
 	c.content(h.Name, dir+"/hosts.toml", c.Templates.Render("etc/containerd/certs.d/hosts.toml", map[string]any{
-		"Authority": authority, "Mirrors": mirrors, "Server": "https://" + server,
+		"Authority": caFile, "Mirrors": mirrors, "Server": "https://" + server,
 	}))
 }
 

@@ -88,7 +88,7 @@ func (c *Compiler) once(host string, r resource.Resource, after []model.StepID) 
 // CA would accept it as the API server's.
 func (c *Compiler) userCertificate(s *inventory.UserStep) {
 	if s.Certificate != "" && !c.Inventory.Kubernetes() {
-		c.fail("Certificate without a cluster", "The step %q at %s has a certificate, and there is no Kubernetes whose authority signs it.", s.Name, s.Place)
+		c.fail("Certificate without a cluster", "The step %q at %s has a certificate, but the inventory has no Kubernetes cluster whose CA could sign it.", s.Name, s.Place)
 	}
 	var wanted x509.Certificate
 	for _, san := range s.CertSANs {
@@ -101,7 +101,7 @@ func (c *Compiler) userCertificate(s *inventory.UserStep) {
 	for _, h := range c.Inventory.With(inventory.RoleMaster) {
 		for _, name := range apiServerNames(c.Inventory, *h) {
 			if wanted.VerifyHostname(name) == nil {
-				c.fail("Certificate for the API's name", "The step %q at %s has a certificate for %s, which is a name of the API: clients would take the service for it. Give the service a name of its own.", s.Name, s.Place, name)
+				c.fail("Certificate for the API's name", "The step %q at %s has a certificate for %s, which is a name of the API server: the service could impersonate the API server. Give the service another name.", s.Name, s.Place, name)
 				return
 			}
 		}
@@ -111,7 +111,7 @@ func (c *Compiler) userCertificate(s *inventory.UserStep) {
 func (c *Compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[string]bool, previous []model.StepID) {
 	host, begin := h.Name, len(c.Steps)
 	twice := func(what string) {
-		c.fail("Managed twice", "The step %q at %s has %s on %s, which another step or kinstall itself manages.", s.Name, s.Place, what, host)
+		c.fail("Managed twice", "The step %q at %s manages %s on %s, which another step or kinstall itself also manages.", s.Name, s.Place, what, host)
 	}
 	free := func(path string) bool {
 		if files[host+path] {
@@ -158,7 +158,7 @@ func (c *Compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 	if s.Secret != "" && free(s.Secret) {
 		name := secretOf(s)
-		f := resource.AuthorityFile{Authority: name, Part: resource.PartShared, Path: s.Secret, Ownership: own, SHA256: c.authorities.SHA256(name, resource.PartShared), Packages: s.Packages}
+		f := resource.AuthorityFile{Authority: name, Part: resource.PartShared, Path: s.Secret, Ownership: own, SHA256: c.store.SHA256(name, resource.PartShared), Packages: s.Packages}
 		c.Add(host, f, before, model.IDOf(model.Operator, resource.Authority{Name: name}), c.parents(host, s.Secret))
 		inputs = append(inputs, f)
 	}

@@ -53,7 +53,7 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 		data["Version"], data["PasswordFile"] = 2, layout.KeepalivedAuth
 		password := resource.AuthorityFile{
 			Authority: layout.AuthorityServiceAccount, Part: resource.PartVRRPPassword, Path: layout.KeepalivedAuth,
-			SHA256: c.authorities.SHA256(layout.AuthorityServiceAccount, resource.PartVRRPPassword),
+			SHA256: c.store.SHA256(layout.AuthorityServiceAccount, resource.PartVRRPPassword),
 		}
 		c.Add(h.Name, password, model.IDOf(model.Operator, resource.Authority{Name: layout.AuthorityServiceAccount}), c.parents(h.Name, password.Path))
 		before = append(before, model.IDOf(h.Name, password))
@@ -93,7 +93,7 @@ func (c *Compiler) virtualAddressRollout(h inventory.Host) model.Rollout {
 	vip := c.Inventory.VirtualAddress()
 	return model.Rollout{
 		Group:  model.GroupVirtualIP,
-		Before: []resource.Gate{{Check: resource.Check{Kind: resource.CheckVirtualAddressWithout, Host: h.Name, Text: fmt.Sprintf("another host can have %s", vip)}}},
+		Before: []resource.Gate{{Check: resource.Check{Kind: resource.CheckVirtualAddressWithout, Host: h.Name, Text: fmt.Sprintf("another host can take over %s", vip)}}},
 		After:  []resource.Check{unitRuns(h.Name, layout.KeepalivedUnit), {Kind: resource.CheckVirtualAddress, Host: h.Name, Text: fmt.Sprintf("/readyz at %s", vip)}},
 	}
 }
