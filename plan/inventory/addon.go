@@ -12,14 +12,15 @@ import (
 type Addon struct {
 	Name      string
 	Manifests []string // absolute local paths, and URLs: see ParseRemote
-	Chart     string   // a Helm chart, likewise; "" for none
-	Namespace string   // of the release; "" is default
+	Chart     string   // a Helm chart's local path or URL; "" for none
+	Namespace string   // the release's namespace; "" means "default"
 	Values    map[string]any
-	// ValuesFiles are like a chart's values.yaml; later ones win, and Values over all.
+	// ValuesFiles have the format of a chart's values.yaml. Later files take precedence, and Values
+	// overrides all of them.
 	ValuesFiles []string
-	Images      []string      // that kinstall imports on the nodes
-	After       []string      // add-ons whose pods must be ready before
-	Timeout     time.Duration // for each of its steps and waits
+	Images      []string      // images that kinstall imports on the nodes
+	After       []string      // add-ons whose pods must be ready first
+	Timeout     time.Duration // applies to each of the add-on's steps and waits
 
 	Block hcl.Range // for messages
 }

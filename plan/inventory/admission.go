@@ -114,8 +114,8 @@ func (r *rules) pluginList(flag string, block *[]string) pluginList {
 	return pluginList{*block, func(i int) *hcl.Range { return r.subject(block, &r.inv.Admission, i) }}
 }
 
-// knownPlugins reports plugins that the inventory's Kubernetes version lacks, or that allowed
-// rejects.
+// knownPlugins reports plugins that the inventory's Kubernetes version lacks, or that the grammar
+// allowed rejects.
 func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	known := admissionPlugins()
 	var names []string

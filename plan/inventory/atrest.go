@@ -29,8 +29,8 @@ type AtRest struct {
 	KeyFile string
 	// KeyPlace is where the inventory names KeyFile, as FILE:LINE.
 	KeyPlace string
-	// Endpoint of the KMS plugin: "unix:///var/run/kmsplugin/socket.sock". Timeout
-	// bounds one request to it.
+	// Endpoint is the KMS plugin's socket: "unix:///var/run/kmsplugin/socket.sock". Timeout limits
+	// each request to the plugin.
 	Endpoint string
 	Timeout  time.Duration
 }

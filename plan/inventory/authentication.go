@@ -128,7 +128,7 @@ func (d *decoder) completeAuthentication(a *Authentication) {
 }
 
 // authentication checks that API servers would accept the block, and that static tokens are
-// used on purpose.
+// explicitly allowed.
 func (r *rules) authentication() {
 	a := r.inv.Authentication
 	if a == nil {
@@ -209,7 +209,7 @@ func issuerURL(s string) *problem {
 		advise("Write it like \"https://id.example.com\".")
 }
 
-// claimText is the name of a claim, its value, or an audience.
+// claimText accepts a claim's name, a claim's value, or an audience.
 func claimText(s string) *problem {
 	if s == "" {
 		return problemf(invalidText, "The text is empty.")

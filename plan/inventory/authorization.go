@@ -171,8 +171,8 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 }
 
 // ExpressionEnvironment returns the CEL environment in which API servers of a version compile
-// expressions. It is that of the previous minor version, so that both versions can run side by
-// side.
+// expressions. API servers use the environment of the previous minor version, so that both versions
+// can run side by side.
 func ExpressionEnvironment(kubernetes string) *environment.EnvSet {
 	v, err := version.ParseGeneric(kubernetes)
 	if err != nil {

@@ -69,7 +69,7 @@ func backupDirectory(s string) *problem {
 	return dataDirectory("etcd-backups")(s)
 }
 
-// shellCommand is one line for a shell.
+// shellCommand accepts a shell command on one line.
 func shellCommand(s string) *problem {
 	if strings.TrimSpace(s) == "" {
 		return problemf(invalidText, "%s is an empty command.", quote(s)).advise("Write a command, or remove the attribute.")

@@ -22,9 +22,9 @@ type Cluster struct {
 	Domain          string // DNS domain of services; default "cluster.local"
 	// CertSANs are extra names and addresses for every API server certificate.
 	CertSANs []string
-	// CertValidity is the lifetime of leaf certificates (default 8760h). A plan renews them
-	// CertRenewBefore ahead of expiry (default 720h). CAValidity is the lifetime of CAs (default
-	// 87600h).
+	// CertValidity is the lifetime of leaf certificates (default 8760h). CertRenewBefore is how
+	// long before expiry they are renewed (default 720h). CAValidity is the lifetime of CAs
+	// (default 87600h).
 	CertValidity    time.Duration
 	CertRenewBefore time.Duration
 	CAValidity      time.Duration

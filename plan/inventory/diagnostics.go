@@ -59,8 +59,8 @@ func (p *problem) at(subject *hcl.Range) *problem {
 	return &located
 }
 
-// from makes the message show the values that the expression refers to, which identify the host in
-// a group.
+// from adds the values of the expression's variables to the message. In a host group, those values
+// identify the host.
 func (p *problem) from(o origin) *problem {
 	if o.expr != nil {
 		p.Expression, p.EvalContext = o.expr, o.ctx
@@ -92,7 +92,7 @@ func (p *problem) secret() *problem {
 // description of the problem.
 type Advice struct {
 	Hint string
-	// HideSource says that the source line may hold a secret.
+	// HideSource is true if the source line may hold a secret.
 	HideSource bool
 	// MoreErrors and MoreWarnings count the omitted diagnostics that this one summarizes.
 	MoreErrors, MoreWarnings int
@@ -128,7 +128,7 @@ func adviceOf(diag *hcl.Diagnostic) Advice {
 const maxDiagnostics = 50
 
 // finish sorts the diagnostics by source position, with the inventory file first. It merges
-// duplicates at one position, which an error in a host group produces for each host.
+// duplicates at one position, because an error in a host group is reported once for each host.
 func (d *decoder) finish(path string) {
 	subject := func(diag *hcl.Diagnostic) hcl.Range {
 		switch {

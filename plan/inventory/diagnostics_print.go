@@ -133,8 +133,8 @@ func window(line string, start, end int) (string, int, int) {
 	return before + line[from:to] + after, start + shift, max(start, min(end, to)) + shift
 }
 
-// lineOf returns the source line in which the subject begins, and the part of
-// it that belongs to the subject, as byte offsets.
+// lineOf returns the source line in which the subject begins, and the subject's byte offsets within
+// that line.
 func lineOf(file *hcl.File, subject hcl.Range) (line string, start, end int, ok bool) {
 	if file == nil || subject.Start.Byte > len(file.Bytes) || subject.Start.Byte < 0 {
 		return "", 0, 0, false
@@ -169,8 +169,8 @@ func (p printer) paragraph(lead string, taken int, text string) {
 	}
 }
 
-// wrap cuts a line at spaces; words longer than width stay whole. The first
-// part is shorter by taken.
+// wrap splits a line at spaces. Words longer than width are not split. taken is the number of
+// columns already used on the first line.
 func wrap(line string, width, taken int) []string {
 	if width <= 10 || utf8.RuneCountInString(line)+taken <= width {
 		return []string{line}
@@ -241,7 +241,7 @@ func shortValue(v cty.Value) string {
 	}
 }
 
-// JSONDiagnostic is one diagnostic for machines. Its fields are stable.
+// JSONDiagnostic is the machine-readable form of a diagnostic. Its fields are stable.
 type JSONDiagnostic struct {
 	Severity string     `json:"severity"` // "error" or "warning"
 	Summary  string     `json:"summary"`  // the class; see docs/reference/inventory.md
@@ -250,7 +250,7 @@ type JSONDiagnostic struct {
 	Range    *JSONRange `json:"range,omitempty"`
 }
 
-// JSONRange is a part of a source: from start up to, not including, end.
+// JSONRange is a range in a source file. It includes the start and excludes the end.
 type JSONRange struct {
 	File  string  `json:"file"`
 	Start JSONPos `json:"start"`
@@ -264,8 +264,8 @@ type JSONPos struct {
 	Byte   int `json:"byte"`
 }
 
-// JSONDiagnostics converts diagnostics for machines; never nil, so that it
-// encodes as a list.
+// JSONDiagnostics converts diagnostics to their machine-readable form. The result is never nil, so
+// it always encodes as a JSON list.
 func JSONDiagnostics(diags hcl.Diagnostics) []JSONDiagnostic {
 	list := make([]JSONDiagnostic, 0, len(diags))
 	for _, diag := range diags {

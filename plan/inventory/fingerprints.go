@@ -13,7 +13,7 @@ import (
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 )
 
-// Present is the fingerprint of a block, and of a value that must leave no trace.
+// Present is the fingerprint of a block, and of a value that must not be recorded in any form.
 const Present = "(set)"
 
 // DigestPrefix begins the fingerprint of a value that is recorded only as a digest.
@@ -62,8 +62,8 @@ func DigestFingerprint(content []byte) string {
 	return fmt.Sprintf("%s%x", DigestPrefix, sum[:6])
 }
 
-// workstationSettings configure how kinstall runs and not the cluster, so they may differ
-// between colleagues.
+// workstationSettings configure how kinstall runs, not the cluster. They may therefore differ
+// between workstations.
 var workstationSettings = []string{
 	"ssh", "rollout", "pki.dir", "pki.encryption", "pki.signer", "encryption.key_file", "preparation.max_clock_skew",
 	"artifacts.source", "artifacts.ca_file", "artifacts.hosts_download", "artifacts.mirror_hosts",

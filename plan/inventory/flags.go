@@ -64,7 +64,8 @@ func removal(program, flag, version string) (since, say string) {
 	return "", ""
 }
 
-// args is the kind of a map of flags. It rejects malformed names and the flags in table.
+// args is the kind of a map of flags. It rejects malformed names, and the flags that kinstall
+// manages, which table returns.
 func args(table func() []owned) kind {
 	name := func(s string) *problem {
 		if f := flagName(s); f != nil {

@@ -12,8 +12,8 @@ import (
 // grammar validates one string. It returns nil if the string is valid.
 type grammar func(s string) *problem
 
-// matching returns a grammar that accepts strings that match pattern. The message for other strings
-// is the quoted string followed by what. hint may be empty.
+// matching returns a grammar that accepts strings that match pattern. For other strings, the
+// message is the quoted string followed by the argument what. hint may be empty.
 func matching(pattern string, class *problemClass, what, hint string) grammar {
 	form := regexp.MustCompile(pattern)
 	return func(s string) *problem {
@@ -53,7 +53,7 @@ func settingText(s string) *problem {
 
 // unseen reports whether a character is unsafe in a configuration file. YAML parsers reject control
 // characters and noncharacters, and may treat separators as line breaks (YAML 1.2, 5.1).
-// Bidirectional controls make a line look different from its meaning.
+// Bidirectional control characters change the order in which text is displayed.
 func unseen(r rune) bool {
 	return unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Noncharacter_Code_Point, unicode.Zl, unicode.Zp) || r == '\ufeff'
 }

@@ -113,7 +113,7 @@ type hostDecl struct {
 	header hcl.Range
 }
 
-// called names the host in a message, even if its name is invalid.
+// called returns the host's name for messages, even if the name is invalid.
 func (h *hostDecl) called() string {
 	if h.Name == "" {
 		return fmt.Sprintf("the host at %s", place(h.header))
@@ -207,7 +207,7 @@ host "db" {
 	}
 }
 
-// hosts decodes all host blocks, groups expanded in place.
+// hosts decodes all host blocks, and expands each host group into its hosts.
 func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 	var hosts []*hostDecl
 	b := hostBlock()
@@ -230,7 +230,7 @@ func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 	return hosts
 }
 
-// host decodes one host, or one of a group.
+// host decodes a single host or one member of a host group.
 func (d *decoder) host(b *block, blk *hclsyntax.Block, m member) *hostDecl {
 	h := &hostDecl{header: blk.DefRange()}
 	name := cty.StringVal(blk.Labels[0])

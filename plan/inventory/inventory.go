@@ -53,7 +53,7 @@ type Inventory struct {
 	Addons            []*Addon // in the order of the file
 	Steps             []*UserStep
 
-	// Hosts in the order of the file, groups expanded in place.
+	// Hosts lists the hosts in file order, with each host group expanded.
 	Hosts []Host
 
 	// Places maps a block's name ("etcd", or HostBlock for a host) to its position as FILE:LINE. It

@@ -70,7 +70,8 @@ func valueOf(field any) cty.Value {
 	return value.Value
 }
 
-// written returns the kind of a value that is written as a string and parsed by read.
+// written returns the kind of a value that is written as a string. The function read parses the
+// string.
 func written[T any](name string, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,
@@ -179,7 +180,7 @@ func durationWithin(lo, most time.Duration) kind {
 	})
 }
 
-// durationText is time.Duration's own form without trailing zero units.
+// durationText formats a duration like time.Duration.String, but without trailing zero units.
 func durationText(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -241,7 +242,7 @@ func list(name string, g grammar, sorted bool) kind {
 	return listOf(name, sorted, func(_ env, s string) (string, *problem) { return s, g(s) })
 }
 
-// listOf is a list of strings that are stored as read returns them.
+// listOf is the kind of a list of strings. The function read converts each element.
 func listOf(name string, sorted bool, read func(e env, s string) (string, *problem)) kind {
 	return kind{
 		name: "list of " + name,
@@ -256,8 +257,8 @@ func listOf(name string, sorted bool, read func(e env, s string) (string, *probl
 	}
 }
 
-// setList stores the elements of v as convert returns them. Duplicates are errors unless repeats is
-// true.
+// setList converts each element of v and stores the list in dst. Duplicates are errors unless
+// repeats is true.
 func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (string, *problem)) []*problem {
 	var problems []*problem
 	var items []string
@@ -280,8 +281,8 @@ func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (stri
 	return problems
 }
 
-// mapOf is a map whose values read parses from strings. Null values are dropped, or stored as the
-// zero value if nulls is true.
+// mapOf is the kind of a map. The function read parses each value from a string. Null values are
+// dropped, or stored as the zero value if nulls is true.
 func mapOf[T any](name string, key grammar, nulls bool, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,

@@ -19,21 +19,21 @@ type Options struct {
 	VarFiles []string
 	// Env is the environment as KEY=VALUE; KINSTALL_VAR_NAME sets a variable.
 	Env []string
-	// ReadFile reads the inventory and everything it refers to; nil: ReadFile.
+	// ReadFile reads the inventory and all files that it refers to. If it is nil, the package's
+	// ReadFile is used.
 	ReadFile func(path string) ([]byte, error)
-	// HomeDir is what "~" stands for; "": os.UserHomeDir.
+	// HomeDir replaces "~" in paths. If it is "", os.UserHomeDir is used.
 	HomeDir string
-	// Files, when not nil, receives every source that was parsed, by the name
-	// that diagnostics use, for WriteDiagnostics.
+	// Files, if not nil, receives every parsed source file, keyed by its name in diagnostics. Pass
+	// it to WriteDiagnostics.
 	Files map[string]*hcl.File
 }
 
-// Load reads, decodes, completes and validates an inventory and the lock file
-// beside it. It is the only function of the package that reads files.
+// Load reads, decodes, completes and validates an inventory and the lock file beside it. It is the
+// only entry point that reads an inventory's files.
 //
-// When the diagnostics have errors, both results are nil. Otherwise both are
-// not; the lock of an inventory that has no lock file is empty. Diagnostics
-// come in the order of the source.
+// If the diagnostics have errors, the Inventory and the Lock are nil. Otherwise neither is nil, and
+// a missing lock file yields an empty Lock. Diagnostics are sorted by source position.
 func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	d := &decoder{
 		read:    opts.ReadFile,
@@ -54,7 +54,7 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	}
 	d.env = env{dir: filepath.Dir(absolute), home: opts.HomeDir}
 	if d.env.home == "" {
-		// Without a home directory "~" is an error where it is used.
+		// If the home directory is unknown, each path that uses "~" reports an error.
 		if home, err := os.UserHomeDir(); err == nil {
 			d.env.home = home
 		}

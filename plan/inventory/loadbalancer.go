@@ -41,7 +41,7 @@ type LoadBalancer struct {
 	// VirtualAddress is the virtual IP (VIP), which fails over between Hosts. It is zero if there
 	// is none.
 	VirtualAddress netip.Addr
-	// Listeners are further services, in the order of the file.
+	// Listeners are the user's additional services, in file order.
 	Listeners []*Listener
 	// RouterID is VRRP's virtual router ID (1 to 255), which must be unique on the link. The
 	// default is the last byte of the VIP.
@@ -101,7 +101,7 @@ func loadBalancerBlock() *block {
 	}
 }
 
-// localFrom is the number of control-plane nodes from which the kind local is the default.
+// localFrom is the minimum number of control-plane nodes for which the default kind is local.
 const localFrom = 3
 
 // completeBalancer fills in the load balancer's defaults. Without a block, a cluster with localFrom

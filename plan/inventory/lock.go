@@ -25,21 +25,19 @@ type Lock struct {
 	// Subnets and SubnetsV6 map a host name to its pod subnet.
 	Subnets   map[string]netip.Prefix
 	SubnetsV6 map[string]netip.Prefix
-	// Artifacts maps an artifact's location (host/path as in a mirror) →
-	// hex SHA-256.
+	// Artifacts maps an artifact's location (HOST/PATH, as in a mirror) to its hex SHA-256.
 	Artifacts map[string]string
-	// Steps maps the name of a step with a count → its hosts, sorted.
+	// Steps maps the name of each step that has a count to its hosts, sorted.
 	Steps map[string][]string
 }
 
 const lockHeader = `# Written by kinstall apply; commit it.
 #
-# What has been decided and shall stay so when hosts come and go: each node's
-# part of the pod network, and the digests of the artifacts in use.
+# This file keeps each node's pod subnet and the digests of the artifacts in
+# use stable when hosts are added or removed.
 `
 
-// LockPath returns the lock file's path for an inventory's: lab.lock.hcl for
-// lab.hcl.
+// LockPath returns the path of an inventory's lock file: lab.lock.hcl for lab.hcl.
 func LockPath(inventoryPath string) string {
 	return strings.TrimSuffix(inventoryPath, ".hcl") + ".lock.hcl"
 }
@@ -123,8 +121,8 @@ func artifactLocation(s string) *problem {
 	return nil
 }
 
-// FormatLock writes a lock file: canonical, sorted, one line for each entry,
-// so that version control merges it well.
+// FormatLock returns a lock file's content. Entries are sorted and each has its own line, so that
+// version control can merge changes.
 func FormatLock(l Lock) []byte {
 	var b bytes.Buffer
 	b.WriteString(lockHeader)

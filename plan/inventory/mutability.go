@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Mutability says whether a setting can change after installation.
+// Mutability specifies whether a setting can change after installation.
 type Mutability string
 
 // The classes of settings.
@@ -29,14 +29,14 @@ const (
 	ImpactDisruption  Impact = "disruption"              // pods restart, or their traffic can fail
 )
 
-// ChangeRule says what happens when a setting of an installed cluster changes.
+// ChangeRule describes what happens when a setting of an installed cluster changes.
 type ChangeRule struct {
 	// Setting is the path of an attribute ("cluster.domain"), of a block's label in lower
 	// case ("runtime.kind"), or of a key in a map ("kubelet.settings.cgroupRoot").
 	Setting    string
 	Mutability Mutability
-	// Impact is that of a disruptive change. An immutable setting has one if its Remedy
-	// describes a manual procedure after which the plan accepts the change.
+	// Impact is the harm that a disruptive change can do. An immutable setting has an Impact only
+	// if its Remedy describes a manual procedure after which the plan accepts the change.
 	Impact Impact
 	// Effect is a clause that says what the change does, or why it can't work.
 	Effect string
@@ -44,7 +44,7 @@ type ChangeRule struct {
 	Remedy string
 }
 
-// ChangeRuleOf returns the rule of a setting. A setting without one is a bug.
+// ChangeRuleOf returns the rule of a setting. Every setting must have a rule.
 func ChangeRuleOf(setting string) ChangeRule {
 	rules := ChangeRules()
 	i := slices.IndexFunc(rules, func(r ChangeRule) bool { return r.Setting == setting })
@@ -54,9 +54,9 @@ func ChangeRuleOf(setting string) ChangeRule {
 	return rules[i]
 }
 
-// ChangeRules has a rule for every attribute and label of the schema. The kubelet and
-// runtime blocks of pools and hosts, and a host's ssh block, follow the rules of the
-// top-level block. A key of args or settings that has no rule follows that of its map.
+// ChangeRules returns a rule for every attribute and label of the schema. The kubelet and runtime
+// blocks of pools and hosts, and a host's ssh block, use the rules of the top-level block. A key in
+// args or settings without its own rule uses the rule of that map.
 //
 // Package plan enforces the rules (settings.go).
 func ChangeRules() []ChangeRule {

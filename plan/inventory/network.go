@@ -7,7 +7,7 @@ import (
 // The kinds of networks.
 const (
 	NetworkRoutes      = "routes"      // static routes between the nodes' bridges
-	NetworkFlannel     = "flannel"     // flannel between them
+	NetworkFlannel     = "flannel"     // flannel connects the nodes' bridges
 	NetworkBird        = "bird"        // routes learnt by OSPF or BGP
 	NetworkOpenVSwitch = "openvswitch" // tunnels between Open vSwitch bridges
 	NetworkExternal    = "external"    // installed by the user
@@ -41,7 +41,7 @@ const (
 // Network is the `network "KIND"` block.
 type Network struct {
 	Kind string
-	// MTU of the pod interfaces; 0: the kernel's default, 1500.
+	// MTU is the MTU of pod interfaces. 0 means the kernel's default, 1500.
 	MTU int
 	// Backend (FlannelVXLAN | FlannelHostGW), Store (StoreKubernetes | StoreEtcd) and Version
 	// (without v) configure flannel.

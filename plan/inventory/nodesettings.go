@@ -60,8 +60,8 @@ func (d *decoder) effective(kubelet *Kubelet, runtime *Runtime, said *nodeSettin
 	return kubelet, runtime
 }
 
-// override merges the optional block said into wide, attribute by attribute, and carries over the
-// source positions.
+// override merges the optional overriding block (said) into the inherited block (wide), attribute
+// by attribute. It keeps the source positions.
 func override[T any](d *decoder, b *block, wide, said *T) *T {
 	if _, written := d.headers[said]; !written {
 		return wide

@@ -10,8 +10,8 @@ import (
 // The tables in this file map the terms of other installers to hints. Package spelling handles
 // typos.
 
-// otherValues are values from other tools. A row applies to attributes that accept the value in
-// means.
+// otherValues are values from other tools. A row applies to an attribute if the attribute accepts
+// the value in the row's means field.
 var otherValues = []struct{ words, means, say string }{
 	{"controlplane controller kube-control-plane kube-master server", RoleMaster,
 		`Write "control-plane". Add the role "etcd" if the host is also an etcd member.`},
@@ -23,8 +23,8 @@ var otherValues = []struct{ words, means, say string }{
 	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip. keepalived moves the virtual IP between those hosts.`},
 }
 
-// otherNames are attributes and blocks from other tools. in lists the blocks where a row applies;
-// "top" is the top level of the file.
+// otherNames are attributes and blocks from other tools. A row's in field lists the blocks where
+// the row applies; "top" is the top level of the file.
 var otherNames = []struct{ in, words, say string }{
 	{"host", "internal_address private_address private_ip internal_ip node_ip ip access_ip ansible_host ansible_ssh_host public_address public_ip external_ip ssh_address",
 		`Use address for the IP address that other hosts connect to. To use another address for SSH, add ssh { address = "…" } to the host block.`},

@@ -47,7 +47,7 @@ const (
 // The tables list exact names, not prefixes: users can set any flag that is not listed. They are
 // functions because Go has no constant slices.
 
-// everyProgram returns the flags that no component may get.
+// everyProgram returns the flags that users may not set for any component.
 func everyProgram() []owned {
 	return ownedBy("the component would print a message and exit", useNothing, "help version")
 }

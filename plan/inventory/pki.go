@@ -120,8 +120,8 @@ func keyAlgorithms() []string {
 	return words
 }
 
-// subjectText is a value of a certificate's subject: at most 64 characters
-// (RFC 5280, appendix A.1: ub-organization-name and its like).
+// subjectText accepts a field of a certificate's subject. RFC 5280, appendix A.1, limits such
+// fields to 64 characters.
 func subjectText(s string) *problem {
 	const limit = 64
 	switch f := anyText(s); {

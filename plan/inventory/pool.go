@@ -119,7 +119,7 @@ func (r *rules) pools() {
 		}
 	}
 	for _, name := range names {
-		if p := pools[name]; !strays && p.hosts == 0 { // a stray host may belong to it
+		if p := pools[name]; !strays && p.hosts == 0 { // a host with an unknown pool name may be meant for this pool
 			r.report(emptyPool.at(r.subject(&p.Name, p), "No host is in the pool %q.", name))
 		}
 	}

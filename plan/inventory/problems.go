@@ -254,7 +254,7 @@ var (
 	networkFamily = newClass(hcl.DiagError, "Unsupported pod network",
 		"The network or runtime does not support that address family for pods.",
 		"Choose an IPv4 pod_cidr, or network \"external\".")
-	noNameServer = newClass(hcl.DiagError, "Unsuitable name servers",
+	noNameServer = newClass(hcl.DiagError, "Unsuitable DNS servers",
 		"CoreDNS needs 1 to 15 DNS servers to forward a domain.",
 		"List 1 to 15 servers.")
 	clusterDomain = newClass(hcl.DiagError, "Domain of the cluster's own",
@@ -278,7 +278,7 @@ var (
 	nodePortConflict = newClass(hcl.DiagWarning, "Unsuitable node ports",
 		"The NodePort range has only one port, or contains ports that nodes use. A Service that gets such a port takes it over on every node. For example, 6443 would block the API, and 10250 the kubelet.",
 		"Keep the NodePort range separate from the ports that hosts use.")
-	invalidVirtualAddress = newClass(hcl.DiagError, "Unsuitable virtual address",
+	invalidVirtualAddress = newClass(hcl.DiagError, "Unsuitable virtual IP",
 		"The virtual IP (VIP) can't fail over. There is only one load balancer host, or the address belongs to a host, to another network or to another address family.",
 		"List at least two hosts, and choose an unused address in their network.")
 	invalidListener = newClass(hcl.DiagError, "Unsuitable listener",

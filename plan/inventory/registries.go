@@ -46,8 +46,8 @@ func (r Runtime) Registry(name string) *Registry {
 	return nil
 }
 
-// registriesOver merges said into wide. A registry with the same name is replaced in place, and new
-// registries are appended.
+// registriesOver merges the overriding registries (said) into the inherited ones (wide). A registry
+// with the same name is replaced in place, and new registries are appended.
 func registriesOver(wide, said []*Registry) []*Registry {
 	all := slices.Clone(wide)
 	for _, registry := range said {

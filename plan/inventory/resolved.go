@@ -186,7 +186,7 @@ func valueTokens(v cty.Value) hclwrite.Tokens {
 		attrs := make([]hclwrite.ObjectAttrTokens, 0, len(values))
 		for _, key := range slices.Sorted(maps.Keys(values)) {
 			name := hclwrite.TokensForValue(cty.StringVal(key))
-			if hclsyntax.ValidIdentifier(key) && key != "for" { // which would begin a for expression
+			if hclsyntax.ValidIdentifier(key) && key != "for" { // an unquoted "for" would begin a for expression
 				name = hclwrite.TokensForIdentifier(key)
 			}
 			attrs = append(attrs, hclwrite.ObjectAttrTokens{Name: name, Value: valueTokens(values[key])})

@@ -6,7 +6,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// roleControlPlane is the usual spelling of RoleMaster. Only inventory files contain it.
+// roleControlPlane is the recommended spelling of RoleMaster. It occurs only in inventory files.
 const roleControlPlane = "control-plane"
 
 // roleList is the kind of every attribute that lists roles. It stores "control-plane" as

@@ -26,7 +26,7 @@ const (
 // settings of one host.
 type Runtime struct {
 	Kind         string // RuntimeContainerd | RuntimeDocker
-	Version      string // containerd's or Docker's, without v; "": Docker's Package
+	Version      string // the version of containerd or Docker, without v; "" installs Docker from Package
 	RuncVersion  string
 	CNIVersion   string // of the CNI plugins
 	SandboxImage string // default registry.k8s.io/pause:3.10.1
@@ -41,8 +41,8 @@ type Runtime struct {
 
 	Package           string // distribution package, default docker.io; "" if Version is set
 	CRIDockerdVersion string // without v
-	// LogMaxSize and LogMaxFile bound the logs of one container: the size of a
-	// file with its unit ("10m") and the number of files.
+	// LogMaxSize and LogMaxFile limit the logs of one container: the size of a file with its unit
+	// ("10m"), and the number of files.
 	LogMaxSize string
 	LogMaxFile int
 	// LiveRestore keeps containers running while dockerd restarts.

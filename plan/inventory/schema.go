@@ -9,9 +9,8 @@ import (
 	"strings"
 )
 
-// The schema is one tree of plain data. It drives decoding (decode.go), the
-// canonical form (resolved.go) and the reference (reference_test.go), so that the
-// three can't disagree.
+// The schema is one tree of plain data. It drives decoding (decode.go), the canonical form
+// (resolved.go) and the reference documentation (reference_test.go), so these always agree.
 
 // schema returns the root of the tree, with the blocks in the order of the canonical form. Blocks
 // decode into *Inventory, except host, which decodes into *hostDecl. variable and locals are
@@ -68,7 +67,7 @@ type block struct {
 	apart bool
 	// overrides is the top-level block that this block of a pool or host overrides.
 	overrides *block
-	// attrs in the order in which people write them.
+	// attrs are the block's attributes, in their conventional order.
 	attrs []attr
 	// blocks nested in this one.
 	blocks []*block
@@ -90,16 +89,16 @@ type attr struct {
 	kind kind
 	// field names the struct field, if it differs from name; see fieldOf.
 	field string
-	// fallback is the default as HCL. It is "" if there is no fixed default; computed then
-	// describes a computed one.
+	// fallback is the default as HCL, or "" if there is no fixed default. The field computed then
+	// describes how the default is derived.
 	fallback string
 	computed string
 	required bool
-	// kubernetes limits required to inventories with Kubernetes.
+	// kubernetes makes a required attribute optional in inventories without Kubernetes.
 	kubernetes bool
 	// alias marks a second spelling of a field, which the canonical form does not use.
 	alias bool
-	// meta marks attributes that the expansion of host groups consumes.
+	// meta marks attributes that only control the expansion of host groups.
 	meta bool
 	// labels, if set, limits the attribute to blocks with one of these labels.
 	labels []string

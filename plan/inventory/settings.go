@@ -13,8 +13,8 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// settings is the kind of a component's configuration, as JSON-like values. check validates it, and
-// gets maps, slices, strings, bools, int64 and float64.
+// settings is the kind of a component's configuration, as JSON-like values. The function check
+// validates the configuration, which consists of maps, slices, strings, bools, int64 and float64.
 func settings(name string, check func(map[string]any) []*problem) kind {
 	return kind{
 		name: name,
@@ -144,7 +144,7 @@ func ownedProblems(m map[string]any, table []owned) []*problem {
 	return problems
 }
 
-// settingName joins a path with dots, keys that have dots in quotes.
+// settingName joins a path with dots, and quotes keys that contain dots.
 func settingName(path []string) string {
 	var words []string
 	for _, step := range path {

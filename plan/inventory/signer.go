@@ -35,9 +35,9 @@ type Signer struct {
 }
 
 // SignerOf returns the external signer of a CA, or nil if the CA's key is in Dir.
-func (p PKI) SignerOf(authority string) *Signer {
+func (p PKI) SignerOf(ca string) *Signer {
 	for _, s := range p.Signers {
-		if slices.Contains(s.Authorities, authority) {
+		if slices.Contains(s.Authorities, ca) {
 			return s
 		}
 	}

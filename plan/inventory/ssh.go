@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// SSH says how to reach a host. In Host.SSH every field is resolved.
+// SSH holds the settings for connecting to a host. In Host.SSH every field is resolved.
 type SSH struct {
 	Address     string        // IP address or name for SSH, per host; "": Host.Address
 	User        string        // default "root"
@@ -142,9 +142,9 @@ func bastionBlock() *block {
 	}
 }
 
-// completeSSH fills in the top-level ssh block and each host's. A host's own values take precedence
-// over the top-level block, and that over the defaults. Values that depend on other fields (agent,
-// become, bastion) are set last.
+// completeSSH fills in the top-level ssh block and each host's. A host's own values override the
+// top-level block, which overrides the defaults. Values that depend on other fields (agent, become,
+// bastion) are set last.
 func (d *decoder) completeSSH(common *SSH, hosts []*hostDecl) {
 	b := sshBlock(false)
 	for _, h := range hosts {

@@ -13,8 +13,8 @@ type UserStep struct {
 	Hosts  []string // by name; if Hosts, Roles and Labels are empty, the step is for all hosts
 	Roles  []string
 	Labels map[string]string
-	// Count limits the step to that many of the selected hosts; 0 means all. Spread is a label
-	// across whose values those hosts are chosen, or "".
+	// Count limits the step to that many of the selected hosts; 0 means all. Spread is a label, or
+	// "". The chosen hosts are spread evenly across the label's values.
 	Count  int
 	Spread string
 	// Before or After is one of Phases, or both are "".

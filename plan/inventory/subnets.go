@@ -37,9 +37,9 @@ func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.good(s.pods
 
 func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.good(s.services) }
 
-// families checks that everything is of one address family: a Kubernetes API server
-// advertises its host's address beside the service network, and routes to pods
-// go through hosts.
+// families checks that host addresses, the pod network and the service network have the same IP
+// family. An API server advertises its host's address for a Service, and routes to pods use host
+// addresses as next hops.
 func (r *rules) families() {
 	c := &r.inv.Cluster
 	if !r.good(&c.ServiceCIDR) {

@@ -213,8 +213,7 @@ func (d *decoder) givenValues(variables []*variable, opts Options) map[string]gi
 	return values
 }
 
-// givenText registers the text as a source of its own, so that messages can
-// show it.
+// givenText registers the text as a separate source file, so that messages can show it.
 func (d *decoder) givenText(source, text string) given {
 	d.files[source] = &hcl.File{Bytes: []byte(text)}
 	end := hcl.InitialPos

@@ -45,9 +45,9 @@ type release struct {
 	etcd, etcdMin, etcdMax string
 }
 
-// releases is the table of supported minors, newest first. etcd's versions are
-// those of kubeadm's SupportedEtcdVersion and MinExternalEtcdVersion; 1.33 is
-// the last minor whose client is built for etcd 3.5.
+// releases returns the supported minor versions, newest first. The etcd versions come from
+// kubeadm's SupportedEtcdVersion and MinExternalEtcdVersion. Kubernetes 1.33 is the last minor
+// version whose client is built for etcd 3.5.
 func releases() []release {
 	return []release{
 		{minor: "1.36", patch: "1.36.3", etcd: defaultEtcd, etcdMin: "3.5.24", etcdMax: "3.6"},
