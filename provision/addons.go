@@ -15,18 +15,19 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// claimAddons records the objects and releases that this apply may create or has to delete, so that an apply
-// which is killed forgets none of them. It returns before the records are written.
+// claimAddons records the objects and releases that this apply may create or must delete, so that
+// they are still tracked if the apply is killed. It changes the state in memory only; see
+// writeClaims.
 func (e *Executor) claimAddons() {
 	for _, item := range e.delta.Items {
 		record, id := item.Change.Record, item.Step.Resource.ID()
 		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() {
-			record = orphan.Record // an object that leaves a release has no other record afterwards
+			record = orphan.Record // an object that is removed from a release has no other record afterwards
 		}
 		if found, _ := e.delta.ObservedObject(item.Step.ID()); !(resource.Orphan{Record: record}).OfAddon() || found.Exists || !item.Change.Changes() {
 			continue
 		}
-		record.Content = "" // which says that the step has succeeded
+		record.Content = "" // a non-empty Content would mean that the step has succeeded
 		for _, m := range e.claimHosts() {
 			if _, recorded := m.State.Record(id); !recorded {
 				m.State.Put(id, record)
@@ -46,7 +47,8 @@ func (e *Executor) claimHosts() []*fleet.Machine {
 	return all
 }
 
-// writeClaims makes sure, once, that the records of claimAddons are on the hosts.
+// writeClaims writes the records of claimAddons to the hosts. After the first success, it does
+// nothing.
 func (e *Executor) writeClaims(ctx context.Context) error {
 	e.claimsMu.Lock()
 	defer e.claimsMu.Unlock()
@@ -62,7 +64,7 @@ func (e *Executor) writeClaims(ctx context.Context) error {
 	return err
 }
 
-// addonTimeout is the add-on's timeout, or -step-timeout if that is shorter.
+// addonTimeout returns the add-on's timeout, or -step-timeout if that is shorter.
 func (e *Executor) addonTimeout(addon string) time.Duration {
 	limit := gateTimeout
 	for _, a := range e.Fleet.Inventory.Addons {
@@ -73,7 +75,7 @@ func (e *Executor) addonTimeout(addon string) time.Duration {
 	return min(limit, cmp.Or(e.Fleet.Options.Deadlines.Step, limit))
 }
 
-// changeAddon runs the work of an add-on's step, until the add-on's timeout or Ctrl-C.
+// changeAddon calls change for an add-on's step. The add-on's timeout or Ctrl-C cancels the call.
 func (t *task) changeAddon(ctx context.Context, change func(context.Context) error) error {
 	if err := t.executor.writeClaims(ctx); err != nil {
 		return err
@@ -84,8 +86,8 @@ func (t *task) changeAddon(ctx context.Context, change func(context.Context) err
 	return stale(t.executor.untilStopped(ctx, change))
 }
 
-// untilStopped runs work that mostly waits. If the apply is interrupted, it cancels the work and
-// returns ErrInterrupted, and the step counts as skipped.
+// untilStopped runs work that spends most of its time waiting. If the apply is interrupted,
+// untilStopped cancels the work and returns ErrInterrupted. The step then counts as skipped.
 func (e *Executor) untilStopped(ctx context.Context, work func(context.Context) error) error {
 	if e.stopping == nil {
 		return work(ctx)
@@ -100,7 +102,7 @@ func (e *Executor) untilStopped(ctx context.Context, work func(context.Context) 
 	return err
 }
 
-// waitAddon waits until the pods of an add-on are ready, or one of them can never start.
+// waitAddon waits until the pods of an add-on are ready. It fails early if a pod can never start.
 func (e clusterChecks) waitAddon(ctx context.Context, g resource.Gate, report func(string)) error {
 	client, err := e.kubernetes(ctx)
 	if err != nil {

@@ -112,7 +112,7 @@ type kindApplier struct {
 
 // apply turns a function into the applier for the kind of its resource parameter.
 func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record, error)) kindApplier {
-	var kind R // even the zero value's ID has the kind
+	var kind R // the ID of the zero value already has the kind
 	return kindApplier{kind.ID().Kind(), func(ctx context.Context, t *task) (fact.Record, error) {
 		r, err := resourceAs[R](t)
 		if err != nil {
@@ -122,7 +122,8 @@ func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record,
 	}}
 }
 
-// remove turns a function that deletes an orphan into an applier, which returns an empty record.
+// remove turns a function that deletes an orphan (a resource that was removed from the inventory)
+// into an applier. The applier returns an empty record.
 func remove(do func(context.Context, *task, resource.Orphan) error) applier {
 	return func(ctx context.Context, t *task) (fact.Record, error) {
 		o, err := resourceAs[resource.Orphan](t)
@@ -133,12 +134,12 @@ func remove(do func(context.Context, *task, resource.Orphan) error) applier {
 	}
 }
 
-// applyOnHost is apply for a function of package hostapply.
+// applyOnHost is like apply, for a function of package hostapply.
 func applyOnHost[R resource.Resource](do func(context.Context, *hostapply.Task, R) (fact.Record, error)) kindApplier {
 	return apply(func(ctx context.Context, t *task, r R) (fact.Record, error) { return do(ctx, t.hostTask(), r) })
 }
 
-// removeOnHost is remove for a function of package hostapply.
+// removeOnHost is like remove, for a function of package hostapply.
 func removeOnHost(do func(context.Context, *hostapply.Task, resource.Orphan) error) applier {
 	return remove(func(ctx context.Context, t *task, o resource.Orphan) error { return do(ctx, t.hostTask(), o) })
 }

@@ -32,8 +32,9 @@ func (t *task) stageArtifact(ctx context.Context, a resource.Artifact) (remote s
 	return t.transferRelease(ctx, neededRelease{a.Location, a.SHA256})
 }
 
-// queueRenameFunction defines a shell function that queues a file for the next rename. The file is moved,
-// usually within one file system, because a binary can be 100 MB.
+// queueRenameFunction defines a shell function that queues a file for the next rename. A binary can
+// be 100 MB, so the function moves the file instead of copying it. The move usually stays within
+// one file system.
 const queueRenameFunction = `bring() { # FILE PLACE
 	directory "${2%/*}"
 	temporary "${2%/*}"
@@ -95,7 +96,7 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 	}
 	for _, file := range paths {
 		if files[file] == "" {
-			return fact.Record{}, fmt.Errorf("the host told no digest of %s", file)
+			return fact.Record{}, fmt.Errorf("the host reported no digest for %s", file)
 		}
 	}
 	return fact.Record{Digest: a.SHA256, Version: a.Version, Files: files}, nil

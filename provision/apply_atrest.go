@@ -18,8 +18,8 @@ const (
 	readTimeout = 3 * time.Minute
 	// readInterval is the time between two checks for that reload.
 	readInterval = 2 * time.Second
-	// rewrites is how many times objects are rewritten before the step fails because etcd still
-	// stores some of them under another key.
+	// rewrites is the maximum number of times that objects are rewritten. If etcd then still stores
+	// some objects under another key, the step fails.
 	rewrites = 3
 )
 
@@ -27,8 +27,8 @@ func applyEncryptionConfig(ctx context.Context, t *task, c resource.EncryptionCo
 	return t.encryptionFile(ctx, c)
 }
 
-// applyEncryptionStage records the file under the ID of its EncryptionConfig, because the stage is
-// temporary.
+// applyEncryptionStage writes one intermediate stage of the encryption configuration. The stage is
+// temporary, so the file is recorded under the ID of its EncryptionConfig.
 func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionStage) (fact.Record, error) {
 	record, err := t.encryptionFile(ctx, s.EncryptionConfig)
 	if err == nil {
@@ -38,8 +38,9 @@ func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionSta
 	return fact.Record{}, err
 }
 
-// encryptionFile writes the encryption configuration. If an API server is using the file, it waits
-// for the reload, and restores the previous file if the server does not load the new one.
+// encryptionFile writes the encryption configuration. If an API server is using the file,
+// encryptionFile waits for the reload. It restores the previous file if the server does not load
+// the new file.
 func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) (fact.Record, error) {
 	secrets := t.executor.Fleet.Authorities.EncryptionKey
 	content, err := c.Keyring.Render(secrets)
@@ -73,9 +74,9 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 		err = t.machine.WriteFile(context.WithoutCancel(ctx), write)
 	}
 	if err != nil {
-		return fact.Record{}, errors.Join(failure, fmt.Errorf("the former file was not put back: %w", err))
+		return fact.Record{}, errors.Join(failure, fmt.Errorf("the previous file could not be restored: %w", err))
 	}
-	return fact.Record{}, fmt.Errorf("%w; the former file was put back", failure)
+	return fact.Record{}, fmt.Errorf("%w; the previous file was restored", failure)
 }
 
 // checkedDigest returns the current digest of the file. It returns ErrStale unless the file holds the
@@ -106,7 +107,7 @@ func (t *task) waitConfigLoaded(ctx context.Context, path, digest string) error 
 	if err != nil {
 		return err
 	}
-	t.report("the API server is to read it: it looks once a minute")
+	t.report("waiting for the API server to reload the file (it checks once a minute)")
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	for {
@@ -131,8 +132,8 @@ func (e clusterChecks) hasRead(ctx context.Context, host, digest string, since t
 	return instance.HasRead(ctx, digest, since)
 }
 
-// applyRewrite repeats until etcd stores all objects under the desired key. Repeating catches
-// objects that were written by requests already in flight.
+// applyRewrite rewrites objects until etcd stores all of them under the desired key. It may need
+// several passes, because requests that were already in flight can still write with the old key.
 func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()
@@ -157,7 +158,7 @@ func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record
 			return fact.Record{}, err
 		}
 	}
-	return fact.Record{}, fmt.Errorf("not all %s lie in etcd %s after they were rewritten %d times: somebody else writes there, or an API server that is not in the inventory", r.Resource, r.Key, rewrites)
+	return fact.Record{}, fmt.Errorf("not all %s in etcd have the desired encryption (%s) after %d rewrites: another client, or an API server that is not in the inventory, is writing to etcd", r.Resource, r.Key, rewrites)
 }
 
 func applyEncryptionKey(_ context.Context, t *task, k resource.EncryptionKey) (fact.Record, error) {

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// applyDrain cordons and drains the node of a host that is being removed. If the drain fails, it
-// removes its own cordon.
+// applyDrain cordons and drains the node of a host that is being removed. If the drain fails,
+// applyDrain uncordons the node, unless the node was already cordoned for another reason.
 func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, error) {
 	nodes := t.executor.nodes
 	own, err := nodes.cordon(ctx, d.Node, resource.CordonForDeparture)
@@ -28,7 +28,8 @@ func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, er
 }
 
 // removeHost deletes the cluster-wide records from the state of a removed host, if that host was
-// observed. Control-plane nodes drop their record of the host like that of any other orphan.
+// observed. The control-plane nodes' own record of the host is deleted in the usual way for
+// orphans.
 func removeHost(ctx context.Context, t *task, o resource.Orphan) error {
 	if !slices.Contains(t.executor.delta.Hosts(), o.Was.Name()) {
 		return nil
@@ -62,12 +63,12 @@ for container in $(running); do set -- "$@" "$container"; done
 if [ "$#" -gt 0 ]; then docker stop --time 30 "$@" >/dev/null; fi
 left=$(running)
 `
-	unmountPods = `if [ -n "$left" ]; then echo "containers that do not end: "$left >&2; exit 1; fi
+	unmountPods = `if [ -n "$left" ]; then echo "containers that did not stop: "$left >&2; exit 1; fi
 awk '$2 ~ "^/var/lib/kubelet/pods/" { print $2 }' /proc/mounts | while read -r at; do umount -- "$at" || umount -l -- "$at" || true; done
 `
 )
 
-// These scripts remove stopped containers, which still hold runtime processes, files and names.
+// These scripts remove stopped containers, which still occupy runtime processes, files and names.
 const (
 	removeContainerd = `for space in $(ctr namespaces ls -q); do
 	case $space in k8s.io) ;; *) %s || continue ;; esac

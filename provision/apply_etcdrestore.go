@@ -30,7 +30,7 @@ func applyEtcdSnapshot(ctx context.Context, t *task, s resource.EtcdSnapshot) (f
 	t.report("restoring")
 	ready := shell.Quote(s.Ready())
 	return fact.Record{}, t.machine.Script(ctx, t.label(), verifyScript(remote, s.Snapshot.SHA256)+fmt.Sprintf(`rm -rf -- %[1]s
-tmp=%[1]s # which goes if this fails, for want of room perhaps
+tmp=%[1]s # removed on failure, for example if the disk is full
 etcdutl snapshot restore "$upload" --data-dir %[1]s \
 	--name %[2]s --initial-advertise-peer-urls %[3]s \
 	--initial-cluster %[4]s --initial-cluster-token %[5]s \
@@ -53,17 +53,18 @@ func (t *task) sendSnapshot(ctx context.Context, s resource.Snapshot) (remote st
 	return t.sendFrom(ctx, content, s.Size, "etcd-snapshot.db")
 }
 
-// applyEtcdRestore swaps in the restored data. If it is killed between the two renames, the next
-// run finds a member without data and prepares the data again.
+// applyEtcdRestore replaces the member's data with the restored data, using two renames. If the
+// script is killed between them, the next run finds a member without data and prepares the data
+// again.
 func applyEtcdRestore(ctx context.Context, t *task, r resource.EtcdRestore) (fact.Record, error) {
 	unit := shell.Quote(resource.ID(plan.EtcdUnit).Name())
-	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" is not there any more" >&2; exit %[5]d; fi
+	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" no longer exists" >&2; exit %[5]d; fi
 if systemctl cat -- %[1]s >/dev/null 2>&1; then
 	systemctl stop -- %[1]s
 	systemctl reset-failed -- %[1]s 2>/dev/null || true
 fi
 aside=%[4]s
-while [ -e "$aside" ]; do aside=$aside+; done # of a run that was killed
+while [ -e "$aside" ]; do aside=$aside+; done # left by a run that was killed
 if [ -e %[3]s/member ]; then mv -T -- %[3]s/member "$aside"; fi
 mv -T -- %[2]s/member %[3]s/member
 rm -rf -- %[2]s
@@ -71,8 +72,9 @@ sync -- %[3]s
 `, unit, shell.Quote(r.Ready()), shell.Quote(r.Directory), shell.Quote(r.Aside()), fleet.ExitStale))
 }
 
-// applyWorkloadRestart does not wait for the new pods, because a workload that was already
-// broken in the backup must not fail the restore. The gates wait for cluster DNS and add-ons.
+// applyWorkloadRestart restarts the workloads whose pods predate the current CA. It does not wait
+// for the new pods, because a workload that was already broken in the backup must not fail the
+// restore. Later steps wait for cluster DNS and add-ons.
 func applyWorkloadRestart(ctx context.Context, t *task, _ resource.WorkloadRestart) (fact.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()

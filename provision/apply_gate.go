@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// gateTimeout limits the wait for a gate. A first start pulls no images and takes seconds, but
-	// it can take minutes on slow disks or a busy machine.
+	// gateTimeout limits the wait for a gate (a step that only waits for a condition). The first
+	// start of a component pulls no images and usually takes seconds. It can take minutes on slow
+	// disks or a busy machine.
 	gateTimeout = 5 * time.Minute
 	// checkInterval is the pause between two attempts of a check.
 	checkInterval = 300 * time.Millisecond
@@ -52,7 +53,7 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	return err
 }
 
-// tryGate checks a gate's condition once.
+// tryGate checks once whether the condition that g waits for is met.
 func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 	if len(g.Without) == 0 {
 		return e.try(ctx, g.Check, anyProcesses, nil)
@@ -80,22 +81,23 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 			return err
 		}
 		if refusal := e.Fleet.Prohibited(); refusal != nil {
-			return fmt.Errorf("%w, so that nothing is known of what is waited for: %w", refusal, err)
+			return fmt.Errorf("%w, so the health check can't run: %w", refusal, err)
 		}
 		last = latestCause(ctx, last, err, report)
 		select {
 		case <-time.After(checkInterval):
 		case <-ctx.Done():
 			if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
-				return fmt.Errorf("not seen in time: %w", last)
+				return fmt.Errorf("timed out: %w", last)
 			}
 			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
 		}
 	}
 }
 
-// latestCause returns the reason why a wait continues, and reports the reason if it is new. Once
-// ctx has ended, it prefers the previous reason, because a canceled attempt says little.
+// latestCause returns the reason why a wait continues, and reports the reason if it is new. After
+// ctx is done, it prefers the previous reason, because the error of a canceled attempt is not
+// informative.
 func latestCause(ctx context.Context, before, now error, report func(string)) error {
 	if ctx.Err() != nil {
 		return cmp.Or(before, now)

@@ -23,7 +23,7 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 		return fact.Record{}, err
 	}
 	if len(names) == 0 {
-		return fact.Record{}, fmt.Errorf("the archive %s names no image", i.Location)
+		return fact.Record{}, fmt.Errorf("the archive %s contains no image name", i.Location)
 	}
 	remote, err := t.transferRelease(ctx, neededRelease{i.Location, i.SHA256})
 	if err != nil {
@@ -41,7 +41,7 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 func importScript(i resource.Image, remote string, names []string) string {
 	var b strings.Builder
 	b.WriteString(verifyScript(remote, i.SHA256))
-	// Release archives carry the architecture in the name.
+	// In release archives, the image name includes the architecture.
 	renamed := !slices.Contains(names, i.Reference)
 	if i.Docker {
 		b.WriteString("docker load --quiet --input \"$upload\" >/dev/null\n")

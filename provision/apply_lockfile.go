@@ -19,5 +19,5 @@ func applyLockFile(_ context.Context, _ *task, l resource.LockFile) (fact.Record
 	if string(found) != string(l.Before) {
 		return fact.Record{}, fmt.Errorf("%s: %w", l.Path, fleet.ErrStale)
 	}
-	return fact.Record{}, localfile.Replace(l.Path, l.After, 0o644) // it holds no secret and is committed
+	return fact.Record{}, localfile.Replace(l.Path, l.After, 0o644) // the file has no secrets and is meant for version control
 }

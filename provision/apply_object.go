@@ -24,13 +24,13 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
 	defer cancel()
-	if t.item.Change.Action == resource.Verify { // only CoreDNS; a gate checks the result
+	if t.item.Change.Action == resource.Verify { // used only for CoreDNS; a later step checks the result
 		return t.item.Change.Record, client.ReplaceCrashed(ctx, plan.DNSPods)
 	}
 	switch t.item.Change.Action {
 	case resource.Restart:
 		return t.item.Change.Record, client.Restart(ctx, []cluster.Workload{{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}}, t.report)
-	case resource.Replace: // only Service kube-dns
+	case resource.Replace: // used only for the Service kube-dns
 		seen, err := t.facts().DNSService()
 		if err == nil {
 			err = client.RecreateDNSService(ctx, o, seen)
@@ -40,7 +40,7 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen()))
 }
 
-// seen returns what the plan observed of an object, or nil if the change was deferred.
+// seen returns the object as the plan observed it, or nil if the change was deferred.
 func (t *task) seen() *fact.Object {
 	found, ok := t.executor.delta.ObservedObject(t.item.Step.ID())
 	if !ok || t.item.Change.Action == resource.Deferred {
@@ -76,7 +76,8 @@ func removeObject(ctx context.Context, t *task, o resource.Orphan) error {
 	})
 }
 
-// wantedObjects returns the objects of the plan, and those that releases have applied.
+// wantedObjects returns the IDs of the plan's objects and of the objects that Helm releases have
+// applied.
 func (e *Executor) wantedObjects() []resource.ID {
 	var ids []resource.ID
 	for _, item := range e.delta.Items {

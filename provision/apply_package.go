@@ -23,7 +23,7 @@ type packageManager struct {
 	repository string // path of the bundle's repository on the host, or ""; guarded by busy
 }
 
-// wantedPackage is one step's share of a package manager call.
+// wantedPackage is the package that one step requests in a shared package manager call.
 type wantedPackage struct {
 	resource.Package
 	task *task
@@ -32,8 +32,8 @@ type wantedPackage struct {
 
 func (p *wantedPackage) names() []string { return p.Names(p.task.facts()) }
 
-// installation is one package manager call. A call takes seconds regardless of what it installs, so
-// steps share it.
+// installation is one package manager call. A call takes seconds regardless of the number of
+// packages, so several steps share one call.
 type installation []*wantedPackage
 
 func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record, error) {
@@ -99,7 +99,7 @@ const lockPollInterval = time.Second
 // awaitLocks waits until no process holds a package manager lock.
 func (i installation) awaitLocks(ctx context.Context) error {
 	machine, label := i[0].task.machine, i[0].task.label()
-	holder := "another program that installs packages"
+	holder := "another package manager process"
 	for begin := time.Now(); ; {
 		found, err := machine.Look(ctx, label, packages.LockHolder)
 		if found = strings.TrimSpace(found); found != "" {
@@ -119,9 +119,9 @@ func (i installation) awaitLocks(ctx context.Context) error {
 	}
 }
 
-// servicesNotToStart returns the services that must not start when their package is installed, because a
-// later step starts them once they are configured. A service that is already running is left to its
-// package.
+// servicesNotToStart returns the services that must not start when their package is installed. A
+// later step starts them after they are configured. A service that is already running is not
+// included, so its package may restart it.
 func (t *task) servicesNotToStart() []string {
 	var units []string
 	for _, item := range t.executor.delta.Items {
@@ -146,12 +146,12 @@ type busyError struct {
 }
 
 func (e *busyError) Error() string {
-	return fmt.Sprintf("the package manager was in use for %s, by %s", e.after.Round(time.Second), e.holder)
+	return fmt.Sprintf("the package manager was locked for %s by %s", e.after.Round(time.Second), e.holder)
 }
 
 func (e *busyError) Unwrap() error { return e.err }
 
 // Hint tells the user what to do.
 func (e *busyError) Hint() string {
-	return "apply again when it has ended, or give it longer with -step-timeout; if it hangs, end it on the host"
+	return "apply again when that process has finished, or increase -step-timeout; if the process hangs, stop it on the host"
 }

@@ -19,7 +19,7 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 		return fact.Record{}, err
 	}
 	var crds []resource.ID
-	var shared []resource.Object // a manifest and the chart may both have these kinds
+	var shared []resource.Object // both a manifest and the chart may define the same CRD or namespace
 	for _, item := range e.delta.Items {
 		o, _ := item.Step.Resource.(resource.Object)
 		if o.Kind == "CustomResourceDefinition" && slices.Contains(t.item.Step.After, item.Step.ID()) && item.Change.Action != resource.NoOp {
@@ -49,7 +49,8 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 	return r.Remembered(fingerprint), err
 }
 
-// observeRelease renders a deferred release, now that the steps before it are done.
+// observeRelease renders a deferred release. Call it after the release's dependencies have been
+// applied.
 func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r resource.Release, versions []string) (*cluster.Release, error) {
 	chart, err := t.executor.Fleet.Chart(ctx, r.ID().Name())
 	if err != nil {
@@ -72,7 +73,7 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
 	}
-	var crds []resource.ID // they have no steps if the plan had no preview, as in a restore
+	var crds []resource.ID // these CRDs have no steps if the plan could not preview the chart, as in a restore
 	for _, o := range release.CRDs {
 		if crd := resource.ObjectOf(o); !o.Found.Exists {
 			crd.Manifest, crd.IfOwned, crds = o.Manifest, true, append(crds, crd.ID())
@@ -85,7 +86,8 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 	return release, err
 }
 
-// appliedRelease returns an add-on's release if this apply has run its step, or else an empty one.
+// appliedRelease returns an add-on's release if this apply has run the release's step. Otherwise it
+// returns an empty release.
 func (e *Executor) appliedRelease(addon string) *cluster.Release {
 	stored, _ := e.releases.Load(addon)
 	if release, ok := stored.(*cluster.Release); ok {
@@ -95,7 +97,7 @@ func (e *Executor) appliedRelease(addon string) *cluster.Release {
 }
 
 // mayDelete lets Helm delete only the objects whose deletion the plan showed. An object that the
-// plan did not decide on is recorded instead, so that the next plan shows its deletion.
+// plan did not cover is kept and recorded, so that the next plan shows its deletion.
 func (e *Executor) mayDelete(addon string) cluster.MayDelete {
 	deletes := map[string]bool{} // by UID
 	for _, item := range e.delta.Items {
@@ -122,7 +124,7 @@ func removeRelease(ctx context.Context, t *task, o resource.Orphan) error {
 		return err
 	}
 	release := fleet.ObservedRelease(t.executor.delta.Observed, o.Was.Name())
-	runHooks := len(t.item.Change.Fields) > 0 // the plan lists them there
+	runHooks := len(t.item.Change.Fields) > 0 // the plan lists the hooks in Change.Fields
 	return t.changeAddon(ctx, func(ctx context.Context) error {
 		return client.UninstallRelease(ctx, release, runHooks, t.executor.mayDelete(o.Record.Addon), t.report)
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// currentPair is the suffix of the symlink to a kubelet's certificate and key. The names of its
-// targets have another word in place of "current".
+// currentPair is the suffix of the symlink to a kubelet's certificate and key. In the name of the
+// symlink's target, "first" or a timestamp replaces "current".
 const currentPair = "current.pem"
 
 // firstPair returns the symlink target that kinstall writes. Kubelets name their targets by
@@ -34,7 +34,7 @@ func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCer
 		return change.Record, t.machine.Write(ctx, fleet.Command(write.Label, fleet.ScriptHeader+combinePairScript(write, c.Takes, change.Evidence)))
 	}
 	switch {
-	case c.Requested && change.Action == resource.Deferred: // the kubelet requests it after its rolling update
+	case c.Requested && change.Action == resource.Deferred: // the kubelet requests the certificate after its rolling update
 		return change.Record, nil
 	case c.Requested:
 		return change.Record, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(c.Wanted.Path)+"\n"+restart)
@@ -94,7 +94,7 @@ func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertifica
 
 // awaitCertificate waits for a kubelet's certificate and checks that it matches c.
 func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertificate) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, fmt.Errorf("the kubelet got no certificate within %s; its log says why: journalctl -u %s", joinTimeout, c.Unit))
+	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, fmt.Errorf("the kubelet did not receive a certificate within %s; check its log: journalctl -u %s", joinTimeout, c.Unit))
 	defer cancel()
 	link := shell.Quote(c.Wanted.Path)
 	for {

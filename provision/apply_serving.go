@@ -23,8 +23,8 @@ func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCer
 		return fact.Record{}, err
 	}
 	c := s.Certificate
-	t.report("waiting for the kubelet to ask for its certificate")
-	ctx, cancel := context.WithTimeoutCause(ctx, servingTimeout, fmt.Errorf("the kubelet got no certificate to serve with within %s", servingTimeout))
+	t.report("waiting for the kubelet to request its serving certificate")
+	ctx, cancel := context.WithTimeoutCause(ctx, servingTimeout, fmt.Errorf("the kubelet did not receive a serving certificate within %s", servingTimeout))
 	defer cancel()
 	own := map[string]resource.Certificate{c.Wanted.CommonName: c.Wanted}
 	var refused string

@@ -18,7 +18,7 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		return fact.Record{}, err
 	}
 	digests = u.Recorded(digests)
-	verb := "restart" // also starts a stopped unit; both cases pick up changed unit files
+	verb := "restart" // also starts a stopped unit, and uses the changed unit files in both cases
 	switch t.item.Change.Action {
 	case resource.Reload:
 		verb = "reload-or-restart"
@@ -60,8 +60,8 @@ func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 }
 
 // startAndRecord runs a script that starts a service, and updates the host's state in the same
-// script. It does not update the state in a rolling update, which is recorded after the health
-// check, or for a step that the host may roll back.
+// script. In two cases it does not update the state: a rolling update is recorded only after its
+// health check, and a step with automatic rollback may still be undone.
 func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
 	if t.batch == nil || t.item.RevertsItself() {
 		return t.machine.Script(ctx, t.label(), script)

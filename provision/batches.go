@@ -8,13 +8,13 @@ import (
 type batchKind int
 
 // Batch kinds in priority order. When a batch ends, the host starts the first kind that has ready
-// steps. Binaries are slow to transfer, so only programs and images wait for them.
+// steps. Binaries are slow to transfer, so only batchPrograms and batchImages wait for them.
 const (
 	unbatched batchKind = iota // runs alone, at any time
 	batchDirectories
 	batchBinaries
 	batchPackages
-	batchRevertible // one new connection confirms all of these steps
+	batchRevertible // steps with automatic rollback; one new connection confirms all of them
 	batchFiles
 	batchPrograms // units, and new static pods
 	batchImages
@@ -32,8 +32,8 @@ func (k batchKind) mayRunWith(other batchKind) bool {
 	return other == batchBinaries && k < batchPrograms
 }
 
-// batchKindOf returns a node's batch kind. Rolling updates are unbatched, because package rollout
-// orders them.
+// batchKindOf returns a graph node's batch kind. Rolling updates are unbatched, because package
+// rollout orders them.
 func batchKindOf(n *graphNode) batchKind {
 	item := n.item()
 	switch {

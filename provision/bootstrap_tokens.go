@@ -27,7 +27,8 @@ type clusterTokens struct{ *Executor }
 
 func (e clusterTokens) create(ctx context.Context, lifetime time.Duration) (token cluster.Token, err error) {
 	err = e.patch(ctx, func(ctx context.Context, client *cluster.Client) (err error) {
-		// A kubelet whose CSR is not signed within a few seconds backs off for twenty more.
+		// Wait for the controllers first. If a kubelet's CSR is not signed within a few seconds,
+		// the kubelet backs off for another 20 s.
 		waiting, cancel := context.WithTimeout(ctx, patchTimeout/2)
 		defer cancel()
 		client.AwaitControllers(waiting)
@@ -44,7 +45,7 @@ func (e clusterTokens) remove(ctx context.Context, token cluster.Token) error {
 const (
 	// tokenLifetime is how long a token stays valid if the apply that created it is killed.
 	tokenLifetime = 15 * time.Minute
-	// tokenUse is how long a token is handed out to more nodes. Each node has the rest of the
+	// tokenUse is how long the same token is given to joining nodes. Each node has the rest of the
 	// token's lifetime to get its certificate.
 	tokenUse = 5 * time.Minute
 )
@@ -72,13 +73,13 @@ func (j *bootstrapTokens) token(ctx context.Context, e *Executor) (cluster.Token
 	return token, nil
 }
 
-// deleteAll deletes the tokens. A token that can't be deleted expires.
+// deleteAll deletes the tokens. A token that can't be deleted stays valid until it expires.
 func (j *bootstrapTokens) deleteAll(ctx context.Context, e *Executor) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, token := range j.tokens {
 		if err := e.tokens.remove(ctx, token); err != nil {
-			e.Fleet.Options.Log(fmt.Sprintf("%s could not be deleted and is good for up to %s more: %v", token, tokenLifetime, err))
+			e.Fleet.Options.Log(fmt.Sprintf("%s could not be deleted and stays valid for up to %s: %v", token, tokenLifetime, err))
 		}
 	}
 	j.tokens = nil
@@ -97,8 +98,8 @@ func bootstrapConfig(join resource.Join, token cluster.Token) ([]byte, error) {
 	})
 }
 
-// bootstrapKubelet gives a kubelet a bootstrap token to request its certificate. It deletes the existing
-// certificates, which are unusable but which the kubelet would prefer to the token.
+// bootstrapKubelet gives a kubelet a bootstrap token to request its certificate. It deletes the
+// existing certificates: they are unusable, but the kubelet would use them instead of the token.
 func bootstrapKubelet(ctx context.Context, t *task, c resource.RotatedCertificate, restart string) error {
 	token, err := t.executor.bootstrapTokens.token(ctx, t.executor)
 	if err != nil {

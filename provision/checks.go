@@ -21,26 +21,26 @@ const tryTimeout = 10 * time.Second
 
 // checker runs health checks on hosts and on the cluster.
 type checker interface {
-	// processes returns the running processes that a rollout's checks refer to, and which of those
-	// checks pass now.
+	// processes returns the running processes that a rollout's checks refer to. It also records
+	// which of those checks pass now.
 	processes(ctx context.Context, r plan.Rollout) (processes, error)
-	// waitBeforeChange waits until the checks that must pass before a member is changed do pass.
+	// waitBeforeChange waits until the preconditions for changing a member are met.
 	waitBeforeChange(ctx context.Context, r plan.Rollout, report func(string)) error
-	// waitAfterChange waits until a member passes its health checks and stays up, with processes other than
-	// those in before. If the member fails permanently, after returns early with the host's
-	// diagnosis.
+	// waitAfterChange waits until a member passes its health checks and stays up. Its processes
+	// must differ from the processes in before. If the member fails permanently, waitAfterChange
+	// returns early with the host's diagnosis.
 	waitAfterChange(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error)
 	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
 	// given digest. since is when the file was written.
 	hasRead(ctx context.Context, host, digest string, since time.Time) error
-	// gate waits until a gate's condition is met.
+	// gate waits until the condition of g is met.
 	gate(ctx context.Context, g resource.Gate, report func(string)) error
 }
 
 // clusterChecks implements checker with the real hosts and the real cluster.
 type clusterChecks struct {
 	*Executor
-	reached *UnreachedError // progress of the external load balancer check while a gate waits for it
+	reached *UnreachedError // progress of the external load balancer check, kept across attempts
 }
 
 // try runs a check once.
@@ -66,9 +66,9 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	case resource.CheckHealthz:
 		return cluster.Healthz(ctx, e.Fleet.DialFrom(c.Host), c.URL)
 	case resource.CheckDocker:
-		return e.hostScript(ctx, c.Host, "ask Docker", "timeout 10 docker version --format '{{.Server.Version}}' >/dev/null\n")
+		return e.hostScript(ctx, c.Host, "check Docker", "timeout 10 docker version --format '{{.Server.Version}}' >/dev/null\n")
 	case resource.CheckContainerd:
-		return e.hostScript(ctx, c.Host, "ask containerd", containerdCheck)
+		return e.hostScript(ctx, c.Host, "check containerd", containerdCheck)
 	case resource.CheckEndpoint:
 		return e.tryEndpoint(ctx, c)
 	case resource.CheckVirtualAddress:
@@ -88,22 +88,23 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 		}
 		return client.NodeReadySince(ctx, c.Host, since)
 	}
-	return fmt.Errorf("check %q: no such check", c.Kind)
+	return fmt.Errorf("unknown check %q", c.Kind)
 }
 
-// podAdoptionTime is how long after its start a kubelet may still restart the previous kubelet's static
-// pods, because it considers them different from its own. It does that within the first seconds.
+// podAdoptionTime is how long after its start a kubelet may still restart the static pods that the
+// previous kubelet started. It restarts them if it considers them changed, and does so within the
+// first seconds.
 const podAdoptionTime = 15 * time.Second
 
 // checkPodAdopted returns nil once a new kubelet has either kept or restarted a static pod.
 func checkPodAdopted(kubelet, pod processStatus) error {
 	switch {
 	case kubelet.identity == "":
-		return errors.New("the kubelet does not run")
+		return errors.New("the kubelet is not running")
 	case kubelet.age >= podAdoptionTime, pod.identity != "" && !pod.since.Before(kubelet.since):
 		return nil
 	}
-	return errors.New("the kubelet may yet end the static pods of the one before")
+	return errors.New("the new kubelet may still restart the static pods")
 }
 
 // containerdCheck verifies that containerd responds and that its CRI plugin, which the kubelet
@@ -111,7 +112,7 @@ func checkPodAdopted(kubelet, pod processStatus) error {
 const containerdCheck = `timeout 10 ctr version >/dev/null
 state=$(timeout 10 ctr plugins ls | awk '$2 == "cri" || ($1 == "io.containerd.grpc.v1" && $2 == "cri") { print $NF }')
 case "$state" in
-*error*) echo "containerd's CRI plugin has not come up: $state" >&2; exit 1 ;;
+*error*) echo "containerd's CRI plugin failed to start: $state" >&2; exit 1 ;;
 esac
 `
 
@@ -125,8 +126,8 @@ func (e clusterChecks) hostScript(ctx context.Context, host, label, script strin
 	return err
 }
 
-// servesCertificate returns a check that an API server serves the certificate last written to its
-// host, and not an older one from memory.
+// servesCertificate returns a function that verifies an API server's serving certificate. The
+// server must use the certificate last written to its host, and not an older one from memory.
 func (e clusterChecks) servesCertificate(host string) func(context.Context, []*x509.Certificate) error {
 	wanted := e.latestRecord(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]
 	return func(_ context.Context, served []*x509.Certificate) error {

@@ -61,9 +61,9 @@ func etcdHealthError(health cluster.Health) error {
 	return fmt.Errorf("%s: %s", health, strings.Join(health.Problems(), "; "))
 }
 
-// mayStopMember reports whether a member may be stopped: all others are healthy and agree on a
-// leader. The member itself may be unhealthy, since the change may fix it. The member of a
-// single-member cluster may always be stopped.
+// mayStopMember reports whether a member may be stopped: all other members are healthy and agree on
+// a leader. The member itself may be unhealthy, because the change may fix it. In a single-member
+// cluster, the member may always be stopped.
 func mayStopMember(health cluster.Health, host string) bool {
 	others := 0
 	for _, m := range health.Members {
@@ -98,8 +98,9 @@ func memberHealthy(health cluster.Health, host string) bool {
 	return slices.ContainsFunc(health.Members, func(m cluster.MemberHealth) bool { return m.Name == host && m.Problem == "" })
 }
 
-// checkHistory compares etcd's database with the snapshots on the hosts if the plan
-// could not, because etcd was down. Call it when etcd has passed its health check.
+// checkHistory compares etcd's database with the snapshots on the hosts. It runs only if etcd was
+// down at plan time, so that the plan skipped this comparison. Call it after etcd has passed its
+// health check.
 func (e clusterChecks) checkHistory(ctx context.Context, report func(string)) error {
 	if e.delta == nil || !e.delta.EtcdHistoryUnchecked() {
 		return nil
@@ -118,7 +119,7 @@ func (e clusterChecks) checkHistory(ctx context.Context, report func(string)) er
 	return &historyError{problems[0]}
 }
 
-// historyError reports a database that has lost data which a snapshot has.
+// historyError reports that etcd's database has lost data that a snapshot still contains.
 type historyError struct{ problem plan.Problem }
 
 func (e *historyError) Error() string { return e.problem.Summary }

@@ -19,14 +19,14 @@ import (
 
 const (
 	// externalTimeout limits the wait for an external load balancer to discover all API servers.
-	// Most run their health checks every few seconds.
+	// Most load balancers run their health checks every few seconds.
 	externalTimeout = 2 * time.Minute
 	// externalTries is the number of connections per API server before an unreached server counts
-	// as missing. With three randomly chosen servers, 24 connections miss a given server once in
-	// 17,000 times.
+	// as missing. If a load balancer picks one of three servers at random, 24 connections miss a
+	// given server with a probability of 1 in 17,000.
 	externalTries = 8
 	// externalAsk limits one connection. A server behind a firewall never answers, and must not use
-	// up the time for the others.
+	// up the time for the other servers.
 	externalAsk = 3 * time.Second
 )
 
@@ -43,9 +43,9 @@ type UnreachedError struct {
 }
 
 func (e *UnreachedError) Error() string {
-	text := fmt.Sprintf("%s leads to no API server of %s: %d connections from %d hosts, and none reached it", e.Endpoint, strings.Join(e.Masters, ", "), e.Connections, e.From)
+	text := fmt.Sprintf("%s does not forward to the API server on %s: none of %d connections from %d hosts reached it", e.Endpoint, strings.Join(e.Masters, ", "), e.Connections, e.From)
 	if e.Failed > 0 {
-		text += fmt.Sprintf("; %d failed, the last one: %v", e.Failed, e.Last)
+		text += fmt.Sprintf("; %d failed, last error: %v", e.Failed, e.Last)
 	}
 	return text
 }
@@ -54,7 +54,7 @@ func (e *UnreachedError) Unwrap() error { return e.Last }
 
 // Hint tells the user what to do.
 func (e *UnreachedError) Hint() string {
-	return "look in the load balancer whether it has these servers, at port 6443, and takes them for healthy; if it sends each client to one server by design, remove the block load_balancer \"external\": without it, kinstall asks only whether the endpoint answers"
+	return "check that the load balancer has these servers as backends on port 6443 and considers them healthy; if it sends each client to one server by design, remove the load_balancer \"external\" block: kinstall then checks only that the endpoint responds"
 }
 
 // hasExternalBalancer reports whether the inventory declares an external load balancer.
@@ -62,7 +62,7 @@ func hasExternalBalancer(inv *inventory.Inventory) bool {
 	return inv.LoadBalancer != nil && inv.LoadBalancer.Kind == inventory.BalancerExternal
 }
 
-// tryExternal probes the endpoint from each host in rotation until every API server has answered.
+// tryExternal probes the endpoint from one host after another until every API server has answered.
 // It identifies a server by its certificate. If no control-plane node is reachable over SSH, any
 // answer is enough.
 func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instance) error {
@@ -103,7 +103,7 @@ func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instanc
 	})
 }
 
-// reachAll calls ask from each host in rotation until it has seen every certificate digest in
+// reachAll calls ask from one host after another until it has seen every certificate digest in
 // waiting. It keeps its progress in e, so the next attempt resumes after a timeout.
 func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting map[string]string, from []string, ask func(ctx context.Context, host string) (digest string, err error)) error {
 	e.Endpoint, e.From = endpoint, len(from)
@@ -149,9 +149,9 @@ func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, e
 	return digest, err
 }
 
-// digestOf returns the digest of the host file that holds a served certificate chain. The file
-// contains the CA chain from the time it was written. A node that is not updated yet serves its old
-// chain.
+// digestOf returns the digest that a served certificate chain has as a file on the host. That file
+// contains the CA chain from the time when it was written, so a node that is not updated yet serves
+// its old chain.
 func digestOf(served []*x509.Certificate) string {
 	var file []byte
 	for _, certificate := range served {

@@ -9,10 +9,10 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// removeBrokenSnapshots removes the snapshots that lack a directory, their own or a
-// parent's. containerd keeps the compressed layers in its content store and unpacks an
-// image again when its snapshots are not listed, so this also repairs images that
-// kinstall did not import. Intact snapshots stay, and no container is stopped.
+// removeBrokenSnapshots removes each containerd snapshot whose own directory or parent directory is
+// missing. containerd keeps the compressed layers in its content store, and unpacks an image again
+// if its snapshots are not listed. The script therefore also repairs images that kinstall did not
+// import. It keeps intact snapshots and stops no container.
 const removeBrokenSnapshots = `snapshots() { ctr -n k8s.io snapshots --snapshotter overlayfs "$@"; }
 root=$(ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p')
 if [ -z "$root" ]; then echo "containerd does not report the directory of its snapshots" >&2; exit 1; fi

@@ -34,14 +34,14 @@ const (
 	connectivityFull               // packets as large as the pod MTU
 )
 
-// connectivityByWord maps the ping script's output to reach values.
+// connectivityByWord maps the ping script's output to connectivity values.
 var connectivityByWord = map[string]connectivity{"nothing": connectivityNone, "small": connectivitySmall, "full": connectivityFull}
 
 // podPaths records the pod connectivity between hosts before a network change, in both directions.
-// The change must preserve it. Pairs without connectivity are omitted.
+// The change must preserve this connectivity. Pairs without connectivity are omitted.
 //
-// A host's bridge represents its pods: the bridge exists once the host has a pod, has an address in
-// the pod subnet, and is reached by the same route.
+// The probes use a host's bridge in place of its pods. The bridge exists once the host has a pod,
+// has an address in the pod subnet, and is reached by the same route as the pods.
 type podPaths struct {
 	mu     sync.Mutex
 	before map[string]map[string]connectivity
@@ -66,9 +66,9 @@ func (p *podPaths) put(a, b string, found connectivity) {
 	}
 }
 
-// waitReachable waits until the pods of g.Host reach their peers as well as before the change. Once
-// the previous network is removed, packets as large as the pod MTU must pass too. If g.Host is
-// empty, it records the current connectivity.
+// waitReachable waits until the pods of g.Host have at least the connectivity that they had before
+// the change. After the previous network is removed, packets as large as the pod MTU must pass too.
+// If g.Host is empty, waitReachable only records the current connectivity.
 func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, report func(string)) error {
 	if g.Host == "" {
 		return e.probePodPaths(ctx, report)
@@ -83,7 +83,7 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 		peers = append(peers, peer)
 	}
 	if len(peers) == 0 {
-		report("no pods here that reached others before")
+		report("nothing to check: no pod on this host could reach other hosts before the change")
 		return nil
 	}
 	slices.Sort(peers)
@@ -102,8 +102,8 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 		return missing, err
 	}, func(missing string) { report("waiting for " + missing) })
 	if len(silent) > 0 {
-		return fmt.Errorf("after %s, pods on %s don't reach those on %s; no further host was changed; "+
-			"to go back, set the previous network in the inventory and apply it",
+		return fmt.Errorf("after %s, pods on %s can't reach pods on %s; no further host was changed; "+
+			"to roll back, set the previous network in the inventory and apply again",
 			e.timeLimit(), g.Host, strings.Join(silent, ", "))
 	}
 	return err
@@ -165,7 +165,7 @@ func (e clusterChecks) probePodPaths(ctx context.Context, report func(string)) e
 		})
 	}
 	err := group.Wait()
-	report(fmt.Sprintf("pods on %d of %d hosts reach others", len(e.paths.before), len(hosts)))
+	report(fmt.Sprintf("pods on %d of %d hosts can reach pods on other hosts", len(e.paths.before), len(hosts)))
 	return err
 }
 
@@ -196,7 +196,7 @@ func (e clusterChecks) pingPeers(ctx context.Context, host string, peers []strin
 	for _, peer := range peers {
 		script += "ask " + shell.Join(peer, bridges[peer]) + " &\n"
 	}
-	out, err := m.Look(ctx, "look which pods answer", script+"wait\n")
+	out, err := m.Look(ctx, "check pod connectivity", script+"wait\n")
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +205,7 @@ func (e clusterChecks) pingPeers(ctx context.Context, host string, peers []strin
 		peer, word, _ := strings.Cut(line, " ")
 		r, known := connectivityByWord[word]
 		if !known {
-			return nil, fmt.Errorf("look which pods answer: unexpected %q", line)
+			return nil, fmt.Errorf("check pod connectivity: unexpected output %q", line)
 		}
 		found[peer] = r
 	}
@@ -230,10 +230,10 @@ func (e clusterChecks) waitRoutesLearned(ctx context.Context, report func(string
 			}, func(missing string) {
 				mu.Lock()
 				defer mu.Unlock()
-				report(row.Host + " waits for the way to " + missing)
+				report(row.Host + " is waiting for a route to " + missing)
 			})
 			if len(unknown) > 0 {
-				return fmt.Errorf("after %s, %s has learnt no way to the pods on %s; the previous network is left as it is",
+				return fmt.Errorf("after %s, %s has learned no route to the pods on %s; the previous network was not removed",
 					e.timeLimit(), row.Host, strings.Join(unknown, ", "))
 			}
 			return err
@@ -242,7 +242,8 @@ func (e clusterChecks) waitRoutesLearned(ctx context.Context, report func(string
 	return group.Wait()
 }
 
-// missingRoutes returns the hosts to whose pod subnet of.Host has no route with the given metric.
+// missingRoutes checks the routes on of.Host. It returns the hosts whose pod subnet has no route
+// with the given metric.
 func (e clusterChecks) missingRoutes(ctx context.Context, of plan.AddressRow, rows []plan.AddressRow, metric int) ([]string, error) {
 	m, err := e.Fleet.Connect(ctx, of.Host)
 	if err != nil {

@@ -89,11 +89,11 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 			seen.identity[p] = s.identity
 			switch {
 			case before.previous(p, s):
-				return fmt.Errorf("%s: the kubelet has not begun to replace the previous pod", p.Name())
+				return fmt.Errorf("%s: the kubelet has not started to replace the previous pod", p.Name())
 			case s.identity == "":
 				return fmt.Errorf("%s %s", p.Name(), s.trouble)
 			case !before.isNew(p, s.identity):
-				return fmt.Errorf("%s: the previous process still runs", p.Name())
+				return fmt.Errorf("%s: the previous process is still running", p.Name())
 			}
 		}
 		for _, c := range r.After {
@@ -102,7 +102,7 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 			}
 		}
 		for _, s := range statuses {
-			if s.age < minUptime || s.trouble != "" { // it may have just crashed
+			if s.age < minUptime || s.trouble != "" { // the process may have just crashed
 				return errCheckingUptime
 			}
 		}
@@ -112,4 +112,4 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 	return now, err
 }
 
-var errCheckingUptime = errors.New("it works; watching whether it stays up")
+var errCheckingUptime = errors.New("healthy; checking that it stays up")

@@ -49,10 +49,10 @@ func (e *UnusableError) Hint() string {
 	return ""
 }
 
-// awaitAPIEndpoints waits until the Service "kubernetes" has dropped the API server addresses
-// of a restored snapshot. Until their leases expire, only some connections from pods fail, so
-// one successful probe proves nothing. An address may also be the user's own advertise-address;
-// the wait therefore ends without an error.
+// awaitAPIEndpoints waits until the Service "kubernetes" no longer lists the API server addresses
+// from a restored snapshot. Until their leases expire, some connections from pods fail and others
+// succeed, so one successful probe proves nothing. A timeout is not an error, because an unexpected
+// address may be an advertise-address that the user has set.
 func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string)) {
 	var addresses []string
 	for _, h := range e.Fleet.Inventory.With(inventory.RoleMaster) {
@@ -67,7 +67,7 @@ func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string
 		}
 		old, err := client.OtherAPIEndpoints(ctx, addresses)
 		if len(old) > 0 {
-			return fmt.Errorf("the Service kubernetes still leads to %s", strings.Join(old, ", "))
+			return fmt.Errorf("the Service kubernetes still has the endpoints %s", strings.Join(old, ", "))
 		}
 		return err
 	})
@@ -79,7 +79,7 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 	if e.Snapshots != nil {
 		e.awaitAPIEndpoints(ctx, report)
 	}
-	views := map[string]plan.Observation{} // hosts whose pod connectivity has passed
+	views := map[string]plan.Observation{} // hosts that have passed the pod connectivity check
 	var last error
 	hint, since := "", time.Now()
 	for {
@@ -101,13 +101,13 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 		select {
 		case <-time.After(usableInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("not seen in time: %w", last)
+			return fmt.Errorf("timed out: %w", last)
 		}
 	}
 }
 
-// tryUsable queries the API first. It probes hosts only when the pods that it probes from are all
-// running.
+// tryUsable checks once whether pods are usable. It queries the API first, and probes the hosts
+// only when all pods that the probes need are running.
 func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Observation) error {
 	p := e.delta.Plan
 	client, err := e.kubernetes(ctx)

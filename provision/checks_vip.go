@@ -36,7 +36,7 @@ func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 		m, err := e.Fleet.Connect(ctx, host)
 		var said string
 		if err == nil {
-			said, err = m.Look(ctx, "ask for the virtual address", script)
+			said, err = m.Look(ctx, "check the VIP", script)
 		}
 		words := strings.Fields(said)
 		s.has, s.could, s.err = slices.Contains(words, "has"), slices.Contains(words, "could"), err
@@ -57,14 +57,14 @@ func vipHolder(peers []peer, vip netip.Addr) (string, error) {
 	}
 	switch {
 	case len(holders) > 1:
-		return "", fmt.Errorf("%s have %s, all of them", strings.Join(holders, " and "), vip)
+		return "", fmt.Errorf("%s hold the VIP %s at the same time", strings.Join(holders, " and "), vip)
 	case len(holders) == 1:
 		return holders[0], errors.Join(unknown...) // a host that can't be queried may hold the VIP too
 	}
 	if err := errors.Join(unknown...); err != nil {
 		return "", err
 	}
-	return "", fmt.Errorf("no host has %s", vip)
+	return "", fmt.Errorf("no host holds the VIP %s", vip)
 }
 
 // tryVIP checks that a host holds the VIP and, if alone is set, that no other host does.
@@ -120,7 +120,7 @@ func (e clusterChecks) tryVIPWithout(ctx context.Context, host string) error {
 		}
 	}
 	if len(others) == 0 {
-		return fmt.Errorf("no other host that can be reached may have %s", vip)
+		return fmt.Errorf("no other reachable host can take over the VIP %s", vip)
 	}
-	return fmt.Errorf("keepalived does not run on %s", strings.Join(others, ", "))
+	return fmt.Errorf("keepalived is not running on %s", strings.Join(others, ", "))
 }

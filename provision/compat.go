@@ -46,8 +46,8 @@ var ErrStale = fleet.ErrStale
 var ScriptHeader = fleet.ScriptHeader
 
 // NewFleet calls [fleet.New].
-func NewFleet(inv *inventory.Inventory, authorities Authorities, options Options) *Fleet {
-	return fleet.New(inv, authorities, options)
+func NewFleet(inv *inventory.Inventory, cas Authorities, options Options) *Fleet {
+	return fleet.New(inv, cas, options)
 }
 
 // Recover calls [panics.Recover].

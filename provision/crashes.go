@@ -45,9 +45,9 @@ func newCrashLimit(first map[resource.Process]processStatus) func(resource.Proce
 }
 
 // backOff detects static pods that are in restart back-off after a second crash. The kubelet
-// restarts a container at once after the first crash, and then waits 10, 20, 40 … seconds.
-// Earlier crashes of the same manifest count too. A restarted pod that stays down for longer than a
-// start takes has therefore crashed again.
+// restarts a container immediately after the first crash, and then waits 10, 20, 40 … seconds.
+// Earlier crashes of the same manifest count too. If a restarted pod stays down for longer than a
+// normal start takes, it has therefore crashed again.
 type backOff map[resource.Process]struct {
 	since    time.Time
 	pod      string
@@ -74,10 +74,10 @@ func (b backOff) counts(found map[resource.Process]processStatus, now time.Time)
 }
 
 const (
-	// gateCrashes is the crash limit while a gate waits. A process may crash because one of its
-	// dependencies is still starting.
+	// gateCrashes is the crash limit while a step waits for a condition (a gate). A process may
+	// crash because one of its dependencies is still starting.
 	gateCrashes = 5
-	// watchInterval is the polling interval for the processes that a gate watches.
+	// watchInterval is the polling interval of a watch.
 	watchInterval = 3 * time.Second
 )
 
@@ -94,7 +94,7 @@ type watch struct {
 // toleratingChanged exempts the processes that this run changes from the crash limit. The watch
 // still reports their status.
 func (w *watch) toleratingChanged() *watch {
-	if len(w.byHost) > 0 { // changed scans the whole delta
+	if len(w.byHost) > 0 { // changedProcesses scans the whole delta, so skip it if nothing is watched
 		w.tolerated = w.checks.changedProcesses()
 	}
 	return w
@@ -122,8 +122,8 @@ func (w *watch) poll(ctx context.Context) error {
 		for _, p := range sortedProcesses(found) {
 			s := found[p]
 			if _, known := w.first[p]; !known {
-				// A pod's count starts when its manifest is written, and a unit's count when it is
-				// started. Usually this run did both.
+				// A pod's crash count starts when its manifest is written, and a unit's count when
+				// the unit is started. Usually that happened in this run, so all crashes count.
 				w.first[p] = 0
 				if s.crashes >= gateCrashes {
 					w.first[p] = s.crashes - 1

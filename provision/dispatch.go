@@ -7,8 +7,9 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// stepsPerHost limits the concurrent steps or batches on one host. It is below a connection's limit
-// of eight sessions, which leaves sessions for state writes, gates and the lock.
+// stepsPerHost limits the concurrent steps or batches on one host. It is below the limit of eight
+// sessions per SSH connection. The remaining sessions are for state writes, health checks and the
+// lock.
 const stepsPerHost = 5
 
 // dispatch starts ready nodes while slots are free. Nodes with the longest chain of dependents
@@ -81,8 +82,8 @@ func (r *run) startBatch(steps []*graphNode) {
 
 // reserveSlot reserves a slot for a step and reports whether the step may start.
 //
-// Gates need no slot, because they only wait. Rolling updates take none either: package rollout
-// limits them, and they may wait for a step that needs a slot.
+// Gates (steps that only wait for a condition) need no slot. Rolling updates take no slot either:
+// package rollout limits them, and they may wait for a step that needs a slot.
 func (r *run) reserveSlot(n *graphNode) bool {
 	if n.gate() {
 		return true

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// drainable returns the load balancers from which the member can be drained: those whose
-// configuration has no change pending in this run.
+// drainable returns the load balancers from which the member can be removed during its update. A
+// load balancer qualifies if its configuration has no pending change in this run.
 func (r *run) drainable(member plan.Item) []plan.Drain {
 	return slices.DeleteFunc(slices.Clone(member.Step.Rollout.Drains), func(d plan.Drain) bool {
 		return r.changes[plan.NewStepID(d.Host, d.File.ID())]
@@ -25,7 +25,7 @@ func (r *run) drainable(member plan.Item) []plan.Drain {
 func (r *run) drain(t *turn) {
 	member := t.member()
 	for _, d := range t.drains {
-		r.reporter(member)("taking it out of the load balancer on " + d.Host)
+		r.reporter(member)("removing it from the load balancer on " + d.Host)
 		if err := r.executor.reconfigureBalancer(r.work, d, []byte(d.File.Content), d.Without); err == nil {
 			t.drained = append(t.drained, d)
 		}
@@ -37,7 +37,7 @@ func (r *run) drain(t *turn) {
 func (r *run) undrain(t *turn) {
 	for _, d := range t.drained {
 		if err := r.executor.reconfigureBalancer(r.work, d, d.Without, []byte(d.File.Content)); err != nil {
-			r.reporter(t.member())(fmt.Sprintf("the load balancer on %s still leaves it out: %v", d.Host, err))
+			r.reporter(t.member())(fmt.Sprintf("could not add it back to the load balancer on %s: %v", d.Host, err))
 		}
 	}
 	t.drained = nil
@@ -60,8 +60,8 @@ func (e *Executor) reconfigureBalancer(ctx context.Context, d plan.Drain, from, 
 // that is about to stop.
 //
 // An old nginx worker shows "shutting down" in its process title; the script waits up to 5 s for
-// that. The old HAProxy process listens until the new one does. That takes milliseconds and can't
-// be observed, so the script sleeps.
+// that title. The old HAProxy process listens until the new process has started to listen. This
+// handover takes milliseconds and can't be observed, so the script sleeps.
 func reloadScript(unit string) string {
 	return fmt.Sprintf(`main=$(systemctl show -p MainPID -- %[1]s | sed -n 's/^MainPID=//p')
 before=

@@ -62,7 +62,7 @@ var errStopped = errors.New("interrupted")
 // drain_timeout, or when the run is stopped.
 func (e *Executor) drain(ctx context.Context, node string, report func(string)) error {
 	limit := cmp.Or(e.Fleet.Inventory.Rollout.DrainTimeout, drainTimeout)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("given up after %s (drain_timeout)", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (drain_timeout)", limit))
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
@@ -103,6 +103,6 @@ func (r *run) uncordon(t *turn) {
 	member := t.member()
 	node := member.Step.Rollout.Evacuate
 	if err := r.executor.nodes.uncordon(r.work, node, resource.CordonForTurn); err != nil {
-		r.reporter(member)(fmt.Sprintf("node %s is still cordoned, until the next apply: %v", node, err))
+		r.reporter(member)(fmt.Sprintf("node %s stays cordoned until the next apply: %v", node, err))
 	}
 }

@@ -24,7 +24,7 @@ type Executor struct {
 	Notify func(Event)
 
 	delta        *plan.Delta
-	originals    map[string][]fact.Original // the resources that this run takes over, by host
+	originals    map[string][]fact.Original // the resources whose original state this run must save, by host
 	mirrors      map[string]*mirror         // by the host that downloads from the mirror
 	repositories map[string]neededRelease   // a bundle's package repositories, by the host that installs from them
 	// reverts manages the automatic rollback of steps that may break SSH access.
@@ -95,7 +95,7 @@ func (e *Executor) facts(host string) fact.Set { return e.delta.Observed.Facts(h
 // finished, or else ErrInterrupted, a *FailedError, a *LockLostError, or the last two joined.
 func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error) {
 	if len(delta.Problems) > 0 {
-		return &Report{}, fmt.Errorf("%d problems stand in the way; nothing was changed", len(delta.Problems))
+		return &Report{}, fmt.Errorf("the plan has %d problems; nothing was changed", len(delta.Problems))
 	}
 	e.delta, e.client, e.pending, e.paths = delta, nil, map[plan.StepID]fact.Record{}, podPaths{}
 	e.progress, e.originals = nil, delta.Originals()

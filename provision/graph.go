@@ -20,7 +20,7 @@ type graphNode struct {
 	stageErr error                  // why the transfer failed
 	begun    time.Time
 
-	waiting int // number of unsettled predecessors
+	waiting int // number of predecessors that are not done yet
 	next    []*graphNode
 	skipped bool
 
@@ -45,8 +45,9 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// needs reports whether a step is skipped when another that it waits for fails. Objects and
-// releases wait for images only so that pods find them: one host's failure must not block them.
+// needs reports whether n must be skipped if its predecessor before fails. Objects and releases
+// wait for images only so that pods find the images. An image failure on one host must not block
+// them.
 func (n *graphNode) needs(before *graphNode) bool {
 	own, other := n.item().Step.Resource, before.item().Step.Resource
 	if release, ok := own.(resource.Release); ok && release.Prefers(other) {

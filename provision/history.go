@@ -13,7 +13,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// recordingHistory runs the delta and records it in the hosts' history, before and after.
+// recordingHistory calls execute. It updates the history on the hosts before the call, and again if
+// the call succeeds.
 func (e *Executor) recordingHistory(ctx context.Context, execute func() (*Report, error)) (*Report, error) {
 	inv := e.Fleet.Inventory
 	run := plan.Run{By: fleet.User(), Time: time.Now().UTC().Truncate(time.Second), Inventory: filepath.Join(inv.Dir, filepath.Base(inv.Path))}
@@ -28,8 +29,8 @@ func (e *Executor) recordingHistory(ctx context.Context, execute func() (*Report
 	return report, err
 }
 
-// writeHistory only warns of errors. The history is advisory, and a host with a full disk must
-// not prevent the apply that repairs it.
+// writeHistory writes the history file to its hosts. Errors are only logged as warnings: the
+// history is advisory, and a host with a full disk must not prevent the apply that repairs it.
 func (e *Executor) writeHistory(ctx context.Context, file plan.HistoryFile) {
 	errs := make([]error, len(file.Hosts))
 	var group panics.Group

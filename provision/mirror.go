@@ -22,8 +22,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mirror is a host that receives each release once and serves it to other hosts during an apply. No
-// software is installed for this.
+// mirror is a host that receives each release file once and serves it to other hosts during an
+// apply. The mirror needs no additional software.
 type mirror struct {
 	host inventory.Host
 	// serving is canceled when the apply ends or the server fails. Its cause is the server's error.
@@ -69,7 +69,7 @@ func (m *mirror) downloadTo(ctx context.Context, t *task, n neededRelease, name 
 	if failed() {
 		return "", false
 	}
-	t.report("by way of " + m.host.Name)
+	t.report("downloading from the mirror host " + m.host.Name)
 	err := m.fill(batch.With(ctx, nil), *t, n)
 	m.sending.Lock()
 	defer m.sending.Unlock()
@@ -86,7 +86,7 @@ func (m *mirror) downloadTo(ctx context.Context, t *task, n neededRelease, name 
 			err = context.Cause(m.serving)
 		}
 		m.failed.Store(host, true)
-		t.executor.Fleet.Options.Log(fmt.Sprintf("Warning: %s gets its files without the mirror host %s (%s): %v", host, m.host.Name, m.address(), err))
+		t.executor.Fleet.Options.Log(fmt.Sprintf("Warning: %s can't download from the mirror host %s (%s) and continues without it: %v", host, m.host.Name, m.address(), err))
 	}
 	return remote, err == nil
 }

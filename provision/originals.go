@@ -12,9 +12,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// saveOriginals saves the original state of everything that this run takes over on a host, before
-// the first change. See plan.Delta.Originals. It runs once per host, and concurrent callers wait
-// for it.
+// saveOriginals saves the original state of everything that this run starts to manage on a host, so
+// that a reset can restore it. See plan.Delta.Originals. It runs once per host, before the first
+// change. Concurrent callers wait for it.
 func (e *Executor) saveOriginals(ctx context.Context, m *fleet.Machine) error {
 	w := e.work(m.Host.Name)
 	w.originalsMu.Lock()
@@ -34,7 +34,7 @@ func (e *Executor) saveOriginals(ctx context.Context, m *fleet.Machine) error {
 		}
 		fmt.Fprintf(&list, "%s\t%s\n", o.Kind, o.Name)
 	}
-	_, err := m.Change(ctx, ssh.Command{Label: "note what was there before", Script: fleet.ScriptHeader + e.packagesScript(m.Host.Name) + saveOriginalsScript, Stdin: []byte(list.String()), Root: true})
+	_, err := m.Change(ctx, ssh.Command{Label: "save the original state", Script: fleet.ScriptHeader + e.packagesScript(m.Host.Name) + saveOriginalsScript, Stdin: []byte(list.String()), Root: true})
 	w.originalsSaved = err == nil
 	return err
 }
@@ -54,18 +54,18 @@ func (e *Executor) packagesScript(host string) string {
 	return "packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\\n' | sed -n 's/^installed //p'; }\n"
 }
 
-// saveOriginalsScript reads lines of the form KIND NAME and adds each new entry, with its current value, to
-// the list of originals. It replaces the list atomically after all files are copied, so the next
-// run repeats an interrupted one.
+// saveOriginalsScript reads lines of the form KIND NAME. It adds each new entry, with its current
+// value, to the list of originals. It replaces the list atomically after all files are copied. If
+// the script is interrupted, the next run therefore repeats the work.
 const saveOriginalsScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
-how_units_are() { # a line for each
+how_units_are() { # prints one line for each unit
 	systemctl show --property=ActiveState,UnitFileState -- "$@" | awk -v RS= '
 		{ on = /UnitFileState=enabled/ ? "enabled" : "disabled" }
 		/ActiveState=active/ { print on, "active"; next }
 		/UnitFileState=(enabled|disabled)/ { print on, "inactive"; next }
 		{ print "none" }'
 }
-above() { # directories above a path that will be made for it
+above() { # prints the missing parent directories of a path
 	up=${1%/*}
 	while [ -n "$up" ] && [ ! -e "$up" ]; do
 		printf 'parent\t%s\tnone\n' "$up"

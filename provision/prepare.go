@@ -73,7 +73,7 @@ func (e *Executor) checkWritable() error {
 		case resource.LockFile:
 			dirs[filepath.Dir(r.Path)] = "the lock file"
 		case resource.Authority:
-			dirs[e.Fleet.Inventory.PKI.Dir] = "the authorities"
+			dirs[e.Fleet.Inventory.PKI.Dir] = "the CAs"
 		case resource.EncryptionKey:
 			dirs[e.Fleet.Inventory.PKI.Dir] = "the encryption keys"
 		}
@@ -81,7 +81,7 @@ func (e *Executor) checkWritable() error {
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
 		if err := checkWritableDir(dir); err != nil {
 			return &LocalError{fmt.Errorf("%s can't be written to %s: %w", dirs[dir], dir, err),
-				"apply writes them before it changes a host; make the directory writable, or run kinstall on a copy of the inventory's directory"}
+				"apply writes these files before it changes a host; make the directory writable, or run kinstall on a copy of the inventory's directory"}
 		}
 	}
 	return nil
@@ -95,9 +95,9 @@ func (e *Executor) checkSigners() error {
 		return nil
 	}
 	var failures []error
-	for _, authority := range []string{plan.AuthorityEtcd, plan.AuthorityKubernetes} {
-		if e.Fleet.Inventory.PKI.SignerOf(authority) != nil && e.Fleet.Authorities.Exists(authority) {
-			_, err := e.Fleet.ClientTLS(authority)
+	for _, ca := range []string{plan.AuthorityEtcd, plan.AuthorityKubernetes} {
+		if e.Fleet.Inventory.PKI.SignerOf(ca) != nil && e.Fleet.Authorities.Exists(ca) {
+			_, err := e.Fleet.ClientTLS(ca)
 			failures = append(failures, err)
 		}
 	}
@@ -128,8 +128,8 @@ func checkWritableDir(dir string) error {
 // neededRelease identifies a release that steps transfer to hosts.
 type neededRelease struct{ location, sha256 string }
 
-// releaseNeededBy returns the release that an item transfers to its host. A deferred image counts only if
-// the host never had it.
+// releaseNeededBy returns the release that an item transfers to its host. A deferred image counts
+// only if the host's state has no record of it.
 func (e *Executor) releaseNeededBy(item plan.Item) (neededRelease, bool) {
 	if !item.Change.Changes() {
 		return neededRelease{}, false
@@ -252,7 +252,7 @@ func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
-		var all, atOnce int64 // the space for withoutBootstrap also covers uploadsPerBatch files, which are unpacked one at a time
+		var all, atOnce int64 // atOnce counts stepsPerHost files; that also covers uploadsPerBatch files, because they are unpacked one at a time
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {
 				atOnce += size
@@ -262,7 +262,7 @@ func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 			path, what string
 			needed     int64
 		}{
-			{"/var/lib", "the binaries and images to be sent there", roomFactor * all},
+			{"/var/lib", "binaries and images", roomFactor * all},
 			{"/var/tmp", "uploads", uploadFactor*atOnce + mirrored[host]},
 		} {
 			free, known := e.facts(host).Host.DiskFree[place.path]

@@ -42,8 +42,8 @@ func (p processes) isNew(process resource.Process, identity string) bool {
 	return p.any || p.reloaded || p.identity[process] == "" || p.identity[process] != identity
 }
 
-// rollback returns r with only the checks that passed before the change. Other checks may require
-// the new version, for example a new port, or may test something that was already broken.
+// rollback returns r with only the checks that passed before the change. The other checks may
+// require the new version (for example, a new port), or may test something that was already broken.
 func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	if p.passing == nil {
 		return r
@@ -69,11 +69,11 @@ type processStatus struct {
 	pod      string        // UID of a static pod
 	since    time.Time     // start time, by the host's clock
 	age      time.Duration // age of the process when it was observed
-	crashes  int           // since the last explicit start
+	crashes  int           // number of crashes since the last explicit start
 	trouble  string
 	failed   bool // systemd no longer restarts the process
 	log      string
-	hint     string // the next step, if it depends on the state of the cluster
+	hint     string // advice for the user, if it depends on the state of the cluster
 }
 
 // processStatuses queries a host for the status of processes.
@@ -130,7 +130,7 @@ type ProcessError struct {
 	Process resource.Process
 	Trouble string // "crashes: exit code 1, restarted 3 times"
 	Log     string // last lines of the process's log
-	hint    string // replaces the hint that follows from the log alone
+	hint    string // overrides the hint that is derived from the log
 }
 
 func (e *ProcessError) Error() string {

@@ -40,7 +40,7 @@ func (e *Executor) adopt(item plan.Item) {
 }
 
 // recordHostList writes the list of hosts to the state of each control-plane node before any step
-// runs. If the run then crashes, a later run still knows a host that was removed from the
+// runs. Even if this run crashes, a later run can then detect that a host was removed from the
 // inventory. If the write fails, the end of the run retries it and reports the error.
 //
 // On a first installation, the list is written with the first record.
@@ -97,7 +97,7 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 			continue // the workstation and the Kubernetes API have no state file
 		}
 		group.Go(func() error {
-			if m.State.Changed() { // adoption also changes the state, although no step ran
+			if m.State.Changed() { // adopting a resource also changes the state, although no step ran
 				errs[i] = e.saveOriginals(ctx, m)
 			}
 			if errs[i] == nil {

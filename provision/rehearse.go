@@ -36,42 +36,42 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	result := render.Scripts{Scripts: []render.Script{}}
 	switch {
 	case item.Step.Host == plan.Operator:
-		result.Open = "nothing: it is done on the machine that kinstall runs on"
+		result.Open = "nothing: this step runs on your workstation"
 		return result
 	case item.Step.Host == plan.Cluster:
-		result.Open = "nothing: it is a matter of requests to the cluster's API, or to etcd"
+		result.Open = "nothing: this step only sends requests to the Kubernetes API or to etcd"
 		return result
 	case !item.Change.Changes() || item.Change.Action == resource.Verify:
-		result.Open = "nothing: it is only looked at"
+		result.Open = "nothing: this step changes nothing"
 		return result
 	}
 	deferred := item.Change.Action == resource.Deferred
 	switch r := item.Step.Resource.(type) {
 	case resource.Image:
 		result.Scripts = append(result.Scripts, render.Script{Text: importScript(r, uploaded, []string{r.Reference})})
-		result.Open = "where the archive has another name for the image, it is given this one, too"
+		result.Open = "if the image has another name in the archive, it is also tagged with this name"
 		if deferred {
-			result.Open = "only if the image is missing, which is looked at just before; " + result.Open
+			result.Open = "runs only if the image is missing, which is checked during apply; " + result.Open
 		}
 		return result
 	case resource.ServingCertificate, resource.RotatedCertificate:
 		if deferred {
-			result.Open = "nothing: the kubelet asks for it, and gets it if it fits the inventory"
+			result.Open = "nothing: the kubelet requests the certificate, and receives it if the request matches the inventory"
 			return result
 		}
 	}
 	host, _ := r.delta.Plan.Inventory.Host(item.Step.Host)
 	host.Name = item.Step.Host // a removed host is not in the inventory
-	authorities := &rehearsedAuthorities{}
-	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, authorities, host)
+	cas := &rehearsedAuthorities{}
+	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, cas, host)
 	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, delta: r.delta, bootstrapTokens: &bootstrapTokens{}, pending: map[plan.StepID]fact.Record{}}
-	e.checks, e.nodes, e.tokens = clusterChecks{Executor: e}, clusterNodes{e}, authorities
+	e.checks, e.nodes, e.tokens = clusterChecks{Executor: e}, clusterNodes{e}, cas
 	t := &task{executor: e, machine: rehearsed.Machines[host.Name], item: item, report: func(string) {}, staged: uploaded}
 	unknown := t.placeholders()
 	_, err := t.perform(ctx)
 
 	hidden := func(f resource.Field) bool { return f.Sensitive }
-	private := item.Change.Sensitive || slices.ContainsFunc(item.Change.Fields, hidden) || authorities.asked || unknown
+	private := item.Change.Sensitive || slices.ContainsFunc(item.Change.Fields, hidden) || cas.asked || unknown
 	for _, command := range seen.Commands {
 		result.Scripts = append(result.Scripts, shownScript(item, command, private))
 	}
@@ -79,7 +79,7 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	case errors.Is(err, fleet.ErrAnswer), err != nil && len(seen.Commands) == 0:
 		result.Open = err.Error()
 	case deferred:
-		result.Open = "only if it is needed, which is looked at just before"
+		result.Open = "runs only if needed, which is checked during apply"
 	}
 	return result
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// EventKind says what happened to a step.
+// EventKind describes what happened to a step.
 type EventKind string
 
 // The kinds of events, in the order in which they can occur.
 const (
 	Started  EventKind = "started"
-	Progress EventKind = "progress" // of a transfer or a wait; see Event.Text
+	Progress EventKind = "progress" // progress of a transfer or a wait; see Event.Text
 	Finished EventKind = "finished"
 	Failed   EventKind = "failed"
 	// RolledBack means that the step was applied, but was rolled back because its member failed.
@@ -72,20 +72,20 @@ type FailedError struct {
 func (e *FailedError) Error() string {
 	switch {
 	case e.Failed == 0:
-		return fmt.Sprintf("the steps went well, but what was done is not recorded: %v", e.First)
+		return fmt.Sprintf("all steps succeeded, but the changes could not be recorded: %v", e.First)
 	case e.Failed == 1 && e.Skipped == 0:
 		return fmt.Sprintf("1 step failed: %v", e.First)
 	case e.Failed == 1:
-		return fmt.Sprintf("1 step failed, %d that depend on it were not begun: %v", e.Skipped, e.First)
+		return fmt.Sprintf("1 step failed, %d that depend on it were not started: %v", e.Skipped, e.First)
 	default:
-		return fmt.Sprintf("%d steps failed, %d were not begun; the first: %v", e.Failed, e.Skipped, e.First)
+		return fmt.Sprintf("%d steps failed, %d were not started; first error: %v", e.Failed, e.Skipped, e.First)
 	}
 }
 
 func (e *FailedError) Unwrap() error { return e.First }
 
 // ErrInterrupted is returned if the context was canceled before all steps had started.
-var ErrInterrupted = errors.New("interrupted; the steps under way were finished, the rest was not begun")
+var ErrInterrupted = errors.New("interrupted; the running steps finished, and the remaining steps were not started")
 
 // hostProgress counts a host's steps that make a change.
 type hostProgress struct{ done, total int }

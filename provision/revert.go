@@ -20,8 +20,8 @@ import (
 // maxListedRollbacks limits how many rolled-back changes an error lists.
 const maxListedRollbacks = 8
 
-// UndoneError reports that a host rolled back revertible steps, because kinstall could not open a
-// new connection to it in time.
+// UndoneError reports that a host automatically rolled back steps, because kinstall could not open
+// a new connection to it in time.
 type UndoneError struct {
 	Host string
 	// Within is the confirmation timeout.
@@ -42,29 +42,30 @@ func (e *UndoneError) Error() string {
 		text += fmt.Sprintf(" (%s)", strings.TrimPrefix(e.Last.Error(), e.Host+": "))
 	}
 	if e.Unseen {
-		return text + ", and still can't be: the host was to undo it by itself, and whether it has is not known"
+		return text + ", and is still unreachable: it is unknown whether the automatic rollback has run"
 	}
 	done := e.PutBack
 	if len(done) > maxListedRollbacks {
 		done = append(slices.Clone(done[:maxListedRollbacks]), fmt.Sprintf("and %d more", len(done)-maxListedRollbacks))
 	}
 	if len(done) == 0 {
-		done = []string{"there was nothing left to put back"}
+		done = []string{"there was nothing left to roll back"}
 	}
-	return text + "; the host undid it by itself: " + strings.Join(done, "; ")
+	return text + "; the host rolled the change back automatically: " + strings.Join(done, "; ")
 }
 
 // Hint tells the user what to do.
 func (e *UndoneError) Hint() string {
 	if e.Unseen {
-		return fmt.Sprintf("look at it from its console: %s has what is put back; a reboot puts back the files", confirm.Directory)
+		return fmt.Sprintf("check the host from its console: %s contains the state to restore; a reboot restores the files", confirm.Directory)
 	}
-	return "correct the inventory and apply again; if the host is only slow to answer, give it longer with -confirm-timeout"
+	return "correct the inventory and apply again; if the host is only slow to respond, increase -confirm-timeout"
 }
 
 func (e *UndoneError) Unwrap() error { return e.Last }
 
-// reverts manages the automatic rollback sessions of one run. A host has one session at a time.
+// reverts manages the automatic rollback sessions of one run. A host has one session at a time. A
+// step is called revertible if it may break SSH access and therefore runs in such a session.
 type reverts struct {
 	timeout time.Duration
 	touched map[string]*confirm.Touched // everything that revertible steps may change, by host

@@ -76,7 +76,7 @@ func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSe
 	if last {
 		// Stop extending the timer: only a new connection may prevent the rollback now.
 		s.working()
-		t.report("reaching the host over a new connection")
+		t.report("confirming the change over a new connection")
 		s.result = t.confirm(ctx, r, s)
 		h.mu.Lock()
 		h.session = nil
@@ -90,7 +90,7 @@ func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSe
 	case err == nil:
 		return s.result
 	}
-	return fmt.Errorf("%w; the step itself: %w", s.result, err)
+	return fmt.Errorf("%w; the step also failed: %w", s.result, err)
 }
 
 // revertSession is shared by the revertible steps that run at the same time.
@@ -108,7 +108,7 @@ type revertSession struct {
 
 // beginSession saves the host's current state and starts its rollback timer.
 func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touched confirm.Touched) error {
-	err := m.Script(ctx, "prepare to revert", s.Begin(touched))
+	err := m.Script(ctx, "prepare the automatic rollback", s.Begin(touched))
 	var exit *ssh.ExitError
 	switch {
 	case err == nil:
@@ -116,7 +116,7 @@ func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touc
 	case errors.As(err, &exit) && exit.ExitCode == confirm.ExitUnconfirmed:
 		return fmt.Errorf("%s: %s: %w", m.Host.Name, strings.TrimSpace(string(exit.Stderr)), fleet.ErrStale)
 	}
-	return fmt.Errorf("not begun, because it may cut the host off and could not be prepared to undo it: %w", err)
+	return fmt.Errorf("not started, because the step may make the host unreachable and the automatic rollback could not be prepared: %w", err)
 }
 
 // extendRollbackTimer extends the rollback timer while the session's steps run, since they may outlast the
@@ -131,7 +131,7 @@ func extendRollbackTimer(ctx context.Context, m *fleet.Machine, s confirm.Sessio
 		case <-ticker.C:
 			// Errors can be ignored: the host's own timer ends the session.
 			ctx, cancel := context.WithTimeout(ctx, s.Timeout/3)
-			_ = m.Script(ctx, "put off", s.Postpone())
+			_ = m.Script(ctx, "extend the rollback timer", s.Postpone())
 			cancel()
 		}
 	}
@@ -158,7 +158,7 @@ func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error 
 			t.recordUndone(ctx, r, s)
 			return undone
 		case answer.State == confirm.Gone:
-			return fmt.Errorf("%s: what undoes the change is not there any more, so that it can't be confirmed", undone.Host)
+			return fmt.Errorf("%s: the change can't be confirmed, because its rollback session no longer exists on the host", undone.Host)
 		}
 		if time.Since(begin) > s.Timeout+revertTimeout {
 			undone.Unseen = true

@@ -61,7 +61,8 @@ func (r *run) runRolloutStage(n *graphNode, kind rollout.EventKind, do func(*tur
 	}()
 }
 
-// endTurn settles a member's node and reports the result of each of its items.
+// endTurn finishes a member's rolling update. It reports the result of each item and marks the
+// graph node as done.
 func (r *run) endTurn(n *graphNode, c rollout.Command) {
 	member := n.turn.member()
 	kind, err := Finished, c.Err
@@ -100,7 +101,7 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 		if item.Step.ID() == member.Step.ID() {
 			result.Kind, result.Err = kind, err
 		} else if item.Change.Action == resource.NoOp {
-			continue // an earlier run wrote it
+			continue // an earlier run already wrote this item
 		}
 		r.report.Results = append(r.report.Results, result)
 		r.executor.emit(Event{Kind: result.Kind, Item: item, Err: result.Err, Elapsed: elapsed})
@@ -130,7 +131,7 @@ type GroupStoppedError struct {
 }
 
 func (e *GroupStoppedError) Error() string {
-	return fmt.Sprintf("not begun, because a change of %s before it failed", plan.ProgramTitle(e.Group))
+	return fmt.Sprintf("not started, because an earlier change to %s failed", plan.ProgramTitle(e.Group))
 }
 
 func (e *GroupStoppedError) Unwrap() error { return e.cause }
@@ -140,7 +141,7 @@ func (e *GroupStoppedError) Unwrap() error { return e.cause }
 type RolledBackError struct{ Cause error }
 
 func (e *RolledBackError) Error() string {
-	return e.Cause.Error() + "; it was rolled back, and what was there before works again"
+	return e.Cause.Error() + "; the change was rolled back, and the previous version is healthy"
 }
 
 func (e *RolledBackError) Unwrap() error { return e.Cause }

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// run is one execution of a delta's graph. Only the goroutine of execute uses its fields. Steps run
-// in their own goroutines and send back an outcome.
+// run is one execution of a delta's graph. Only the goroutine that runs execute uses the fields.
+// Steps run in their own goroutines and send back an outcome.
 type run struct {
 	executor *Executor
 	ctx      context.Context // no step starts after it is canceled
@@ -39,7 +39,7 @@ type run struct {
 	started  startedItems
 	done     chan outcome
 	running  int
-	left     int // number of unsettled nodes
+	left     int // number of nodes that are not done yet
 	report   *Report
 	firstErr error
 }
@@ -47,8 +47,8 @@ type run struct {
 // outcome is the result of a step, or of one stage of a rolling update.
 type outcome struct {
 	node    *graphNode
-	event   *rollout.Event   // result of a rolling update stage; excludes the fields below
-	end     *rollout.Command // ends a rolling update after its node was uncordoned; excludes the fields below
+	event   *rollout.Event   // result of a rolling update stage; if set, the fields below are unused
+	end     *rollout.Command // ends a rolling update after its node was uncordoned; if set, the fields below are unused
 	kind    EventKind        // Finished, Failed or Skipped
 	err     error
 	elapsed time.Duration
@@ -154,14 +154,14 @@ func (r *run) overallError() error {
 	case r.report.Interrupted:
 		return ErrInterrupted
 	case skipped > 0:
-		return fmt.Errorf("%d steps were not begun: they wait for steps on hosts that could not be reached", skipped)
+		return fmt.Errorf("%d steps were not started: they depend on steps on hosts that could not be reached", skipped)
 	case r.left != 0:
 		return fmt.Errorf("%d steps were never reached: the plan's graph has a cycle", r.left)
 	}
 	return nil
 }
 
-// ready advances a node whose predecessors are all settled.
+// ready advances a node whose predecessors are all done.
 func (r *run) ready(n *graphNode) {
 	switch {
 	case n.turn == nil && n.item().Change.Action == resource.NoOp:
@@ -181,7 +181,8 @@ func (r *run) ready(n *graphNode) {
 	}
 }
 
-// settle marks a node as done and advances the nodes that waited only for it.
+// settle marks a node as done. It advances each dependent node that has no other unfinished
+// predecessor.
 func (r *run) settle(n *graphNode, ok bool) {
 	r.left--
 	if ok {

@@ -25,7 +25,7 @@ func (r *run) stageFirst() {
 	}
 }
 
-// allStaged releases the rolling updates that waited for stageFirst. Unless complete is set, all of
+// allStaged unblocks the rolling updates that waited for stageFirst. If complete is false, all of
 // them are skipped.
 func (r *run) allStaged(complete bool) {
 	for _, n := range r.nodes {

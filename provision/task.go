@@ -41,7 +41,7 @@ func label(item plan.Item) string {
 func resourceAs[R resource.Resource](t *task) (R, error) {
 	r, ok := t.item.Step.Resource.(R)
 	if !ok {
-		return r, fmt.Errorf("%s: the step holds a %T", t.label(), t.item.Step.Resource)
+		return r, fmt.Errorf("%s: unexpected resource type %T", t.label(), t.item.Step.Resource)
 	}
 	return r, nil
 }
@@ -72,14 +72,14 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 		apply = removers[kind]
 	}
 	if apply == nil {
-		return fact.Record{}, fmt.Errorf("nothing knows how to %s a %s", t.item.Change.Action, kind)
+		return fact.Record{}, fmt.Errorf("no applier can %s a resource of kind %s", t.item.Change.Action, kind)
 	}
 	var record fact.Record
 	err := t.revertible(ctx, func(ctx context.Context) (err error) {
 		ctx, cancel := t.withStepTimeout(ctx)
 		defer cancel()
 		record, err = apply(batch.With(ctx, t.batch), t)
-		if t.item.RevertsItself() { // this step waits for the others to confirm the session, so they must not wait for it
+		if t.item.RevertsItself() { // this step now waits for the other steps to confirm the session, so the batch must not wait for this step
 			t.batch.Leave()
 		}
 		return err
@@ -90,7 +90,7 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 // applyAndRecord applies the task's resource and records it in the host's state.
 func (t *task) applyAndRecord(ctx context.Context) error {
 	if t.item.Change.Action == resource.Verify && t.item.Step.Rollout == nil {
-		return nil // the gate that depends on this step verifies it
+		return nil // a later step that depends on this one runs the check
 	}
 	r := t.item.Step.Resource
 	kind := r.ID().Kind()
@@ -122,11 +122,11 @@ func (t *task) applyAndRecord(ctx context.Context) error {
 	return nil
 }
 
-// start performs a step outside a rolling update. It marks a started process as unproven; the end
-// of this run, or the next run, checks its health.
+// start performs a step outside a rolling update. It records a started process as not yet verified.
+// The health check runs at the end of this run, or in the next run.
 func (t *task) start(ctx context.Context) (fact.Record, error) {
 	if t.item.Change.Action == resource.Verify {
-		// Verify later: its health may depend on steps that have not run yet.
+		// Verify later: the process's health may depend on steps that have not run yet.
 		record := t.item.Change.Record
 		t.started, record.Unproven = true, true
 		return record, nil

@@ -42,11 +42,11 @@ func (t *task) transferRelease(ctx context.Context, n neededRelease) (remote str
 // first.
 func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name string) (remote string, err error) {
 	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.Inventory.Artifacts.HostsDownload {
-		t.report("the host downloads it")
+		t.report("downloading on the host")
 		if remote, err = t.download(ctx, url, n.sha256, name, nil); err == nil || ctx.Err() != nil {
 			return remote, err
 		}
-		t.report(fmt.Sprintf("it is sent to the host, which could not download it: %v", err))
+		t.report(fmt.Sprintf("uploading instead, because the download on the host failed: %v", err))
 	}
 	local, err := t.executor.Releases.Fetch(ctx, n.location, n.sha256, t.transferProgress("fetching"))
 	if err != nil {
@@ -64,7 +64,7 @@ func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name 
 		}
 		// Remove the partial upload to free its name and disk space.
 		if again := t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
-			return "", fmt.Errorf("%w; again: %w", err, again)
+			return "", fmt.Errorf("%w; on retry: %w", err, again)
 		}
 	}
 }
@@ -84,8 +84,8 @@ func (t *task) download(ctx context.Context, url, sha256, name string, credentia
 }
 
 // downloadScript downloads a file and deletes it unless the digest matches. Its optional standard
-// input is the certificate and key for mutual TLS with a mirror host. In that case it bypasses
-// proxies and retries, because the mirror may still be starting.
+// input is the certificate and key for mutual TLS with a mirror host. For a mirror, the script
+// bypasses proxies. It also retries, because the mirror may still be starting.
 func downloadScript(file, url, sha256 string) string {
 	return fmt.Sprintf(`umask 077
 file=%s url=%s pem=
@@ -101,7 +101,7 @@ elif command -v wget >/dev/null; then
 	[ -z "$pem" ] || set -- --no-proxy --tries 3 --retry-connrefused --ca-certificate "$pem" --certificate "$pem"
 	wget -nv --tries 1 --connect-timeout 10 --read-timeout 30 "$@" -O "$file" -- "$url"
 else
-	echo 'there is neither curl nor wget' >&2
+	echo 'neither curl nor wget is installed' >&2
 	false
 fi && echo "%s  $file" | sha256sum --check --quiet >&2 && exit
 rm -f -- "$file"

@@ -13,8 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
-// turn is the execution state of one member's rolling update. Package rollout decides the stages,
-// which never run concurrently.
+// turn is the execution state of one member's rolling update. A member is one instance of a
+// service, such as etcd on one host. Package rollout decides the stages, which never run
+// concurrently.
 type turn struct {
 	node *graphNode
 	// changed lists the items applied so far. Their records are written after the member passes its
@@ -34,7 +35,7 @@ type changedItem struct {
 	record fact.Record
 }
 
-// member is the step whose process is changed.
+// member returns the item whose process is changed.
 func (t *turn) member() plan.Item { return t.node.item() }
 
 func (r *run) reporter(item plan.Item) func(string) {
@@ -59,9 +60,9 @@ func keepsPod(member plan.Item) bool {
 func (r *run) precheckAndDrain(t *turn) error {
 	item := t.member()
 	r.executor.emit(Event{Kind: Started, Item: item})
-	why, err := "not touched, because the others can't do without it", r.executor.checks.waitBeforeChange(r.ctx, *item.Step.Rollout, r.reporter(item))
+	why, err := "not changed, because the other members can't tolerate its downtime", r.executor.checks.waitBeforeChange(r.ctx, *item.Step.Rollout, r.reporter(item))
 	if err == nil && r.ctx.Err() == nil {
-		why, err = "not touched", r.drainNode(t)
+		why, err = "not changed", r.drainNode(t)
 	}
 	if err != nil && r.ctx.Err() == nil { // otherwise the run is stopping, which the state machine already knows
 		return fmt.Errorf("%s: %w", why, err)
@@ -143,16 +144,16 @@ func (r *run) waitHealthy(t *turn) error {
 
 // rollBack restores the previous files, restarts the member and waits for its health check.
 func (r *run) rollBack(t *turn) error {
-	defer r.undrain(t) // even after a failure: a load balancer skips an unresponsive server by itself
+	defer r.undrain(t) // even if the rollback fails: a load balancer skips an unresponsive server automatically
 	e, member := r.executor, t.member()
 	report := r.reporter(member)
 	files := t.node.turnPlan.Kept
 	if len(files) > 0 {
-		report("putting the previous files back")
+		report("restoring the previous files")
 	}
 	before, err := e.checks.processes(r.work, *member.Step.Rollout)
 	if err != nil {
-		return fmt.Errorf("putting back %s failed: %w", rollback.Paths(files), err)
+		return fmt.Errorf("restoring %s failed: %w", rollback.Paths(files), err)
 	}
 	before.reloaded = keepsProcess(member)
 	first, then := "", ""
@@ -170,10 +171,10 @@ func (r *run) rollBack(t *turn) error {
 		err = rollback.Restore(r.work, m, files, first, then)
 	}
 	if err != nil {
-		return fmt.Errorf("putting back %s failed: %w", rollback.Paths(files), err)
+		return fmt.Errorf("restoring %s failed: %w", rollback.Paths(files), err)
 	}
 	if _, err := e.checks.waitAfterChange(r.work, t.before.rollback(*member.Step.Rollout), before, report); err != nil {
-		return fmt.Errorf("%s was put back, but still: %w", rollback.Paths(files), err)
+		return fmt.Errorf("restored %s, but the health check still fails: %w", rollback.Paths(files), err)
 	}
 	r.uncordon(t)
 	return nil
@@ -199,7 +200,7 @@ func (r *run) record(t *turn) error {
 		}
 	}
 	if err := m.Flush(r.work); err != nil {
-		return fmt.Errorf("it works, but that could not be recorded: %w", err)
+		return fmt.Errorf("the change is healthy, but could not be recorded: %w", err)
 	}
 	return rollback.RemoveSecretBackups(r.work, m, t.node.turnPlan.Kept)
 }

@@ -71,7 +71,8 @@ func Of(ctx context.Context) *Step {
 type request struct {
 	index int
 	job   any
-	// serve runs the requests whose jobs have the same type as this one, and returns the rest.
+	// serve runs the requests whose jobs have the same type as this request's job. It returns the
+	// other requests.
 	serve func([]*request) []*request
 	done  chan error
 }

@@ -12,8 +12,8 @@
 // share it. The first step begins the session, and the last running step confirms it. No step
 // completes before that. The total cost is two commands and one connection.
 //
-// Confirmation and rollback both rename the session's file "armed", and only the one that succeeds
-// continues. They therefore exclude each other regardless of timing. No lock is used, because an
+// Confirmation and rollback both try to rename the session's file "armed", and continue only on
+// success. They therefore exclude each other regardless of timing. No lock is used, because an
 // unreachable host must still act. Another run that finds an unresolved session does not begin, and
 // changes nothing.
 //
@@ -93,9 +93,10 @@ type Unit struct {
 type Session struct {
 	// Token identifies the session. It is short and alphanumeric.
 	Token string
-	// Run is the prefix of all session tokens of this run. A session with another prefix belongs to
-	// a dead run, because this run holds the lock. It counts as confirmed, since this run has
-	// reached the host. An empty Run disables this.
+	// Run is the prefix of all session tokens of this run. This run holds the lock, so a session
+	// with another prefix belongs to a run that has died. Such a session counts as confirmed,
+	// because this run has reached the host. If Run is empty, other sessions are never confirmed in
+	// this way.
 	Run string
 	// Timeout is how long the host waits for confirmation after Begin or the last Postpone. It is
 	// rounded up to whole seconds.
@@ -141,12 +142,13 @@ func (s Session) Begin(t Touched) string {
 	return b.String() + startScript
 }
 
-// Unfinished holds shell patterns. If one matches a file on a host, Settle has work to do there.
+// Unfinished contains shell patterns that match the files of unfinished sessions. If a pattern
+// matches on a host, run the script from Settle there.
 const Unfinished = Directory + "/*/armed " + Directory + "/*/reverting"
 
-// Settle returns a script that confirms the sessions of dead runs and waits up to 20 s for a
-// running rollback. Run it after taking all locks and before observing the host, or the plan would
-// miss a later rollback.
+// Settle returns a script that confirms the sessions of runs that have died, and waits up to 20 s
+// for a running rollback. Run it after taking all locks and before observing the host. Otherwise a
+// rollback could change the host after the plan.
 func Settle() string {
 	return fmt.Sprintf(`base=%s boot=%s wants=%s
 %sfor found in "$base"/*/armed; do
@@ -184,13 +186,13 @@ fi
 `, shell.Quote(s.directory()), s.seconds())
 }
 
-// Guard returns a prefix for a script that may break SSH access. It fails if the session is no
-// longer armed, and postpones the session if less than half of the timeout is left.
+// Guard returns a prefix for a script that may break SSH access. The prefix fails if the session is
+// no longer waiting for confirmation. It restarts the timeout if less than half of it is left.
 func (s Session) Guard() string {
 	return fmt.Sprintf(`session=%s
 read -r up rest </proc/uptime
 if ! [ -e "$session/armed" ] || ! read -r end <"$session/until"; then
-	echo "not begun: the host no longer waits for a confirmation" >&2
+	echo "not started: the host is no longer waiting for a confirmation" >&2
 	exit 1
 fi
 if [ $((end - ${up%%%%.*})) -lt %d ]; then
@@ -198,13 +200,13 @@ if [ $((end - ${up%%%%.*})) -lt %d ]; then
 `, shell.Quote(s.directory()), (s.seconds()+1)/2, s.Postpone())
 }
 
-// Confirm returns a script that confirms the session and prints the input for ParseAnswer. It
-// deletes the saved copies of the settled files.
+// Confirm returns a script that confirms the session and prints the input for ParseAnswer. The
+// script also deletes the copies that Keep saved of the files in settled.
 func (s Session) Confirm(settled []string) string {
 	return fmt.Sprintf(`umask 077
 forget() { rm -f -- "../kept/files$1" "../kept/absent$1"; }
 if ! cd %[1]s 2>/dev/null; then echo gone; exit 0; fi
-if mv -T armed confirmed 2>/dev/null || [ -e confirmed ]; then # by a connection that broke before all was done
+if mv -T armed confirmed 2>/dev/null || [ -e confirmed ]; then # an earlier attempt may have lost its connection
 	systemctl stop %[2]s.timer %[2]s.service 2>/dev/null || true
 	rm -f -- %[3]s
 %[4]s	rm -rf -- files sysctls rules units network hostname revert.sh until*
@@ -255,8 +257,8 @@ func ParseAnswer(printed string) (Answer, error) {
 	return answer, fmt.Errorf("unexpected answer %q", lines[0])
 }
 
-// Keep returns a script that saves the current content of files, which Begin then uses as their
-// previous state. It never overwrites an earlier unconfirmed copy.
+// Keep returns a script that saves the current content of files. Begin later uses these copies as
+// the state to roll back to. The script never overwrites an earlier unconfirmed copy.
 func Keep(files []string) string {
 	return fmt.Sprintf(`umask 077
 base=%s

@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// AccessError lists what the local machine lacks to log in to hosts. No host was contacted.
+// AccessError lists the local problems, such as a missing key, that prevent logging in to hosts. No
+// host was contacted.
 type AccessError struct {
 	problems []accessProblem
 }

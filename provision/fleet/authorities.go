@@ -18,7 +18,7 @@ type Authorities interface {
 	Encrypt(name string) error
 	// Save writes the planned stage of a rotation to disk.
 	Save(name string) error
-	// CreateEncryptionKey creates a new key from the given secret, or from a random one.
+	// CreateEncryptionKey creates a new key from the given secret, or from a random secret.
 	// EncryptEncryptionKey encrypts an unencrypted key file.
 	CreateEncryptionKey(name string, given []byte) error
 	EncryptEncryptionKey(name string) error
@@ -30,5 +30,5 @@ type Authorities interface {
 	Bytes(name string, part resource.Part) ([]byte, error)
 	// ClientTLS returns a configuration with a short-lived, in-memory client certificate. It trusts
 	// servers of the same CA.
-	ClientTLS(authority, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error)
+	ClientTLS(ca, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error)
 }

@@ -28,7 +28,7 @@ type ScriptPart struct {
 	Recorded bool
 }
 
-// ChangeTogether is Change for a step of a batch.
+// ChangeTogether is like Change, for a step that is part of a batch.
 func (m *Machine) ChangeTogether(ctx context.Context, part *ScriptPart) (ssh.Result, error) {
 	part.Command.Script = opening(ctx) + part.Command.Script
 	part.repeatable = batch.Of(ctx).Repeatable
@@ -84,9 +84,9 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 		case !ended && timedOut: // the original error names the first part
 			own := *late
 			own.Op = p.Command.Label
-			p.err = fmt.Errorf("%w; whether it took effect is not known: apply again to find out", &own)
+			p.err = fmt.Errorf("%w; the result is unknown: apply again to find out", &own)
 		case !ended:
-			p.err = cmp.Or(err, fmt.Errorf("%s: %s: it was not seen to end; apply again to find out", m.Host.Name, p.Command.Label))
+			p.err = cmp.Or(err, fmt.Errorf("%s: %s: no exit status was received; apply again to find out the result", m.Host.Name, p.Command.Label))
 		case garbled != nil || exit != 0:
 			// Long output is truncated in the middle, so marks may be missing.
 			p.err = &ssh.ExitError{Host: m.Host.Name, Command: p.Command.Label, ExitCode: exit, Stderr: []byte(said[min(i, len(said)-1)])}
@@ -96,13 +96,13 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 	return failed
 }
 
-// joinedScript runs parts in order and sets kinstall_failed if one fails. Each part's standard
-// output ends with a line that has the mark and the exit code. Its standard error ends with the
-// mark.
+// joinedScript returns a script that runs parts in order and sets kinstall_failed if a part fails.
+// Each part's standard output ends with a line that has the mark and the exit code. Its standard
+// error ends with the mark.
 //
-// If all parts are repeatable, the script first runs them in one shell, which saves most processes
-// and moves files into place only at the end. If that fails, it runs each part separately to get
-// its error.
+// If all parts are repeatable, the script first runs them in one shell. This starts far fewer
+// processes, and moves files into place only at the end. If that attempt fails, the script runs
+// each part separately to get its error.
 func joinedScript(parts []*ScriptPart, mark string) string {
 	var b, names strings.Builder
 	fmt.Fprintf(&b, "begin() {\n%s}\n", ScriptHeader)

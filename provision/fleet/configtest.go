@@ -32,7 +32,7 @@ func (e *RefusedError) Unwrap() error { return e.Exit }
 
 // Hint tells the user what to do.
 func (e *RefusedError) Hint() string {
-	return fmt.Sprintf("%s is as it was, and what runs was left alone; if the cause is another file, run `%s` on the host", e.Path, e.Exit.Command)
+	return fmt.Sprintf("%s and the running services are unchanged; if the cause is in another file, run `%s` on the host", e.Path, e.Exit.Command)
 }
 
 // testScript runs a program's configuration test with the staged file, $tmp, in place of the real
@@ -65,7 +65,7 @@ exec "$@" </dev/null >&2 3>&-
 	return fmt.Sprintf(`if command -v %[1]s >/dev/null; then
 	code=0
 	asked=$(unshare -m -- sh -c %[2]s sh "$tmp" %[3]s timeout --foreground -k 10 %[4]d %[5]s 3>&1) || code=$?
-	if [ "$asked" != asked ]; then echo %[3]s" can't be tried out" >&2; exit 1; fi
+	if [ "$asked" != asked ]; then echo %[3]s": the configuration test could not be run" >&2; exit 1; fi
 	if [ "$code" -ne 0 ]; then printf '%%s %%s\n' "$code" %[6]s; exit %[7]d; fi
 fi
 `, shell.Quote(words[0]), shell.Quote(private), shell.Quote(w.Path), testLimit, shell.Join(words...),

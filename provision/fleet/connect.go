@@ -19,11 +19,11 @@ const failureCacheTime = 5 * time.Second
 
 // Connect returns a machine with a live connection. It dials on first use and after a connection
 // loss. While the fleet holds locks (see Lock), Connect also waits until the host's lock is
-// reacquired. The error is a *LockLostError if that fails, or the original error if the host was
-// never locked.
+// reacquired. If that fails, the error is a *LockLostError. If the host was never locked, Connect
+// returns the error that prevented the lock.
 //
 // The connection may break at any time. Use Machine.Change for writes and Machine.read for reads;
-// both handle that. Long-running callers, such as gates, call Connect before each use.
+// both reconnect. Long-running callers, such as health checks, call Connect before each use.
 func (f *Fleet) Connect(ctx context.Context, name string) (*Machine, error) {
 	m, ok := f.Machines[name]
 	if !ok {
@@ -99,7 +99,7 @@ func (f *Fleet) login(ctx context.Context, m *Machine) (*ssh.Client, error) {
 		plain := targetBy(nil, m.Host)
 		if !reflect.DeepEqual(plain, withoutNotes(to)) {
 			if other, again := f.dialer.Dial(ctx, plain); again == nil {
-				f.Options.Log(fmt.Sprintf("%s was not reached as your ssh configuration has it, but as the inventory does: %s", m.Host.Name, strings.TrimPrefix(err.Error(), m.Host.Name+": ")))
+				f.Options.Log(fmt.Sprintf("%s was reached with the inventory's settings, because your SSH configuration did not work: %s", m.Host.Name, strings.TrimPrefix(err.Error(), m.Host.Name+": ")))
 				client, to, err = other, plain, nil
 			}
 		}

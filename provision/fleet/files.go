@@ -17,7 +17,7 @@ import (
 // ErrStale means that a step failed because someone else changed the host after the plan.
 var ErrStale = errors.New("changed on the host since it was planned; plan again")
 
-// ExitStale is a script's exit code for ErrStale. See planned in header.sh.
+// ExitStale is a script's exit code for ErrStale. See the function "planned" in header.sh.
 const ExitStale = 97
 
 // FileWrite is one file to be written atomically.
@@ -32,8 +32,8 @@ type FileWrite struct {
 	AnyBefore bool
 	// First and Then are scripts that run before and after the file is moved into place.
 	First, Then string
-	// Renew is a script that updates a running service. It must call place first if it has anything
-	// to do.
+	// Renew is a script that updates a running service. Before it acts, it must call the shell
+	// function "place", which moves the file into place.
 	Renew string
 	// Test validates the configuration with the new file. See resource.File.Test.
 	Test resource.ConfigTest
@@ -49,8 +49,9 @@ func guardEither(file, before, wanted string) string {
 	return "planned " + shell.Join(file, before, wanted) + "\n"
 }
 
-// PlaceScript returns a script that writes the output of the command content to a file. It creates
-// a private temporary file, sets its owner and mode, syncs it and renames it into place.
+// PlaceScript returns a script that writes a file. content is a shell command that prints the
+// file's content. The script creates a private temporary file, sets its owner and mode, syncs it
+// and renames it into place.
 func PlaceScript(w FileWrite, content string) string {
 	var b strings.Builder
 	b.WriteString(w.First)
@@ -128,8 +129,9 @@ func (m *Machine) Write(ctx context.Context, command ssh.Command) error {
 	return err
 }
 
-// StagingDirectory returns the directory for a file's temporary copy. That is the file's own
-// directory, so that the rename is atomic, unless a daemon reads every file in it.
+// StagingDirectory returns the directory for a file's temporary copy. Normally this is the file's
+// own directory, so that the rename is atomic. For static pod manifests it is the parent directory,
+// because the kubelet reads every file in the manifest directory.
 func StagingDirectory(file string) string {
 	dir := path.Dir(file)
 	if dir == plan.ManifestDirectory {

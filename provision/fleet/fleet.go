@@ -49,7 +49,7 @@ type Options struct {
 	RetakeTimeout time.Duration
 	// KeepAlive is the interval between SSH keepalives. See ssh.Options.
 	KeepAlive time.Duration
-	// Charts are the add-ons' charts, by add-on. Observe loads those that are missing.
+	// Charts are the add-ons' charts, by add-on. Observe loads any chart that is missing here.
 	Charts map[string]*helm.Chart
 	// Deadlines limits the operations on a host.
 	Deadlines Deadlines
@@ -87,7 +87,7 @@ type Machine struct {
 	lock hostLock
 
 	dialling   *semaphore.Weighted // weight 1; held while dialing
-	failure    error               // of the last dial
+	failure    error               // error of the last dial
 	failedAt   time.Time
 	client     atomic.Pointer[ssh.Client]
 	lastTarget atomic.Pointer[ssh.Target] // the target that last worked
@@ -103,7 +103,7 @@ type Machine struct {
 }
 
 // New returns the fleet of an inventory. It opens no connections.
-func New(inv *inventory.Inventory, authorities Authorities, options Options) *Fleet {
+func New(inv *inventory.Inventory, cas Authorities, options Options) *Fleet {
 	options.Parallelism = cmp.Or(options.Parallelism, DefaultParallelism)
 	options.ConfirmTimeout = cmp.Or(options.ConfirmTimeout, DefaultConfirmTimeout)
 	options.RetakeTimeout = cmp.Or(options.RetakeTimeout, DefaultRetakeTimeout)
@@ -111,7 +111,7 @@ func New(inv *inventory.Inventory, authorities Authorities, options Options) *Fl
 	if options.Log == nil {
 		options.Log = func(string) {}
 	}
-	f := &Fleet{Inventory: inv, Authorities: authorities, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(parallelParses)}
+	f := &Fleet{Inventory: inv, Authorities: cas, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(parallelParses)}
 	f.dialer = ssh.NewDialer(ssh.Options{
 		TrustOnFirstUse: options.TrustOnFirstUse,
 		OnPanic:         options.OnPanic,

@@ -43,7 +43,7 @@ type NoMajorityError struct {
 
 func (e *NoMajorityError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d of %d masters and members of etcd could be locked; %d are needed to be sure that no other kinstall is at work", e.Locked, e.Of, e.Of/2+1)
+	fmt.Fprintf(&b, "only %d of %d control-plane and etcd hosts could be locked; %d are needed to rule out a concurrent kinstall run", e.Locked, e.Of, e.Of/2+1)
 	for _, host := range slices.Sorted(maps.Keys(e.Failed)) {
 		fmt.Fprintf(&b, "\n%s: %s", host, strings.TrimPrefix(e.Failed[host].Error(), host+": "))
 	}
@@ -59,13 +59,13 @@ func (e *NoMajorityError) Hint() string {
 		}
 	}
 	if len(hints) == 0 {
-		return "bring these hosts back first: with fewer of them, another apply could change the cluster at the same time"
+		return "make these hosts reachable first: without a majority, another apply could change the cluster at the same time"
 	}
 	return strings.Join(hints, "\n")
 }
 
 // ErrNotLocked is returned for a write to a host that was not locked.
-var ErrNotLocked = errors.New("its lock is not held; nothing is written to it")
+var ErrNotLocked = errors.New("the lock is not held, so nothing can be written")
 
 // lockSet holds the locks that Fleet.Lock took.
 type lockSet struct {
@@ -97,7 +97,7 @@ type lockSet struct {
 //   - The host is never written to. Observe reports it as unreachable, even if
 //     it has come back.
 //
-// Lock confirms the changes that a dead run left unconfirmed; see confirm.Settle.
+// Lock confirms the changes that a killed run left unconfirmed; see confirm.Settle.
 //
 // The kernel releases a lock when its connection ends for any reason. The fleet then tries for
 // Options.RetakeTimeout to reconnect, and reacquires the lock if no other run held it in between.
@@ -134,7 +134,7 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	}
 	for _, host := range quorum {
 		if err := failed[host]; err != nil && !slices.Contains(hosts, host) {
-			f.Options.Log(fmt.Sprintf("%s can't be locked, and is left alone; enough of the others are: %s", host, strings.TrimPrefix(err.Error(), host+": ")))
+			f.Options.Log(fmt.Sprintf("%s can't be locked and will not be changed; enough other hosts are locked: %s", host, strings.TrimPrefix(err.Error(), host+": ")))
 		}
 	}
 
@@ -169,15 +169,15 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	return release, nil
 }
 
-// confirmLeftovers confirms the changes that dead runs left unconfirmed. Call it only when all locks are held:
-// another apply that lost only one lock may still be running.
+// confirmLeftovers confirms the changes that killed runs left unconfirmed. Call it only when all
+// locks are held: another apply that lost only one lock may still be running.
 func (f *Fleet) confirmLeftovers(ctx context.Context, taken map[string]*ssh.Lock) error {
 	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(f.Options.Parallelism)
 	for name, lock := range taken {
 		if lock.Found() {
 			group.Go(func() error {
-				return f.Machines[name].Script(ctx, "confirm what a run before changed", confirm.Settle())
+				return f.Machines[name].Script(ctx, "confirm the changes of an earlier run", confirm.Settle())
 			})
 		}
 	}
@@ -240,8 +240,8 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 	}
 }
 
-// takeLocks tries each lock once, and returns the errors in failed. If another run holds a lock, it
-// releases all of them.
+// takeLocks tries each lock once, and returns the errors in failed. If another run holds a lock,
+// takeLocks releases all locks that it took.
 func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) (taken map[string]*ssh.Lock, failed map[string]error, err error) {
 	var mu sync.Mutex
 	taken, failed = map[string]*ssh.Lock{}, map[string]error{}
@@ -281,7 +281,8 @@ func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) 
 		return m.SSH().Hold(ctx, LockPath, claim)
 	}
 	err = each(names, dial)
-	// Take the first lock serially, so that one of two simultaneous runs gets all locks.
+	// Take the first lock before trying the others, so that one of two simultaneous runs gets all
+	// locks.
 	left := names
 	for err == nil && len(left) > 0 && len(taken) == 0 {
 		err = each(left[:1], hold)

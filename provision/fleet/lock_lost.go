@@ -28,7 +28,7 @@ type LockLostError struct {
 }
 
 func (e *LockLostError) Error() string {
-	return fmt.Sprintf("%s: the lock on the host was lost, so that nothing more is written to it: %s", e.Host, strings.TrimPrefix(e.Err.Error(), e.Host+": "))
+	return fmt.Sprintf("%s: the lock was lost, so nothing more is written to this host: %s", e.Host, strings.TrimPrefix(e.Err.Error(), e.Host+": "))
 }
 
 func (e *LockLostError) Unwrap() error { return e.Err }
@@ -91,7 +91,7 @@ func (f *Fleet) locked(ctx context.Context, m *Machine) (*ssh.Lock, error) {
 			return lock, nil
 		}
 		select {
-		case <-lock.Lost(): // the lock is about to notice the closed connection
+		case <-lock.Lost(): // the lock will soon detect the closed connection
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%s: %w", name, ctx.Err())
 		}
@@ -146,7 +146,7 @@ func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *Machine) (*ssh.L
 		select {
 		case <-time.After(retakePause):
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%s: its connection was lost, and within %s the lock could not be taken back: %w", m.Host.Name, f.Options.RetakeTimeout, last)
+			return nil, fmt.Errorf("%s: the connection was lost, and the lock could not be reacquired within %s: %w", m.Host.Name, f.Options.RetakeTimeout, last)
 		}
 	}
 }
@@ -166,8 +166,8 @@ func (l *lockSet) lose(err *LockLostError) {
 	}
 }
 
-// end registers cancel to be called when a lock is lost. It is called before the loss is visible
-// elsewhere, so code that checks the context starts no new work.
+// end registers cancel to be called when a lock is lost. cancel is called before other code can see
+// the loss, so code that checks the context starts no new work.
 func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -199,7 +199,7 @@ func (l *lockSet) checkMajority() error {
 		}
 	}
 	if len(l.quorum) > 0 && 2*held <= len(l.quorum) {
-		return fmt.Errorf("too few locks of masters and members of etcd are left: %w", l.first)
+		return fmt.Errorf("a majority of the control-plane and etcd hosts is no longer locked: %w", l.first)
 	}
 	return nil
 }

@@ -55,8 +55,8 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	return observed, ctx.Err()
 }
 
-// observeHosts observes the plan's hosts and the hosts in elsewhere, which the plan leaves out. It
-// skips hosts that were already observed.
+// observeHosts observes the plan's hosts. It also observes the hosts in elsewhere, which are not
+// part of the plan. It skips hosts that were already observed.
 func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Observed, elsewhere []string) {
 	asked := hostObserver{fleet: f}
 	asked.group.SetLimit(f.Options.Parallelism)
@@ -72,7 +72,8 @@ type hostObserver struct {
 	group panics.Group
 }
 
-// start starts observing the named hosts that are not in into yet.
+// start observes the named hosts in the background and stores the results in the map into. It skips
+// hosts that are already in the map.
 func (a *hostObserver) start(ctx context.Context, into map[string]plan.Observation, names []string, queries func(string) []fact.Query) {
 	for _, name := range names {
 		a.mu.Lock()
@@ -110,7 +111,7 @@ func (f *Fleet) observeHost(ctx context.Context, name string, queries []fact.Que
 	return plan.Observation{Facts: facts, Skew: skew, HostKey: m.SSH().HostKey(), SSH: m.sshLogin(ctx, facts)}
 }
 
-// Ask runs the probe.
+// Ask runs the probe script for the queries. It returns the answers and the host's clock skew.
 func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time.Duration, error) {
 	script, err := probe.Script(queries, m.Host.Address.String())
 	if err != nil {
@@ -163,7 +164,7 @@ func (m *Machine) reserveAnswerMemory(size int) error {
 	}
 	if taken := m.fleet.answers.Add(more - m.answers); taken > sharedAnswerBytes {
 		m.fleet.answers.Add(m.answers - more)
-		return fmt.Errorf("%s: observe: it answers with %d bytes, and the answers of other hosts take the memory there is for more than %d: leave some hosts out with -limit", m.Host.Name, size, answerBytesPerHost)
+		return fmt.Errorf("%s: observe: the response has %d bytes, and the memory for responses above %d bytes is used up: select fewer hosts with -limit", m.Host.Name, size, answerBytesPerHost)
 	}
 	m.answers = more
 	return nil

@@ -16,13 +16,15 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// parallelReleases is low because a large chart takes about 100 MB while it is compared.
+// parallelReleases limits how many Helm releases are compared concurrently. Comparing a large chart
+// takes about 100 MB of memory.
 const parallelReleases = 2
 
-// kindObservedRelease holds the *cluster.Release behind a fact.Release, for apply.
+// kindObservedRelease is the fact kind that stores the *cluster.Release for a fact.Release. Apply
+// needs it.
 const kindObservedRelease fact.Kind = "observedrelease"
 
-// ObservedRelease returns a release as the plan saw it, or nil.
+// ObservedRelease returns a release as it was observed for the plan, or nil.
 func ObservedRelease(observed plan.Observed, name string) *cluster.Release {
 	release, _ := observed.Cluster.Answer(fact.Key{Kind: kindObservedRelease, Name: name}).(*cluster.Release)
 	return release
@@ -41,7 +43,8 @@ func (f *Fleet) Chart(ctx context.Context, release string) (*helm.Chart, error) 
 	return addon.LoadChart(ctx, a, f.Inventory.Cluster.Version, addon.FetchFrom(f.Inventory))
 }
 
-// observeAddons adds the answers to Plan.AddonQueries. Without an API, the charts are previewed.
+// observeAddons adds the answers to the queries from Plan.AddonQueries. If no API server is
+// available, it only previews the charts.
 func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.Observed) error {
 	var releases, objects []fact.Query
 	for _, q := range p.AddonQueries(observed) {
@@ -90,7 +93,7 @@ func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.O
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	leaving := map[string]bool{} // the UIDs of the objects that leave a release
+	leaving := map[string]bool{} // the UIDs of the objects that are removed from a release
 	for i, release := range found {
 		if release != nil {
 			putRelease(observed.Cluster, releases[i].Name, release)
@@ -102,7 +105,8 @@ func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.O
 	if client == nil {
 		return apiErr
 	}
-	// A manifest that takes an object from a release also takes the fields that Helm had set.
+	// When an object moves from a release to a manifest, the manifest also takes over the fields
+	// that Helm had set.
 	for _, q := range p.Queries(plan.Cluster) {
 		if o, err := observed.Cluster.Object(q.Name); q.Kind == fact.KindObject && err == nil && leaving[o.UID] {
 			q.Args = []string{helm.FieldManager}

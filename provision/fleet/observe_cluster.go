@@ -30,8 +30,8 @@ func (f *Fleet) observeCluster(ctx context.Context, p *plan.Plan, observed plan.
 	return facts, errors.Join(apiErr, f.observeEtcd(ctx, facts, keys, f.installed(inventory.RoleEtcd, observed)))
 }
 
-// apiServers are the installed control-plane nodes, including those that -limit leaves out:
-// a plan for workers also depends on the state of their nodes.
+// apiServers returns the installed control-plane nodes. It includes nodes that -limit excludes,
+// because a plan for workers also needs the workers' Node objects from the API.
 func (f *Fleet) apiServers(observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.With(inventory.RoleMaster) {
@@ -156,7 +156,7 @@ func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries [
 	defer client.Close()
 	found, err := client.Observe(ctx, nodes)
 	if err != nil {
-		return // the drain will report it
+		return // the drain step will report the error
 	}
 	for _, q := range nodes {
 		if node, err := found.Node(q.Name); err == nil {

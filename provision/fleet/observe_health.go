@@ -10,9 +10,10 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// observeWithHealth answers the queries and runs the health checks at the same time.
-// The set is usable even with an error. It then holds the health checks alone, which
-// may name the cause: a broken webhook also fails the dry runs of kinstall's objects.
+// observeWithHealth answers the queries and runs the health checks at the same time. The returned
+// set is usable even if there is an error. It then contains only the results of the health checks,
+// which may show the cause. For example, a broken webhook also fails the dry runs of kinstall's
+// objects.
 func observeWithHealth(ctx context.Context, client *cluster.Client, queries []fact.Query) (fact.Set, error) {
 	var group panics.Group
 	var health fact.Health
@@ -30,7 +31,7 @@ func observeWithHealth(ctx context.Context, client *cluster.Client, queries []fa
 	healthErr := group.Wait()
 	if i >= 0 && healthErr == nil {
 		if err != nil {
-			health.Unchecked = nil // they would repeat the error
+			health.Unchecked = nil // these entries would repeat err
 		}
 		facts.Put(queries[i].Key(), health)
 	}

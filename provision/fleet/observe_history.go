@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// ObserveEtcd queries etcd again for its members and its snapshot counters. Answers that
-// etcd does not give are missing from the result.
+// ObserveEtcd queries etcd again for its members and its snapshot counters. If etcd does not answer
+// a query, that answer is missing from the result.
 func (f *Fleet) ObserveEtcd(ctx context.Context, observed plan.Observed) fact.Set {
 	facts := fact.NewSet(fact.Host{})
 	f.observeMembers(ctx, facts, f.members(observed))
@@ -16,8 +16,9 @@ func (f *Fleet) ObserveEtcd(ctx context.Context, observed plan.Observed) fact.Se
 	return facts
 }
 
-// observeHistory adds etcd's snapshot counters. Call it after the hosts were observed: a
-// snapshot that is taken in between then only makes etcd look newer.
+// observeHistory adds etcd's snapshot counters. Call it after the hosts were observed. A snapshot
+// that is taken between the two observations then only makes etcd look newer, and is not mistaken
+// for data loss.
 func (f *Fleet) observeHistory(ctx context.Context, facts fact.Set, observed plan.Observed) {
 	if found, err := facts.EtcdMembers(); err == nil && found.Quorum {
 		// The plan reports a missing answer, see Delta.EtcdHistoryUnchecked.

@@ -73,7 +73,7 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 			return ssh.Result{}, err
 		}
 		if err := locks.checkMajority(); err != nil {
-			return ssh.Result{}, fmt.Errorf("%s: %s: not begun: %w", name, command.Label, err)
+			return ssh.Result{}, fmt.Errorf("%s: %s: not started: %w", name, command.Label, err)
 		}
 		id := ssh.NewToken()
 		result, err := m.SSH().Run(ctx, lock.Fence(id, command))
@@ -85,7 +85,7 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 			if attempt < Attempts && ctx.Err() == nil {
 				continue
 			}
-			return result, fmt.Errorf("%w; it was not begun", err)
+			return result, fmt.Errorf("%w; the script was not started", err)
 		}
 		if holder, fenced := ssh.Fenced(err); fenced {
 			lost := &LockLostError{Host: name, Err: &ssh.TokenError{Host: name, Path: LockPath, Holder: holder}}
@@ -94,15 +94,16 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 			return ssh.Result{}, lost
 		}
 		if ssh.IsConnectionLost(err) || errors.As(err, new(*ssh.TimeoutError)) || errors.As(err, new(*ssh.OutputError)) {
-			err = fmt.Errorf("%w; whether it took effect is not known: apply again to find out", err)
+			err = fmt.Errorf("%w; the result is unknown: apply again to find out", err)
 		}
 		return result, err
 	}
 }
 
-// outcome waits for a script whose result Run missed, and returns what Run would have returned. If
-// the result is unavailable, it returns Run's error, unseen, and the script's state if known. When
-// ctx is done, it kills the script so that it can't overlap with later steps.
+// outcome waits for a script whose result Run did not receive, and returns that result. The
+// parameter unseen is Run's error. If the result is unavailable, outcome returns unseen and, if
+// known, the script's state. When ctx is done, outcome kills the script so that it can't overlap
+// with later steps.
 func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
 	ask := func(ctx context.Context, kill bool) (ssh.Result, error) {
 		lock, err := m.fleet.locked(ctx, m)
@@ -153,7 +154,7 @@ func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 			return result, err
 		}
 		if _, again := m.fleet.Connect(ctx, m.Host.Name); again != nil {
-			return result, fmt.Errorf("%w; again: %w", err, again)
+			return result, fmt.Errorf("%w; on retry: %w", err, again)
 		}
 	}
 }
@@ -162,7 +163,8 @@ func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 const maxEmbeddedInput = 256 << 10
 
 // withText moves a script's input into a shell variable if possible, so that the script can join a
-// batch. Shells treat non-ASCII bytes differently, so these are escaped for printf's %b.
+// batch. Shells differ in how they treat non-ASCII bytes, so those bytes are escaped for printf's
+// %b.
 func withText(command ssh.Command) ssh.Command {
 	input := command.Stdin
 	if len(input) == 0 || len(input) > maxEmbeddedInput || bytes.IndexByte(input, 0) >= 0 {

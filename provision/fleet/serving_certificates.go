@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// requests lists and decides kubelet serving CSRs.
+// requests lists kubelet serving CSRs, and approves or denies them.
 type requests interface {
 	ServingRequests(ctx context.Context) ([]resource.CertificateRequest, error)
 	Decide(ctx context.Context, r resource.CertificateRequest, misfits []string) (done bool, err error)
@@ -32,11 +32,11 @@ type Decision struct {
 func (d Decision) String() string {
 	switch {
 	case d.Unknown:
-		return fmt.Sprintf("%s of %q is left alone: that is no node of the inventory", d.Request, d.User)
+		return fmt.Sprintf("%s from %q is left pending: the requester is not a node in the inventory", d.Request, d.User)
 	case len(d.Misfits) > 0:
-		return fmt.Sprintf("%s of %s is refused: %s", d.Request, d.User, strings.Join(d.Misfits, "; "))
+		return fmt.Sprintf("%s from %s is denied: %s", d.Request, d.User, strings.Join(d.Misfits, "; "))
 	}
-	return fmt.Sprintf("%s of %s is approved of", d.Request, d.User)
+	return fmt.Sprintf("%s from %s is approved", d.Request, d.User)
 }
 
 // DecideRequests approves or denies all pending CSRs. wanted maps each node's user name to its
@@ -74,9 +74,9 @@ func DecideRequests(ctx context.Context, api requests, wanted map[string]resourc
 // cluster.
 const approveTimeout = 2 * time.Minute
 
-// ApproveRequests decides the kubelet serving CSRs of an inventory's nodes. It approves a CSR if
-// its user, groups, names and addresses match the inventory. On error, it still returns the
-// decisions made so far.
+// ApproveRequests approves or denies the kubelet serving CSRs of an inventory's nodes. It approves
+// a CSR if its user, groups, names and addresses match the inventory. On error, it still returns
+// the decisions made so far.
 func (f *Fleet) ApproveRequests(ctx context.Context, p *plan.Plan) ([]Decision, error) {
 	return f.approveWithin(ctx, p, approveTimeout)
 }
@@ -96,7 +96,7 @@ func (f *Fleet) approveWithin(ctx context.Context, p *plan.Plan, limit time.Dura
 		return nil, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("given up after %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
 	defer cancel()
 	return DecideRequests(ctx, client, wanted)
 }

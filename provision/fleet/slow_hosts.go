@@ -41,7 +41,8 @@ func (w *slowHostTracker) begin(host, doing string) (done func()) {
 // maxNamedHosts is how many hosts a notice names.
 const maxNamedHosts = 5
 
-// slow describes the operations that have run for at least than. It returns "" if there are none.
+// slow describes the operations whose duration so far is at least the parameter than. It returns ""
+// if there are none.
 func (w *slowHostTracker) slow(now time.Time, than time.Duration) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

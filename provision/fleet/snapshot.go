@@ -22,15 +22,16 @@ type Snapshot struct {
 	Member   string // the source host
 	Size     int64  // in bytes
 	Revision int64  // 0 if it is not known
-	Version  string // of etcd
+	Version  string // etcd's version
 	// Taken is the time of the member's last write, or zero for a live snapshot.
 	Taken time.Time
-	Seen  int64 // as in archive.Header
+	Seen  int64 // see archive.Header.Seen
 }
 
-// Snapshot takes a snapshot of etcd's leader, or of the member on the host that from names.
-// If from lists several hosts, separated by commas, the member with the latest data is used.
-// A named member that does not answer is read from its disk. Nothing on hosts is changed.
+// Snapshot takes a snapshot of etcd. The parameter from names the host of the member to use; ""
+// selects the leader. If from lists several hosts, separated by commas, the member with the latest
+// data is used. If a named member does not answer, its database is read from disk. No host is
+// changed.
 func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
 	if strings.Contains(from, ",") {
 		return f.latestSnapshot(ctx, strings.Split(from, ","))
@@ -66,23 +67,24 @@ etcdutl version | sed -n 's/^etcdutl version: //p'
 timeout 60 etcdutl snapshot status %[1]s -w fields 2>/dev/null | sed -n 's/^"Revision" : //p' || true
 `
 
-// database reads the database file of a member that is not serving. member is its data directory. A
-// member without quorum writes nothing, and a checksum at the end verifies that.
+// database reads the database file of a member that does not answer. member is its data directory.
+// A member without quorum does not write to the file; a checksum after the read verifies that the
+// file did not change.
 func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	path := member + "/snap/db"
-	said, err := m.Look(ctx, "look at etcd's database", fmt.Sprintf(databaseScript, shell.Quote(path)))
+	said, err := m.Look(ctx, "inspect etcd's database", fmt.Sprintf(databaseScript, shell.Quote(path)))
 	if err != nil {
-		return nil, fmt.Errorf("%s has no data of etcd that can be read: %w", host, err)
+		return nil, fmt.Errorf("%s has no readable etcd data: %w", host, err)
 	}
 	s := &Snapshot{Member: host}
 	lines := append(strings.Split(strings.TrimSpace(said), "\n"), "", "")
 	var written int64
 	if _, err := fmt.Sscan(lines[0], &s.Size, &written); err != nil || s.Size == 0 {
-		return nil, fmt.Errorf("%s: %s: its size is not known: %q", host, path, lines[0])
+		return nil, fmt.Errorf("%s: %s: can't determine the file's size: %q", host, path, lines[0])
 	}
 	s.Taken, s.Version = time.Unix(written, 0).UTC(), lines[1]
 	_, _ = fmt.Sscan(lines[2], &s.Revision) // on error, the revision stays unknown
@@ -129,7 +131,7 @@ func (d *database) fetch() error {
 			return err
 		}
 		if !strings.HasPrefix(said, fmt.Sprintf("%x ", d.block)) {
-			return errors.New(d.machine.Host.Name + ": etcd's database has changed while it was read: stop etcd there first (systemctl stop etcd)")
+			return errors.New(d.machine.Host.Name + ": etcd's database changed while it was being read: stop etcd on that host first (systemctl stop etcd)")
 		}
 		return nil
 	}

@@ -36,8 +36,8 @@ func (f *Fleet) latestSnapshot(ctx context.Context, hosts []string) (*Snapshot, 
 	return latest, nil
 }
 
-// atLoopback reaches a member at its host's loopback address. A member that has been running
-// since before the host's address changed answers only there.
+// atLoopback returns m with its host's loopback address. If the host's address changed after the
+// member started, the member answers only on the loopback address.
 func atLoopback(m cluster.Member) cluster.Member {
 	m.ClientURL = "https://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(plan.EtcdClientPort))
 	return m

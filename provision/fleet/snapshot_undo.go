@@ -12,9 +12,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// maxRevisionBump is the most by which a restore raises the revision above the data that it replaces.
-// Most restores add two bumps. An undo adds these ten and one more, to data that is one bump below
-// the data it replaces.
+// maxRevisionBump is an upper limit for how far a restore raises the revision above that of the
+// replaced data. Most restores add plan.RevisionBump twice. An undo adds it eleven times (this
+// limit plus one), but starts from data that is one plan.RevisionBump below the data that it
+// replaces.
 const maxRevisionBump = 10 * plan.RevisionBump
 
 // UndoError reports why a restore can't be undone.
@@ -42,16 +43,16 @@ type replacedData struct {
 }
 
 // Before returns a snapshot of etcd from before the last restore, from the member with the highest
-// revision. A member that an interrupted restore did not reach is still using that data. All
-// members must answer, because any of them may have the latest data. No host is changed. If there
-// is no such snapshot, the error is an *UndoError.
+// revision. If the restore was interrupted, some members may still be using the old data; they are
+// considered too. All members must answer, because any of them may have the latest data. No host is
+// changed. If there is no such snapshot, the error is an *UndoError.
 func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	hosts := f.HostsWith(inventory.RoleEtcd)
 	found, errs := make([]replacedData, len(hosts)), make([]error, len(hosts))
 	panics.Each(len(hosts), func(i int) { found[i], errs[i] = f.replacedDataOn(ctx, hosts[i]) })
 	if err := cmp.Or(errs...); err != nil {
-		return nil, &UndoError{text: "any member of etcd may have the latest data of before the restoration, and one can't be asked", err: err,
-			hint: "bring it back; or, if it is gone, give its role `etcd` to another host, or to none"}
+		return nil, &UndoError{text: "an etcd member can't be queried, and it may have the latest data from before the restore", err: err,
+			hint: "make the host reachable; if it is permanently lost, move its `etcd` role to another host or remove the role"}
 	}
 	var last replacedData
 	for _, k := range found {
@@ -60,7 +61,7 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 		}
 	}
 	if last.data == nil {
-		return nil, &UndoError{text: "no member of etcd has data of before a restoration", hint: "there was none, or they were deleted since; a backup can be restored: kinstall restore " + f.Inventory.Path + " BACKUP"}
+		return nil, &UndoError{text: "no etcd member has data from before a restore", hint: "either there was no restore, or the data has been deleted; to restore a backup, run: kinstall restore " + f.Inventory.Path + " BACKUP"}
 	}
 	latest := last.data
 	for i, k := range found {
@@ -80,8 +81,8 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	return latest, nil
 }
 
-// replacedDataOn inspects one host. Replaced data is stored under the ID of the cluster that replaced it,
-// which identifies the most recently replaced data.
+// replacedDataOn inspects one host. Replaced data is stored under the ID of the cluster that
+// replaced it. The current cluster ID therefore identifies the most recently replaced data.
 func (f *Fleet) replacedDataOn(ctx context.Context, host string) (k replacedData, err error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {

@@ -48,7 +48,7 @@ func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
 		found.Sessions, found.SessionsNeeded = ssh.SessionsNeeded-needed+spare, ssh.SessionsNeeded
 	}
 	if len(found.Closed) > 0 || found.SessionsNeeded > 0 {
-		result, err := m.read(ctx, ssh.Command{Label: "look at sshd's settings", Script: fmt.Sprintf(sshdSettings, shell.Quote(found.User)), Root: true})
+		result, err := m.read(ctx, ssh.Command{Label: "read sshd's settings", Script: fmt.Sprintf(sshdSettings, shell.Quote(found.User)), Root: true})
 		if err == nil { // without the settings, the advice is more general
 			found.Settings = parseSettings(string(result.Stdout))
 		}

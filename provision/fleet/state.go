@@ -15,7 +15,8 @@ import (
 type StateKeeper struct {
 	mu    sync.Mutex
 	state fact.State
-	// changes counts the changes to the state. written counts those that are stored on the host.
+	// changes counts all changes to the state. written counts the changes that are stored on the
+	// host.
 	changes, written int
 
 	writing sync.Mutex
@@ -29,8 +30,8 @@ func (k *StateKeeper) Load(state fact.State) {
 	k.state.Resources = maps.Clone(state.Resources) // leave the observed facts unchanged
 }
 
-// claim records which cluster and which inventory host the machine is. A machine on which
-// nothing is managed has no name, so it can be reused under another one.
+// claim records the machine's cluster name and host name in the state. If kinstall manages nothing
+// on the machine, the host name is cleared, so that the machine can be reused under another name.
 func (k *StateKeeper) claim(cluster, host string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -98,7 +99,8 @@ func (k *StateKeeper) take() []byte {
 	return k.state.Format()
 }
 
-// with returns a copy of the state with additional records, and the change count without them.
+// with returns a copy of the state that includes the given records. It also returns the current
+// change count, which does not include them.
 func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -110,7 +112,8 @@ func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int
 	return next.state, k.changes
 }
 
-// recorded is called after the result of with has been written to the host.
+// recorded adds the records to the state after the result of the method with has been written to
+// the host.
 func (k *StateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -136,7 +139,8 @@ func (k *StateKeeper) touch() {
 	k.changes++
 }
 
-// Flush claims the host for its cluster, and writes its state if it has changed.
+// Flush writes the host's state if it has changed. The state includes the cluster name and the host
+// name.
 func (m *Machine) Flush(ctx context.Context) error {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()
@@ -158,12 +162,14 @@ func stateWrite(data []byte) FileWrite {
 		Path:    fact.StatePath,
 		Content: data,
 		Own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
-		// The lock is held, so this process has read the existing file, or the file is lost.
+		// No digest check is needed: the lock is held, so this process has read the existing file,
+		// or the file is lost.
 		AnyBefore: true,
 	}
 }
 
-// recordWith is Flush for records that are valid only if the script that writes them succeeds.
+// recordWith is like Flush, for records that are valid only if the script that writes them
+// succeeds.
 func (m *Machine) recordWith(records map[resource.ID]fact.Record, write func(state FileWrite) (ok bool)) {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()

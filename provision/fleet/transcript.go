@@ -9,8 +9,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// ErrAnswer ends a rehearsal when the next command depends on a real response.
-var ErrAnswer = errors.New("what else is run depends on what the host and the cluster answer then")
+// ErrAnswer ends a dry run (see provision.Rehearsal) when the next command depends on a real
+// response.
+var ErrAnswer = errors.New("further commands depend on the responses of the host and the cluster during apply")
 
 // Transcript records the commands sent to a machine, up to its first read.
 type Transcript struct {
@@ -32,8 +33,8 @@ func (t *Transcript) read() (ssh.Result, error) {
 }
 
 // NewRehearsed returns a fleet of one host that records its scripts and is never dialed.
-func NewRehearsed(inv *inventory.Inventory, authorities Authorities, host inventory.Host) (*Fleet, *Transcript) {
-	f, seen := &Fleet{Inventory: inv, Authorities: authorities, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &Transcript{}
+func NewRehearsed(inv *inventory.Inventory, cas Authorities, host inventory.Host) (*Fleet, *Transcript) {
+	f, seen := &Fleet{Inventory: inv, Authorities: cas, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &Transcript{}
 	f.Machines = map[string]*Machine{host.Name: {fleet: f, Host: host, transcript: seen, dialling: semaphore.NewWeighted(1)}}
 	return f, seen
 }

@@ -15,12 +15,12 @@ import (
 
 // ClientTLS returns kinstall's client credentials for the API servers or for etcd, depending on the
 // CA.
-func (f *Fleet) ClientTLS(authority string) (*tls.Config, error) {
+func (f *Fleet) ClientTLS(ca string) (*tls.Config, error) {
 	var groups []string
-	if authority == plan.AuthorityKubernetes {
+	if ca == plan.AuthorityKubernetes {
 		groups = []string{"system:masters"}
 	}
-	return f.Authorities.ClientTLS(authority, plan.EtcdClient, groups, adminLifetime)
+	return f.Authorities.ClientTLS(ca, plan.EtcdClient, groups, adminLifetime)
 }
 
 // Kubernetes returns a client for the API servers on the given control-plane nodes, tunneled

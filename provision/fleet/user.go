@@ -2,8 +2,8 @@ package fleet
 
 import "os"
 
-// User names who runs kinstall, as USER@MACHINE. In a CI job it adds who started the job,
-// because all jobs run as the same user.
+// User returns the user who runs kinstall, as USER@MACHINE. In a CI job, it adds the user who
+// started the job, because all jobs run under the same account.
 func User() string {
 	user := currentUser()
 	if machine, err := os.Hostname(); err == nil {

@@ -20,9 +20,9 @@ const (
 
 // Outdated returns the pods that must be restarted before the next stage of a CA or service account
 // key rotation. Otherwise they would lose access to the API.
-func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.Stage) (cluster.Outdated, error) {
-	ofCertificates := authority == plan.AuthorityKubernetes && next == resource.StageSign
-	ofTokens := authority == plan.AuthorityServiceAccount && next == resource.StageForget
+func (f *Fleet) Outdated(ctx context.Context, ca string, next resource.Stage) (cluster.Outdated, error) {
+	ofCertificates := ca == plan.AuthorityKubernetes && next == resource.StageSign
+	ofTokens := ca == plan.AuthorityServiceAccount && next == resource.StageForget
 	if !ofCertificates && !ofTokens {
 		return cluster.Outdated{}, nil
 	}
@@ -34,7 +34,7 @@ func (f *Fleet) Outdated(ctx context.Context, authority string, next resource.St
 	if ofTokens {
 		return client.BeforeAPIServers(ctx)
 	}
-	certificates, err := f.Authorities.Bytes(authority, resource.PartBundle)
+	certificates, err := f.Authorities.Bytes(ca, resource.PartBundle)
 	if err != nil {
 		return cluster.Outdated{}, err
 	}

@@ -9,14 +9,15 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Command checks the Unless condition twice. Before the command, earlier steps may already
-// have met it. After the command it must hold, or every later plan would repeat the command.
+// Command runs a command, and checks its Unless condition before and after. The first check is
+// needed because earlier steps may already have met the condition. After the command, the condition
+// must be true, or every later plan would repeat the command.
 func Command(ctx context.Context, t *Task, c resource.Command) (fact.Record, error) {
 	script := "sh -ec " + shell.Quote(c.Script) + " >&2\n"
 	if c.Unless != "" {
 		script = fmt.Sprintf(`unless=%s
 if sh -c "$unless" >/dev/null 2>&1; then exit 0; fi
-%ssh -c "$unless" >&2 || { printf 'it has run, and its condition still fails: %%s\n' "$unless" >&2; exit 1; }
+%ssh -c "$unless" >&2 || { printf 'the command ran, but its condition still fails: %%s\n' "$unless" >&2; exit 1; }
 `, shell.Quote(c.Unless), script)
 	}
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, "cd /\numask 022\n"+script)

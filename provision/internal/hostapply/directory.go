@@ -13,17 +13,17 @@ import (
 // Directory creates a directory, or corrects its mode and owner.
 func Directory(ctx context.Context, t *Task, d resource.Directory) (fact.Record, error) {
 	own, dir := d.Own(), shell.Quote(d.Path)
-	script := fmt.Sprintf("umask 022 # for those above it\ninstall -d -m %04[2]o -o %[3]s -g %[4]s -- %[1]s\numask 077\nrelabel %[1]s\n", dir, own.Mode, shell.Quote(own.Owner), shell.Quote(own.Group))
+	script := fmt.Sprintf("umask 022 # for parent directories\ninstall -d -m %04[2]o -o %[3]s -g %[4]s -- %[1]s\numask 077\nrelabel %[1]s\n", dir, own.Mode, shell.Quote(own.Owner), shell.Quote(own.Group))
 	if d.Unit != "" {
 		script = ChangeOwnerScript(d)
 	}
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, script)
 }
 
-// ChangeOwnerScript recursively changes the owner of a service's directory to the service's user. It
-// first stops a service that runs as another user, which would keep creating files. The top
-// directory changes last, so its owner shows that the change is complete. A numeric user or group
-// no longer exists and is not created.
+// ChangeOwnerScript recursively changes the owner of a service's directory to the service's user.
+// It first stops the service if it runs as another user, because it would keep creating files. The
+// top directory changes last, so its owner shows that the change is complete. A numeric user or
+// group stands for an account that no longer exists, and the script does not create it.
 func ChangeOwnerScript(d resource.Directory) string {
 	own := d.Own()
 	return fmt.Sprintf(`dir=%[1]s user=%[2]s group=%[3]s unit=%[4]s
@@ -50,7 +50,7 @@ func labelScript(d resource.Directory) string {
 	}
 	return fmt.Sprintf(`if selinux; then
 	if ! command -v semanage >/dev/null; then
-		echo "SELinux can't be told what $dir is: semanage is missing (dnf install policycoreutils-python-utils)" >&2
+		echo "can't set the SELinux context of $dir: semanage is missing (dnf install policycoreutils-python-utils)" >&2
 		exit 1
 	fi
 	%s	restorecon -R "$dir"

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// EtcdBackup runs the backup script in a subshell, which keeps its variables and its
-// exits apart from those of the script header.
+// EtcdBackup takes an etcd snapshot on the host. The backup script runs in a subshell, so that its
+// variables and exit statements do not affect the script header.
 func EtcdBackup(ctx context.Context, t *Task, b resource.EtcdBackup) (fact.Record, error) {
 	out, err := t.Machine.Output(ctx, t.Label, fmt.Sprintf("(\nset -- %s\n%s)\n", shell.Quote(b.Label), b.Script))
 	if err != nil {
@@ -22,7 +22,7 @@ func EtcdBackup(ctx context.Context, t *Task, b resource.EtcdBackup) (fact.Recor
 	return fact.Record{}, nil
 }
 
-// BackupError is the failure of the snapshot before a risky change.
+// BackupError reports that the etcd snapshot before a risky change failed.
 type BackupError struct{ err error }
 
 func (e *BackupError) Error() string {

@@ -28,7 +28,7 @@ func (t *Task) packageWasMissing(packages []string) bool {
 	})
 }
 
-// RemoveFiles deletes the files of an orphan.
+// RemoveFiles deletes the files of a resource that was removed from the inventory.
 func RemoveFiles(ctx context.Context, t *Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, "rm -f -- "+shell.Join(o.Paths()...)+"\n")
 }

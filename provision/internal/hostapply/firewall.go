@@ -12,8 +12,8 @@ import (
 // FirewallRule inserts an iptables rule at the start of its chain, unless the rule exists.
 func FirewallRule(ctx context.Context, t *Task, r resource.FirewallRule) (fact.Record, error) {
 	rule := shell.Join(r.Rule...)
-	// Another program's chain, such as DOCKER-USER, may not exist yet. Its owner accepts an
-	// existing chain.
+	// Another program's chain, such as DOCKER-USER, may not exist yet. Creating it is safe, because
+	// that program accepts an existing chain.
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 		"%[4]s -w -t %[1]s -n -L %[2]s >/dev/null 2>&1 || %[4]s -w -t %[1]s -N %[2]s\n"+
 			"%[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null || %[4]s -w -t %[1]s -I %[2]s 1 %[3]s\n",

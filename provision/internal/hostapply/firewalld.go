@@ -17,10 +17,11 @@ const (
 	firewalldOldPolicy = "/etc/firewalld/policies/" + resource.FirewalldName + ".xml"
 )
 
-// firewalldReload reloads firewalld. Older versions then flush the rules of all other programs,
-// including those of kube-proxy and pods (https://github.com/firewalld/firewalld/issues/863), so
-// the script restores them at once. If another program has already added rules again, the script
-// restores nothing and leaves the rest to kinstall's periodic repair.
+// firewalldReload reloads firewalld. On reload, older firewalld versions flush the rules of all
+// other programs, including the rules for kube-proxy and pods
+// (https://github.com/firewalld/firewalld/issues/863). The script therefore restores those rules
+// immediately. If another program has already added rules again, the script restores nothing and
+// relies on kinstall's periodic repair.
 const firewalldReload = `rules4=$(iptables-save 2>/dev/null) || rules4=
 rules6=$(ip6tables-save 2>/dev/null) || rules6=
 firewall-cmd --reload >/dev/null

@@ -23,7 +23,7 @@ func PodMTU(ctx context.Context, t *Task, m resource.PodMTU) (fact.Record, error
 # "12: veth1@if2: <...": the port's number and name.
 ports=$(ip -o link show master "$bridge" | sed -n 's/^\([0-9]*\): \([^@:]*\).*/\1 \2/p')
 while read -r number port; do
-	# Pods come and go: a port that is gone meanwhile needs nothing.
+	# Ignore a port whose pod has been deleted in the meantime.
 	[ -z "$port" ] || ip link set dev "$port" mtu "$mtu" || ! ip link show dev "$port" >/dev/null 2>&1
 done <<END
 $ports

@@ -15,8 +15,9 @@ type pkiCopier interface {
 	Copy(c resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error)
 }
 
-// PKICopy keeps the node's recovery key where possible. One rename then replaces the
-// copy, and a crash can't leave a copy without its key.
+// PKICopy writes the encrypted copy of the pki directory to a node. It reuses the node's recovery
+// key if possible. A single rename then replaces the copy, so a crash can't leave a copy without
+// its key.
 func PKICopy(ctx context.Context, t *Task, c resource.PKICopy) (fact.Record, error) {
 	copier, ok := t.Authorities.(pkiCopier)
 	if !ok {

@@ -35,8 +35,9 @@ func Reset(ctx context.Context, t *Task, r resource.Reset) (fact.Record, error) 
 	return fact.Record{}, nil
 }
 
-// ResetScript calls one of resetFunctions for each original, in an order that removes nothing that
-// is still needed. uninstall names the shell function that removes packages; "" keeps them.
+// ResetScript returns a script that restores each original with a function from resetFunctions. The
+// order ensures that nothing is removed while it is still needed. uninstall names the shell
+// function that removes packages; "" keeps the packages.
 func ResetScript(originals []fact.Original, uninstall string) string {
 	var b strings.Builder
 	b.WriteString(resetFunctions)
@@ -97,7 +98,7 @@ stop() {
 		systemctl reset-failed -- "$1" 2>/dev/null || true
 	fi
 }
-rules() { # of kube-proxy, kubelets and CNI plugins
+rules() { # removes the rules of kube-proxy, kubelets and CNI plugins
 	for program in iptables ip6tables; do
 		rules=$("$program-save" 2>/dev/null) || continue
 		case $rules in *KUBE-* | *CNI-* | *FLANNEL-*) ;; *) continue ;; esac
@@ -145,7 +146,7 @@ parameter() { if [ -w "/proc/sys/$1" ]; then printf '%s\n' "$2" >"/proc/sys/$1";
 name_host() { hostname -- "$2"; }
 remove_user() { if getent passwd "$1" >/dev/null; then userdel -- "$1"; fi; }
 remove_group() { if getent group "$1" >/dev/null; then groupdel -- "$1"; fi; }
-uninstall() { # and what came with them, unless something else needs it by now
+uninstall() { # also removes dependencies that no other package needs
 	export DEBIAN_FRONTEND=noninteractive
 	there=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' -- "$@" 2>/dev/null | sed -n 's/^installed //p')
 	if [ -n "$there" ]; then apt-mark auto $there >/dev/null; fi
@@ -154,7 +155,7 @@ uninstall() { # and what came with them, unless something else needs it by now
 		apt-get -q -y -o DPkg::Lock::Timeout=300 purge $(cat "$originals/gone") >&2 </dev/null
 	fi
 }
-uninstall_rpms() { # the same with dnf, whose lists need not be read anew for it
+uninstall_rpms() { # like uninstall, with dnf and its cached metadata
 	there=$(rpm -q --qf '%{NAME}\n' "$@" | grep -v ' ') || return 0
 	dnf -q -C mark remove $there >/dev/null
 	dnf -q -C repoquery --unneeded --qf '%{name}' | sort -u | grep -v -x -F -f "$originals/packages" >"$originals/gone" || true

@@ -39,7 +39,8 @@ func StaticRoutes(ctx context.Context, t *Task, r resource.StaticRoutes) (fact.R
 	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
 }
 
-// staticRoutesScript sets the routes on its standard input and deletes the routes to removes.
+// staticRoutesScript returns a script that sets the routes from its standard input. It then deletes
+// the routes to the destinations in removes.
 func staticRoutesScript(removes []string) string {
 	var b strings.Builder
 	b.WriteString(fleet.ScriptHeader + setRoutes)
@@ -66,8 +67,8 @@ func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 	return b.Bytes()
 }
 
-// RemoveStaticRoutes deletes kinstall's routes through other hosts to the ranges in the state
-// record.
+// RemoveStaticRoutes deletes kinstall's routes to the ranges in the state record. It deletes only
+// routes that go through another host.
 func RemoveStaticRoutes(ctx context.Context, t *Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, removeRoutesScript(o.Record.Ranges))
 }

@@ -36,18 +36,18 @@ func Backup(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error 
 	for _, file := range files {
 		b.WriteString(backupScript(file))
 	}
-	return m.Write(ctx, fleet.Command("keep what is replaced", b.String()))
+	return m.Write(ctx, fleet.Command("back up the files to be replaced", b.String()))
 }
 
-// Restore restores the files of a rolling update. It runs the script first before that, and the
-// script then afterwards.
+// Restore restores the files of a rolling update. The parameters first and then are scripts that
+// run before and after the files are restored.
 func Restore(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
 	var b strings.Builder
 	b.WriteString(first)
 	for _, file := range files {
 		b.WriteString(restoreScript(file))
 	}
-	return m.Script(ctx, "put back "+Paths(files), b.String()+then)
+	return m.Script(ctx, "restore "+Paths(files), b.String()+then)
 }
 
 // RemoveSecretBackups removes the backups of secret files once they are no longer needed.
@@ -73,7 +73,7 @@ func isBinary(file plan.KeptFile) bool {
 // Paths lists the files for an error message.
 func Paths(files []plan.KeptFile) string {
 	if len(files) == 0 { // the member was restarted with unchanged files
-		return "what was there before"
+		return "the previous state"
 	}
 	var paths []string
 	for _, file := range files {
@@ -87,13 +87,14 @@ func Paths(files []plan.KeptFile) string {
 	return strings.Join(paths, ", ")
 }
 
-// backupScript backs up one file, unless the existing backup is the last known good version. In that
-// case the current file may come from a run that ended before its health check.
+// backupScript backs up one file, unless the existing backup is the last known good version. That
+// backup must be kept, because the current file may come from a run that ended before its health
+// check.
 func backupScript(file plan.KeptFile) string {
 	copied := BackupPath + file.Path
 	how := "cp -fp -- " + shell.Quote(file.Path) + ` "$copied.new"`
 	if isBinary(file) {
-		// A hard link is free if both paths are on one file system.
+		// A hard link needs no disk space, but works only within one file system.
 		how = "rm -f -- \"$copied.new\"; ln -- " + shell.Quote(file.Path) + ` "$copied.new" 2>/dev/null || ` + how
 	}
 	return fmt.Sprintf(`copied=%[1]s kept=
@@ -121,11 +122,11 @@ if [ -n "$kept" ] && { [ "$kept" = %[2]s ] || [ "$kept" = %[3]s ]; }; then
 	sync -- "$tmp"; mv -fT -- "$tmp" %[5]s; relabel %[5]s; sync -- %[6]s
 	tmp=
 elif [ -n "$now" ] && [ "$now" = %[2]s ]; then
-	: # it is what served last, and the copy is of a version before
+	: # the file is the last known good version, and the backup is older
 elif [ -z %[3]s ]; then
 	rm -f -- %[5]s
 else
-	echo "$copied is not what was replaced (SHA-256 ${kept:-none: it is not there})" >&2
+	echo "$copied is not a backup of the replaced file (SHA-256 ${kept:-none: the file is missing})" >&2
 	exit 1
 fi
 `, shell.Quote(BackupPath+file.Path), shell.Quote(file.Served), shell.Quote(file.Found),

@@ -30,14 +30,14 @@ const oldPodTimeout = 40
 // Only pods with a log directory of this host's kubelet are considered, because a machine may
 // contain other hosts with their own kubelets.
 func FindOldPodScript(p resource.StaticPod, system string) string {
-	return fmt.Sprintf(`# The cgroup of the pod that runs now: the parent of its container's.
+	return fmt.Sprintf(`# Find the running pod's cgroup, which is the parent of its container's cgroup.
 pod=
 for old in $(pidof %[1]s 2>/dev/null || true); do
 	if [ -n "$pod" ] || ! [ -r %[2]s/proc/"$old"/cgroup ]; then continue; fi
 	while IFS=: read -r id controllers cgroup; do
 		case $cgroup in *kubepods*/*) ;; *) continue ;; esac
 		for logs in %[2]s/var/log/pods/*_%[1]s-*_*; do
-			# cgroupfs ends the pod's own with its UID, systemd with .slice behind it.
+			# The cgroup's name ends with the pod UID (cgroupfs driver), or with UID.slice (systemd driver).
 			case ${cgroup%%/*}/ in *pod"${logs##*_}"/ | *pod"${logs##*_}".slice/) ;; *) continue ;; esac
 			for at in "$controllers" "${controllers#name=}" ''; do
 				if [ -z "$pod" ] && [ -d %[2]s/sys/fs/cgroup/"$at${cgroup%%/*}" ]; then pod=%[2]s/sys/fs/cgroup/$at${cgroup%%/*}; fi
@@ -51,8 +51,8 @@ done
 // ReplacePodScript returns a script that waits for the old pod to end, and then makes the kubelet
 // start the new pod at once.
 func ReplacePodScript(p resource.StaticPod) string {
-	// Use the naming scheme of temporary (see fleet.ScriptHeader), so that the next run removes the
-	// file if the host loses power between the two renames.
+	// Name the file as the shell function "temporary" does (see fleet.ScriptHeader). If the host
+	// loses power between the two renames, the next run then removes the file.
 	aside := shell.Quote(fleet.StagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
 	return fmt.Sprintf(`if [ -n "$pod" ]; then
 	place
@@ -60,7 +60,7 @@ func ReplacePodScript(p resource.StaticPod) string {
 	while [ -d "$pod" ] && [ "$waited" -lt %[1]d ]; do sleep 0.1; waited=$((waited+1)); done
 	if [ ! -d "$pod" ]; then
 		aside=%[3]s
-		trap '' HUP INT TERM # the manifest is not to stay away
+		trap '' HUP INT TERM # the manifest must always be moved back
 		mv -fT -- %[2]s "$aside"
 		mv -fT -- "$aside" %[2]s
 	fi

@@ -38,9 +38,9 @@ func SELinuxScript(a resource.Allowed) string {
 // it misses a file that was restored with its old modification time.
 const DaemonReload = "systemctl daemon-reload || exit\n"
 
-// DaemonReloadForNewUnit is DaemonReload for a unit that did not exist when the host was observed. It skips
-// daemon-reload if systemd has already loaded the unit's current files, because a reload with a
-// dozen generators costs as much as starting the unit.
+// DaemonReloadForNewUnit is like DaemonReload, for a unit that did not exist when the host was
+// observed. It skips daemon-reload if systemd has already loaded the unit's current files. With a
+// dozen systemd generators, a reload takes as long as starting the unit.
 func DaemonReloadForNewUnit(unit string) string {
 	started := ""
 	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
@@ -54,9 +54,10 @@ done
 [ "$known" = 3 ] || %s`, shell.Quote(unit), DaemonReload)
 }
 
-// RestartScript enables a unit, runs the script read to reload unit files, and runs verb on the
-// unit: "restart", "reload-or-restart", or "" for nothing. It exits explicitly on errors, because
-// set -e has no effect when the script is used as a condition.
+// RestartScript returns a script that enables a unit, reloads the unit files with the script in
+// read, and runs verb on the unit. verb is "restart", "reload-or-restart", or "" for no action. The
+// script exits explicitly on errors, because set -e has no effect when the script is used as a
+// condition.
 func RestartScript(unit, verb string, noBlock bool, read string) string {
 	name, block := shell.Quote(unit), ""
 	if noBlock {
@@ -118,14 +119,14 @@ fi
 	for container in $(cat /run/kinstall-stopped-containers); do
 		if docker container inspect "$container" >/dev/null 2>&1 && ! docker start "$container" >/dev/null; then lost="$lost $container"; fi
 	done
-	if [ -n "$lost" ]; then echo "containers that do not start again:$lost" >&2; exit 1; fi
+	if [ -n "$lost" ]; then echo "containers that failed to restart:$lost" >&2; exit 1; fi
 	rm -f /run/kinstall-stopped-containers
 fi
 `
 	// BridgeCheck verifies that Docker's bridge has the configured address.
 	BridgeCheck = `case "$(ip -o -4 addr show dev %[1]s) " in
 *" "%[2]s" "*) ;;
-*) echo "%[1]s has not got the address "%[2]s >&2; exit 1 ;;
+*) echo "%[1]s does not have the address "%[2]s >&2; exit 1 ;;
 esac
 `
 )
