@@ -19,32 +19,34 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// ErrStale says that a release, or the output of its chart, is not what the plan showed.
+// ErrStale means that a release, or the output of its chart, has changed since the plan was made.
 var ErrStale = errors.New("changed since the plan was made")
 
-// maxHistory is how many revisions are kept, as with the helm command.
+// maxHistory is the number of revisions to keep. The helm command has the same default.
 const maxHistory = 10
 
-// Controls are the caller's part in an operation.
+// Controls are the callbacks with which the caller restricts and monitors a Helm operation.
 type Controls struct {
-	// MayDelete reports whether Helm may delete a live object that has left the release.
+	// MayDelete reports whether Helm may delete a live object that is no longer part of the
+	// release.
 	MayDelete func(live *unstructured.Unstructured) bool
 	// CheckHook is called repeatedly while a hook runs. An error ends the wait.
 	CheckHook func(ctx context.Context, hook *unstructured.Unstructured) error
 }
 
-// options select what run does.
+// options select the operation that Chart.run performs.
 type options struct {
 	upgrade   bool
 	dryRun    action.DryRunStrategy
 	skipHooks bool
 }
 
-// longerThanAnyWait is Helm's timeout. The caller's context ends each wait before that.
+// longerThanAnyWait is the timeout that is passed to Helm. It never expires, because the caller's
+// context ends each wait earlier.
 const longerThanAnyWait = 1000 * time.Hour
 
-// run is `helm install` or `helm upgrade` without --wait. Like kinstall's own objects, the
-// chart wins over changes that were made by hand; the plan has shown them.
+// run is the equivalent of `helm install` or `helm upgrade` without --wait. It overwrites manual
+// changes, as kinstall does for its own objects. The plan has already shown those changes.
 func (c *Chart) run(config *action.Configuration, o options) (*release.Release, error) {
 	loaded, err := c.newChart()
 	if err != nil {
@@ -68,8 +70,8 @@ func (c *Chart) run(config *action.Configuration, o options) (*release.Release, 
 	return revision, err
 }
 
-// connect completes a configuration. Release records are written even after ctx has ended,
-// so that an interrupted operation is recorded as failed.
+// connect adds the cluster clients and the release storage to config. Release records are written
+// even after ctx has ended, so that an interrupted operation is recorded as failed.
 func (c *Client) connect(ctx context.Context, config *action.Configuration, namespace string, controls Controls) error {
 	cluster, err := c.getter(ctx)
 	if err != nil {
@@ -83,7 +85,8 @@ func (c *Client) connect(ctx context.Context, config *action.Configuration, name
 	return nil
 }
 
-// latest returns the latest revision, or nil. It fails if that is not the one that the plan saw.
+// latest returns the latest revision, or nil. It returns ErrStale if that revision or its status
+// has changed since the plan.
 func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*release.Release, error) {
 	history, err := c.history(ctx, namespace, name)
 	switch {
@@ -95,8 +98,8 @@ func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*
 	return history[0], nil
 }
 
-// Apply carries out a planned installation or upgrade, and returns the new fingerprint and
-// objects. It fails with ErrStale, before any change, if Helm renders other objects than planned.
+// Apply performs a planned installation or upgrade, and returns the new fingerprint and objects. If
+// the rendered objects differ from the planned ones, it changes nothing and returns ErrStale.
 func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerprint string, objects []Object, err error) {
 	chart, secrets := p.chart, p.secrets()
 	defer func() { err = secrets.Error(err) }()
@@ -111,12 +114,12 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	switch {
 	case last == nil:
 	case isPlaceholder(last) && p.Action == fact.Install:
-		// Helm installs only over a failed revision. The placeholder stays until that has
-		// succeeded, so that another attempt skips the hooks, too.
+		// Helm installs over an existing revision only if its status is failed. Keep the
+		// placeholder until the installation succeeds, so that a retry also skips the hooks.
 		last.Info.Status = status.StatusFailed
 		err = config.Releases.Update(last)
 	case last.Info.Status.IsPending() || last.Info.Status == status.StatusUninstalling:
-		// The process was killed. Helm refuses to continue from this status.
+		// An earlier Helm operation was killed. Helm refuses to continue from this status.
 		last.SetStatus(status.StatusFailed, "Interrupted")
 		err = config.Releases.Update(last)
 	}
@@ -132,7 +135,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		if err != nil {
 			return err
 		}
-		for _, o := range slices.Concat(objects, hookObjects(hooks)) { // with their real generated values
+		for _, o := range slices.Concat(objects, hookObjects(hooks)) { // these objects have the actual generated values
 			secrets.AddSecret(o.Object)
 			p.Credentials.AddSecretCredentials(o.Object)
 		}
@@ -145,7 +148,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	if err != nil {
 		return "", nil, err
 	}
-	if p.placeholder { // a rollback to it would delete every object
+	if p.placeholder { // a rollback to the placeholder would delete every object
 		if _, err := config.Releases.Delete(chart.Name, 1); err != nil && !errors.Is(err, driver.ErrReleaseNotFound) {
 			return "", nil, err
 		}
@@ -153,7 +156,8 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	return p.fingerprint(revision, objects).String(), objects, nil
 }
 
-// checkedDriver inspects a new revision. Helm stores it before it changes anything else.
+// checkedDriver validates a new revision before storing it. Helm stores the revision before it
+// changes anything else, so a failed check leaves the cluster unchanged.
 type checkedDriver struct {
 	driver.Driver
 	check func(*release.Release) error
@@ -169,7 +173,7 @@ func (d checkedDriver) Create(key string, r anyrelease.Releaser) error {
 	return d.Driver.Create(key, r)
 }
 
-// Uninstall carries out a plan of PlanUninstall.
+// Uninstall executes a plan from PlanUninstall.
 func (c *Client) Uninstall(ctx context.Context, p *Plan, namespace, name string, runHooks bool, controls Controls) error {
 	if _, err := c.latest(ctx, p, namespace, name); err != nil {
 		return err

@@ -1,5 +1,4 @@
-// Package helm installs, upgrades and uninstalls Helm releases with Helm's own pkg/action,
-// and tells beforehand what that would do.
+// Package helm plans, installs, upgrades and uninstalls Helm releases with Helm's own pkg/action.
 package helm
 
 import (
@@ -37,8 +36,8 @@ type Chart struct {
 	ValuesDigest    string
 
 	kubernetes  string
-	groups      []string // that a template may test for or look up
-	apiVersions []string // of those groups, as GROUP/VERSION and GROUP/VERSION/KIND
+	groups      []string // API groups that a template may test for or look up
+	apiVersions []string // versions of these groups, as GROUP/VERSION and GROUP/VERSION/KIND
 	files       []*archive.BufferedFile
 	crdFiles    []chart.CRD
 	values      []byte // JSON
@@ -60,18 +59,18 @@ const valuesRemedy = "Correct values or values_files; `helm show values CHART` l
 func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 	loaded, err := loadPath(path)
 	if err != nil {
-		return nil, &InputError{err, "Name the .tgz that `helm pull` downloads, or a chart's folder. It may have 100 MiB unpacked, and 5 MiB a file."}
+		return nil, &InputError{err, "Specify the .tgz that `helm pull` downloads, or a chart's folder. The limits are 100 MiB unpacked and 5 MiB per file."}
 	}
 	for _, d := range loaded.Metadata.Dependencies {
 		if !slices.ContainsFunc(loaded.Dependencies(), func(c *chart.Chart) bool { return c.Name() == d.Name }) {
-			return nil, &InputError{fmt.Errorf("it needs the chart %s, which is not in its folder charts", d.Name), "Run `helm dependency build` in the chart's folder."}
+			return nil, &InputError{fmt.Errorf("it depends on the chart %s, which is missing from its charts folder", d.Name), "Run `helm dependency build` in the chart's folder."}
 		}
 	}
 	if loaded.Metadata.Type == "library" {
-		return nil, &InputError{errors.New("it is a library chart, which can't be installed"), "Name a chart that uses it."}
+		return nil, &InputError{errors.New("it is a library chart, which can't be installed"), "Specify a chart that uses it."}
 	}
 	if wanted := loaded.Metadata.KubeVersion; wanted != "" && !chartutil.IsCompatibleRange(wanted, "v"+kubernetes) {
-		return nil, &InputError{fmt.Errorf("it is for Kubernetes %s, and the cluster has %s", wanted, kubernetes), "Use another version of the chart."}
+		return nil, &InputError{fmt.Errorf("it requires Kubernetes %s, but the cluster has %s", wanted, kubernetes), "Use another version of the chart."}
 	}
 	if err := chartutil.ValidateReleaseName(a.Name); err != nil {
 		return nil, &InputError{err, "Give the add-on a shorter name."}
@@ -124,7 +123,8 @@ func digest(parts ...[]byte) string {
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// valuesOf merges an add-on's values as `helm install -f` does. The inventory's own come last.
+// valuesOf merges an add-on's values as `helm install -f` does. Values in the inventory override
+// the values files.
 func valuesOf(a *inventory.Addon) ([]byte, error) {
 	own, err := yaml.Marshal(a.Values)
 	if err != nil {
@@ -180,8 +180,9 @@ func (c *Chart) newChart() (*chart.Chart, error) {
 	return loaded, nil
 }
 
-// remoteSchema matches a values.schema.json that Helm would complete by a download. Such a
-// schema is not checked, so that no chart makes kinstall connect to another server.
+// remoteSchema matches a values.schema.json that refers to a remote schema, which Helm would
+// download. Values are not validated against such a schema, so that a chart can't make kinstall
+// connect to another server.
 var remoteSchema = regexp.MustCompile(`"\$(ref|dynamicRef|recursiveRef)"\s*:\s*"[^#]|"\$schema"\s*:\s*"https?:[\\/]+([^\\/j]|j[^s])`)
 
 func eachChart(c *chart.Chart, visit func(*chart.Chart)) {
@@ -191,9 +192,9 @@ func eachChart(c *chart.Chart, visit func(*chart.Chart)) {
 	}
 }
 
-// findAPIVersions collects the text that looks like an API version, except for the apiVersion of
-// objects. Helm does not report which capabilities a template reads, but a template can only
-// test for one that the chart or the values name.
+// findAPIVersions collects all text that looks like an API version, except the apiVersion field of
+// objects. Helm does not report which capabilities a template reads. However, a template can only
+// test for an API version that appears in the chart or in the values.
 func (c *Chart) findAPIVersions(loaded *chart.Chart) {
 	versions, groups := map[string]bool{}, map[string]bool{}
 	separates := func(r rune) bool {
@@ -224,7 +225,7 @@ func (c *Chart) findAPIVersions(loaded *chart.Chart) {
 	c.apiVersions, c.groups = slices.Sorted(maps.Keys(versions)), slices.Sorted(maps.Keys(groups))
 }
 
-// Groups returns the API groups that a chart may test for, and those of some of its objects.
+// Groups returns the API groups that the chart may test for, and the groups of the given objects.
 func (c *Chart) Groups(objects ...Object) []string {
 	groups := slices.Clone(c.groups)
 	for _, o := range objects {

@@ -33,7 +33,8 @@ import (
 // `helm rollback` have no conflicts with kinstall.
 const FieldManager = "helm"
 
-// Helm has only a global variable for this; its default is the name of the executable.
+// Helm takes the field manager only from a global variable, which defaults to the name of the
+// executable.
 var setFieldManager = sync.OnceFunc(func() { kube.ManagedFieldsManager = FieldManager })
 
 // Client manages the releases of one cluster.
@@ -43,7 +44,8 @@ type Client struct {
 	metadata metadata.Interface
 }
 
-// NewClient makes no connection. It reads no kubeconfig file and no environment variable.
+// NewClient returns a Client without connecting. It reads no kubeconfig file and no environment
+// variable.
 func NewClient(config *rest.Config) (*Client, error) {
 	setFieldManager()
 	secrets, err := coreclient.NewForConfig(config)
@@ -54,7 +56,7 @@ func NewClient(config *rest.Config) (*Client, error) {
 	return &Client{config, secrets, objects}, err
 }
 
-// APIVersions returns what templates see as .Capabilities.APIVersions, sorted.
+// APIVersions returns the sorted value of .Capabilities.APIVersions for templates.
 func (c *Client) APIVersions(ctx context.Context) ([]string, error) {
 	g, err := c.getter(ctx)
 	if err != nil {
@@ -73,8 +75,8 @@ func (c *Client) storage(namespace string) *storage.Storage {
 	return store
 }
 
-// history returns the revisions whose objects may be on the cluster, the latest first: the
-// deployed one, and the failed ones after it. It does not download the older ones.
+// history returns the revisions whose objects may be on the cluster, latest first. These are the
+// deployed revision and any failed revisions after it. Older revisions are not downloaded.
 func (c *Client) history(ctx context.Context, namespace, name string) ([]*release.Release, error) {
 	list, err := c.metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace(namespace).
 		List(ctx, metav1.ListOptions{LabelSelector: labels.Set{"owner": "helm", "name": name}.String()})

@@ -17,8 +17,8 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// guardedClient is Helm's Kubernetes client, except that it deletes only what the plan
-// showed, and stops waiting for a hook that can't finish.
+// guardedClient wraps Helm's Kubernetes client. It deletes only objects whose deletion the plan
+// showed, and it stops waiting for a hook that can't finish.
 type guardedClient struct {
 	kube.Interface
 	Controls
@@ -26,8 +26,8 @@ type guardedClient struct {
 	helm *kube.Client
 }
 
-// Build leaves validation to the API server. Helm passes validate=false for stored
-// manifests; there, an API version that the cluster no longer serves must not block the release.
+// Build leaves validation to the API server. Helm passes validate=false for stored manifests. In
+// those manifests, an API version that the cluster no longer serves must not block the release.
 func (g *guardedClient) Build(manifest io.Reader, validate bool) (kube.ResourceList, error) {
 	list, err := g.Interface.Build(manifest, false)
 	if !validate {
@@ -116,7 +116,7 @@ func (w hookWaiter) WatchUntilReady(list kube.ResourceList, timeout time.Duratio
 	if w.ctx.Err() != nil {
 		return err
 	}
-	return errors.Join(err, w.check(w.ctx, list)) // for the log of a hook that failed
+	return errors.Join(err, w.check(w.ctx, list)) // adds the log of the failed hook
 }
 
 func (w hookWaiter) check(ctx context.Context, list kube.ResourceList) error {

@@ -42,7 +42,8 @@ func SameName(a, b *unstructured.Unstructured) bool {
 	return a.GetName() == b.GetName() && a.GetNamespace() == b.GetNamespace() && a.GroupVersionKind().GroupKind() == b.GroupVersionKind().GroupKind()
 }
 
-// MarkGenerated returns the first object with redact.Generated wherever the second differs.
+// MarkGenerated returns first, with redact.Generated in place of every value that differs in
+// second.
 func MarkGenerated(first, second *unstructured.Unstructured) *unstructured.Unstructured {
 	marked, _ := markGenerated(first.Object, second.Object).(map[string]any)
 	return &unstructured.Unstructured{Object: marked}
@@ -140,7 +141,7 @@ func parse(manifest string) ([]Object, error) {
 		case *unstructured.Unstructured:
 			objects = append(objects, Object{Unstructured: found})
 		}
-		if err != nil { // which would quote the document
+		if err != nil { // the original error would quote the document
 			return nil, errors.New(strings.TrimSpace(source) + ": a document has no kind, or is not an object")
 		}
 	}
@@ -188,8 +189,8 @@ type hook struct {
 	events []release.HookEvent
 }
 
-// hooksOf returns the hooks of a revision in the order in which Helm runs them. Tests are
-// left out: only `helm test` runs those.
+// hooksOf returns the hooks of a revision in the order in which Helm runs them. It omits test
+// hooks, which only `helm test` runs.
 func hooksOf(r *release.Release) ([]hook, error) {
 	var hooks []hook
 	for _, h := range slices.SortedStableFunc(slices.Values(r.Hooks), func(a, b *release.Hook) int {
@@ -212,7 +213,7 @@ func hooksOf(r *release.Release) ([]hook, error) {
 	return hooks, nil
 }
 
-// hooksFor lists the hooks that run for some events, event by event.
+// hooksFor lists the hooks that run for the given events, grouped by event.
 func hooksFor(hooks []hook, events ...release.HookEvent) []fact.Hook {
 	var listed []fact.Hook
 	for _, event := range events {
@@ -233,8 +234,8 @@ func hookObjects(hooks []hook) []Object {
 	return objects
 }
 
-// DefinedVersions returns the API versions that the CRDs among some objects serve, as
-// GROUP/VERSION and GROUP/VERSION/KIND.
+// DefinedVersions returns the API versions that the CRDs in objects serve, as GROUP/VERSION and
+// GROUP/VERSION/KIND.
 func DefinedVersions(objects []Object) []string {
 	var defined []string
 	for _, o := range objects {

@@ -15,17 +15,18 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Plan is what Helm would do to a release.
+// Plan describes the operation that Helm would perform on a release.
 type Plan struct {
 	fact.ReleaseOperation
-	CRDs []Object // of the crds folders. The caller applies them before Apply.
-	// Objects are those of the new revision, or of the stored one if there is no operation.
+	CRDs []Object // from the crds folders; the caller applies them before Apply
+	// Objects are the objects of the new revision, or of the stored revision if there is no
+	// operation.
 	Objects []Object
 	// HookObjects are the objects of all hooks, whether or not they run now.
 	HookObjects []Object
 	// Stored are the objects of the revisions that an operation replaces, the latest first.
 	Stored []Object
-	// ClientSide is true if the latest revision was not applied on the server, as in Helm 3.
+	// ClientSide is true if the latest revision did not use server-side apply, as in Helm 3.
 	ClientSide bool
 	// Credentials are the passwords and tokens in the values and Secrets, old and new.
 	Credentials redact.Set
@@ -36,13 +37,13 @@ type Plan struct {
 	skipHooks   bool
 }
 
-// isPlaceholder recognizes the record that earlier versions of kinstall wrote for a chart
-// whose objects they applied themselves. It has no manifest.
+// isPlaceholder reports whether r is a release record without a manifest from an earlier version of
+// kinstall. Those versions applied a chart's objects without Helm.
 func isPlaceholder(r *release.Release) bool {
 	return r.Manifest == "" && strings.HasPrefix(r.Info.Description, "Applied by kinstall")
 }
 
-// RenderError says that a chart could not be rendered for the cluster as it is now.
+// RenderError means that a chart could not be rendered for the current state of the cluster.
 type RenderError struct{ error }
 
 // Plan compares a chart and its values with the stored release. It changes nothing.
@@ -76,7 +77,8 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	}
 	switch {
 	case p.placeholder && sameInputs:
-		// Rendered as an installation, like the objects that exist. Its hooks have run.
+		// Render the chart as an installation, because the existing objects were rendered that way.
+		// The hooks have already run.
 		p.skipHooks, p.Reason = true, "the objects become a Helm release; none is recreated"
 	case sameInputs && history[0].Info.Status == status.StatusDeployed:
 		if current, err := p.keepIfCurrent(history[0], r, verified); current || err != nil {
@@ -94,7 +96,7 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	return p, nil
 }
 
-// read takes what the stored revisions say.
+// read fills in the plan from the stored revisions.
 func (p *Plan) read(history []*release.Release) error {
 	for i, r := range history {
 		if i == 0 {
@@ -136,8 +138,9 @@ func (p *Plan) secrets() redact.Set {
 	return all
 }
 
-// keepIfCurrent completes a plan without an operation, unless the chart's files have changed, or
-// other APIs make the chart render something else than the deployed revision.
+// keepIfCurrent reports whether the deployed revision is up to date, and then completes the plan
+// without an operation. The revision is outdated if the chart's files have changed, or if changed
+// APIs make the chart render different objects.
 func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified string) (bool, error) {
 	hooks, err := hooksOf(deployed)
 	if err != nil {
@@ -166,13 +169,14 @@ func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified str
 	return true, nil
 }
 
-// fingerprint records that a manifest was rendered from a chart's files, with some APIs.
+// fingerprint holds the digests of a manifest, and of the chart files and APIs that it was rendered
+// from.
 type fingerprint struct{ manifest, chart, apis string }
 
 func (f fingerprint) String() string { return f.manifest + "." + f.chart + "." + f.apis }
 
-// fingerprint counts only the APIs that the chart may test for. The release's own CRDs don't count:
-// they are missing when it is installed, and present ever after.
+// fingerprint includes only the APIs that the chart may test for. It excludes the release's own
+// CRDs, because they are missing before the installation and present after it.
 func (p *Plan) fingerprint(r *release.Release, objects []Object) fingerprint {
 	groupOf := func(version string) string {
 		group, _, _ := strings.Cut(version, "/")
@@ -206,7 +210,7 @@ func (p *Plan) propose(found *rendering, upgrade bool) {
 	p.addCredentials(slices.Concat(p.Objects, p.HookObjects))
 }
 
-// PlanUninstall tells what uninstalling a release would do. It changes nothing.
+// PlanUninstall plans the uninstallation of a release. It changes nothing.
 func (c *Client) PlanUninstall(ctx context.Context, namespace, name string) (*Plan, error) {
 	history, err := c.history(ctx, namespace, name)
 	p := &Plan{Credentials: redact.Set{}}

@@ -115,9 +115,10 @@ func (r renderer) later() renderer {
 	return r
 }
 
-// differsFrom names an object or hook that the chart renders differently from a stored revision,
-// or returns "". It ignores generated values, and everything that depends on lookup: a chart that
-// looks up its own Secret renders one checksum at installation, and another ever after.
+// differsFrom names an object or hook that the chart renders differently from a stored revision, or
+// returns "". It ignores generated values and everything that depends on lookup. For example, a
+// chart that looks up its own Secret renders one checksum at installation and a different checksum
+// afterwards.
 func (r renderer) differsFrom(stored []Object) (string, error) {
 	online, err := r.once()
 	if err != nil {
@@ -154,11 +155,10 @@ func (r renderer) differsFrom(stored []Object) (string, error) {
 // it had called lookup. The chart may work on the cluster.
 var ErrNeedsCluster = errors.New("it reads objects from the cluster")
 
-// Preview renders a chart without a cluster and without any connection. It assumes the
-// built-in APIs and the chart's own CRDs. If the chart refuses that, it assumes every API
-// that the chart mentions, because another add-on may install it.
-//
-// The error is an *InputError, or it matches ErrNeedsCluster.
+// Preview renders a chart without a cluster and without any connection. It assumes the built-in
+// APIs and the chart's own CRDs. If rendering fails, it also assumes every API that the chart
+// mentions, because another add-on may install that API. The error is an *InputError, or it matches
+// ErrNeedsCluster.
 func (c *Chart) Preview() (*Plan, error) {
 	crds, err := c.CRDs()
 	if err != nil {

@@ -41,7 +41,7 @@ type Key struct {
 	External bool `json:"external,omitempty"`
 }
 
-// Describe names an entry for people: "the etcd CA".
+// Describe returns an entry's name for messages, such as "the etcd CA".
 func Describe(name string) string {
 	if key, ok := strings.CutPrefix(name, EncryptionPrefix); ok {
 		return fmt.Sprintf("the encryption key %q", key)

@@ -14,7 +14,8 @@ import (
 type Record struct {
 	// Cluster identifies the cluster. It is derived from its first keys and never changes.
 	Cluster string `json:"cluster"`
-	// Generation counts the changes. Where nodes disagree, the highest one is current.
+	// Generation counts the changes. If nodes disagree, the record with the highest generation is
+	// current.
 	Generation int `json:"generation"`
 	Keys       Set `json:"keys"`
 	// Earlier lists the digests that each entry had before, oldest first.
@@ -74,7 +75,8 @@ func moveLast(list []string, item string) []string {
 func (r Record) Equal(other Record) bool { return string(encode(r)) == string(encode(other)) }
 
 // Latest returns the index of the current record among the records of several nodes, or -1 for an
-// empty list. A record from another cluster loses to the majority, regardless of its generation.
+// empty list. If the records belong to different clusters, the cluster with the most records is
+// chosen, regardless of generation.
 func Latest(records []Record) int {
 	rank := func(r Record) []int {
 		sameCluster, identical := 0, 0
@@ -112,7 +114,7 @@ const (
 // Usable reports whether hosts may receive an entry with this relation.
 func (r Relation) Usable() bool { return r == Current || r == Newer }
 
-// Compare relates an entry of a pki directory to the record.
+// Compare returns the Relation of a pki directory's entry to the record.
 func (r Record) Compare(name string, local Key) Relation {
 	current, recorded := r.Keys[name]
 	switch {
@@ -154,8 +156,8 @@ func (r Record) Foreign(local Set) bool {
 	return foreign
 }
 
-// Retire returns the record without an entry that the hosts no longer use, and marks the entry's
-// keys as retired. This is needed after a rotation by an older kinstall that keeps no record.
+// Retire returns the record without the named entry, and marks the entry's keys as retired unless
+// they are in inUse. This is needed after a rotation by an older kinstall that keeps no record.
 func (r Record) Retire(name string, inUse []string) Record {
 	r.Retired = slices.Clone(r.Retired)
 	for _, key := range r.Keys[name].Trusted {
@@ -193,7 +195,7 @@ func (h Header) Line() string {
 	return headerPrefix + string(encode(h)) + "\n"
 }
 
-// ParseHeader decodes what Line returns.
+// ParseHeader decodes the output of Line.
 func ParseHeader(line string) (Header, error) {
 	var h Header
 	text, ok := strings.CutPrefix(line, headerPrefix)

@@ -35,8 +35,8 @@ func SecretChange(old, changed map[string]any) (shownOld, shownChanged map[strin
 	return hide(old, changed, before), hide(changed, old, after)
 }
 
-// hide also hides annotations, because kubectl and other tools store a copy of the whole
-// object there.
+// hide redacts a Secret's values. It also redacts the annotations, because kubectl and other tools
+// store a copy of the whole object there.
 func hide(secret, other map[string]any, differs string) map[string]any {
 	if !isSecret(secret) {
 		return secret
@@ -83,7 +83,8 @@ type Set map[string]bool
 const (
 	// shortest is the length below which hiding a string would garble unrelated text.
 	shortest = 4
-	// shortestPart is that limit for a part of a field, as in "postgres://user:PASSWORD@db".
+	// shortestPart is the minimum length for hiding a string inside a longer field, as in
+	// "postgres://user:PASSWORD@db".
 	shortestPart = 8
 )
 
