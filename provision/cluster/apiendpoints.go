@@ -7,7 +7,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// OtherAPIEndpoints returns the addresses behind the Service "kubernetes" that are not among the given ones.
+// OtherAPIEndpoints returns the endpoint addresses of the Service "kubernetes" that are not in
+// expected.
 func (c *Client) OtherAPIEndpoints(ctx context.Context, expected []string) ([]string, error) {
 	endpointSlices, err := c.endpointSlices(ctx, metav1.NamespaceDefault, "kubernetes")
 	var others []string

@@ -78,12 +78,12 @@ func (i Instance) ready(ctx context.Context, check func(context.Context, []*x509
 		return nil
 	}
 	if response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden {
-		return fmt.Errorf("/readyz says %s: %w", response.Status, errNotAuthorized)
+		return fmt.Errorf("/readyz returned %s: %w", response.Status, errNotAuthorized)
 	}
 	if missing := failedChecks(response.Body); missing != "" {
 		return fmt.Errorf("waiting for %s", missing)
 	}
-	return fmt.Errorf("/readyz says %s", response.Status)
+	return fmt.Errorf("/readyz returned %s", response.Status)
 }
 
 // failedChecks lists the checks of /readyz that did not pass, as in
@@ -123,7 +123,7 @@ func Healthz(ctx context.Context, dial DialFunc, url string) error {
 		return nil
 	}
 	if failed := failedChecks(response.Body); failed != "" {
-		return fmt.Errorf("%s says %s: %s", url, response.Status, failed)
+		return fmt.Errorf("%s returned %s: %s", url, response.Status, failed)
 	}
-	return fmt.Errorf("%s says %s", url, response.Status)
+	return fmt.Errorf("%s returned %s", url, response.Status)
 }

@@ -51,8 +51,8 @@ func cordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// uncordon adds to a patch the removal of kinstall's cordon for the given reason. It also removes
-// an annotation that has outlived its cordon.
+// uncordon extends a patch to remove kinstall's cordon, if that cordon has the reason why. It also
+// removes a leftover annotation from a node that kinstall no longer cordons.
 func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	own := ownCordon(node)
 	if own != "" && own != why {
@@ -91,8 +91,8 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	})
 }
 
-// patchNode reads a node and patches it, retrying on a conflict. It returns missing if the node
-// does not exist.
+// patchNode reads a node and patches it, retrying on a conflict. If the node does not exist, it
+// returns the error given as missing.
 func (c *Client) patchNode(ctx context.Context, what, name string, missing error, patch func(*corev1.Node) ([]byte, error)) error {
 	return retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
 		var data []byte

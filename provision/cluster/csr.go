@@ -46,9 +46,9 @@ func (c *Client) ServingRequests(ctx context.Context) ([]resource.CertificateReq
 	return requests, err
 }
 
-// Decide approves a CSR, or denies it if there are misfits. A CSR's spec is immutable, so it still
-// matches what the caller checked. done is false if the CSR was deleted, decided by someone else,
-// or replaced by another of the same name.
+// Decide approves a CSR, or denies it if misfits lists any mismatches with the inventory. A CSR's
+// spec is immutable, so it can't have changed since the caller checked it. done is false if the CSR
+// was deleted, approved or denied by someone else, or replaced by another CSR with the same name.
 func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misfits []string) (done bool, err error) {
 	condition := certificatesv1.CertificateSigningRequestCondition{
 		Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue, Reason: "FitsInventory", Message: "user, groups, names and addresses are as in kinstall's inventory",
@@ -56,7 +56,7 @@ func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misf
 	if len(misfits) > 0 {
 		condition.Type, condition.Reason, condition.Message = certificatesv1.CertificateDenied, "NotInInventory", strings.Join(misfits, "; ")
 	}
-	err = retry(ctx, fmt.Sprintf("decide on certificate request %q", r.Name), apierrors.IsForbidden, func(ctx context.Context) error {
+	err = retry(ctx, fmt.Sprintf("approve or deny certificate request %q", r.Name), apierrors.IsForbidden, func(ctx context.Context) error {
 		csr, err := c.requests.Get(ctx, r.Name, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):

@@ -26,7 +26,8 @@ func (c *Client) service(ctx context.Context, namespace, name string) (*corev1.S
 	return service, err
 }
 
-// dnsService compares Service kube-dns with the wanted addresses. If it has them, that is one request.
+// dnsService compares Service kube-dns with the wanted addresses. If they match, it needs only one
+// request.
 func (c *Client) dnsService(ctx context.Context, wanted []string) (fact.DNSService, error) {
 	service, err := c.service(ctx, metav1.NamespaceSystem, dnsServiceName)
 	if err != nil {

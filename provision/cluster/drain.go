@@ -54,7 +54,7 @@ func (e *DrainError) Unwrap() error { return e.Err }
 func (e *DrainError) Hint() string {
 	for _, text := range e.Waiting {
 		if strings.Contains(text, "budget") {
-			return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block gives them longer, and drain = false upgrades kubelets without a drain. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
+			return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block allows more time, and drain = false upgrades kubelets without a drain. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
 		}
 	}
 	return ""
@@ -157,7 +157,7 @@ type BarePodsError struct {
 }
 
 func (e *BarePodsError) Error() string {
-	return fmt.Sprintf("node %s can't be drained: no controller would make these pods again elsewhere: %s", e.Node, few(e.Pods, "; "))
+	return fmt.Sprintf("node %s can't be drained: no controller would recreate these pods on another node: %s", e.Node, few(e.Pods, "; "))
 }
 
 // Hint tells the user what to do.
@@ -263,7 +263,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 }
 
 // terminatingReason is the wait reason for a terminating pod.
-const terminatingReason = "it is ending"
+const terminatingReason = "it is terminating"
 
 // evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
 func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err error) {

@@ -68,11 +68,11 @@ func VerifyStoredObjects(ctx context.Context, members []Member, tlsConfig *tls.C
 	return found, nil
 }
 
-// storedPage is a run of consecutive keys in etcd.
+// storedPage is a range of consecutive keys in etcd.
 type storedPage struct {
 	count    int64
 	extremes [][]byte // the smallest and the largest value
-	revision int64    // of all pages
+	revision int64    // the same for all pages
 	next     []byte   // where the next page starts; nil after the last page
 }
 
@@ -211,7 +211,7 @@ func hasRead(metrics []metric, digest string, since time.Time) error {
 	case hash == "sha256:"+digest, hash == "" && later:
 		return nil
 	case refused:
-		return fmt.Errorf("%w, and has failed to: its log says why", ErrNotRead)
+		return fmt.Errorf("%w, and an attempt failed: see its log for the reason", ErrNotRead)
 	}
 	return ErrNotRead
 }

@@ -32,8 +32,9 @@ type Member struct {
 	Name      string // as in --name
 	ClientURL string // "https://10.27.53.32:2379"
 	Dial      DialFunc
-	// Moves means that the member is being added or removed, so it may be unlisted, a learner or a
-	// voter. Health omits it while it is unlisted or is a learner that has not started.
+	// Moves means that the member is being added or removed. It may therefore be absent from the
+	// member list, a learner or a voter. Health omits the member while it is absent or is a learner
+	// that has not started.
 	Moves bool
 }
 
@@ -57,7 +58,8 @@ func (h Health) Healthy() bool {
 	return h.count() == len(h.Members) && len(h.Members) > 0 && h.Leader != "" && len(h.Alarms) == 0
 }
 
-// Damaged reports whether there is an alarm other than NOSPACE, which a larger quota fixes.
+// Damaged reports whether there is an alarm other than NOSPACE. NOSPACE does not count, because a
+// larger quota fixes it.
 func (h Health) Damaged() bool {
 	return slices.ContainsFunc(h.Alarms, func(alarm string) bool { return !isNoSpaceAlarm(alarm) })
 }
@@ -139,7 +141,8 @@ type memberResponse struct {
 	name   string
 	err    error
 	status *pb.StatusResponse
-	// members is the member list; without a leader it may be stale. Learners don't return one.
+	// members is the member list, which may be outdated if there is no leader. Learners return no
+	// list.
 	members []fact.EtcdMember
 }
 
@@ -318,11 +321,11 @@ func memberProblem(v memberResponse, members []Member, leader uint64, names map[
 	case v.err != nil:
 		return v.err.Error()
 	case v.status.Leader == 0:
-		return "knows no leader"
+		return "has no leader"
 	case v.status.Leader != leader:
 		return "follows " + nameOf(names, v.status.Leader) + ", not " + nameOf(names, leader)
 	case v.status.IsLearner && !isJoiningOrLeaving(members, names[v.status.Header.MemberId]):
-		return "is a learner still"
+		return "is still a learner"
 	case index-v.status.RaftIndex > maxLag:
 		return fmt.Sprintf("is %d raft entries behind", index-v.status.RaftIndex)
 	case revision-v.status.Header.Revision > maxLag:
@@ -339,9 +342,9 @@ func memberProblem(v memberResponse, members []Member, leader uint64, names map[
 		switch {
 		case m.Name == "" && slices.ContainsFunc(members, func(m Member) bool { return m.Moves }):
 		case m.Name == "":
-			return fmt.Sprintf("knows a member that never started (%s)", strings.Join(m.PeerURLs, ", "))
+			return fmt.Sprintf("lists a member that never started (%s)", strings.Join(m.PeerURLs, ", "))
 		case !want[m.Name]:
-			return "knows a member that is not in the plan: " + m.Name
+			return "lists a member that is not in the plan: " + m.Name
 		}
 		delete(want, m.Name)
 	}
@@ -352,7 +355,7 @@ func memberProblem(v memberResponse, members []Member, leader uint64, names map[
 		}
 	}
 	if sort.Strings(unknown); len(unknown) > 0 {
-		return "does not know " + strings.Join(unknown, ", ")
+		return "does not list " + strings.Join(unknown, ", ")
 	}
 	return ""
 }

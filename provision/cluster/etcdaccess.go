@@ -95,7 +95,7 @@ func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Confi
 				return err
 			}
 			if why := wanted.Locked(found); why != "" {
-				return fmt.Errorf("etcd is not told to look at users, nobody could undo it: %s", why)
+				return fmt.Errorf("etcd authentication was not enabled, because nobody could disable it again: %s", why)
 			}
 		}
 		if err := writeAccess(ctx, members, tlsConfig, s); err != nil {
@@ -104,7 +104,7 @@ func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Confi
 	}
 	steps, err = left()
 	if err == nil && len(steps) > 0 {
-		err = fmt.Errorf("%s: etcd took it, and does not have it", describeAccess(steps[0]))
+		err = fmt.Errorf("%s: etcd accepted the request, but the change is missing", describeAccess(steps[0]))
 	}
 	return err
 }

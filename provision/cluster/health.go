@@ -26,9 +26,9 @@ type healthCheck struct {
 	found fact.Health
 }
 
-// Health collects the evidence for whether a new pod would start. It changes nothing:
-// it reads, and it sends dry runs and access reviews. A check that fails is listed in
-// Unchecked and does not affect the others. The error is only set if the API can't be reached.
+// Health checks whether a new pod would start. It changes nothing, because it sends only reads, dry
+// runs and access reviews. A check that can't run is listed in Unchecked and does not affect the
+// others. The error is set only if the API is unreachable.
 func (c *Client) Health(ctx context.Context, withDNS bool) (fact.Health, error) {
 	now, err := c.serverTime(ctx)
 	if err != nil {
@@ -92,7 +92,7 @@ func (c *Client) serverTime(ctx context.Context) (time.Time, error) {
 	return http.ParseTime(response.Header.Get("Date"))
 }
 
-// listAs lists objects of any API group. The Client has typed clients for few groups.
+// listAs lists objects of any API group. The Client has typed clients for only a few groups.
 func listAs[T any](ctx context.Context, c *Client, resource schema.GroupVersionResource, namespace string, options metav1.ListOptions) ([]T, error) {
 	list, err := c.dynamic.Resource(resource).Namespace(namespace).List(ctx, options)
 	if err != nil {

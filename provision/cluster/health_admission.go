@@ -48,9 +48,9 @@ var podPath = []metav1.GroupResource{
 // failedWebhook matches the API server's error for a webhook that it could not call.
 var failedWebhook = regexp.MustCompile(`(?s)failed calling webhook "([^"]+)": (?:failed to call webhook: )?(.*)`)
 
-// admission finds webhooks that block new pods. It creates a test pod as a dry run in
-// namespace default, and in one namespace that each webhook selects. A denial is no
-// defect: policies may reject the test pod on purpose.
+// admission finds webhooks that block new pods. It creates a test pod as a dry run in namespace
+// default, and in one namespace that each webhook selects. A denial is not a defect, because
+// policies may reject the test pod on purpose.
 func (h *healthCheck) admission(ctx context.Context) error {
 	webhooks, err := h.closedWebhooks(ctx)
 	if err != nil {

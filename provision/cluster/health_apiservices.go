@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// discoveryRetry covers the longest pause, 30 seconds, after which an API server
-// repeats a failed discovery check.
+// discoveryRetry is longer than the maximum delay, 30 seconds, before an API server repeats a
+// failed discovery check.
 const discoveryRetry = 40 * time.Second
 
 // apiService has the fields of an APIService that show its availability.

@@ -18,7 +18,8 @@ import (
 
 const (
 	coreDNSAccount = "coredns"
-	// sampledLogs limits how many CoreDNS pods have their log read, and logLines how much of it.
+	// sampledLogs is the maximum number of CoreDNS pods whose log is read. logLines is the number
+	// of lines per log.
 	sampledLogs = 4
 	logLines    = 200
 	// watchRetry is the longest pause after which CoreDNS repeats a failed request.
@@ -39,8 +40,8 @@ type logsError struct {
 	nodes []string
 }
 
-// coreDNS finds out whether CoreDNS can read the API. Its readiness probe does not show
-// that: a pod that has synchronized once stays ready, and serves outdated records.
+// coreDNS checks whether CoreDNS can read the API. The readiness probe does not show this: a pod
+// that has synchronized once stays ready and serves outdated records.
 func (h *healthCheck) coreDNS(ctx context.Context) error {
 	list, err := h.pods.Pods(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"})
 	if err != nil {

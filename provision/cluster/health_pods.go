@@ -21,9 +21,11 @@ const (
 	sampledNodes  = 10
 )
 
-// pendingPods finds nodes on which pods can't start, and returns a scheduler that ignores pods.
+// pendingPods records the nodes on which pods can't start. It returns the scheduler as stalled if
+// the scheduler ignores a pending pod.
 func (h *healthCheck) pendingPods(ctx context.Context) ([]fact.StalledController, error) {
-	// Two lists, so that many unschedulable pods can't hide those that have a node.
+	// Use two separate lists, so that many unschedulable pods can't crowd out the pods that have a
+	// node.
 	pending := func(node string) (*corev1.PodList, error) {
 		return h.pods.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName" + node, Limit: sampledPods})
 	}

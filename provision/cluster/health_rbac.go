@@ -23,9 +23,9 @@ func (p permission) String() string { return p.verb + " " + p.resource }
 // The rest is the name of the controller's ServiceAccount in kube-system.
 const controllerRolePrefix = "system:controller:"
 
-// defaultClusterRBAC lists names that API servers of all supported versions give to both a
-// ClusterRole and a ClusterRoleBinding. Those that depend on a feature gate are left out.
-// See https://kubernetes.io/docs/reference/access-authn-authz/rbac/#default-roles-and-role-bindings.
+// defaultClusterRBAC lists the names that exist as both a ClusterRole and a ClusterRoleBinding in
+// all supported versions. It omits names that depend on a feature gate. See
+// https://kubernetes.io/docs/reference/access-authn-authz/rbac/#default-roles-and-role-bindings.
 func defaultClusterRBAC() []string {
 	names := []string{
 		"cluster-admin", "system:basic-user", "system:discovery", "system:public-info-viewer",
@@ -43,7 +43,8 @@ func defaultClusterRBAC() []string {
 	return names
 }
 
-// essentialPermissions are tested in addition, to find roles and bindings that were edited.
+// essentialPermissions are checked with access reviews, to find roles and bindings that exist but
+// were edited.
 var essentialPermissions = []struct {
 	role string
 	permission

@@ -38,7 +38,7 @@ type Server struct {
 	Dial    DialFunc
 }
 
-// Config says how to reach the Kubernetes API.
+// Config describes how to reach the Kubernetes API.
 type Config struct {
 	// Servers are tried in order, starting with the one that answered last.
 	Servers []Server
@@ -65,7 +65,7 @@ type Client struct {
 // New prepares a client; no connection is made before the first request.
 func New(config Config) (*Client, error) {
 	if len(config.Servers) == 0 {
-		return nil, errors.New("kubernetes: no API server to talk to")
+		return nil, errors.New("kubernetes: no API server to connect to")
 	}
 	tlsConfig := cloneTLS(config.TLS)
 	if tlsConfig.ServerName == "" {

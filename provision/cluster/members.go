@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// EtcdMembers reads etcd's member list. It prefers a list confirmed by a quorum to a member's stale
-// copy. The error matches ErrNoEtcd if no member is listening.
+// EtcdMembers reads etcd's member list. It prefers a list that a quorum has confirmed, because a
+// single member's copy may be outdated. The error matches ErrNoEtcd if no member is listening.
 func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (fact.EtcdMembers, error) {
 	var best memberResponse
 	var errs []error
@@ -26,7 +26,7 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 		case v.err != nil:
 			errs = append(errs, fmt.Errorf("%s: %w", v.name, v.err))
 		case v.members == nil:
-			errs = append(errs, fmt.Errorf("%s: is a learner still", v.name))
+			errs = append(errs, fmt.Errorf("%s: is still a learner", v.name))
 		case best.members == nil || moreCurrent(v.status, best.status):
 			best = v
 		}
@@ -61,8 +61,8 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 	}, nil
 }
 
-// moreCurrent reports whether a is more current than b: only a has a leader, or a has the higher
-// revision. If they lead separate clusters, this selects the restored one.
+// moreCurrent reports whether a is more current than b: either only a has a leader, or a has the
+// higher revision. If a and b belong to separate clusters, this selects the restored cluster.
 func moreCurrent(a, b *pb.StatusResponse) bool {
 	if (a.Leader != 0) != (b.Leader != 0) {
 		return a.Leader != 0

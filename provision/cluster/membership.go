@@ -61,13 +61,13 @@ func Remove(ctx context.Context, members []Member, tlsConfig *tls.Config, r reso
 		make: func(ctx context.Context, s memberStatuses) error {
 			healthy, of := s.otherVoters(r.Entry.ID)
 			if 2*len(healthy) <= of && !r.Entry.Learner {
-				return notYetError{fmt.Errorf("of the %d members that stay %d are healthy; %d are needed", of, len(healthy), of/2+1)}
+				return notYetError{fmt.Errorf("of the %d remaining members, %d are healthy; %d are needed", of, len(healthy), of/2+1)}
 			}
 			if s.leader == r.Entry.ID {
 				if _, err := s.maintenance.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: healthy[0]}); err != nil {
-					return fmt.Errorf("hand its lead over: %w", err)
+					return fmt.Errorf("transfer its leadership: %w", err)
 				}
-				return notYetError{errors.New("it has handed its lead over")}
+				return notYetError{errors.New("it has transferred its leadership")}
 			}
 			_, err := s.cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: r.Entry.ID})
 			return err
@@ -105,7 +105,7 @@ func changeList(ctx context.Context, members []Member, tlsConfig *tls.Config, c 
 			report("waiting to " + c.what + ": " + text)
 		}
 		if !pause(ctx) {
-			return fmt.Errorf("%s: %w; the last answer: through %s", c.what, context.Cause(ctx), text)
+			return fmt.Errorf("%s: %w; last response through %s", c.what, context.Cause(ctx), text)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tl
 		return s.through, nil
 	}
 	if differs := c.list.Differs(s.list); differs != "" {
-		return s.through, fmt.Errorf("etcd's list of members is another one, %s: %w", differs, ErrMoved)
+		return s.through, fmt.Errorf("etcd's member list is different, %s: %w", differs, ErrMoved)
 	}
 	return s.through, c.make(ctx, s)
 }
@@ -171,7 +171,7 @@ func memberStatusesOf(ctx context.Context, members []Member, tlsConfig *tls.Conf
 		}
 	}
 	if leads < 0 {
-		return s, errors.New(strings.Join(append([]string{"no member that leads answers"}, failures...), "; "))
+		return s, errors.New(strings.Join(append([]string{"no etcd leader responds"}, failures...), "; "))
 	}
 	s.through, s.leader, s.list = members[leads].Name, views[leads].status.Header.MemberId, views[leads].members
 	conn, err := connect(members[leads], tlsConfig)
@@ -194,8 +194,8 @@ func (s memberStatuses) lag(id uint64) (uint64, error) {
 	return s.status[s.leader].RaftIndex - min(own.RaftIndex, s.status[s.leader].RaftIndex), nil
 }
 
-// otherVoters considers the voting members other than id. It returns the healthy ones, most up to date
-// first, and the total number.
+// otherVoters returns the healthy voting members other than id, most up to date first. of is the
+// total number of voting members other than id.
 func (s memberStatuses) otherVoters(id uint64) (healthy []uint64, of int) {
 	for _, m := range s.list {
 		if m.ID == id || m.Learner {

@@ -39,7 +39,7 @@ func (i Instance) metrics(ctx context.Context, names ...string) ([]metric, error
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("/metrics says %s", response.Status)
+		return nil, fmt.Errorf("/metrics returned %s", response.Status)
 	}
 	return readMetrics(io.LimitReader(response.Body, maxMetrics), names)
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// pressures are the conditions that should be false
+// pressures are the node conditions that are false on a healthy node
 // (https://kubernetes.io/docs/reference/node/node-status/#condition).
 var pressures = []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure, corev1.NodeNetworkUnavailable}
 
@@ -162,8 +162,9 @@ func mergePatch(node *corev1.Node, spec, labels, annotations map[string]any) ([]
 	return json.Marshal(patch)
 }
 
-// mergeTaints returns a node's desired taints: the existing ones that are neither stale nor
-// replaced, followed by the missing ones. Key and effect identify a taint.
+// mergeTaints returns a node's desired taints. It keeps the existing taints, except those that are
+// listed in stale or replaced by a wanted taint. It then appends the missing taints. Key and effect
+// identify a taint.
 func mergeTaints(found []corev1.Taint, want []fact.Taint, stale []string) []corev1.Taint {
 	merged := []corev1.Taint{}
 	have := map[fact.Taint]bool{}

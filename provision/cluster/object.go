@@ -51,11 +51,11 @@ func decodeManifest(manifest []byte) (*unstructured.Unstructured, error) {
 // ErrMoved means that an object, or etcd's member list, has changed since the plan.
 var ErrMoved = errors.New("changed on the cluster since it was planned; plan again")
 
-// ApplyObject applies an object on the server, and takes over conflicting fields. It retries
-// while an API server that has just started lacks the namespace, the kind or the permission.
+// ApplyObject performs a server-side apply and takes over conflicting fields. It retries while a
+// newly started API server lacks the namespace, the kind or the permission.
 //
-// seen is what the plan observed, or nil. If the apply would now change a field that the plan
-// did not show, nothing is changed, and the error matches ErrMoved and names the fields.
+// seen is the object that the plan observed, or nil. If the apply would now change a field that the
+// plan did not show, nothing is changed. The error then matches ErrMoved and names the fields.
 func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *fact.Object) error {
 	want, err := decodeManifest(object.Manifest)
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 				}
 			}
 			if live != nil {
-				want.SetResourceVersion(live.GetResourceVersion()) // another change is a conflict, which is retried
+				want.SetResourceVersion(live.GetResourceVersion()) // a concurrent change causes a conflict, which is retried
 			}
 		}
 		_, err = endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{FieldManager: manager, Force: true})
@@ -118,7 +118,7 @@ func checkUnchanged(ctx context.Context, endpoint dynamic.ResourceInterface, liv
 }
 
 // renameManager transfers the fields of one field manager to another that has no fields yet. The
-// new manager's next apply then removes the fields that it does not set.
+// new manager's next apply then removes the fields that its manifest omits.
 func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live *unstructured.Unstructured, from, to string) (*unstructured.Unstructured, error) {
 	if currentManager(live, to, from) == to {
 		return live, nil
@@ -141,7 +141,7 @@ func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live
 func unplannedChanges(seen fact.Object, now comparison) string {
 	switch {
 	case now.live == nil && seen.Exists:
-		return "it is not there any more"
+		return "it no longer exists"
 	case now.live == nil:
 		return ""
 	}

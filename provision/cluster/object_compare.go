@@ -23,7 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// comparison is an object as it is, and as an apply would make it.
+// comparison holds a live object and the result of a dry-run apply to it.
 type comparison struct {
 	live    *unstructured.Unstructured // nil if it does not exist
 	planned *unstructured.Unstructured // nil if it does not exist, or if the dry run failed
@@ -48,7 +48,8 @@ func appliedBy(live *unstructured.Unstructured, manager string) bool {
 	})
 }
 
-// currentManager returns the previous manager while the takeover from it is still to come.
+// currentManager returns previous if manager has not yet taken over its fields. Otherwise it
+// returns manager.
 func currentManager(live *unstructured.Unstructured, manager, previous string) string {
 	if previous != "" && appliedBy(live, previous) && !appliedBy(live, manager) {
 		return previous
@@ -60,16 +61,17 @@ func currentManager(live *unstructured.Unstructured, manager, previous string) s
 type objectCheck struct {
 	want      *unstructured.Unstructured
 	manager   string
-	takenFrom string // the manager whose fields the apply takes over, if it has any
-	// applied reports whether want is what the manager applied last.
+	takenFrom string // the previous field manager, whose fields the apply takes over
+	// applied reports whether want is the manifest that the manager applied last.
 	applied func(live *unstructured.Unstructured) bool
-	// adjust, if not nil, modifies want for the live object, and finish the result of the dry run.
+	// adjust modifies want to suit the live object. finish modifies the result of the dry run. Both
+	// may be nil.
 	adjust func(live *unstructured.Unstructured)
 	finish func(planned *unstructured.Unstructured, again func(*unstructured.Unstructured) (*unstructured.Unstructured, error)) error
 	hide   redact.Set
 }
 
-// observeObject compares an object with what the server would make of a manifest.
+// observeObject compares a live object with the result of applying a manifest.
 func (c *Client) observeObject(ctx context.Context, manifest []byte, takenFrom string) (fact.Object, error) {
 	want, err := decodeManifest(manifest)
 	if err != nil {
@@ -80,8 +82,8 @@ func (c *Client) observeObject(ctx context.Context, manifest []byte, takenFrom s
 	}})
 }
 
-// check returns an error only if the API can't be reached. An error that is about the
-// object, such as a webhook that is down, is part of the answer.
+// check compares one object with the cluster. It returns an error only if the API is unreachable.
+// An error that concerns the object, such as an unavailable webhook, is reported in the result.
 func (c *Client) check(ctx context.Context, o objectCheck) (fact.Object, error) {
 	var found fact.Object
 	compared, err := c.compare(ctx, o, &found)
@@ -117,14 +119,14 @@ func (c *Client) check(ctx context.Context, o objectCheck) (fact.Object, error) 
 func shown(hide redact.Set, object map[string]any) string {
 	text, err := yaml.Marshal(hide.Object(object))
 	if err != nil {
-		panic(err) // it came as JSON
+		panic(err) // it was decoded from JSON
 	}
 	return string(text)
 }
 
 func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object) (comparison, error) {
 	_, namespaced, err := c.kinds.find(ctx, o.want.GroupVersionKind())
-	if errors.Is(err, errNoKind) { // its CRD is still to come
+	if errors.Is(err, errNoKind) { // its CRD is not installed yet
 		return comparison{}, nil
 	}
 	if err != nil {
@@ -167,9 +169,9 @@ func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object)
 	return comparison{live, planned}, nil
 }
 
-// untouched reports whether applying an object again would certainly change nothing: it
-// still has every wanted field, and nobody else has written more than metadata and status.
-// That saves the dry run, which is slow and fails while a webhook is down.
+// untouched reports whether applying an object again would certainly change nothing. This is true
+// if the object still has every wanted field, and other managers have written only metadata and
+// status. The caller can then skip the dry run, which is slow and fails while a webhook is down.
 func untouched(live, want *unstructured.Unstructured, manager string) bool {
 	for _, owner := range live.GetManagedFields() {
 		var fields map[string]json.RawMessage
@@ -193,8 +195,8 @@ func untouched(live, want *unstructured.Unstructured, manager string) bool {
 	return true
 }
 
-// contains reports whether a live value has all of a wanted one. The server adds defaults,
-// and drops empty lists and maps.
+// contains reports whether live includes every field of want. They need not be equal, because the
+// server adds defaults and drops empty lists and maps.
 func contains(live, want any) bool {
 	switch want := want.(type) {
 	case nil:
@@ -218,12 +220,12 @@ func contains(live, want any) bool {
 	return live == want
 }
 
-// checkNew returns why the server would not create an object. It ignores what earlier steps
-// of the apply may change: a CRD's schema, a policy, a port that is in use. The default
-// namespace stands in for one that does not exist yet.
+// checkNew returns the reason why the server would refuse to create an object. It ignores causes
+// that earlier steps of the apply may remove: a CRD's schema, a policy, or a port that is in use.
+// If the object's namespace does not exist yet, it uses the default namespace.
 func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) error {
 	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
-	if err != nil || want.GetKind() == "CustomResourceDefinition" { // whose dry run is slow
+	if err != nil || want.GetKind() == "CustomResourceDefinition" { // the dry run of a CRD is slow
 		return err
 	}
 	_, err = dryRun(ctx, endpoint, want, FieldManager)
@@ -239,8 +241,8 @@ func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) 
 	return nil
 }
 
-// classify puts an API error into an answer. It shortens an invalid field to one line: the
-// server quotes the field's whole value, which may be a pod template.
+// classify stores an API error in found. It shortens the error for an invalid field to one line,
+// because the server quotes the field's whole value, which may be a pod template.
 func classify(err error, found *fact.Object) {
 	status := &apierrors.StatusError{}
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.ErrStatus.Details == nil || len(status.ErrStatus.Details.Causes) == 0 {
@@ -304,13 +306,13 @@ func compareValues(path string, before, after any, found map[string]string) {
 	if !reflect.DeepEqual(before, after) {
 		text, err := json.Marshal([]any{before, after})
 		if err != nil {
-			panic(err) // it came as JSON
+			panic(err) // it was decoded from JSON
 		}
 		found[strings.TrimPrefix(path, ".")] = resource.SHA256(text)
 	}
 }
 
-// serverFields are bookkeeping, which a plan neither compares nor shows.
+// serverFields are bookkeeping fields, which a plan neither compares nor shows.
 var serverFields = [][]string{
 	{"metadata", "managedFields"},
 	{"metadata", "resourceVersion"},

@@ -44,15 +44,15 @@ func identityOf(live *unstructured.Unstructured) fact.LiveObject {
 	return fact.LiveObject{UID: string(live.GetUID()), ClusterScoped: live.GetNamespace() == "", Keep: live.GetAnnotations()["helm.sh/resource-policy"] == "keep"}
 }
 
-// DeleteObject deletes the object of an ID ("object:apps/v1/Deployment/kube-system/coredns")
-// and, in the background, its dependents. An object that does not exist is no error, and one with
-// the annotation helm.sh/resource-policy: keep stays.
+// DeleteObject deletes the object of an ID ("object:apps/v1/Deployment/kube-system/coredns") and,
+// in the background, its dependents. A missing object is not an error. An object with the
+// annotation helm.sh/resource-policy: keep is not deleted.
 func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
 	return c.DeleteUnwanted(ctx, id, "", nil)
 }
 
-// DeleteUnwanted is DeleteObject, except that it keeps an object which one of the wanted IDs
-// resolves to. If uid is not empty and the object has another, the error matches ErrMoved.
+// DeleteUnwanted is like DeleteObject, but keeps the object if one of the wanted IDs refers to it.
+// If uid is set and differs from the object's UID, the error matches ErrMoved.
 func (c *Client) DeleteUnwanted(ctx context.Context, id resource.ID, uid string, wanted []resource.ID) error {
 	return retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
 		endpoint, live, err := c.resolve(ctx, id)

@@ -31,7 +31,7 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 		case fact.KindObject:
 			objects = append(objects, q)
 		case fact.KindLiveObject:
-			// Without an answer, apply checks the object's identity before it deletes it.
+			// If this query fails, apply checks the object's identity before deleting the object.
 			if _, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, q.Name)); err == nil {
 				set.Put(q.Key(), identityOf(live))
 			}

@@ -17,7 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// MayDelete reports whether Helm may delete an object that has left its release.
+// MayDelete reports whether Helm may delete an object that is no longer part of its release.
 type MayDelete func(id resource.ID, uid string) bool
 
 // ApplyRelease installs or upgrades an observed release, and returns its fingerprint. The error
@@ -60,8 +60,8 @@ func (c *Client) UninstallRelease(ctx context.Context, r *Release, runHooks bool
 	return explain(ctx, c.helm.Uninstall(ctx, r.plan, r.namespace, r.name, runHooks, controls))
 }
 
-// AwaitCRDs waits until discovery lists the kinds of some CRDs, and returns all API versions.
-// Discovery lags behind the creation of a CRD. It ignores the CRDs that don't exist.
+// AwaitCRDs waits until discovery lists the kinds of the given CRDs, and returns all API versions.
+// Discovery lags behind the creation of a CRD. CRDs that don't exist are ignored.
 func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []string, err error) {
 	var defined []string
 	for _, id := range crds {
@@ -83,8 +83,8 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 	return versions, err
 }
 
-// HopelessFor is how long a pod must look unable to start before a wait gives up. The kubelet
-// needs a few seconds to notice an image that has just been imported.
+// HopelessFor is how long a pod must appear unable to start before a wait fails. The kubelet needs
+// a few seconds to notice an image that has just been imported.
 const HopelessFor = 10 * time.Second
 
 // controls returns Helm's controls, and a function that adds the state of the running hook to an error.
@@ -131,7 +131,8 @@ func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) 
 	}
 }
 
-// hookState is best effort: Helm's own watch decides whether the hook succeeds.
+// hookState returns the state of a hook's Job or Pod. It ignores errors, because Helm's own watch
+// decides whether the hook succeeds.
 func (c *Client) hookState(ctx context.Context, hook *unstructured.Unstructured) fact.Workload {
 	at := resource.Object{APIVersion: hook.GetAPIVersion(), Kind: hook.GetKind(), Namespace: hook.GetNamespace(), Name: hook.GetName()}
 	_, live, _ := c.resolve(ctx, at.ID())

@@ -19,10 +19,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Release is an observed Helm release: the answer for the plan, and what carries it out.
+// Release is an observed Helm release. It holds the facts for the plan, and the Helm plan that
+// apply executes.
 type Release struct {
 	fact.Release
-	Live      map[string]fact.LiveObject // of Removed
+	Live      map[string]fact.LiveObject // the live objects of Removed
 	Workloads map[string]fact.Workload
 
 	namespace, name string
@@ -67,7 +68,8 @@ func PreviewRelease(chart *helm.Chart) *Release {
 	return r
 }
 
-// clusterScopedKinds returns a function that knows the built-in kinds and those of a chart's CRDs.
+// clusterScopedKinds returns a function that reports whether an object is cluster-scoped. The
+// function recognizes built-in kinds and the kinds of the chart's CRDs.
 func clusterScopedKinds(p *helm.Plan) func(*unstructured.Unstructured) bool {
 	defined := map[string]bool{}
 	for _, o := range slices.Concat(p.CRDs, p.Objects) {
@@ -83,7 +85,8 @@ func clusterScopedKinds(p *helm.Plan) func(*unstructured.Unstructured) bool {
 	}
 }
 
-// locate names an object of the release. Step IDs omit the namespace "default" unless the chart sets it.
+// locate returns the identity of an object of the release. Step IDs omit the namespace "default"
+// unless the chart sets it.
 func (r *Release) locate(o *unstructured.Unstructured, clusterScoped func(*unstructured.Unstructured) bool) resource.Object {
 	located := resource.Object{APIVersion: o.GetAPIVersion(), Kind: o.GetKind(), Namespace: o.GetNamespace(), Name: o.GetName()}
 	if located.Namespace == "" && r.namespace != "default" && !clusterScoped(o) {
@@ -92,7 +95,8 @@ func (r *Release) locate(o *unstructured.Unstructured, clusterScoped func(*unstr
 	return located
 }
 
-// inNamespace returns a copy of an object, which shares all but its metadata.
+// inNamespace returns a shallow copy of an object with its own metadata. It sets the namespace
+// unless namespace is "".
 func inNamespace(o *unstructured.Unstructured, namespace string) *unstructured.Unstructured {
 	object := maps.Clone(o.Object)
 	if metadata, ok := object["metadata"].(map[string]any); ok {
@@ -108,12 +112,12 @@ func inNamespace(o *unstructured.Unstructured, namespace string) *unstructured.U
 func encode(object map[string]any) []byte {
 	text, err := json.Marshal(object)
 	if err != nil {
-		panic(err) // it came as JSON
+		panic(err) // it was decoded from JSON
 	}
 	return text
 }
 
-// describe returns an object that is to be applied.
+// describe returns the manifest and the redacted YAML of an object to apply.
 func describe(at resource.Object, o helm.Object, hide redact.Set) fact.ReleaseObject {
 	return fact.ReleaseObject{
 		APIVersion: at.APIVersion, Kind: at.Kind, Namespace: at.Namespace, Name: at.Name,
@@ -122,8 +126,8 @@ func describe(at resource.Object, o helm.Object, hide redact.Set) fact.ReleaseOb
 	}
 }
 
-// ObserveRelease compares a chart with its release and with the live objects. It changes
-// nothing. The error is about the API as a whole; any other is part of the answer.
+// ObserveRelease compares a chart with its release and with the live objects. It changes nothing.
+// It returns an error only if the API as a whole fails. Other errors are reported in the Release.
 func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersions []string, verified string) (*Release, error) {
 	p, err := c.helm.Plan(ctx, chart, apiVersions, verified)
 	if err != nil {
@@ -178,7 +182,8 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	return r, c.observeRemoved(ctx, r, p)
 }
 
-// scopes is clusterScopedKinds, except that the API server decides on the kinds that it serves.
+// scopes is like clusterScopedKinds, but it takes the scope from the API server for every kind that
+// the server knows.
 func (c *Client) scopes(ctx context.Context, p *helm.Plan) func(*unstructured.Unstructured) bool {
 	offline := clusterScopedKinds(p)
 	return func(o *unstructured.Unstructured) bool {
@@ -246,8 +251,8 @@ func inNamespaceOrNil(o *unstructured.Unstructured, namespace string) *unstructu
 	return inNamespace(o, namespace)
 }
 
-// acceptInjected returns an object with the live values of the fields that a chart leaves for
-// a controller to fill in. Treating those as drift would break webhooks with every apply.
+// acceptInjected returns want with the live values of the fields that a chart leaves for a
+// controller to fill in. If these fields counted as drift, every apply would break webhooks.
 func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 	var accept func(want, live any) any
 	accept = func(want, live any) any {
@@ -282,9 +287,9 @@ func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 	return result
 }
 
-// dropRemovedFields removes from a dry run's result what the old manifest had and the new one
-// lacks. For a release of Helm 3, only the real upgrade converts the field ownership by which
-// the server would do that.
+// dropRemovedFields deletes from a dry run's result the fields that are in the old manifest but not
+// in the new one. The server can't do this for a Helm 3 release, because only the real upgrade
+// converts the field ownership.
 func dropRemovedFields(planned, old, wanted map[string]any) {
 	named := func(list any, name any) map[string]any {
 		elements, _ := list.([]any)
@@ -322,7 +327,8 @@ func dropRemovedFields(planned, old, wanted map[string]any) {
 	}
 }
 
-// observeRemoved finds the live objects of the stored revisions that the new one does not have.
+// observeRemoved finds the live objects that are in the stored revisions but not in the new
+// revision.
 func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) error {
 	scoped, seen := c.scopes(ctx, p), map[string]bool{}
 	for _, o := range r.Objects {
@@ -351,7 +357,7 @@ func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) e
 	return ctx.Err()
 }
 
-// ObserveUninstall is ObserveRelease for a release that has left the inventory.
+// ObserveUninstall is ObserveRelease for a release that was removed from the inventory.
 func (c *Client) ObserveUninstall(ctx context.Context, namespace, name string) (*Release, error) {
 	r := &Release{namespace: namespace, name: name}
 	p, err := c.helm.PlanUninstall(ctx, namespace, name)

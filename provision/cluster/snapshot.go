@@ -106,7 +106,7 @@ func (s *Snapshot) Read(p []byte) (int, error) {
 		}
 		s.block = next.Blob
 		if s.left == 0 && !bytes.Equal(s.block, s.sum.Sum(nil)) {
-			return 0, fmt.Errorf("%s: the snapshot does not have the checksum that etcd sent with it", s.Member)
+			return 0, fmt.Errorf("%s: the snapshot does not match the checksum that etcd sent", s.Member)
 		}
 	}
 	n := copy(p, s.block)

@@ -73,7 +73,7 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 	if err != nil {
 		return Token{}, err
 	}
-	err = retry(ctx, "make "+token.String()+" good", nil, func(ctx context.Context) error {
+	err = retry(ctx, "enable "+token.String(), nil, func(ctx context.Context) error {
 		_, err := c.secrets.Patch(ctx, token.object(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
 		return err
 	})

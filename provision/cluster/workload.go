@@ -17,8 +17,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Workload tells whether the pods of an object, named like "apps/v1/Deployment/shop/web", are
-// ready. A Job is ready if it has started and not failed, or has removed itself.
+// Workload reports whether the pods of an object, named like "apps/v1/Deployment/shop/web", are
+// ready. A Job is ready if it has started and not failed, or if it was deleted after it finished.
 func (c *Client) Workload(ctx context.Context, object string) (fact.Workload, error) {
 	_, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, object))
 	switch {

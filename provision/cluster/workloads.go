@@ -47,7 +47,7 @@ const rootConfigMap = "kube-root-ca.crt"
 // their namespace. It first waits until all namespaces have the certificates.
 func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outdated, error) {
 	told := map[string]time.Time{}
-	err := retry(ctx, "namespaces are told of the API's authority", nil, func(ctx context.Context) error {
+	err := retry(ctx, "wait for the API server's CA in all namespaces", nil, func(ctx context.Context) error {
 		list, err := c.dynamic.Resource(corev1.SchemeGroupVersion.WithResource("configmaps")).List(ctx, metav1.ListOptions{
 			FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, rootConfigMap).String(),
 		})
@@ -60,7 +60,7 @@ func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outd
 				return err
 			}
 			if !containsCertificates(config.Data["ca.crt"], certificates) {
-				return notYetError{fmt.Errorf("the ConfigMap %s/%s lacks one", config.Namespace, rootConfigMap)}
+				return notYetError{fmt.Errorf("the ConfigMap %s/%s lacks a CA certificate", config.Namespace, rootConfigMap)}
 			}
 			told[config.Namespace] = config.CreationTimestamp.Time
 			for _, change := range config.ManagedFields {
@@ -214,7 +214,7 @@ func (c *Client) restart(ctx context.Context, w Workload) error {
 		return err
 	}
 	endpoint := c.endpointOf(w)
-	return retry(ctx, w.String()+" brings its pods anew", nil, func(ctx context.Context) error {
+	return retry(ctx, w.String()+" replaces its pods", nil, func(ctx context.Context) error {
 		found, err := endpoint.Get(ctx, w.Name, metav1.GetOptions{})
 		if err != nil {
 			return err
