@@ -24,18 +24,18 @@ func (p *pair) read(path string, text []byte) error {
 		certs = slices.Concat(certs[i:i+1], certs[:i], certs[i+1:])
 	}
 	if err := checkIsCA(certs[0]); err != nil {
-		return fail(err, "the authority's own certificate stands first in the file")
+		return fail(err, "put the CA's own certificate first in the file")
 	}
 	chain, top := chainToRoot(certs)
 	if !selfSigned(top) {
-		return fail(fmt.Errorf("the authority is an intermediate, and the certificate of %q, which signed %q, is not in the file", top.Issuer, top.Subject),
-			"append the certificates above the authority's own, up to and with the root")
+		return fail(fmt.Errorf("the CA is an intermediate, and the certificate of %q, which signed %q, is not in the file", top.Issuer, top.Subject),
+			"append the certificates of its parent CAs, up to and including the root")
 	}
 	for i, above := range chain {
 		// The path length limits the CAs between this one and a leaf (RFC 5280, 4.2.1.9).
 		if (above.MaxPathLen > 0 || above.MaxPathLenZero) && above.MaxPathLen < i+1 {
-			return fail(fmt.Errorf("%q allows for %d authorities below itself, and here are %d", above.Subject, above.MaxPathLen, i+1),
-				"nobody would accept a certificate; the authority must be one that signs certificates of hosts")
+			return fail(fmt.Errorf("%q allows %d CAs below itself, but the chain has %d", above.Subject, above.MaxPathLen, i+1),
+				"no client would accept the certificates; use a CA that is allowed to sign host certificates")
 		}
 	}
 	p.cert, p.chain, p.bundlePEM, p.publicPEM = certs[0], chain, text, text
@@ -53,9 +53,9 @@ func (p *pair) read(path string, text []byte) error {
 	return nil
 }
 
-// chainToRoot returns the shortest chain from certs[0] to a self-signed certificate. Ties go to the
-// certificates that come first. top is the end of that chain or, if no chain reaches a root, the
-// end of an incomplete one.
+// chainToRoot returns the shortest chain from certs[0] to a self-signed certificate. Among chains
+// of equal length, it prefers the certificates that come first. top is the last certificate of the
+// chain. If no chain reaches a root, top is the last certificate of an incomplete chain.
 func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
 	ways := [][]*x509.Certificate{{certs[0]}}
 	seen := map[*x509.Certificate]bool{certs[0]: true}
@@ -94,8 +94,8 @@ func isParentCA(c *x509.Certificate, certs []*x509.Certificate) bool {
 	return slices.ContainsFunc(certs, func(other *x509.Certificate) bool { return !selfSigned(other) && signed(c, other, true) })
 }
 
-// signed reports whether the CA by signed c. If weakly is set, it also accepts insecure signature
-// algorithms.
+// signed reports whether c was signed by the CA certificate named by. If weakly is set, it also
+// accepts insecure signature algorithms.
 func signed(by, c *x509.Certificate, weakly bool) bool {
 	if !bytes.Equal(by.RawSubject, c.RawIssuer) || checkIsCA(by) != nil {
 		return false
@@ -143,7 +143,7 @@ func (p *pair) verify(cert *x509.Certificate, usages []string) error {
 		// started.
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{extended}, CurrentTime: begin})
 		if err != nil {
-			return fmt.Errorf("would not be accepted as a %s's: %w", usage, err)
+			return fmt.Errorf("would not be accepted as a %s certificate: %w", usage, err)
 		}
 	}
 	return nil
@@ -165,31 +165,31 @@ func parseCertificates(text []byte) ([]*x509.Certificate, error) {
 			break
 		}
 		if block.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("holds a PEM %q beside certificates", printable(block.Type))
+			return nil, fmt.Errorf("contains a PEM block %q, but only certificates are allowed", printable(block.Type))
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("holds a certificate that can't be parsed: %w", err)
+			return nil, fmt.Errorf("contains a certificate that can't be parsed: %w", err)
 		}
 		if certs = append(certs, cert); len(certs) > maxCertificates {
-			return nil, fmt.Errorf("holds more than %d certificates", maxCertificates)
+			return nil, fmt.Errorf("contains more than %d certificates", maxCertificates)
 		}
 	}
 	if len(certs) == 0 {
-		return nil, errors.New("holds no PEM certificate")
+		return nil, errors.New("contains no PEM certificate")
 	}
 	return certs, nil
 }
 
 func checkIsCA(cert *x509.Certificate) error {
 	if !cert.BasicConstraintsValid || !cert.IsCA || (cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageCertSign == 0) {
-		return errors.New("holds a certificate that is not a certificate authority's")
+		return errors.New("contains a certificate that is not a CA certificate")
 	}
 	return nil
 }
 
 // noCertificate reports the missing certificate of a CA that has an external signer.
 func noCertificate(path string, remote Signer) error {
-	return &FileError{Path: path, Err: fmt.Errorf("is missing: %s signs for this authority, whose certificate must be here", remote),
-		hint: fmt.Sprintf("put the authority's certificate there, of an intermediate with those above it up to the root; no %s. For an installed cluster, `kinstall recover INVENTORY` restores it", filepath.Base(path[:len(path)-len(".crt")]+".key"))}
+	return &FileError{Path: path, Err: fmt.Errorf("is missing: %s signs for this CA, so the CA's certificate must be here", remote),
+		hint: fmt.Sprintf("put the CA's certificate there, followed by its chain up to the root if it is an intermediate; do not add %s. For an installed cluster, `kinstall recover INVENTORY` restores it", filepath.Base(path[:len(path)-len(".crt")]+".key"))}
 }

@@ -83,9 +83,9 @@ func (s *Store) Keys() keyset.Set {
 	return keys
 }
 
-// Copy returns the content of a node's copy. If recipient is the header of the node's
-// present copy, its key is used again. If it is nil, Copy also returns a new key, which
-// the caller must write first.
+// Copy returns the content of a node's copy of the pki directory. recipient is the header of the
+// node's current copy, whose encryption key is reused. If recipient is nil, Copy also returns a new
+// key, which the caller must write first.
 func (s *Store) Copy(c resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error) {
 	keys, files := keyset.Set{}, map[string][]byte{CopyLockFile: c.Lock}
 	for name, e := range s.entries() {

@@ -41,24 +41,24 @@ func (s *Store) Create(a resource.Authority) error {
 	}
 	l, err := layoutOf(a.Name)
 	if err != nil {
-		return fmt.Errorf("create authority: %w", err)
+		return fmt.Errorf("create CA or key pair: %w", err)
 	}
 	if isCA := l.part == resource.PartCertificate; isCA != (a.CommonName != "") {
-		return fmt.Errorf("create authority %q: a common name is for certificate authorities, and for all of them", a.Name)
+		return fmt.Errorf("create CA or key pair %q: a CA must have a common name, and a key pair must not", a.Name)
 	}
 	// Generate before locking, because RSA key generation is slow.
 	p, err := s.generate(l, a)
 	if err != nil {
-		return fmt.Errorf("create authority %q: %w", a.Name, err)
+		return fmt.Errorf("create CA or key pair %q: %w", a.Name, err)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pairs[a.Name] != nil {
-		return fmt.Errorf("create authority %q in %s: %w", a.Name, s.dir, fs.ErrExist)
+		return fmt.Errorf("create CA or key pair %q in %s: %w", a.Name, s.dir, fs.ErrExist)
 	}
 	if err := s.write(p); err != nil {
-		return fmt.Errorf("create authority %q: %w", a.Name, err)
+		return fmt.Errorf("create CA or key pair %q: %w", a.Name, err)
 	}
 	p.encrypted = s.options.Encryption != nil
 	s.pairs[a.Name] = p
@@ -93,7 +93,7 @@ func newKey(algorithm resource.KeyAlgorithm) (key crypto.Signer, err error) {
 	case resource.KeyRSA4096:
 		key, err = rsa.GenerateKey(rand.Reader, 4096)
 	default:
-		return nil, fmt.Errorf("keys of %q can't be made", algorithm)
+		return nil, fmt.Errorf("unsupported key algorithm %q", algorithm)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("generate key: %w", err)
@@ -176,10 +176,10 @@ func (s *Store) write(p *pair) error {
 	for _, path := range []string{keyPath, publicPath} {
 		switch _, err := os.Lstat(path); {
 		case err == nil:
-			return &FileError{Path: path, Err: fmt.Errorf("is there already: %w", fs.ErrExist),
-				hint: "it was made since the pki directory was read; run the command again"}
+			return &FileError{Path: path, Err: fmt.Errorf("already exists: %w", fs.ErrExist),
+				hint: "it was created after the pki directory was read; run the command again"}
 		case !errors.Is(err, fs.ErrNotExist):
-			return fileError(path, "look for", err)
+			return fileError(path, "check", err)
 		}
 	}
 	text, err := s.sealed(p.keyPEM)
@@ -254,7 +254,7 @@ func (s *Store) finishWrite() error {
 	}
 	for _, path := range staged {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fileError(path, "remove remains of an interrupted run", err)
+			return fileError(path, "remove leftovers of an interrupted run", err)
 		}
 	}
 	return nil
@@ -276,7 +276,7 @@ func linkError(path string, err error) error {
 	}
 	e := &FileError{Path: path, Err: fmt.Errorf("put in place: %w", err)}
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOTSUP) {
-		e.hint = "the file system knows no hard links; put the pki directory on another one"
+		e.hint = "the file system does not support hard links; move the pki directory to another file system"
 	}
 	return e
 }

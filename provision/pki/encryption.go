@@ -65,7 +65,7 @@ func (s *Store) newCipher(e *Encryption) (*cipher, error) {
 	}
 	if c.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
 		// age's error may quote the secret file.
-		return nil, &FileError{Path: e.IdentityFile, Err: errors.New("holds no age identities"), hint: "`age-keygen` makes one; it must not be encrypted itself"}
+		return nil, &FileError{Path: e.IdentityFile, Err: errors.New("contains no age identities"), hint: "create one with `age-keygen`; the identity file must not be encrypted"}
 	}
 	// Check that this machine can decrypt what it encrypts.
 	sample, err := c.encrypt([]byte("sample"))
@@ -73,7 +73,7 @@ func (s *Store) newCipher(e *Encryption) (*cipher, error) {
 		_, err = c.decrypt(sample)
 	}
 	if err != nil {
-		return nil, &FileError{Path: e.IdentityFile, Err: errors.New("none of its identities can read what is encrypted for pki.encryption.recipients"),
+		return nil, &FileError{Path: e.IdentityFile, Err: errors.New("none of its identities can decrypt files that are encrypted for pki.encryption.recipients"),
 			hint: "add the identity's own recipient (`age-keygen -y FILE` prints it) to recipients"}
 	}
 	return c, nil
@@ -106,7 +106,7 @@ func (s *Store) cipherOfPassphrase(e *Encryption) (*cipher, error) {
 	}
 	identities, err := age.ParseIdentities(bytes.NewReader(plain))
 	if err != nil {
-		return nil, &FileError{Path: path, Err: errors.New("holds no age identity"), hint: "restore the file from a backup, or move the pki directory away and run `kinstall recover`"}
+		return nil, &FileError{Path: path, Err: errors.New("contains no age identity"), hint: "restore the file from a backup, or move the pki directory away and run `kinstall recover`"}
 	}
 	c := &cipher{identities: identities}
 	for _, i := range identities {
@@ -168,7 +168,7 @@ func (c *cipher) decrypt(content []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(plain, maxFile))
 }
 
-var errNoIdentity = errors.New("is encrypted with age, and nothing says by which identity or passphrase it is read")
+var errNoIdentity = errors.New("is encrypted with age, but no identity or passphrase is configured")
 
 // decrypted returns a key's plaintext, and whether its file is encrypted.
 func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted bool, err error) {
@@ -177,13 +177,13 @@ func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted 
 	}
 	if s.cipher == nil || len(s.cipher.identities) == 0 {
 		return nil, true, &FileError{Path: path, Err: errNoIdentity,
-			hint: "add a block encryption to pki in the inventory; to have it in the clear again: age --decrypt"}
+			hint: "add an encryption block to pki in the inventory, or decrypt the file with age --decrypt"}
 	}
 	plain, err = s.cipher.decrypt(content)
 	var other *age.NoIdentityMatchError
 	switch {
 	case errors.As(err, &other):
-		return nil, true, &FileError{Path: path, Err: errors.New("is encrypted for others than the identity of pki.encryption"), hint: "use the identity that it was encrypted for"}
+		return nil, true, &FileError{Path: path, Err: errors.New("is not encrypted for the identity in pki.encryption"), hint: "use the identity that it was encrypted for"}
 	case err != nil:
 		return nil, true, &FileError{Path: path, Err: errors.New("can't be decrypted: the file is corrupt"), hint: recoverHint}
 	}
@@ -233,7 +233,7 @@ func (s *Store) Encrypt(name string) error {
 	defer s.mu.Unlock()
 	p := s.pairs[name]
 	if p == nil || p.keyPEM == nil {
-		return fmt.Errorf("encrypt the key of authority %q: there is none in %s: %w", name, s.dir, fs.ErrNotExist)
+		return fmt.Errorf("encrypt the private key %q: it does not exist in %s: %w", name, s.dir, fs.ErrNotExist)
 	}
 	return s.encryptOnce(filepath.Join(s.dir, p.key), p.keyPEM, &p.encrypted)
 }
@@ -244,7 +244,7 @@ func (s *Store) encryptOnce(path string, plain []byte, encrypted *bool) error {
 		return nil
 	}
 	if s.options.Encryption == nil {
-		return fmt.Errorf("encrypt %s: the inventory does not ask for it", path)
+		return fmt.Errorf("encrypt %s: the inventory does not configure encryption", path)
 	}
 	if err := s.encryptFile(path, plain); err != nil {
 		return fmt.Errorf("encrypt a key: %w", err)
@@ -265,8 +265,8 @@ func (s *Store) encryptFile(path string, plain []byte) error {
 		return err
 	}
 	if target, err := os.Readlink(path); err == nil {
-		return &FileError{Path: path, Err: fmt.Errorf("is a link to %s, where the key would stay in the clear", target),
-			hint: "put the key itself in the place of the link"}
+		return &FileError{Path: path, Err: fmt.Errorf("is a link to %s, where the key would stay unencrypted", target),
+			hint: "replace the link with the key file"}
 	}
 	found, err := readFile(path, true)
 	if err != nil {
@@ -281,7 +281,7 @@ func (s *Store) encryptFile(path string, plain []byte) error {
 	}
 	// Verify the ciphertext before it replaces the only readable copy.
 	if again, err := s.cipher.decrypt(text); err != nil || !bytes.Equal(again, plain) {
-		return errors.New("what was encrypted can't be read again")
+		return errors.New("the encrypted key can't be decrypted again")
 	}
 	temp, err := s.stage(text, 0o600)
 	if err != nil {

@@ -37,7 +37,7 @@ func fileError(path, operation string, err error) *FileError {
 func permissionError(path string, mode, want fs.FileMode) *FileError {
 	return &FileError{
 		Path: path,
-		Err:  fmt.Errorf("holds private keys and is open to others (mode %04o)", mode.Perm()),
+		Err:  fmt.Errorf("contains private keys and is accessible to other users (mode %04o)", mode.Perm()),
 		hint: fmt.Sprintf("chmod %04o %s; if others may have read it, its keys are no longer secret", want, shell.Quote(path)),
 	}
 }
@@ -45,10 +45,10 @@ func permissionError(path string, mode, want fs.FileMode) *FileError {
 func incompletePairError(missing, there string) *FileError {
 	return &FileError{
 		Path: missing,
-		Err:  fmt.Errorf("is missing, but %s is there: %w", filepath.Base(there), errIncompletePair),
+		Err:  fmt.Errorf("is missing, but %s exists: %w", filepath.Base(there), errIncompletePair),
 		hint: fmt.Sprintf("%s. If an external signer has the key, add a signer block to the inventory. Only if no cluster was ever installed with %s, remove that file to get a new pair", recoverHint, there),
 	}
 }
 
 // errIncompletePair replaces fs.ErrNotExist, so that an incomplete pair is not mistaken for a missing one.
-var errIncompletePair = errors.New("half a pair")
+var errIncompletePair = errors.New("incomplete pair")

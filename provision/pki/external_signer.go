@@ -49,7 +49,7 @@ func (s *Store) requestCertificate(ctx context.Context, p *pair, spec resource.C
 		if spec.Path != "" {
 			asked = spec.Path + ": " + asked
 		}
-		return &AnswerError{fmt.Errorf("%s: %w; asked for %s%s; nothing of it was used", p.remote, err, asked, came), hint}
+		return &AnswerError{fmt.Errorf("%s: %w; requested %s%s; the response was not used", p.remote, err, asked, came), hint}
 	}
 	answer, err := p.remote.Sign(ctx, signer.Request{Authority: spec.Authority, CSR: request, NotAfter: template.NotAfter})
 	if err != nil {
@@ -57,10 +57,10 @@ func (s *Store) requestCertificate(ctx context.Context, p *pair, spec resource.C
 	}
 	certs, err := parseCertificates(answer)
 	if err != nil {
-		return nil, refused(fmt.Errorf("its answer %w (%d bytes: %.120q)", err, len(answer), answer), "", "")
+		return nil, refused(fmt.Errorf("its response %w (%d bytes: %.120q)", err, len(answer), answer), "", "")
 	}
 	if hint, err := s.checkIssued(p, spec, template, key, certs[0]); err != nil {
-		return nil, refused(err, "; came "+describe(certs[0], certs[0].PublicKey), hint)
+		return nil, refused(err, "; received "+describe(certs[0], certs[0].PublicKey), hint)
 	}
 	return certs[0], nil
 }
@@ -78,24 +78,24 @@ func (s *Store) checkIssued(p *pair, spec resource.Certificate, asked *x509.Cert
 	case !sameSet(cert.Subject.Organization, spec.Organization):
 		return "the signer must take the subject from the request", fmt.Errorf("the certificate's organizations are %.200q, which are groups in Kubernetes", cert.Subject.Organization)
 	case !sameSet(cert.DNSNames, spec.DNSNames) || !sameSet(addresses(cert), addresses(asked)) || len(cert.EmailAddresses)+len(cert.URIs) > 0:
-		return "the signer must take the names and addresses from the request", errors.New("the certificate has other SANs")
+		return "the signer must take the names and addresses from the request", errors.New("the certificate has different SANs")
 	case cert.IsCA || cert.KeyUsage&(x509.KeyUsageCertSign|x509.KeyUsageCRLSign) != 0:
-		return "", errors.New("the certificate is a certificate authority's")
+		return "", errors.New("the certificate is a CA certificate")
 	case cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageDigitalSignature == 0:
 		return "the signer's profile needs \"digital signature\" (\"signing\")", errors.New("the certificate is not for digital signatures, which TLS needs")
 	case slices.ContainsFunc(spec.Usages(), func(u string) bool { return !slices.Contains(usages, u) }):
 		return "the signer's profile needs \"server auth\" and \"client auth\"", fmt.Errorf("the certificate is not for %s", strings.Join(spec.Usages(), " and "))
 	case len(cert.UnknownExtKeyUsage) > 0 || len(usages) != len(cert.ExtKeyUsage):
-		return "the signer's profile must have no other extended usages than \"server auth\" and \"client auth\"", errors.New("the certificate is for more than servers and clients")
+		return "the signer's profile must have no extended key usages other than \"server auth\" and \"client auth\"", errors.New("the certificate has usages other than server and client")
 	case cert.NotBefore.After(now):
-		return "compare the clocks of this machine and the signer's", fmt.Errorf("the certificate is valid from %s, by this machine's clock in %s", formatTime(cert.NotBefore), cert.NotBefore.Sub(now).Round(time.Second))
+		return "compare the clocks of your workstation and the signer", fmt.Errorf("the certificate is not valid until %s, which is in %s by your workstation's clock", formatTime(cert.NotBefore), cert.NotBefore.Sub(now).Round(time.Second))
 	case !cert.NotAfter.After(now):
 		return "", fmt.Errorf("the certificate expired on %s", formatTime(cert.NotAfter))
 	case cert.NotAfter.Sub(now) <= spec.RenewBefore && cert.NotAfter.Before(p.cert.NotAfter):
-		return "have the signer give more time, or lower cert_renew_before", fmt.Errorf("the certificate ends on %s, within cert_renew_before (%s): it would be renewed again and again", formatTime(cert.NotAfter), spec.RenewBefore)
+		return "configure a longer validity in the signer, or lower cert_renew_before", fmt.Errorf("the certificate expires on %s, within cert_renew_before (%s): every apply would renew it", formatTime(cert.NotAfter), spec.RenewBefore)
 	}
 	if err := cert.CheckSignatureFrom(p.cert); err != nil {
-		return fmt.Sprintf("if that is an authority of yours, put its certificate first in %s, followed by those above it up to the root", p.public), fmt.Errorf("the certificate was signed by %q, not by the authority in %s", cert.Issuer, p.public)
+		return fmt.Sprintf("if that CA is yours, put its certificate first in %s, followed by its chain up to the root", p.public), fmt.Errorf("the certificate was signed by %q, not by the CA in %s", cert.Issuer, p.public)
 	}
 	if err := p.verify(cert, spec.Usages()); err != nil {
 		return "", fmt.Errorf("the certificate %w", err)

@@ -32,14 +32,14 @@ import (
 // Issue rejects a spec that was compiled for a different CA than the one in the store.
 func (s *Store) Issue(ctx context.Context, spec resource.Certificate) (certPEM, keyPEM []byte, err error) {
 	wrap := func(err error) error {
-		return fmt.Errorf("issue certificate %q from authority %q: %w", spec.CommonName, spec.Authority, err)
+		return fmt.Errorf("issue certificate %q from CA %q: %w", spec.CommonName, spec.Authority, err)
 	}
 	p, err := s.pair(spec.Authority)
 	if err != nil {
 		return nil, nil, wrap(err)
 	}
 	if len(spec.Issuer) > 0 && !bytes.Equal(spec.Issuer, p.certificates()) || len(spec.Issuer) > 0 && !bytes.Equal(spec.Chain, p.served) {
-		return nil, nil, wrap(errors.New("the plan was made with another authority of that name; plan again"))
+		return nil, nil, wrap(errors.New("the CA has changed since the plan was made; plan again"))
 	}
 	cert, key, err := s.sign(ctx, p, spec)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s *Store) Issue(ctx context.Context, spec resource.Certificate) (certPEM, 
 // sign generates a key and signs a certificate for it, locally or with the CA's external signer.
 func (s *Store) sign(ctx context.Context, p *pair, spec resource.Certificate) (*x509.Certificate, crypto.Signer, error) {
 	if p.cert == nil {
-		return nil, nil, errors.New("it is no certificate authority")
+		return nil, nil, errors.New("it is not a CA")
 	}
 	now := s.now().UTC()
 	switch {
@@ -65,9 +65,9 @@ func (s *Store) sign(ctx context.Context, p *pair, spec resource.Certificate) (*
 	case !spec.Server && !spec.Client:
 		return nil, nil, errors.New("no usage: neither server nor client")
 	case !now.Before(p.cert.NotAfter):
-		return nil, nil, fmt.Errorf("the authority expired on %s", p.cert.NotAfter.UTC().Format(time.RFC3339))
+		return nil, nil, fmt.Errorf("the CA expired on %s", p.cert.NotAfter.UTC().Format(time.RFC3339))
 	case now.Before(p.cert.NotBefore):
-		return nil, nil, fmt.Errorf("the authority is valid from %s, which is ahead of this machine's clock", p.cert.NotBefore.UTC().Format(time.RFC3339))
+		return nil, nil, fmt.Errorf("the CA is not valid until %s, which is in the future by your workstation's clock", p.cert.NotBefore.UTC().Format(time.RFC3339))
 	}
 	template, err := templateOf(spec)
 	if err != nil {
@@ -129,13 +129,13 @@ func templateOf(spec resource.Certificate) (*x509.Certificate, error) {
 // it. The certificate is valid for lifetime. A handshake after half of that time gets a new
 // certificate, so the configuration stays usable. If the CA has an external Signer, all
 // configurations with the same subject share one certificate.
-func (s *Store) ClientTLS(authority, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error) {
-	p, err := s.pair(authority)
+func (s *Store) ClientTLS(ca, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error) {
+	p, err := s.pair(ca)
 	if err != nil {
 		return nil, fmt.Errorf("client certificate %q: %w", commonName, err)
 	}
 	client := s.client(p, resource.Certificate{
-		Authority: authority, CommonName: commonName, Organization: organization, Client: true, Validity: lifetime,
+		Authority: ca, CommonName: commonName, Organization: organization, Client: true, Validity: lifetime,
 	})
 	first, err := client.get()
 	if err != nil {
@@ -153,22 +153,22 @@ func (s *Store) ClientTLS(authority, commonName string, organization []string, l
 
 func (s *Store) client(p *pair, spec resource.Certificate) *clientCertificate {
 	if p.remote == nil {
-		return &clientCertificate{store: s, authority: p, spec: spec}
+		return &clientCertificate{store: s, ca: p, spec: spec}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := strings.Join(append([]string{spec.Authority, spec.CommonName}, spec.Organization...), "\x00")
 	if s.clients[id] == nil {
-		s.clients[id] = &clientCertificate{store: s, authority: p, spec: spec}
+		s.clients[id] = &clientCertificate{store: s, ca: p, spec: spec}
 	}
 	return s.clients[id]
 }
 
 // clientCertificate is an in-memory certificate that is renewed before it expires.
 type clientCertificate struct {
-	store     *Store
-	authority *pair
-	spec      resource.Certificate
+	store *Store
+	ca    *pair
+	spec  resource.Certificate
 
 	mu      sync.Mutex
 	current *tls.Certificate
@@ -183,12 +183,12 @@ func (c *clientCertificate) get() (*tls.Certificate, error) {
 		return c.current, nil
 	}
 	// A handshake provides no context, and a signer has its own timeout.
-	cert, key, err := c.store.sign(context.Background(), c.authority, c.spec)
+	cert, key, err := c.store.sign(context.Background(), c.ca, c.spec)
 	if err != nil {
-		return nil, fmt.Errorf("client certificate %q from authority %q: %w", c.spec.CommonName, c.spec.Authority, err)
+		return nil, fmt.Errorf("client certificate %q from CA %q: %w", c.spec.CommonName, c.spec.Authority, err)
 	}
 	c.renewAt = earlier(now.Add(c.spec.Validity/2), now.Add(cert.NotAfter.Sub(now)/2))
-	c.current = &tls.Certificate{Certificate: append([][]byte{cert.Raw}, c.authority.servedDER()...), PrivateKey: key}
+	c.current = &tls.Certificate{Certificate: append([][]byte{cert.Raw}, c.ca.servedDER()...), PrivateKey: key}
 	return c.current, nil
 }
 

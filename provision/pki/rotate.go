@@ -32,23 +32,24 @@ type unsavedStage struct {
 	next   []byte // the new private key
 }
 
-// Advance moves the rotation of a CA or key pair to its next stage in memory, so that it can be
-// planned. Save writes the stage to disk. The first stage generates the new CA from a.
+// Advance moves the rotation of a CA or key pair to its next stage in memory, so that the stage can
+// be planned. Save writes the stage to disk. The first stage generates the new CA with the settings
+// in a.
 func (s *Store) Advance(a resource.Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.pairs[a.Name]
 	if p == nil {
-		return fmt.Errorf("authority %q does not exist in %s: %w", a.Name, s.dir, fs.ErrNotExist)
+		return fmt.Errorf("CA or key pair %q does not exist in %s: %w", a.Name, s.dir, fs.ErrNotExist)
 	}
 	path := filepath.Join(s.dir, p.public)
 	if p.remote != nil || len(p.chain) > 0 {
-		return &FileError{Path: path, Err: errors.New("is not the certificate of an authority that kinstall has made"),
-			hint: "replace it by hand, with an apply after each step: append the new certificate to the file; put the new key in the place of the old one; remove the old certificate"}
+		return &FileError{Path: path, Err: errors.New("is not the certificate of a CA that kinstall created"),
+			hint: "rotate it manually, and apply after each step: append the new certificate to the file; replace the old key with the new one; remove the old certificate"}
 	}
 	if p.cert != nil && !s.now().Before(p.cert.NotAfter) {
-		return &FileError{Path: path, Err: errors.New("has ended: nobody trusts it any more, so that it can't be replaced while the cluster goes on"),
-			hint: "`kinstall plan` says how to renew it; replace it then"}
+		return &FileError{Path: path, Err: errors.New("has expired: it is no longer trusted, so it can't be rotated while the cluster keeps running"),
+			hint: "`kinstall plan` shows how to renew it; rotate it afterwards"}
 	}
 	before, err := readFile(path, false)
 	if err != nil {
@@ -68,7 +69,7 @@ func (s *Store) Advance(a resource.Authority) error {
 	default:
 		made, err := s.generate(p.layout, a)
 		if err != nil {
-			return fmt.Errorf("make another authority %q: %w", a.Name, err)
+			return fmt.Errorf("generate a new CA or key pair %q: %w", a.Name, err)
 		}
 		change.stage, change.next, changed.publicPEM = resource.StageTrust, made.keyPEM, slices.Concat(own, made.publicPEM)
 	}
@@ -94,7 +95,7 @@ func (s *Store) Save(name string) error {
 	defer s.mu.Unlock()
 	p, change := s.pairs[name], s.unsavedStages[name]
 	if change.stage == "" {
-		return fmt.Errorf("authority %q: it has been written", name)
+		return fmt.Errorf("CA or key pair %q: the rotation stage is already saved", name)
 	}
 	unlock, err := lock(s.dir, true)
 	if err != nil {
@@ -148,7 +149,7 @@ func (s *Store) Save(name string) error {
 func nextKeyPath(keyPath string) string { return keyPath[:len(keyPath)-len(".key")] + ".next.key" }
 
 // nextKey returns the new key of a rotation, or nil. It ignores a key that the public file does not
-// trust yet, which a killed run left behind.
+// trust yet, because such a key is a leftover of a killed run.
 func (s *Store) nextKey(p *pair) (*pair, error) {
 	path := nextKeyPath(filepath.Join(s.dir, p.key))
 	text, err := readFile(path, true)
@@ -208,8 +209,8 @@ func (p *pair) split() (own, others []byte) {
 	return own, others
 }
 
-// moveMatchingFirst moves the certificate or public key for key to the front. During a rotation, the other
-// one may come first in the file.
+// moveMatchingFirst moves the certificate or public key that matches key to the front. During a
+// rotation, the file may list the other CA first.
 func moveMatchingFirst(text []byte, key crypto.PublicKey) []byte {
 	all := blocks(text)
 	i := slices.IndexFunc(all, func(b *pem.Block) bool { return matchesKey(b, key) })

@@ -75,7 +75,7 @@ func layoutOf(name string) (layout, error) {
 			return l, nil
 		}
 	}
-	return layout{}, fmt.Errorf("authority %q is not one that kinstall knows", name)
+	return layout{}, fmt.Errorf("unknown CA or key pair %q", name)
 }
 
 // pair is a CA, the service account key pair or a shared secret.
@@ -225,8 +225,8 @@ func (s *Store) read(l layout) (*pair, error) {
 	remote := s.options.Signers[l.name]
 	switch {
 	case remote != nil && !keyMissing:
-		return nil, &FileError{Path: keyPath, Err: fmt.Errorf("is there, although %s signs for the authority %q", remote, l.name),
-			hint: "keep one of the two: remove the block signer from the inventory, or the key from the directory"}
+		return nil, &FileError{Path: keyPath, Err: fmt.Errorf("exists, although %s signs for the CA %q", remote, l.name),
+			hint: "keep only one of them: remove the signer block from the inventory, or remove the key from the directory"}
 	case remote != nil && publicMissing:
 		return nil, noCertificate(publicPath, remote)
 	case remote != nil && publicErr != nil:
@@ -336,7 +336,7 @@ func (s *Store) Bytes(name string, part resource.Part) ([]byte, error) {
 	}
 	data := p.bytes(part)
 	if data == nil {
-		return nil, fmt.Errorf("authority %q has no %s", name, part)
+		return nil, fmt.Errorf("CA or key pair %q has no %s", name, part)
 	}
 	return bytes.Clone(data), nil
 }
@@ -350,7 +350,7 @@ func (s *Store) pair(name string) (*pair, error) {
 	if p := s.pairs[name]; p != nil {
 		return p, nil
 	}
-	return nil, fmt.Errorf("authority %q does not exist in %s: %w", name, s.dir, fs.ErrNotExist)
+	return nil, fmt.Errorf("CA or key pair %q does not exist in %s: %w", name, s.dir, fs.ErrNotExist)
 }
 
 // maxFile limits the size of a PEM file, in bytes.
@@ -392,13 +392,13 @@ func parseKey(data []byte) (crypto.Signer, error) {
 		block, _ = pem.Decode(rest)
 	}
 	if block == nil {
-		return nil, errors.New("holds no PEM private key")
+		return nil, errors.New("contains no PEM private key")
 	}
 	var key any
 	var err error
 	switch {
 	case block.Type == "ENCRYPTED PRIVATE KEY", block.Headers["DEK-Info"] != "":
-		return nil, errors.New("holds an encrypted private key, but not one of age: that form is not supported")
+		return nil, errors.New("contains an encrypted private key in an unsupported format; only age encryption is supported")
 	case block.Type == "PRIVATE KEY":
 		key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 	case block.Type == "RSA PRIVATE KEY":
@@ -406,14 +406,14 @@ func parseKey(data []byte) (crypto.Signer, error) {
 	case block.Type == "EC PRIVATE KEY":
 		key, err = x509.ParseECPrivateKey(block.Bytes)
 	default:
-		return nil, fmt.Errorf("holds no PEM private key but %q", printable(block.Type))
+		return nil, fmt.Errorf("contains a PEM block %q instead of a private key", printable(block.Type))
 	}
 	if err != nil {
-		return nil, errors.New("holds a private key that can't be parsed: the file is corrupt")
+		return nil, errors.New("contains a private key that can't be parsed: the file is corrupt")
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, errors.New("holds a private key of a kind that can't sign")
+		return nil, errors.New("contains a type of private key that can't sign")
 	}
 	return signer, nil
 }
@@ -424,11 +424,11 @@ func printable(s string) string { return s[:min(len(s), 40)] }
 func parsePublic(data []byte) (crypto.PublicKey, error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != "PUBLIC KEY" {
-		return nil, errors.New("holds no PEM public key")
+		return nil, errors.New("contains no PEM public key")
 	}
 	public, err := x509.ParsePKIXPublicKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("holds a public key that can't be parsed: %w", err)
+		return nil, fmt.Errorf("contains a public key that can't be parsed: %w", err)
 	}
 	return public, nil
 }

@@ -46,13 +46,13 @@ func newCFSSL(s *inventory.Signer) (*cfssl, error) {
 		}
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
 		if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("ca_file %s holds no PEM certificate", s.CAFile)
+			return nil, fmt.Errorf("ca_file %s contains no PEM certificate", s.CAFile)
 		}
 	}
 	return &cfssl{
 		url: strings.TrimRight(s.URL, "/"), profile: s.Profile, key: key, timeout: s.Timeout,
 		client: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
-			return errors.New("it redirects, which a cfssl server does not")
+			return errors.New("it responded with a redirect, which a cfssl server never does")
 		}},
 	}, nil
 }
@@ -65,11 +65,11 @@ func readAuthKey(path string) ([]byte, error) {
 		return nil, err
 	}
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("is open to others (mode %04o); it must be readable by you alone (0600)", info.Mode().Perm())
+		return nil, fmt.Errorf("is accessible to other users (mode %04o); it must be readable only by you (0600)", info.Mode().Perm())
 	}
 	key, err := hex.DecodeString(string(bytes.TrimSpace(text)))
 	if err != nil || len(key) == 0 {
-		return nil, errors.New("holds no key in hexadecimal digits, as cfssl's auth_keys have them")
+		return nil, errors.New("contains no hex-encoded key, as used in cfssl's auth_keys")
 	}
 	return key, nil
 }

@@ -58,7 +58,7 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	}
 	said := ""
 	if text := bytes.TrimSpace(errs.text); len(text) > 0 {
-		said = "; it said " + quoted(text)
+		said = "; standard error: " + quoted(text)
 	}
 	switch {
 	case out.over:
@@ -68,7 +68,7 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%w%s", err, said)
 	case len(out.text) == 0:
-		return nil, fmt.Errorf("ended well and answered nothing%s", said)
+		return nil, fmt.Errorf("exited successfully but printed nothing%s", said)
 	}
 	return out.text, nil
 }
