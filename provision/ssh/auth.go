@@ -77,9 +77,9 @@ func identities(ctx context.Context, t *Target, agentSocket string) ([]identity,
 			return nil, nil, fmt.Errorf("%s: no key to log in with: %w", t.name(), errors.Join(unusable...))
 		}
 		if t.Agent {
-			return nil, nil, fmt.Errorf("%s: the SSH agent holds no keys and no key file is given", t.name())
+			return nil, nil, fmt.Errorf("%s: the SSH agent has no keys, and no key file is set", t.name())
 		}
-		return nil, nil, fmt.Errorf("%s: neither a key file nor the SSH agent is given to log in with", t.name())
+		return nil, nil, fmt.Errorf("%s: neither a key file nor the SSH agent is configured for the login", t.name())
 	}
 	return ids, closer, nil
 }
@@ -95,7 +95,7 @@ func keyFile(file string, fromAgent []identity) (identity, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return identity{}, &SettingError{
 			Err:    fmt.Errorf("key file: %w", err),
-			Advice: "make a key with \"ssh-keygen -t ed25519\" and put its public half into authorized_keys on the hosts, or name another one as key_files in the inventory's ssh block",
+			Advice: "create a key with \"ssh-keygen -t ed25519\" and add its public key to authorized_keys on the hosts, or set another key as key_files in the inventory's ssh block",
 		}
 	}
 	if err != nil {
@@ -106,8 +106,8 @@ func keyFile(file string, fromAgent []identity) (identity, error) {
 			return identity{id.Signer, file + ", agent"}, nil
 		}
 		return identity{}, &SettingError{
-			Err:    fmt.Errorf("key file %s holds a public key, where the private one is needed", path),
-			Advice: "name the private key, usually the same path without .pub",
+			Err:    fmt.Errorf("key file %s contains a public key, but the private key is needed", path),
+			Advice: "specify the private key, usually the same path without .pub",
 		}
 	}
 	signer, err := gossh.ParsePrivateKey(pem)
@@ -122,7 +122,7 @@ func keyFile(file string, fromAgent []identity) (identity, error) {
 			return identity{id.Signer, file + ", agent"}, nil
 		}
 		return identity{}, &SettingError{
-			Err:    fmt.Errorf("key file %s is protected by a passphrase and the SSH agent does not hold it", path),
+			Err:    fmt.Errorf("key file %s is protected by a passphrase and is not loaded in the SSH agent", path),
 			Advice: fmt.Sprintf("load it with \"ssh-add %s\" and set agent = true in the inventory's ssh block", path),
 		}
 	}

@@ -51,8 +51,9 @@ const (
 )
 
 // sudoAskingLine is sudoLine for hosts where sudo requires a password. The password is the first
-// line of standard input, which sudo reads byte by byte. If sudo no longer asks for it, the shell
-// skips that line. Otherwise it would be taken for the mark and printed.
+// line of standard input, which sudo reads byte by byte. If sudo no longer asks for the password,
+// the shell skips that line. Otherwise bootstrap would mistake the password for its random mark and
+// print it.
 var sudoAskingLine = "env LC_ALL=C sudo -k -S -- " + strings.Replace(bootstrap,
 	`kinstall_stdin && `,
 	`kinstall_stdin && case $kinstall_mark in `+
@@ -142,15 +143,15 @@ func sudoFailure(stderr, user string, given bool) (reason, hint string) {
 	}
 	switch {
 	case has("you must have a tty"):
-		return "sudo wants a terminal there (requiretty), and kinstall has none", fmt.Sprintf("put \"Defaults:%s !requiretty\" into a file under /etc/sudoers.d on the host", user)
+		return "sudo requires a terminal (requiretty), but kinstall does not use one", fmt.Sprintf("put \"Defaults:%s !requiretty\" into a file under /etc/sudoers.d on the host", user)
 	case has("not in the sudoers", "not allowed to", "may not run sudo", "i'm afraid i can't do that"):
-		return fmt.Sprintf("%s may not use sudo there", user), grant
+		return fmt.Sprintf("%s is not allowed to use sudo", user), grant
 	case has("command not found", "sudo: not found", "no such file"):
 		return "sudo is not installed", "install sudo on the host, or log in as root"
 	case given && has("incorrect", "try again", "authentication failed"):
-		return fmt.Sprintf("sudo does not take the password that was given for %s", user), "give the one that sudo takes there; hosts with another one are applied by themselves, with -limit"
+		return fmt.Sprintf("sudo rejected the password for %s", user), "give the sudo password of this host; apply hosts with a different password separately, with -limit"
 	case !given && has("password is required", "terminal is required", "askpass", "authentication is required"):
-		return "sudo wants a password", "-ask-become-password asks you for it, once for all hosts (-become-password-file and -become-password-env take it from elsewhere); or " + grant
+		return "sudo requires a password", "-ask-become-password prompts for it once for all hosts (-become-password-file and -become-password-env read it from a file or a variable); or " + grant
 	}
 	return sudoFailed, grant
 }

@@ -42,8 +42,8 @@ type Client struct {
 	become   become
 	// prohibited is the last tunnel that sshd's configuration refused.
 	prohibited atomic.Pointer[ConnError]
-	// staging is the upload directory, or "" until it is needed. making guards it, and is a
-	// semaphore so that a context can cancel the wait.
+	// staging is the upload directory, or "" until it is needed. The semaphore named making guards
+	// staging. Unlike a mutex, it lets a context cancel the wait.
 	staging string
 	making  *semaphore.Weighted
 
@@ -166,7 +166,7 @@ func (c *Client) keepAlives() {
 		if now := c.net.received.Load(); now != received {
 			received, misses = now, 0
 		} else if misses++; misses >= keepAliveMisses {
-			c.fail(fmt.Errorf("no sign of life for %s", time.Duration(misses)*c.keepAlive))
+			c.fail(fmt.Errorf("no response for %s", time.Duration(misses)*c.keepAlive))
 			return
 		}
 		select {

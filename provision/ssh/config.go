@@ -92,7 +92,7 @@ var (
 // host. Its Match support covers only conditions equivalent to Host.
 func (c *Config) read(path string, depth int) (*configFile, error) {
 	if depth > maxIncludes {
-		return nil, fmt.Errorf("%s: more than %d files include each other", path, maxIncludes)
+		return nil, fmt.Errorf("%s: Include is nested more than %d levels deep", path, maxIncludes)
 	}
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -102,7 +102,7 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
 		if badLine.MatchString(line) {
-			return nil, fmt.Errorf("%s:%d: %q is not a keyword and its value", path, i+1, strings.TrimSpace(line))
+			return nil, fmt.Errorf("%s:%d: %q is not a keyword followed by a value", path, i+1, strings.TrimSpace(line))
 		}
 		found := directive.FindStringSubmatch(line)
 		if found == nil {
@@ -213,9 +213,9 @@ func (f *configFile) visit(alias string, line func(place, key, value string)) (n
 	return named
 }
 
-// Lookup returns the settings that `ssh ALIAS` would use, for the first alias that the file names.
-// "Host *" applies only to hosts that another block also names, so a file that does not mention a
-// host has no effect on it.
+// Lookup returns the settings that `ssh ALIAS` would use, for the first alias that the file
+// mentions. "Host *" applies only to hosts that another block also matches. A file that does not
+// mention a host therefore has no effect on that host.
 func (c *Config) Lookup(aliases ...string) Settings {
 	var general []string
 	if c == nil || c.root == nil {
@@ -325,8 +325,9 @@ func localUser() string {
 	return os.Getenv("USER")
 }
 
-// Complete fills in the settings of a target that open allows, including its jump hosts. aliases
-// are the names that the configuration may use for the host, the most likely first.
+// Complete fills in the target's unset settings from the configuration, including its jump hosts.
+// open marks which settings are unset. aliases are the names that the configuration may use for the
+// host, the most likely first.
 func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	s := c.Lookup(aliases...)
 	t.Untaken = s.Untaken

@@ -65,7 +65,7 @@ func (e *AuthError) tooMany() bool {
 
 func (e *AuthError) Error() string {
 	if e.tooMany() {
-		return fmt.Sprintf("%s: log in to %s as %s: too many authentication failures: sshd ended the login before it had seen the right one of %d keys, which are offered in this order: %s",
+		return fmt.Sprintf("%s: log in to %s as %s: too many authentication failures: sshd ended the login before the right key was offered; the %d keys are offered in this order: %s",
 			e.Host, e.Address, e.User, len(e.Offered), strings.Join(e.Offered, ", "))
 	}
 	offered := "no key"
@@ -79,9 +79,9 @@ func (e *AuthError) Unwrap() error { return e.Err }
 // Hint tells the user what to do.
 func (e *AuthError) Hint() string {
 	if e.tooMany() {
-		return "name the host's key: key_file in the inventory's ssh block, or IdentityFile with `IdentitiesOnly yes` for the host in ~/.ssh/config; the agent's other keys are not offered then"
+		return "specify the key for this host: key_file in the inventory's ssh block, or IdentityFile with `IdentitiesOnly yes` for the host in ~/.ssh/config; the agent's other keys are then not offered"
 	}
-	return fmt.Sprintf("put one of the offered public keys into ~%s/.ssh/authorized_keys on the host, or name another key or user in the inventory", e.User)
+	return fmt.Sprintf("add one of the offered public keys to ~%s/.ssh/authorized_keys on the host, or set another key or user in the inventory", e.User)
 }
 
 // unsupportedConfigError extends an error's hint with the unsupported lines of the user's SSH configuration.
@@ -94,7 +94,7 @@ func (e *unsupportedConfigError) Unwrap() error { return e.error }
 
 // Hint tells the user what to do.
 func (e *unsupportedConfigError) Hint() string {
-	text := "kinstall does not follow " + strings.Join(e.lines, ", ") + ": say in the inventory's ssh block what is needed (docs/guides/ssh.md)"
+	text := "kinstall does not support " + strings.Join(e.lines, ", ") + ": set the required options in the inventory's ssh block (docs/guides/ssh.md)"
 	if hint := Hint(e.error); hint != "" {
 		text = hint + "\n" + text
 	}
@@ -156,14 +156,14 @@ func (e *LockedError) Error() string {
 		holder = "another process"
 	}
 	if e.Step {
-		return fmt.Sprintf("%s: lock %s: a step of %s still runs, though that has ended or lost its connection", e.Host, e.Path, holder)
+		return fmt.Sprintf("%s: lock %s: a step of %s is still running, although that run has ended or lost its connection", e.Host, e.Path, holder)
 	}
 	return fmt.Sprintf("%s: lock %s is held by %s", e.Host, e.Path, holder)
 }
 
 // Hint tells the user what to do.
 func (e *LockedError) Hint() string {
-	return "wait for the other run to end, or let apply wait for it: -lock-timeout 10m; the lock frees itself when its connection ends"
+	return "wait for the other run to end, or let apply wait for it: -lock-timeout 10m; the lock is released when its connection ends"
 }
 
 // A TokenError reports that a lost lock can't be reacquired, because its token is no longer valid.
@@ -175,9 +175,9 @@ type TokenError struct {
 
 func (e *TokenError) Error() string {
 	if e.Holder == "" {
-		return fmt.Sprintf("%s: lock %s is no longer the same: it was held by somebody else meanwhile, or the host was started anew", e.Host, e.Path)
+		return fmt.Sprintf("%s: lock %s is no longer valid: another process held it in the meantime, or the host rebooted", e.Host, e.Path)
 	}
-	return fmt.Sprintf("%s: lock %s was taken meanwhile by %s", e.Host, e.Path, e.Holder)
+	return fmt.Sprintf("%s: lock %s was taken in the meantime by %s", e.Host, e.Path, e.Holder)
 }
 
 // A TimeoutError reports that an operation on a host timed out and its session was closed. Whether
@@ -188,7 +188,7 @@ type TimeoutError struct {
 }
 
 func (e *TimeoutError) Error() string {
-	return fmt.Sprintf("%s: %s: not done within %s, and ended", e.Host, e.Op, e.After)
+	return fmt.Sprintf("%s: %s: timed out after %s", e.Host, e.Op, e.After)
 }
 
 // Unwrap returns context.DeadlineExceeded.
@@ -196,7 +196,7 @@ func (e *TimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
 // Hint tells the user what to do.
 func (e *TimeoutError) Hint() string {
-	return "log in with ssh and look whether the host is overloaded or hangs; -observe-timeout and -step-timeout give it longer"
+	return "log in with ssh and check whether the host is overloaded or hangs; -observe-timeout and -step-timeout allow more time"
 }
 
 // WithTimeout returns a context that times out with a *TimeoutError as its cause. A limit of 0
@@ -212,9 +212,9 @@ func WithTimeout(ctx context.Context, host, op string, limit time.Duration) (con
 func dialHint(t *Target, err error) string {
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Sprintf("nothing listens there: does sshd run on the host, and on port %d? The inventory's ssh block has `port`", t.Port)
+		return fmt.Sprintf("nothing listens there: check that sshd runs on the host on port %d, or set `port` in the inventory's ssh block", t.Port)
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
-		return "check the address and this machine's routes; a host behind another one is reached with a `bastion` block"
+		return "check the address and your workstation's routes; to reach a host through a jump host, add a `bastion` block"
 	}
 	return ""
 }

@@ -115,7 +115,7 @@ func (c *Client) request(cmd Command) (*request, error) {
 		}
 	}
 	if strings.IndexByte(cmd.Functions, 0) >= 0 || strings.IndexByte(cmd.Script, 0) >= 0 {
-		return nil, fmt.Errorf("%s: %s: the script holds a NUL byte", c.Host(), cmd.label())
+		return nil, fmt.Errorf("%s: %s: the script contains a NUL byte", c.Host(), cmd.label())
 	}
 	r.mark = "kinstall-" + rand.Text()[:24]
 	end := "\n#" + r.mark
@@ -262,7 +262,7 @@ func (c *Client) exitCode(waitErr error, label string) (int, error) {
 		if code := exit.ExitStatus(); code > 0 && code < 256 {
 			return code, nil
 		}
-		return 0, &ConnError{Host: c.Host(), Op: label, Err: fmt.Errorf("the host sent exit status %d, which does not exist", exit.ExitStatus())}
+		return 0, &ConnError{Host: c.Host(), Op: label, Err: fmt.Errorf("the host sent the invalid exit status %d", exit.ExitStatus())}
 	case !errors.As(waitErr, &missing):
 		return 0, &ConnError{Host: c.Host(), Op: label, Err: waitErr, temporary: true}
 	case c.ended():
@@ -313,7 +313,7 @@ func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session,
 		case refused.Reason == gossh.Prohibited:
 			return nil, &ConnError{
 				Host: c.Host(), Op: label, Err: errors.New("sshd refuses to open a session: " + lastLines([]byte(refused.Message))),
-				hint: "the host lets the user log in, but run nothing: look for ForceCommand, restrict and the like in its sshd_config and in the user's authorized_keys",
+				hint: "the user can log in but can't run commands: check for options such as ForceCommand and restrict in the host's sshd_config and in the user's authorized_keys",
 			}
 		case time.Now().After(deadline):
 			return nil, &ConnError{

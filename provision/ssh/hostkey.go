@@ -18,7 +18,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 )
 
-// HostKeyProblem says in what way a host key failed verification.
+// HostKeyProblem is the reason why a host key failed verification.
 type HostKeyProblem string
 
 // The ways in which a host key fails verification.
@@ -36,7 +36,7 @@ type HostKeyError struct {
 	Problem HostKeyProblem
 	// Type and Fingerprint describe the key that the host presented.
 	Type, Fingerprint string
-	// KnownHostsLine is the line that would make the key known, "" for a certificate.
+	// KnownHostsLine is the known_hosts line for the key, or "" for a certificate.
 	KnownHostsLine string
 	text, hint     string
 }
@@ -63,7 +63,7 @@ func knownHostsLine(t *Target, key gossh.PublicKey) string {
 // formatKey formats a key as its type and fingerprint.
 func formatKey(key gossh.PublicKey) string { return key.Type() + " " + gossh.FingerprintSHA256(key) }
 
-const compareKeys = `compare the fingerprint with what "ssh-keygen -lf FILE" prints for each /etc/ssh/ssh_host_*_key.pub on the host's own console`
+const compareKeys = `compare the fingerprint with the output of "ssh-keygen -lf FILE" for each /etc/ssh/ssh_host_*_key.pub on the host's own console`
 
 // The signature algorithms of host keys, the preferred ones first. SHA-1 signatures and
 // DSA are left out.
@@ -122,7 +122,7 @@ func pinned(t *Target) *verifier {
 			}
 			return hostKeyError(t, HostKeyMismatch, key,
 				fmt.Sprintf("the host key of %s does not have the pinned fingerprint: it shows %s, want %s", t.hostPort(), strings.Join(others, ", "), t.Fingerprint),
-				compareKeys+"; only if it is the same, put it into the inventory")
+				compareKeys+"; only if it matches, put it into the inventory")
 		},
 	}
 }
@@ -159,7 +159,7 @@ func (k *knownHosts) load(path string) (*hostsFile, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, &SettingError{
 			Err:    fmt.Errorf("known_hosts: %w", err),
-			Advice: "log in to each host with ssh once and compare its key, give the fingerprints in the inventory, or let -trust-on-first-use write the file",
+			Advice: "log in to each host with ssh once and verify its key, set the fingerprints in the inventory, or let -trust-on-first-use write the file",
 		}
 	default:
 		return nil, fmt.Errorf("known_hosts: %w", err)
@@ -206,18 +206,18 @@ func probeKey() gossh.PublicKey {
 func noAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }
 
 // lines returns the plain keys and the CA keys for an address.
-func (f *hostsFile) lines(address string) (plain, authorities []knownhosts.KnownKey) {
+func (f *hostsFile) lines(address string) (plain, caKeys []knownhosts.KnownKey) {
 	var e *knownhosts.KeyError
 	if errors.As(f.check(address, noAddr(), probeKey()), &e) {
 		for _, k := range e.Want {
 			if f.caLines[k.Line] {
-				authorities = append(authorities, k)
+				caKeys = append(caKeys, k)
 			} else {
 				plain = append(plain, k)
 			}
 		}
 	}
-	return plain, authorities
+	return plain, caKeys
 }
 
 func (k *knownHosts) verifier(t *Target) (*verifier, error) {
@@ -231,9 +231,9 @@ func (k *knownHosts) verifier(t *Target) (*verifier, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.name(), err)
 	}
-	plain, authorities := file.lines(t.hostPort())
+	plain, caKeys := file.lines(t.hostPort())
 	var algorithms []string
-	if len(authorities) > 0 {
+	if len(caKeys) > 0 {
 		algorithms = append(algorithms, hostCertAlgorithms[:]...)
 	}
 	// List the algorithms of known keys first. The others are needed for first use and to report a
@@ -282,7 +282,7 @@ func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
 func (f *hostsFile) checkKey(t *Target, path string, key gossh.PublicKey) *HostKeyError {
 	address := t.hostPort()
 	err := f.check(address, noAddr(), key)
-	plain, authorities := f.lines(address)
+	plain, caKeys := f.lines(address)
 	var unknown *knownhosts.KeyError
 	var revoked *knownhosts.RevokedError
 	switch {
@@ -305,17 +305,17 @@ func (f *hostsFile) checkKey(t *Target, path string, key gossh.PublicKey) *HostK
 		}
 		return hostKeyError(t, HostKeyChanged, key,
 			fmt.Sprintf("THE HOST KEY OF %s HAS CHANGED: it shows %s but %s", address, formatKey(key), strings.Join(known, ", ")),
-			fmt.Sprintf("either the host was installed anew or somebody is in between: %s; only if it is the same, replace the lines named above by:\n%s", compareKeys, knownHostsLine(t, key)))
-	case len(authorities) > 0:
-		err = fmt.Errorf("%s:%d wants a certificate, the host shows a plain key", authorities[0].Filename, authorities[0].Line)
+			fmt.Sprintf("either the host was reinstalled or the connection is being intercepted: %s; only if it matches, replace the lines named above with:\n%s", compareKeys, knownHostsLine(t, key)))
+	case len(caKeys) > 0:
+		err = fmt.Errorf("%s:%d requires a certificate, but the host shows a plain key", caKeys[0].Filename, caKeys[0].Line)
 	default:
 		return hostKeyError(t, HostKeyUnknown, key,
 			fmt.Sprintf("the host key of %s is not in %s: it shows %s", address, path, formatKey(key)),
-			fmt.Sprintf("%s; if it is the same, add this line to %s:\n%s", compareKeys, path, knownHostsLine(t, key)))
+			fmt.Sprintf("%s; if it matches, add this line to %s:\n%s", compareKeys, path, knownHostsLine(t, key)))
 	}
 	return hostKeyError(t, HostKeyCertificate, key,
 		fmt.Sprintf("the host certificate of %s is not accepted: it shows %s: %v", address, formatKey(key), err),
-		"sign the host's key with the host CA, for a principal equal to its address, and name the certificate as HostCertificate in its sshd_config")
+		"sign the host's key with the host CA, for a principal equal to its address, and set the certificate as HostCertificate in its sshd_config")
 }
 
 // appendLine adds a line to a known_hosts file in one write, on a line of its

@@ -231,20 +231,20 @@ done
 		(maxMissedHeartbeats * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()))
 }
 
-// Exit codes for a fenced script that has no exit code of its own.
+// Exit codes for a script that Fence wrapped, if the script has no exit code of its own.
 const (
 	exitFenced  = 96 // the lock belongs to another run
 	exitUnended = 95
 )
 
-// Standard error prefixes for these exit codes. fenced is followed by the lock's holder, and
-// unended by a state.
+// Standard error prefixes for exitFenced and exitUnended. fenced is followed by the lock's holder,
+// and unended by the script's state.
 const (
 	fenced  = "kinstall: fenced: "
 	unended = "kinstall: unended: "
 )
 
-// States of a script without an outcome.
+// States of a script that has no exit code yet.
 const (
 	Running  = "running"
 	Killed   = "killed"    // started but did not finish
@@ -309,9 +309,10 @@ const spoolScript = `if [ -d "$kinstall_lock.runs" ]; then
 fi
 `
 
-// Outcome returns a script that replays the output and exit code of a fenced script whose result
-// was not received. If that script has not finished, Unended reports its state from the error. If
-// kill is set, a running script is killed. The output of a killed script is replayed too.
+// Outcome returns a script that replays the output and exit code of a script that Fence wrapped.
+// Use it if the original result was not received. If the original script has not finished, Unended
+// extracts its state from the error. If kill is set, a running script is killed. The output of a
+// killed script is replayed too.
 func (l *Lock) Outcome(id string, kill bool) string {
 	whenRunning := "unended " + Running
 	if kill {
@@ -341,11 +342,12 @@ exit "$state"
 `, shell.Quote(l.path+".runs/"+id), unended, exitUnended, whenRunning, NotBegun, Killed, Running)
 }
 
-// Fenced reports whether err means that a fenced script did not run because the lock's token has
+// Fenced reports whether err means that a script did not run because the lock's fencing token has
 // changed. holder is "" if the lock is free, for example after a reboot.
 func Fenced(err error) (holder string, is bool) { return cutExitMessage(err, exitFenced, fenced) }
 
-// Unended reports whether err means that a fenced script has no outcome, and returns its state.
+// Unended reports whether err means that a script from Fence has not finished. It returns Running,
+// Killed or NotBegun.
 func Unended(err error) (state string, is bool) { return cutExitMessage(err, exitUnended, unended) }
 
 func cutExitMessage(err error, code int, opening string) (rest string, is bool) {

@@ -26,14 +26,14 @@ type OutputError struct {
 }
 
 func (e *OutputError) Error() string {
-	return fmt.Sprintf("%s: %s: %v, so that it was disconnected", e.Host, e.Op, e.Err)
+	return fmt.Sprintf("%s: %s: %v, so it was disconnected", e.Host, e.Op, e.Err)
 }
 
 func (e *OutputError) Unwrap() error { return e.Err }
 
 // Hint tells the user what to do.
 func (e *OutputError) Hint() string {
-	return "log in with ssh and look at what the host prints: login scripts, sudo, or a program in place of the one that was meant"
+	return "log in with ssh and check what the host prints: the output may come from login scripts, sudo, or a different program than the intended one"
 }
 
 // An output collects one stream of a command in bounded memory. It can be read while it is written.
@@ -133,7 +133,7 @@ func (o *output) Bytes() []byte {
 	tail := o.tail[max(0, len(o.tail)-errorBytesPerEnd):]
 	var note []byte
 	if cut := o.total - len(o.kept) - len(tail); cut > 0 {
-		note = fmt.Appendf(nil, "\n[%d bytes are left out here]\n", cut)
+		note = fmt.Appendf(nil, "\n[%d bytes omitted]\n", cut)
 	}
 	return slices.Concat(o.kept, note, tail)
 }

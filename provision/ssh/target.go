@@ -91,7 +91,7 @@ func (t *Target) validate() error {
 	depth := 0
 	for b := t; b != nil; b = b.Bastion {
 		if depth++; depth > maxBastions+1 {
-			return fmt.Errorf("%s: bastions: more than %d in a row, or a cycle", t.name(), maxBastions)
+			return fmt.Errorf("%s: bastions: the chain has more than %d bastions, or a cycle", t.name(), maxBastions)
 		}
 	}
 	if (t.KnownHosts == "") == (t.Fingerprint == "") {

@@ -51,7 +51,7 @@ receive`
 // existing file is an error. On any error, all new files are removed. Content may still be read
 // briefly after ctx is done.
 func (c *Client) Upload(ctx context.Context, files ...File) error {
-	// Send the largest file last. If it is complete, all are.
+	// Send the largest file last. If the last file is complete, all files are complete.
 	files = slices.SortedStableFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Size, b.Size) })
 	source := &source{ctx: ctx, files: files}
 	var arguments []string

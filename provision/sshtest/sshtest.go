@@ -149,7 +149,8 @@ func start(t testing.TB, opts Options) (*Server, error) {
 			}
 			return nil, nil
 		},
-		// This runs before the client learns of its login, so the count is never behind.
+		// This runs before the client sees that its login succeeded, so the count is always up to
+		// date.
 		AuthLogCallback: func(_ gossh.ConnMetadata, _ string, err error) {
 			if err == nil {
 				s.count(func(n *Counts) { n.Connections++ })
