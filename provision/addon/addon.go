@@ -73,7 +73,7 @@ func refuse(a *inventory.Addon, source, hint string, cause error) error {
 func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetch) (string, error) {
 	path, err := local(ctx, source, fetch)
 	if errors.As(err, new(*release.MismatchError)) || errors.Is(err, errNoChart) {
-		return "", refuse(a, source, "Find out why it is not what you expect before you change the digest.", err)
+		return "", refuse(a, source, "Find out why the content is not as expected before you change the digest.", err)
 	}
 	return path, err
 }
@@ -109,7 +109,7 @@ func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, 
 		return content, nil
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return nil, refuse(a, source, "Name the folders below it one by one.", errors.New("the folder has no .yaml, .yml or .json file"))
+		return nil, refuse(a, source, "List its subfolders individually.", errors.New("the folder has no .yaml, .yml or .json file"))
 	}
 	return inventory.ReadFile(path)
 }
@@ -117,7 +117,7 @@ func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, 
 // chartLayer is the media type of a chart in a registry (https://helm.sh/docs/topics/registries/).
 const chartLayer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 
-var errNoChart = errors.New("it is no Helm chart")
+var errNoChart = errors.New("it is not a Helm chart")
 
 // local returns the local path of a source. It first fetches a source that is an inventory.Remote.
 func local(ctx context.Context, source string, fetch Fetch) (string, error) {
@@ -157,7 +157,7 @@ func isKustomization(dir string) bool {
 func kustomize(dir string) (manifest []byte, files []string, err error) {
 	disk := &recordingDisk{FileSystem: filesys.MakeFsOnDisk()}
 	options := krusty.MakeDefaultOptions()
-	options.Reorder = krusty.ReorderOptionUnspecified // webhooks last, unless the kustomization says otherwise
+	options.Reorder = krusty.ReorderOptionUnspecified // webhooks last, unless the kustomization sets an order
 	objects, err := krusty.MakeKustomizer(options).Run(disk, dir)
 	if err == nil {
 		manifest, err = objects.AsYaml()
@@ -179,7 +179,7 @@ func (d *recordingDisk) ReadFile(path string) ([]byte, error) {
 }
 
 // Files returns the local files of an add-on's chart, values and kustomizations. The list may be
-// incomplete if some of them can't be read.
+// incomplete if a file can't be read.
 func Files(a *inventory.Addon) []string {
 	files := slices.Clone(a.ValuesFiles)
 	_ = filepath.WalkDir(a.Chart, func(path string, entry fs.DirEntry, err error) error {

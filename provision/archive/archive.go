@@ -37,8 +37,8 @@ type Header struct {
 	Taken       time.Time `json:"taken"`
 	Revision    int64     `json:"revision"`
 	EtcdVersion string    `json:"etcd_version"`
-	// Seen is a later revision that clients may have seen, or 0 if none is known. A restore must
-	// continue above it.
+	// Seen is a later revision that clients may have seen, or 0 if none is known. A restored
+	// cluster must start at a higher revision.
 	Seen int64 `json:"seen,omitempty"`
 }
 
@@ -157,7 +157,7 @@ type Error struct {
 func (e *Error) Error() string { return e.Path + " " + e.Problem }
 
 // Hint tells the user what to do.
-func (e *Error) Hint() string { return cmp.Or(e.hint, "take another backup; nothing was changed") }
+func (e *Error) Hint() string { return cmp.Or(e.hint, "use another backup; nothing was changed") }
 
 // Archive is a backup whose digests have all been verified.
 type Archive struct {
@@ -202,7 +202,7 @@ func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 	case len(start) >= 20 && bytes.Equal(start[16:20], []byte{0xed, 0xda, 0x0c, 0xed}): // bbolt's magic number
 		a.plain = true
 	default:
-		return nil, a.problem("is neither a backup nor a snapshot of etcd", "`kinstall backup` makes one; members of etcd keep theirs in the directory that the block backup names")
+		return nil, a.problem("is neither a backup nor an etcd snapshot", "create a backup with `kinstall backup`; etcd members store their snapshots in the directory that is set in the backup block")
 	}
 	return a, a.verify()
 }
@@ -236,13 +236,13 @@ func (a *Archive) damage(err error) error {
 	var other *age.NoIdentityMatchError
 	switch {
 	case errors.As(err, &other):
-		return a.problem("can't be read with this passphrase", "mind the keyboard's layout; nothing was changed")
+		return a.problem("can't be read with this passphrase", "check the keyboard layout; nothing was changed")
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		return a.problem("is not whole: it ends too early", "")
+		return a.problem("is truncated", "")
 	case errors.As(err, new(*os.PathError)):
 		return err
 	}
-	return a.problem(fmt.Sprintf("is not as it was written, but cut off or altered: %v", err), "")
+	return a.problem(fmt.Sprintf("is truncated or was modified: %v", err), "")
 }
 
 // verify reads the whole archive and checks its digests.
@@ -262,7 +262,7 @@ func (a *Archive) verify() error {
 			return a.damage(err)
 		}
 		if first && (entry.Name != headerName || entry.Size > maxText) {
-			return a.problem("is an archive, but no backup of kinstall's", "")
+			return a.problem("is an archive, but not a kinstall backup", "")
 		}
 		if entry.Name == sumsName {
 			said, err := io.ReadAll(io.LimitReader(t, maxText))
@@ -270,16 +270,16 @@ func (a *Archive) verify() error {
 				return a.damage(err)
 			}
 			if !bytes.Equal(said, sums.Bytes()) {
-				return a.problem("is not as it was written, but altered: its files don't have the digests that it names", "")
+				return a.problem("was modified: its files don't match the digests in the archive", "")
 			}
 			if _, err := t.Next(); !errors.Is(err, io.EOF) {
-				return a.damage(cmp.Or(err, errors.New("there is more than it names")))
+				return a.damage(cmp.Or(err, errors.New("it contains files that its digest list omits")))
 			}
 			if _, err := io.Copy(io.Discard, stream); err != nil { // checksums come last
 				return a.damage(err)
 			}
 			if a.SHA256 == "" {
-				return a.problem("has no snapshot of etcd", "")
+				return a.problem("contains no etcd snapshot", "")
 			}
 			return nil
 		}
@@ -303,11 +303,11 @@ func (a *Archive) verify() error {
 		fmt.Fprintf(&sums, "%s  %s\n", digest, entry.Name)
 		switch {
 		case first && json.Unmarshal(head, &a.Header) != nil:
-			return a.problem("is an archive, but no backup of kinstall's", "")
+			return a.problem("is an archive, but not a kinstall backup", "")
 		case first && a.Format != format:
-			return a.problem(fmt.Sprintf("has the format %d, and this kinstall reads %d", a.Format, format), "use the version of kinstall that wrote it")
+			return a.problem(fmt.Sprintf("has format %d, but this kinstall reads format %d", a.Format, format), "use the version of kinstall that wrote it")
 		case !fits:
-			return a.problem("holds a snapshot that does not have its own checksum", "")
+			return a.problem("contains a snapshot with a wrong checksum", "")
 		case entry.Name == snapshotName:
 			a.SHA256, a.Size = digest, entry.Size
 		}
@@ -334,7 +334,7 @@ func (a *Archive) verifySnapshot() error {
 		return err
 	}
 	if !fits {
-		return a.problem("is a database of etcd's that does not end with its checksum: it was cut off or altered, or copied from a running member", "take one that `etcdctl snapshot save` has made; nothing was changed")
+		return a.problem("is an etcd database without a valid checksum: it was truncated, modified, or copied from a running member", "use a snapshot from `etcdctl snapshot save`; nothing was changed")
 	}
 	a.SHA256 = fmt.Sprintf("%x", sum.Sum(nil))
 	date, revision, _ := strings.Cut(strings.TrimPrefix(filepath.Base(a.Path), "etcd-"), "-r")
@@ -404,7 +404,7 @@ func (a *Archive) Snapshot() (io.ReadCloser, error) {
 // Unpack extracts all files into a directory. Only the owner can read them.
 func (a *Archive) Unpack(dir string) error {
 	if a.plain {
-		return a.problem("is a snapshot of etcd alone, without other files", "")
+		return a.problem("is a plain etcd snapshot and contains no other files", "")
 	}
 	root, err := os.OpenRoot(dir) // keeps entry names from escaping dir
 	if err != nil {

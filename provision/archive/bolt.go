@@ -47,7 +47,7 @@ type boltReader struct {
 	next     []pageRef // the next level
 }
 
-// pageRef is a page that belongs to a bucket; "" is the root, which lists the buckets.
+// pageRef identifies a page of a bucket. The bucket "" is the root, which lists the other buckets.
 type pageRef struct {
 	id     uint64
 	bucket string

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/release"
 )
 
-// Pack writes the files in dir to a tar archive and returns their names. If earlier is not "", it
-// omits files that have the same content in that directory.
+// Pack writes the files in dir to a tar archive and returns their names. If earlier is not "", Pack
+// omits files that have the same content in the directory earlier.
 func Pack(ctx context.Context, store *release.Store, dir, earlier, archive string) (packed []string, err error) {
 	err = localfile.ReplaceBy(archive, 0o644, func(file io.Writer) error {
 		w := tar.NewWriter(file)
@@ -112,7 +112,7 @@ func unpack(archive, dir string) error {
 		case header.Typeflag == tar.TypeDir:
 			continue
 		case header.Typeflag != tar.TypeReg || !filepath.IsLocal(header.Name):
-			return fmt.Errorf("%q is no plain file within it", header.Name)
+			return fmt.Errorf("%q is not a regular file inside the bundle", header.Name)
 		}
 		if err := localfile.Copy(filepath.Join(dir, filepath.FromSlash(header.Name)), r); err != nil {
 			return fmt.Errorf("%q: %w", header.Name, err)

@@ -1,5 +1,5 @@
 // Package bundle prepares an air-gapped installation. It builds a repository of distribution
-// packages, and packs it into one archive with the files that package release copies.
+// packages. It then packs the repository and the downloads from package release into one archive.
 package bundle
 
 import (
@@ -44,14 +44,14 @@ func Open(ctx context.Context, command string) (*Machine, error) {
 	answer := strings.TrimSpace(said.String())
 	words := strings.Split(answer, "/")
 	if len(words) != 4 {
-		return nil, fmt.Errorf("%s: it answered %.80q; it must pass standard input on to sh, like `docker run -i`, and print nothing itself", command, answer)
+		return nil, fmt.Errorf("%s: unexpected output %.80q; the command must pass standard input to sh, like `docker run -i`, and print nothing itself", command, answer)
 	}
 	host := &fact.Host{OS: words[0], OSVersion: words[1], OSLike: strings.Fields(words[2])}
 	architecture := map[string]string{"x86_64": inventory.ArchitectureAMD64, "aarch64": inventory.ArchitectureARM64}[words[3]]
 	release, known := distribution.Of(host)
 	m.release, m.System = release, distribution.System(host, architecture)
 	if !known || architecture == "" || !systemForm.MatchString(m.System) {
-		return nil, fmt.Errorf("%s: it runs %.80q, and hosts run %s", command, answer, distribution.Choice())
+		return nil, fmt.Errorf("%s: the machine runs %.80q, but hosts must run %s", command, answer, distribution.Choice())
 	}
 	return m, nil
 }

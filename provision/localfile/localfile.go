@@ -60,7 +60,7 @@ func Copy(path string, content io.Reader) error {
 // ReplaceBy is Replace with content from a function.
 func ReplaceBy(path string, mode fs.FileMode, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type()&^fs.ModeSymlink != 0 {
-		return fmt.Errorf("%s is not a file that could be replaced", path)
+		return fmt.Errorf("%s is not a regular file and can't be replaced", path)
 	}
 	dir, prefix := filepath.Dir(path), "."+filepath.Base(path)+".new-"
 	entries, err := os.ReadDir(dir)

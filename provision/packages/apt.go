@@ -55,7 +55,7 @@ esac
 said=
 apt update || true
 lists=$said
-for name; do # one that can't be had keeps the others from being installed
+for name; do # one unavailable package would block the others
 	shift
 	if ! install "$name"; then
 		set -- "$@" "$name"
@@ -63,7 +63,7 @@ for name; do # one that can't be had keeps the others from being installed
 	fi
 done
 ended "$@"
-disable # of those that are there
+disable # for the packages that were installed
 printf '%[4]s\n%%s\n%[5]s\n' "$lists" >&2
 grep -r -H -s -E '^[[:space:]]*(deb|URIs:)' /etc/apt/sources.list /etc/apt/sources.list.d >&2 || true
 exit 1
@@ -71,10 +71,10 @@ exit 1
 	return b.String()
 }
 
-// preventStartScript prevents packages from starting the given units, with a temporary policy-rc.d (see
-// Debian's invoke-rc.d(8)). Most machines have none; a user's own is kept and used instead. The
-// environment variable limits the policy to this installation, since a killed script leaves the
-// file until the next run.
+// preventStartScript prevents packages from starting the given units, with a temporary policy-rc.d
+// (see Debian's invoke-rc.d(8)). Most machines have no such file. If the user has one, it is kept
+// and used instead. The environment variable limits the policy to this installation, because a
+// killed script leaves the file until the next run.
 const preventStartScript = `policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ] || grep -q KINSTALL_HELD_BACK "$policy"; then
 	trap 'rm -f -- "$policy" "$policy.kinstall"' EXIT
@@ -108,23 +108,23 @@ func disableScript(links []string) string {
 // aptCauses are the known apt failures, matched in order. Package ssh sets an English locale.
 var aptCauses = []cause{
 	{pattern: regexp.MustCompile(`E: (?:Unable to locate package |Package ')([^\s']+)`),
-		text: "no package source has $1", hint: "add a source that has it below /etc/apt/sources.list.d, or install it by hand, and apply again", sources: true},
+		text: "no package source has $1", hint: "add a source that provides it to /etc/apt/sources.list.d, or install it manually, and apply again", sources: true},
 	{pattern: regexp.MustCompile(`(?m)^E: ((?:Malformed|Type|Conflicting values) .*)\n(?:.*\n)*E: The list of sources could not be read`),
-		text: "apt can't read its sources: $1", hint: "mend or remove that file, and apply again"},
+		text: "apt can't read its sources: $1", hint: "fix or remove that file, and apply again"},
 	{pattern: regexp.MustCompile(`(?m)^E: (Failed to fetch .*)`),
-		text: "$1", hint: "look whether the host reaches that server, and at the proxy in /etc/apt/apt.conf.d", sources: true},
+		text: "$1", hint: "check that the host can reach that server, and check the proxy in /etc/apt/apt.conf.d", sources: true},
 	{pattern: regexp.MustCompile(`The following held packages will be changed:\n((?: +.*\n)+)`),
 		text: "on hold on this host: $1", hint: "sudo apt-mark unhold $1"},
 	{pattern: regexp.MustCompile(`The following packages will be REMOVED:\n((?: +.*\n)+)(?s:.*)E: Packages need to be removed`),
-		text: "it can't be installed beside $1", hint: "kinstall removes no package. Check what depends on it with apt-get -s remove $1; sudo apt-get remove $1 stops and uninstalls all of that"},
+		text: "it conflicts with $1", hint: "kinstall never removes packages. Check what depends on it with apt-get -s remove $1; sudo apt-get remove $1 stops and uninstalls all of that"},
 	{pattern: regexp.MustCompile(`The following packages have unmet dependencies:\n +(.*)\n`),
-		text: "it lacks what it depends on: $1", hint: "look for packages on hold (apt-mark showhold) and for sources of another release; apt-get -f install mends what was left half-way", sources: true},
+		text: "it has unmet dependencies: $1", hint: "check for held packages (apt-mark showhold) and for sources of another release; apt-get -f install fixes an incomplete installation", sources: true},
 	{pattern: regexp.MustCompile(`dpkg: error processing package (\S+) .*\n *(.*)`),
-		text: "the package $1 can't be set up: $2", hint: "sudo dpkg --configure $1 shows why; mend that, and apply again"},
+		text: "the package $1 can't be set up: $2", hint: "sudo dpkg --configure $1 shows why; fix that, and apply again"},
 	{pattern: regexp.MustCompile(`dpkg was interrupted`),
-		text: "an earlier installation was interrupted, and can't be finished", hint: "sudo dpkg --configure -a shows why; mend that, and apply again"},
+		text: "an earlier installation was interrupted, and can't be finished", hint: "sudo dpkg --configure -a shows why; fix that, and apply again"},
 	{pattern: regexp.MustCompile(`E: You don't have enough free space in (\S+?)\.?\n`),
-		text: "no room is left in $1", hint: "sudo apt-get clean frees what was downloaded; df -h shows the rest"},
+		text: "not enough disk space in $1", hint: "sudo apt-get clean deletes downloaded packages; df -h shows the disk usage"},
 }
 
 // unreadableSource matches an unreadable source in the output of `apt-get -q update`: "Err:5

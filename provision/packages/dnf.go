@@ -43,7 +43,7 @@ refresh=
 set -- %[1]s
 if install "$@"; then exit 0; fi
 refresh=--refresh lists=
-for name; do # one that can't be had keeps the others from being installed
+for name; do # one unavailable package would block the others
 	shift
 	if ! install "$name"; then
 		set -- "$@" "$name"
@@ -61,32 +61,33 @@ exit 1
 // dnfCauses are the known dnf failures, matched in order.
 var dnfCauses = []cause{
 	{pattern: regexp.MustCompile(`This system is not registered`),
-		text: "this host is not registered, and so has no packages from Red Hat", hint: "sudo subscription-manager register"},
+		text: "this host is not registered, so it can't get packages from Red Hat", hint: "sudo subscription-manager register"},
 	{pattern: regexp.MustCompile(`There are no enabled repositories in`),
-		text: "dnf has no repository that is enabled", hint: "sudo dnf repolist --all shows them; enable what the distribution has, and apply again"},
+		text: "dnf has no enabled repository", hint: "sudo dnf repolist --all lists the repositories; enable the distribution's repositories, and apply again"},
 	{pattern: regexp.MustCompile(`All matches were filtered out by modular filtering for argument: (\S+)`),
 		text: "$1 is hidden by a module's stream", hint: "sudo dnf module list shows the streams; enable one that has the package, and apply again. sudo dnf module reset MODULE discards the chosen stream, so later updates may change its packages' versions"},
 	{pattern: regexp.MustCompile(`All matches were filtered out by exclude filtering for argument: (\S+)`),
-		text: "excluded on this host: $1", hint: "look for `exclude` in /etc/dnf/dnf.conf and /etc/yum.repos.d, and at sudo dnf versionlock list"},
+		text: "excluded on this host: $1", hint: "check `exclude` in /etc/dnf/dnf.conf and /etc/yum.repos.d, and sudo dnf versionlock list"},
 	{pattern: regexp.MustCompile(`No match for argument: (\S+)`),
-		text: "no repository has $1", hint: "add one that has it to /etc/yum.repos.d, or install it by hand, and apply again", sources: true},
+		text: "no repository has $1", hint: "add a repository that provides it to /etc/yum.repos.d, or install it manually, and apply again", sources: true},
 	{pattern: regexp.MustCompile(`At least (\d+MB) more space needed on the (\S+) filesystem`),
-		text: "$1 more room is needed in $2", hint: "sudo dnf clean packages frees what was downloaded; df -h shows the rest"},
+		text: "$1 more disk space is needed in $2", hint: "sudo dnf clean packages deletes downloaded packages; df -h shows the disk usage"},
 	{pattern: regexp.MustCompile(`(?m)^ Problem(?: 1)?: (.*(?:\n  - .*)*)`),
-		text: "it can't be installed beside what is there: $1", hint: "look for repositories of another release in /etc/yum.repos.d; kinstall removes no package", sources: true},
+		text: "it conflicts with installed packages: $1", hint: "check /etc/yum.repos.d for repositories of another release; kinstall never removes packages", sources: true},
 	{pattern: regexp.MustCompile(`(?:Public key for (\S+) is not installed|GPG check FAILED)`),
-		text: "a package is not signed by a key that the host trusts: $1", hint: "look at `gpgkey` of its repository in /etc/yum.repos.d; sudo rpm --import adds a key"},
+		text: "a package is not signed by a key that the host trusts: $1", hint: "check `gpgkey` of its repository in /etc/yum.repos.d; sudo rpm --import adds a key"},
 	{pattern: regexp.MustCompile(`Error downloading packages:\n +(.*)`),
-		text: "$1", hint: "look whether the host reaches that server, and at `proxy` in /etc/dnf/dnf.conf", sources: true},
+		text: "$1", hint: "check that the host can reach that server, and check `proxy` in /etc/dnf/dnf.conf", sources: true},
 	{pattern: regexp.MustCompile(`Error in (\S+) scriptlet in rpm package (\S+)`),
-		text: "the package $2 can't be set up: its $1 script fails", hint: "sudo dnf reinstall $2 shows why; mend that, and apply again"},
+		text: "the package $2 can't be set up: its $1 script fails", hint: "sudo dnf reinstall $2 shows why; fix that, and apply again"},
 }
 
 // unreadableRepository matches the name of an unreadable repository in dnf's output, with the reason on
 // the next line.
 var unreadableRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
 
-// AlikeScript returns a script that gives directory the same SELinux contexts as like.
+// AlikeScript returns a script that gives directory the same SELinux contexts as the directory
+// named by like.
 func AlikeScript(directory, like string) string {
 	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
 }

@@ -90,12 +90,12 @@ func unreadableSources(lists, sources string) string {
 	if len(dead) == 0 {
 		return ""
 	}
-	return "these sources can't be read: " + strings.Join(dead, "; ") + ". Mend them, or remove the files if nobody needs them, and apply again"
+	return "these sources can't be read: " + strings.Join(dead, "; ") + ". Fix them, or remove the files if they are not needed, and apply again"
 }
 
 // BlameBundle replaces the hint of a source-related error. Call it if a bundle was the only source.
 func BlameBundle(err error) {
 	if e, ok := errors.AsType[*packageError](err); ok && e.sources {
-		e.hint = "the bundle is the only source of packages: make it again for this inventory, with -packages-from a machine that is as up to date as the host"
+		e.hint = "the bundle is the only source of packages: rebuild it for this inventory, with -packages-from a machine that is as up to date as the host"
 	}
 }

@@ -31,7 +31,7 @@ func readFrames(output []byte) (map[string]answer, error) {
 	if !bytes.HasPrefix(rest, []byte(begin)) {
 		i := bytes.Index(rest, []byte("\n"+begin))
 		if i < 0 {
-			return nil, incomplete("they do not begin (%s)", excerpt(output))
+			return nil, incomplete("the start marker is missing (%s)", excerpt(output))
 		}
 		rest = rest[i+1:]
 	}
@@ -40,16 +40,16 @@ func readFrames(output []byte) (map[string]answer, error) {
 	for {
 		end := bytes.IndexByte(rest, '\n')
 		if end < 0 || end > maxLabel {
-			return nil, incomplete("no sentinel after %d answers (%s)", len(answers), excerpt(rest))
+			return nil, incomplete("no end marker after %d answers (%s)", len(answers), excerpt(rest))
 		}
 		words := bytes.Split(rest[:end], []byte(" "))
 		rest = rest[end+1:]
 		if len(words) == 2 && string(words[0]) == "END" {
 			if n, err := number(words[1]); err != nil || n != len(answers) {
-				return nil, incomplete("%d answers, the sentinel says %q", len(answers), words[1])
+				return nil, incomplete("received %d answers, but the end marker counts %q", len(answers), words[1])
 			}
 			if len(rest) > 0 {
-				return nil, incomplete("something follows the sentinel (%s)", excerpt(rest))
+				return nil, incomplete("unexpected output after the end marker (%s)", excerpt(rest))
 			}
 			return answers, nil
 		}
@@ -59,10 +59,10 @@ func readFrames(output []byte) (map[string]answer, error) {
 		label := string(words[0])
 		length, err := number(words[2])
 		if err != nil || length >= len(rest) || rest[length] != '\n' {
-			return nil, incomplete("answer %s does not have the length it states, %q", label, words[2])
+			return nil, incomplete("answer %s does not have its declared length %q", label, words[2])
 		}
 		if _, twice := answers[label]; twice {
-			return nil, incomplete("answer %s came twice", label)
+			return nil, incomplete("answer %s was received twice", label)
 		}
 		answers[label] = answer{failed: string(words[1]) == "failed", text: rest[:length:length]}
 		rest = rest[length+1:]
@@ -86,7 +86,7 @@ func number(word []byte) (int, error) {
 func excerpt(text []byte) string {
 	const most = 60
 	if len(text) == 0 {
-		return "nothing there"
+		return "no output"
 	}
 	if len(text) > most {
 		return fmt.Sprintf("%q…", text[:most])

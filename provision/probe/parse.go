@@ -70,11 +70,11 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 		case fact.KindImage:
 			images = true
 		case fact.KindPath, fact.KindNeighbor, fact.KindPodView:
-			// answered by wire
+			// answered by networkProbes
 		case fact.KindDockerImage:
 			p.put(set, q, about, strconv.Itoa(i), parseDockerImage)
 		default:
-			p.fail(about, "a host can't answer this kind of question")
+			p.fail(about, "a host can't answer this kind of query")
 		}
 	}
 	if len(units) > 0 {
@@ -96,11 +96,11 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 	}
 	for label := range answers {
 		if !p.used[label] {
-			p.fail("answer "+label, "nobody asked for it")
+			p.fail("answer "+label, "was not requested")
 		}
 	}
 	if more := p.wrong - len(p.errs); more > 0 {
-		p.errs = append(p.errs, fmt.Errorf("and %d more answers are wrong", more))
+		p.errs = append(p.errs, fmt.Errorf("and %d more answers are invalid", more))
 	}
 	if len(p.errs) > 0 {
 		return fact.Set{}, errors.Join(p.errs...)
@@ -152,7 +152,7 @@ func (p *parser) take(about, label string) (text []byte, ok bool) {
 	case a.failed:
 		message := strings.TrimSpace(string(a.text))
 		if message == "" {
-			message = "failed without a word"
+			message = "failed without an error message"
 		}
 		p.fail(about, message)
 		return nil, false
@@ -276,7 +276,7 @@ func parseFile(text []byte, q fact.Query) (any, error) {
 		return nil, fmt.Errorf("unexpected answer %s", excerpt(head))
 	}
 	if q.Content && file.Type == "file" && !file.HasContent && file.SHA256 != q.WantSHA256 {
-		return nil, errors.New("the content was asked for and did not come")
+		return nil, errors.New("the content was requested but not received")
 	}
 	return file, nil
 }

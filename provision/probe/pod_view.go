@@ -14,12 +14,12 @@ import (
 func podViewArguments(q fact.Query) ([]string, error) {
 	namespace, name, ok := strings.Cut(q.Name, "/")
 	if !ok || !podName.MatchString(namespace) || !podName.MatchString(name) || len(q.Args) < 3 {
-		return nil, errors.New("not the name of a DaemonSet, two addresses and a name")
+		return nil, errors.New("expected a DaemonSet name, two addresses and a DNS name")
 	}
 	words := []string{namespace + "_" + name, q.Args[0], q.Args[1], "-"}
 	if q.Args[1] != "-" {
 		if !podName.MatchString(q.Args[2]) {
-			return nil, errors.New("not a name of the cluster's")
+			return nil, errors.New("not a valid cluster DNS name")
 		}
 		words[3] = dnsQuestion(q.Args[2])
 	}

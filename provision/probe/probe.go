@@ -185,7 +185,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 			words := append([]string{"firewall", number, resource.FirewallRule{Rule: q.Args[2:]}.Program()}, q.Args...)
 			for _, w := range words {
 				if strings.ContainsAny(w, "\n\x00") {
-					return "", bad("a word of the rule holds a newline or a NUL byte")
+					return "", bad("an argument of the rule contains a newline or a NUL byte")
 				}
 			}
 			rules = append(rules, "\t"+shell.Join(words...))
@@ -225,7 +225,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 			}
 			views.add(append([]string{number}, words...)...)
 		default:
-			return "", bad("a host can't answer this kind of question")
+			return "", bad("a host can't answer this kind of query")
 		}
 	}
 	var b strings.Builder

@@ -21,9 +21,9 @@ const (
 	walLengthMask = 1<<56 - 1
 )
 
-// parseEtcdData reads the beginning of a write-ahead log segment, which is empty if the
-// member has no log. A damaged log is an answer and not an error: the host must stay
-// reachable for the restore or the replacement that repairs it.
+// parseEtcdData parses the beginning of a write-ahead log segment. The text is empty if the member
+// has no log. A damaged log is reported in the result and is not an error, because the host must
+// stay usable for a restore or a member replacement.
 func parseEtcdData(text []byte) (any, error) {
 	content, err := decode(text)
 	if err != nil {

@@ -89,7 +89,7 @@ func (s *Store) versions(w Wanted) []string {
 
 func noChecksum(name, location string) error {
 	return &hintedError{
-		fmt.Errorf("%s: the source publishes no SHA-256 of it", location),
+		fmt.Errorf("%s: the source publishes no SHA-256 for this file", location),
 		fmt.Sprintf("pin it in the inventory: artifacts { sha256 = { %q = \"…\" } }", name),
 	}
 }
@@ -196,12 +196,12 @@ func parseChecksum(data []byte, location string) (string, error) {
 			continue
 		}
 		if found != "" && found != digest {
-			return "", fmt.Errorf("it has two digests of %s", file)
+			return "", fmt.Errorf("it lists two different digests for %s", file)
 		}
 		found = digest
 	}
 	if found == "" {
-		return "", fmt.Errorf("it has no SHA-256 of %s", path.Base(location))
+		return "", fmt.Errorf("it lists no SHA-256 for %s", path.Base(location))
 	}
 	return found, nil
 }

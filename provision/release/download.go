@@ -72,7 +72,7 @@ func (s *Store) download(ctx context.Context, from *url.URL, to *os.File, progre
 		counted := &counter{total: total, progress: progress}
 		if _, err := io.Copy(io.MultiWriter(to, hash, counted), body); err != nil {
 			if total >= 0 && counted.done < total {
-				return transferError{fmt.Errorf("%s: broke off after %d of %d bytes: %w", redactedURL(from), counted.done, total, err)}
+				return transferError{fmt.Errorf("%s: interrupted after %d of %d bytes: %w", redactedURL(from), counted.done, total, err)}
 			}
 			return transferError{fmt.Errorf("%s: %w", redactedURL(from), err)}
 		}
@@ -160,7 +160,7 @@ func checkRedirect(request *http.Request, via []*http.Request) error {
 	case request.URL.Scheme != "https":
 		return fmt.Errorf("%w: it leads from https to %s", errRedirect, request.URL.Scheme)
 	case len(via) >= 10:
-		return fmt.Errorf("%w: the tenth in a row", errRedirect)
+		return fmt.Errorf("%w: too many redirects (10)", errRedirect)
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func isTemporary(err error) bool {
 		resolve   *net.DNSError
 		local     *fs.PathError // from writing the local file, for example a full disk
 		verify    *tls.CertificateVerificationError
-		authority x509.UnknownAuthorityError
+		unknownCA x509.UnknownAuthorityError
 		record    tls.RecordHeaderError
 		alert     tls.AlertError
 		transfer  transferError
@@ -209,7 +209,7 @@ func isTemporary(err error) bool {
 	case errors.As(err, &resolve):
 		return !resolve.IsNotFound
 	case errors.As(err, &local), errors.Is(err, errRedirect), errors.Is(err, errUnencrypted),
-		errors.As(err, &verify), errors.As(err, &authority), errors.As(err, &record), errors.As(err, &alert):
+		errors.As(err, &verify), errors.As(err, &unknownCA), errors.As(err, &record), errors.As(err, &alert):
 		return false
 	}
 	return errors.As(err, &transfer) || errors.As(err, &network) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)

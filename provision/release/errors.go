@@ -27,7 +27,7 @@ func (e *MismatchError) Hint() string {
 	if e.hint != "" {
 		return e.hint
 	}
-	return "the source's file was altered or truncated, or the digest it is pinned to (artifacts.sha256, the lock file, the source's checksum file) is that of another file; find out which before changing either"
+	return "the source's file was modified or truncated, or the expected digest (from artifacts.sha256, the lock file or the source's checksum file) belongs to another file; find out which before you change either"
 }
 
 // A StatusError is an unsuccessful HTTP response.
@@ -78,13 +78,13 @@ func withConnectionHint(err error) error {
 	if !errors.As(err, &dial) || dial.Op != "dial" {
 		return err
 	}
-	return &hintedError{err, "is this machine on the internet? HTTPS_PROXY names a proxy; without either, `source` in the inventory's artifacts block names a mirror or a directory"}
+	return &hintedError{err, "check your workstation's internet access, or set a proxy in HTTPS_PROXY; for an air-gapped installation, set `source` in the inventory's artifacts block to a mirror or a directory"}
 }
 
 // missingFileError returns the error for a file that a local source lacks. versions lists the available
 // versions.
 func missingFileError(path string, versions []string) error {
-	hint := "put the file there, as `kinstall bundle` does: a directory holds what `wget -x` of the official locations would give, HOST/PATH"
+	hint := "put the file there, as `kinstall bundle` does: the directory has the layout HOST/PATH, which `wget -x` creates from the official URLs"
 	if len(versions) > 0 {
 		hint = fmt.Sprintf("the source has %s: set one of these versions in the inventory, or %s", strings.Join(versions, ", "), hint)
 	}

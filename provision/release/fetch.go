@@ -59,7 +59,7 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 		}
 		if got != want {
 			e := mismatch(image.Reference, s.cached(got), want, got)
-			e.hint = "the tag names another image than before, or its archive was made by another version of kinstall; if that is as it should be, remove the line of " + location + " from the lock file"
+			e.hint = "the tag now refers to a different image, or its archive was created by another version of kinstall; if you expect this, remove the line for " + location + " from the lock file"
 			return "", e
 		}
 		return s.cached(got), nil

@@ -118,7 +118,7 @@ func registryError(image string, err error) error {
 // HTTPS authenticates which image a tag refers to. Loopback addresses are exempt.
 type httpsOnly struct{ http.RoundTripper }
 
-var errUnencrypted = errors.New("the registry does not speak https")
+var errUnencrypted = errors.New("the registry does not support https")
 
 func (t httpsOnly) RoundTrip(request *http.Request) (*http.Response, error) {
 	host := request.URL.Hostname()

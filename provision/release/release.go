@@ -146,11 +146,11 @@ func New(c Config) (*Store, error) {
 	if c.CAFile != "" {
 		data, err := os.ReadFile(c.CAFile)
 		if err != nil {
-			return nil, fmt.Errorf("read the source's authorities: %w", err)
+			return nil, fmt.Errorf("read the source's CA file: %w", err)
 		}
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM(data) {
-			return nil, fmt.Errorf("read the source's authorities: %s holds no PEM certificate", c.CAFile)
+			return nil, fmt.Errorf("read the source's CA file: %s contains no PEM certificate", c.CAFile)
 		}
 		s.transport.TLSClientConfig.RootCAs = roots
 	}
