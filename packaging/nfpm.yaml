@@ -1,4 +1,4 @@
-# What the .deb and the .rpm hold; read by nfpm, started by the script beside it.
+# The nfpm configuration for the .deb and the .rpm. packaging/package uses it.
 name: kinstall
 arch: ${ARCH}
 version: ${VERSION}
@@ -13,7 +13,7 @@ description: |-
   SSH. It shows what it will change before it changes anything, and a second run
   changes nothing.
 rpm:
-  buildhost: localhost # else the name of the machine, and no two would build the same
+  buildhost: localhost # the default is the machine's name, which is not reproducible
 contents:
   - {src: kinstall, dst: /usr/bin/kinstall}
   - {src: kinstall.1.gz, dst: /usr/share/man/man1/kinstall.1.gz}
