@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// The ready-made add-ons can be used as they are, and all in one cluster.
+// The ready-made add-ons need no edits, and one cluster can use all of them together.
 func TestReadyAddons(t *testing.T) {
 	files, err := filepath.Glob("../inventories/addons/*.yaml")
 	if err != nil || len(files) == 0 {

@@ -59,7 +59,7 @@ items:
 - {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: carts.example.com}}
 `
 
-// withAddons compiles an example with the add-on "shop", and "later", which waits for it.
+// withAddons compiles an example with two add-ons: "shop", and "later", which depends on "shop".
 func withAddons(t *testing.T, later string) (*Plan, string) {
 	t.Helper()
 	inv := load(t, "three-masters")
@@ -74,7 +74,8 @@ func withAddons(t *testing.T, later string) (*Plan, string) {
 
 const laterManifest = "apiVersion: example.com/v1\nkind: Cart\nmetadata: {name: one}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n"
 
-// Objects are applied in order, Namespaces and CRDs first. A gate waits for each add-on's pods.
+// Objects are applied in order, Namespaces and CRDs first. A health check waits for each add-on's
+// pods.
 func TestAddons(t *testing.T) {
 	p, problems := withAddons(t, laterManifest)
 	if p == nil {
@@ -130,7 +131,7 @@ func TestAddonImages(t *testing.T) {
 	}
 }
 
-// An object has one owner.
+// An object must not be defined twice.
 func TestAddonObjectTwice(t *testing.T) {
 	_, problems := withAddons(t, laterManifest+"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: coredns, namespace: kube-system}\n---\n"+"apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {a: b}}\n")
 	for _, want := range []string{`/later.yaml:9, a manifest of the add-on "later", has Deployment coredns, which`, "/later.yaml:13"} {
@@ -140,7 +141,8 @@ func TestAddonObjectTwice(t *testing.T) {
 	}
 }
 
-// addonDelta compares add-ons with an API that gives some answers, and hosts that recorded some IDs.
+// addonDelta diffs add-ons against the given API responses and the resource IDs that the hosts have
+// recorded.
 func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]any, recorded ...string) (*Delta, map[string]resource.Action) {
 	t.Helper()
 	inv := load(t, "single")
@@ -170,7 +172,7 @@ func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]an
 	return d, actions
 }
 
-// Without answers of the API, the identity of an object follows from its ID.
+// If the API does not respond, an object is identified by its resource ID.
 func TestAddonOrphans(t *testing.T) {
 	d, actions := addonDelta(t, []*inventory.Addon{{Name: "shop", Manifests: []string{"/shop.yaml"}}}, nil,
 		"object:apps/v1beta2/Deployment/shop/web", "object:v1/Namespace/shop/shop", "object:apps/v1/Deployment/other/web", "object:v1/PersistentVolumeClaim/shop/data")
@@ -193,7 +195,8 @@ func TestAddonOrphans(t *testing.T) {
 	}
 }
 
-// A chart that could not be rendered may have any object, so nothing is deleted.
+// No object is deleted while a chart can't be rendered, because the chart might contain that
+// object.
 func TestUnrenderedChartPostponesDeletions(t *testing.T) {
 	chart, orphan := []*inventory.Addon{{Name: "shop", Chart: "/shop.tgz", Namespace: "kube-shop"}}, "object:v1/ConfigMap/kube-shop/old"
 	_, actions := addonDelta(t, chart, nil, orphan, "release:default/gone")

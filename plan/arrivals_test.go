@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Adding a worker changes little on existing hosts. With every network it changes one line of
-// /etc/hosts and of its copy. Networks whose hosts list each other change more, and only their
+// Adding a worker changes one line of /etc/hosts, and of its copy, on each existing host. Some pod
+// networks also list all hosts in their configuration. With such a network, only the network
 // daemons restart.
 func TestNewWorkerTouchesOthersLittle(t *testing.T) {
 	all := networks()

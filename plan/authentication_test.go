@@ -79,8 +79,8 @@ func renderedAuthentication(t *testing.T, p *Plan) apiserverv1.AuthenticationCon
 	return config
 }
 
-// OIDC providers and the limits on anonymous requests share one file, which API servers of every
-// supported minor version accept.
+// One file configures both the OIDC providers and the limits on anonymous requests. API servers of
+// every supported minor version accept that file.
 func TestProviders(t *testing.T) {
 	ca, _ := somebody(t)
 	for _, version := range versions() {
@@ -120,7 +120,8 @@ func TestProviders(t *testing.T) {
 	}
 }
 
-// A user's file keeps its own anonymous settings, and gets kinstall's limits if it has none.
+// If a user's file has settings for anonymous requests, they are kept. Otherwise kinstall adds its
+// limits.
 func TestOwnAuthenticationConfiguration(t *testing.T) {
 	const block = "authentication {\n  config_file = \"authn.yaml\"\n}\n"
 	const jwt = "jwt:\n- issuer: {url: https://id.example.com, audiences: [a]}\n  claimMappings:\n    username: {expression: \"'x:' + claims.sub\"}\n"
@@ -201,8 +202,8 @@ func withPoliciesOf(t *testing.T, version, blocks string, files map[string]strin
 	return p, ""
 }
 
-// All errors that API servers would reject are reported at once, with file and line, and without
-// revealing secrets.
+// All errors for which an API server would reject a file are reported at once, with file and line.
+// The messages reveal no secrets.
 func TestAccessFiles(t *testing.T) {
 	ca, key := somebody(t)
 	const config = "authentication {\n  config_file = \"f\"\n}\n"
@@ -216,7 +217,7 @@ func TestAccessFiles(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name, blocks, content string
-		want                  []string // LINE: text
+		want                  []string // each error as "LINE: TEXT"
 	}{
 		{"no https", config, hints + strings.Replace(issuer, "https:", "http:", 1), []string{"5: jwt[0].issuer.url: Invalid value: \"http://id.example.com\": URL scheme must be https"}},
 		{"misspelt fields", config, hints + strings.ReplaceAll(issuer, "username", "usrname") + "anonymus: {}\n", []string{"8: unknown field \"jwt[0].claimMappings.usrname\"", "9: unknown field \"anonymus\""}},

@@ -110,8 +110,8 @@ func TestAuthorizationWebhooks(t *testing.T) {
 	}
 }
 
-// A webhook before RBAC receives users' requests but not those of cluster components, so the
-// cluster survives its outage.
+// A webhook before RBAC receives only users' requests. Cluster components therefore keep working
+// while the webhook is down.
 func TestWebhooksLeaveTheClusterAlone(t *testing.T) {
 	resources := &authorizationv1.ResourceAttributes{Verb: "get", Resource: "pods"}
 	path := func(path string) *authorizationv1.NonResourceAttributes {

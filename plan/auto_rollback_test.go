@@ -46,7 +46,8 @@ func TestRevertsItself(t *testing.T) {
 	}
 }
 
-// A boot file that could cut off a host is written only after the live change has proved safe.
+// A file that is read at boot and could make a host unreachable is written last. The same change
+// must first succeed on the running host.
 func TestBootFilesFollowWhatRevertsItself(t *testing.T) {
 	checked := 0
 	for name, inv := range variants(t) {
@@ -70,7 +71,7 @@ func TestBootFilesFollowWhatRevertsItself(t *testing.T) {
 				file = layout.SysctlMinimumFile
 			}
 			if file == "" || !item.RevertsItself() || step == resource.NewID("sysctl", component.ForwardingV6) ||
-				inv.Network.Kind == inventory.NetworkOpenVSwitch && step.Kind() == resource.KindRoute { // its unit sets it
+				inv.Network.Kind == inventory.NetworkOpenVSwitch && step.Kind() == resource.KindRoute { // the switch's unit sets this route
 				continue
 			}
 			if !slices.Contains(before[NewStepID(item.Step.Host, resource.NewID("file", file))], item.Step.ID()) {

@@ -107,7 +107,7 @@ func (authority) Stage(string) resource.Stage { return "" }
 func (a authority) Exists(string) bool { return true }
 
 func (authority) EncryptionKeys() map[string]resource.EncryptionKeyFile {
-	// The key of the golden case with encryption, matching the simulated hosts.
+	// The simulated hosts use the same key as the golden case with encryption.
 	return map[string]resource.EncryptionKeyFile{"2026-11": {Length: 32, Fingerprint: resource.Fingerprint(make([]byte, 32))}}
 }
 
@@ -270,7 +270,7 @@ func settle(t testing.TB, facts fact.Set, r resource.Resource, a authority) {
 	}
 }
 
-// sizes are the numbers of workers. The time per host must be about the same for each.
+// sizes are the numbers of workers. The time per host must be about the same for all sizes.
 var sizes = []int{1000, 5000}
 
 // onLarge runs a benchmark for each network and size, and reports the cost per host.
@@ -364,10 +364,10 @@ func BenchmarkDiff(b *testing.B) {
 	})
 }
 
-// BenchmarkPlan measures everything between loading an inventory and showing the plan, except
-// talking to hosts. It reports CPU time beside wall time, the peak heap including the observed
-// facts, and the retained size of the facts, the plan and the delta. Scripts are built
-// concurrently, as in a real run.
+// BenchmarkPlan measures everything from loading an inventory to showing the plan, except
+// communication with hosts. It reports CPU time, wall time, and the peak heap size including the
+// observed facts. It also reports the retained size of the facts, the plan and the delta. Scripts
+// are built concurrently, as in a real run.
 func BenchmarkPlan(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(GCPercent))
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
@@ -403,7 +403,7 @@ func BenchmarkPlan(b *testing.B) {
 // liveHeap returns the size of the live heap, in bytes.
 func liveHeap() float64 {
 	runtime.GC()
-	runtime.GC() // frees what the first cycle swept
+	runtime.GC() // a second cycle frees the memory that the first one swept
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return float64(stats.HeapAlloc)

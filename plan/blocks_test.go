@@ -8,11 +8,11 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Every compiled step belongs to an inventory block. If the inventory has that block, its line is
-// known.
+// Every compiled step belongs to an inventory block. If the inventory contains that block, the
+// block's line number is available.
 func TestStepsKnowTheirBlock(t *testing.T) {
 	inv := load(t, "lab")
-	content, err := os.ReadFile("../docs/reference/inventory.md") // all blocks are listed there
+	content, err := os.ReadFile("../docs/reference/inventory.md") // this page lists all blocks
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,8 @@ func (noAuthorities) Exists(string) bool { return false }
 
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
-// load reads a golden case's own inventory, or else the example with that name.
+// load reads the inventory of a golden case. If the case has no inventory, load reads the example
+// of the same name.
 func load(t testing.TB, name string) *inventory.Inventory {
 	t.Helper()
 	path := filepath.Join("testdata", "compile", name, "inventory.hcl")
@@ -110,7 +111,8 @@ func dualNetworks() map[string]inventory.Network {
 	return all
 }
 
-// variants returns the golden cases, and the lab with each network, by name.
+// variants returns inventories by name: the golden cases, and the lab inventory with each pod
+// network.
 func variants(t testing.TB) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}
@@ -292,7 +294,7 @@ func indent(s string) string {
 	return "    " + strings.ReplaceAll(strings.TrimSuffix(s, "\n"), "\n", "\n    ") + "\n"
 }
 
-// describeFiles concatenates everything that a host gets, sorted by name.
+// describeFiles concatenates all files of a host, sorted by name.
 func describeFiles(p *Plan, host string) []byte {
 	var parts []string
 	for _, s := range p.Steps {
@@ -364,7 +366,8 @@ func TestCompileOrder(t *testing.T) {
 	}
 }
 
-// A unit or pod waits for all its inputs, and each input equals the plan's own resource.
+// A unit or pod waits for all its inputs. Each input equals the resource of the same ID in the
+// plan.
 func TestInputsArePartOfThePlan(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
@@ -412,7 +415,7 @@ func TestCompileIsDeterministic(t *testing.T) {
 	}
 }
 
-// Adding a host restarts only the components that must know about it.
+// Adding a host restarts only the components whose configuration depends on that host.
 func TestAddedHostRestartsNothingElse(t *testing.T) {
 	inv := load(t, "lab")
 	before := compile(t, inv)

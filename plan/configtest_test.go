@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every configuration file that its program can validate is validated before it is written, both in
-// a step and when a balancer drains an API server.
+// If a daemon can validate its configuration file, the file is validated before it is written. This
+// also applies when a load balancer drains an API server.
 func TestConfigurationsAreTested(t *testing.T) {
 	tests := map[string]resource.ConfigTest{
 		"/etc/nginx/":                     resource.NginxTest,

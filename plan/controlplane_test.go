@@ -66,8 +66,8 @@ func awaited(after map[StepID][]StepID, id StepID) map[StepID]bool {
 	return seen
 }
 
-// Controller managers and schedulers exit when no API server answers for a while. An apply checks
-// that they run again before it finishes.
+// Controller managers and schedulers exit when no API server responds for a while. Before an apply
+// finishes, it checks that they are running again.
 func TestOnlyAPIServerIsNotTheLastThingSeen(t *testing.T) {
 	for _, tt := range []struct {
 		masters int

@@ -91,7 +91,7 @@ func TestDeltaOfBareMachines(t *testing.T) {
 	}
 }
 
-// A limited plan keeps its order and the edges between its own steps.
+// A plan that is limited to some hosts keeps the order and the dependencies of the remaining steps.
 func TestLimit(t *testing.T) {
 	p := compile(t, load(t, "lab")).Limit([]string{"huashan"})
 	seen := map[StepID]bool{}
@@ -116,7 +116,7 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// The state files of these hosts record the resources in the API and in etcd.
+// The test checks which hosts record the API objects and etcd resources in their state files.
 func TestKeepers(t *testing.T) {
 	for name, want := range map[string][]string{
 		"split":          {"master-1", "master-2"},

@@ -36,7 +36,7 @@ func TestDestructiveChanges(t *testing.T) {
 			inv.AtRest = &inventory.AtRest{Provider: inventory.ProviderSecretbox, Resources: resources, Key: key}
 		}
 	}
-	// change applies an edit to a running cluster; adjust alters what is observed.
+	// change applies an edit to a running cluster. The adjust functions modify the observed state.
 	change := func(base, next edit, adjust ...func(Observed)) func() *Delta {
 		return func() *Delta {
 			old, p := labWith(t, keys, base), labWith(t, keys, base, next)

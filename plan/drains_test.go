@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A node is not drained if that would delete pods permanently. Cordoning it keeps those pods.
+// A node is not drained if that would delete pods permanently. Cordoning the node keeps the pods.
 func TestCheckDrains(t *testing.T) {
 	for _, c := range []struct {
 		schedule resource.Schedule

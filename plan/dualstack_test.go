@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The golden files show what dual-stack adds to each network that supports it.
+// The golden files show the changes that dual-stack makes to each pod network that supports it.
 func TestDualStackGolden(t *testing.T) {
 	for name, network := range dualNetworks() {
 		t.Run(name, func(t *testing.T) {

@@ -61,8 +61,8 @@ func TestEncryptionKeyFiles(t *testing.T) {
 	}
 }
 
-// A plan contains no key. The API server mounts the file's directory and reloads the file, so a
-// change does not restart it.
+// A plan contains no encryption key. The API server mounts the directory of the encryption
+// configuration and reloads the file, so a change needs no restart.
 func TestEncryptionIsDelivered(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}}}
 	p := encrypting(t, a, "new")

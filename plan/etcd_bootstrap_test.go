@@ -27,8 +27,8 @@ func withMembers(t *testing.T, a authority, names ...string) *Plan {
 	return compileWith(t, inv, a)
 }
 
-// becomes returns the observed state of a healthy cluster that matches the plan old, for comparison
-// with the plan next.
+// becomes returns the observed state of a healthy cluster that was installed with the plan old. The
+// result is meant to be diffed against the plan next.
 func becomes(t *testing.T, a authority, old, next *Plan) Observed {
 	t.Helper()
 	observed := installed(t, old, a)
@@ -54,7 +54,7 @@ func becomes(t *testing.T, a authority, old, next *Plan) Observed {
 		}
 	}
 	for _, s := range old.Steps {
-		if file, ok := s.Resource.(resource.File); ok && file.Path == layout.BootstrapFile { // keeps its content from the bootstrap
+		if file, ok := s.Resource.(resource.File); ok && file.Path == layout.BootstrapFile { // this file does not change after the bootstrap
 			observed.Hosts[s.Host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.BootstrapFile}, fact.File{
 				Exists: true, Type: "file", Mode: file.Own().Mode, Owner: "root", Group: "root", SHA256: file.Digest(), Content: []byte(file.Content), HasContent: true})
 		}
@@ -64,8 +64,8 @@ func becomes(t *testing.T, a authority, old, next *Plan) Observed {
 	return observed
 }
 
-// ordered returns the delta's changes in a valid execution order, keeping each turn together. It
-// fails the test on a cycle.
+// ordered returns the delta's changes in a valid execution order. The changes of one member of a
+// rolling update stay together. A dependency cycle fails the test.
 func ordered(t *testing.T, d *Delta) []StepID {
 	t.Helper()
 	nodes := d.Graph()
@@ -93,7 +93,8 @@ func ordered(t *testing.T, d *Delta) []StepID {
 	return order
 }
 
-// The order of a membership change keeps a quorum, and etcd's clients always know a working member.
+// During a membership change, etcd keeps its quorum, and its clients always have the address of a
+// working member.
 func TestMembersInOrder(t *testing.T) {
 	a := newAuthority(t)
 	const (
@@ -162,7 +163,7 @@ func TestMembersAreLeftAlone(t *testing.T) {
 	}
 }
 
-// A joining member starts with the member list as it is at that point.
+// A joining member starts with the member list that is current when it joins.
 func TestBootstrapOfAJoiner(t *testing.T) {
 	a := newAuthority(t)
 	old, next := withMembers(t, a, "shaolin"), withMembers(t, a, "shaolin", "wudang", "emei")
@@ -190,8 +191,8 @@ func TestBootstrapOfAJoiner(t *testing.T) {
 	}
 }
 
-// A member joins even while a worker is down. The member to remove, and its service, stay until all
-// hosts can get the new list.
+// A member can join while a worker is down. The old member is not removed or stopped until all
+// hosts can receive the new member list.
 func TestMembersMoveWithoutAWorker(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)

@@ -33,7 +33,7 @@ func (c *etcdCase) counter(value string) {
 	c.Cluster.Put(fact.Key{Kind: fact.KindEtcd, Name: counterPrefix}, fact.Etcd{Keys: map[string]string{counterPrefix + "2": value}})
 }
 
-// crash makes members crash with a log. etcd stops answering if they are a majority.
+// crash makes members crash with the given log. etcd stops responding if a majority has crashed.
 func (c *etcdCase) crash(log string, hosts ...string) {
 	for i, m := range c.members.Members {
 		if slices.Contains(hosts, m.Name) {
@@ -72,7 +72,8 @@ func newEtcdCase(w *world, p *Plan) *etcdCase {
 	return c
 }
 
-// containsInOrder expects the texts in this order, or an empty string if there are none.
+// containsInOrder expects a string to contain the texts in this order. Without texts, the string
+// must be empty.
 func containsInOrder(t *testing.T, got string, texts ...string) {
 	t.Helper()
 	if len(texts) == 0 && got != "" {

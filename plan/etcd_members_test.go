@@ -20,16 +20,20 @@ type etcdStory struct {
 	name string
 	// roles lists the hosts with the etcd role, out of shaolin, wudang, emei and huashan.
 	roles string
-	// list is etcd's member list, if etcd answers. A member is written NAME, NAME! if it has served
-	// clients, NAME@ADDRESS if it has another address, ?NAME if it was added at NAME's address and
-	// has not started, and *NAME if it is a learner. The first healthy voter is the leader.
+	// list is etcd's member list, if etcd responds. The first healthy voting member is the leader.
+	// Each member has one of these forms:
+	//   - NAME: a member
+	//   - NAME!: a member that has served clients
+	//   - NAME@ADDRESS: a member with another address
+	//   - ?NAME: a member that was added at NAME's address and has not started
+	//   - *NAME: a learner
 	list string
-	// ill lists the members that don't answer. stray lists the hosts with the data of an unlisted
-	// member, foreign those with the data of another cluster, and runs those whose etcd.service is
-	// running.
+	// ill lists the members that don't respond. stray lists the hosts with the data of an unlisted
+	// member. foreign lists the hosts with the data of another cluster. runs lists the hosts on
+	// which etcd.service is running.
 	ill, stray, foreign, runs string
-	// data lists the hosts with a member's data, state those whose state file records the unit, and
-	// lived those whose state file records API objects.
+	// data lists the hosts with a member's data. state lists the hosts whose state file records the
+	// etcd unit. lived lists the hosts whose state file records API objects.
 	data, state, lived string
 	// begun lists the members in the bootstrap files of the hosts with data. "" means that the
 	// files match the plan.
@@ -156,12 +160,12 @@ func tellSteps(changes []membership.Change) (told []string) {
 	return told
 }
 
-// The member list changes in an order that always keeps a quorum, or not at all. A change that is
-// interrupted at any point resumes.
+// The member list changes in an order that always keeps a quorum, or not at all. An interrupted
+// change can resume from any point.
 func TestMembers(t *testing.T) {
 	const three = "shaolin wudang emei"
 	for _, s := range []etcdStory{
-		// These need no change and have no problems.
+		// These cases need no change and have no problems.
 		{name: "bare machines", roles: three},
 		{name: "killed before the first member started", roles: three, state: "shaolin"},
 		{name: "killed when one waited for a quorum", roles: three, data: "shaolin", state: "shaolin", begun: three},
@@ -211,7 +215,7 @@ func TestMembers(t *testing.T) {
 			"remove emei (emei shaolin wudang)", "add huashan (shaolin wudang)", "start huashan (*huashan shaolin wudang)", "promote huashan (*huashan shaolin wudang)"}},
 		{name: "a learner leaves before it has joined", roles: "shaolin", data: "shaolin", list: "*?emei shaolin!", steps: []string{"remove https://10.88.0.13:2380 (*https://10.88.0.13:2380 shaolin)"}},
 
-		// A member moves: the new one joins before the old one is removed.
+		// A member moves: the new member joins before the old member is removed.
 		{name: "moved", roles: "huashan wudang emei", data: three, state: three, list: "emei! shaolin! wudang!", steps: []string{
 			"add huashan (emei shaolin wudang)", "start huashan (*huashan emei shaolin wudang)", "promote huashan (*huashan emei shaolin wudang)",
 			"remove shaolin in the end (emei huashan shaolin wudang)"}},

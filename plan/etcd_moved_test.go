@@ -63,7 +63,7 @@ func TestMovedMembers(t *testing.T) {
 	}
 }
 
-// With etcd on other hosts, an apply moves the control plane.
+// If etcd runs on separate hosts, an apply can change the addresses of the control-plane nodes.
 func TestMovedAPIServers(t *testing.T) {
 	cluster := draft{masters: 3, workers: 1, runtime: "containerd", network: `"routes" {}`, kubernetes: 2, etcd: 7, balancers: 3, members: []string{"worker-0"}}
 	w := living(t, loadDraft(t, cluster))

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// firewalld removes other programs' rules when it loads a new zone.
+// When firewalld loads a new zone, it removes the rules that other programs added.
 func TestFirewallRulesFollowTheZone(t *testing.T) {
 	for name, inv := range variants(t) {
 		for _, s := range compile(t, inv).Steps {

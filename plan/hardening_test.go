@@ -61,7 +61,7 @@ var (
 	etcdEnvForm = regexp.MustCompile(`(?m)^(ETCD_[A-Z_]+)="(.*)"$`)
 )
 
-// seen returns what a hardening check would observe on the running host.
+// seen returns the facts that a hardening check would observe on the running host.
 func (r *rendered) seen(t *testing.T) hardeningtest.Seen {
 	t.Helper()
 	seen := hardeningtest.Seen{Flags: map[string]map[string]string{}, Users: map[string]string{}, Files: maps.Clone(r.files)}
@@ -148,8 +148,8 @@ func loadText(t *testing.T, text string) *inventory.Inventory {
 	return inv
 }
 
-// The rendered files pass every check of their level. The checks of level cis pass only at that
-// level.
+// The rendered files pass every check of their hardening level. The checks of the level "cis" pass
+// only at that level.
 func TestHardeningIsRendered(t *testing.T) {
 	for _, version := range versions() {
 		for _, level := range []string{inventory.HardeningCIS, inventory.HardeningBaseline} {
@@ -188,7 +188,7 @@ func valueAgainst(is hardening.Is) (string, bool) {
 	return "", false
 }
 
-// violate returns copies in which the value that a test checks is missing or wrong.
+// violate returns copies of the rendered files in which the checked value is missing or wrong.
 func (r *rendered) violate(t *testing.T, test any) []*rendered {
 	t.Helper()
 	changed := func(file, text string) *rendered {

@@ -30,9 +30,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// hostile returns values that are dangerous in some context. They end a line, string or document;
-// are expanded by shells, systemd, Kubernetes or templates; escape a directory; look like a flag;
-// or display differently from how they are written.
+// hostile returns values that are dangerous in some context. Each value does one of these things:
+//   - ends a line, string or document
+//   - is expanded by a shell, systemd, Kubernetes or a template
+//   - escapes a directory
+//   - looks like a flag
+//   - is displayed differently from how it is written
 func hostile() map[string]string {
 	return map[string]string{
 		"double quote":   `a"b`,
@@ -314,9 +317,10 @@ func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 
 var digestForm = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// For every text attribute and every hostile value, one of two things holds. Either the inventory
-// is rejected with a diagnostic, or all rendered files parse and differ from the harmless baseline
-// only in that value. The attributes come from the schema, so new ones are covered automatically.
+// Every hostile value in every text attribute must have one of two results. Either the inventory is
+// rejected with a diagnostic, or all rendered files parse and differ from the harmless baseline
+// only in that value. The attributes come from the schema, so new attributes are covered
+// automatically.
 func TestHostileValues(t *testing.T) {
 	content, err := os.ReadFile("inventory/testdata/text-attributes.json")
 	if err != nil {
@@ -369,7 +373,7 @@ func TestHostileValues(t *testing.T) {
 			}
 		})
 	}
-	// Make sure that enough values were accepted for the comparison to mean something.
+	// The comparison is only meaningful if enough values were accepted.
 	for _, must := range []string{"api_server.args  map", "etcd.args  map", "kubelet.args  map", "kube_proxy.settings  settings", "runtime.settings  settings", "preparation.sysctls  map",
 		"pool.kubelet.args  map", "pool.kubelet.settings  settings", "pool.runtime.settings  settings"} {
 		if accepted[must] < 5 {

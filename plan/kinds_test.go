@@ -60,7 +60,7 @@ func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
 }
 
 // Each step has the scope that its kind's descriptor specifies. A daemon that carries pod traffic
-// is recognized both when its network is added and when it is removed.
+// is recognized as such, both when its network is added and when the network is removed.
 func TestStepsAreAsDescribed(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {
@@ -98,8 +98,8 @@ func TestStepsAreAsDescribed(t *testing.T) {
 	}
 }
 
-// Several components of a host may add a resource of a shared kind, and their edges are merged.
-// Adding any other resource twice is a bug.
+// Several components of a host may add the same resource of a shared kind, and the dependencies are
+// merged. Adding any other resource twice is a bug.
 func TestSharedKinds(t *testing.T) {
 	for _, c := range []struct {
 		r      resource.Resource

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A user's listener forwards to the selected hosts, also while an API server is drained. It does
-// not change the API's part of the configuration.
+// A user-defined listener forwards to the selected hosts, even while an API server is drained. The
+// listener does not change the load balancer's configuration for the API.
 func TestListeners(t *testing.T) {
 	inv := load(t, "virtual-address")
 	configs := func() (with, without string) {

@@ -33,8 +33,8 @@ var (
 	onEachNode    = inventory.LoadBalancer{Kind: inventory.BalancerLocal, Port: 7443}
 )
 
-// In a switch to node-local balancers, those pass their health checks first. Then their clients are
-// changed, and the old balancer is removed last.
+// In a switch to node-local load balancers, the new load balancers pass their health checks first.
+// Then the clients switch to them. The old load balancer is removed last.
 func TestBalancersFollowEachOther(t *testing.T) {
 	for _, old := range []inventory.LoadBalancer{nginxOnEmei, haproxyOnEmei} {
 		before, next := withBalancer(t, old), withBalancer(t, onEachNode)
@@ -68,8 +68,8 @@ func TestBalancersFollowEachOther(t *testing.T) {
 	}
 }
 
-// On the same host and port, the new balancer replaces the old one while that is still listening.
-// In other cases nothing is replaced.
+// A new load balancer on the same host and port replaces the old one, which listens until then. In
+// other cases nothing is replaced.
 func TestBalancersReplaceEachOther(t *testing.T) {
 	for _, c := range []struct {
 		old, next inventory.LoadBalancer
@@ -126,8 +126,8 @@ func TestIdleBalancerIsStopped(t *testing.T) {
 	}
 }
 
-// A balancer checks a terminating server twice before it stops listening. With thousands of nodes,
-// the checks don't overload the servers.
+// A load balancer checks a terminating API server twice before the server stops listening. Even
+// with thousands of nodes, the checks don't overload the servers.
 func TestServersAreAskedInTime(t *testing.T) {
 	for _, nodes := range []int{4, 500, 501, 2000, 5000} {
 		inv := &inventory.Inventory{LoadBalancer: &inventory.LoadBalancer{Kind: inventory.BalancerLocal}, Hosts: make([]inventory.Host, nodes)}
@@ -138,7 +138,8 @@ func TestServersAreAskedInTime(t *testing.T) {
 		if rate := float64(nodes) / every.Seconds(); rate > 1000 {
 			t.Errorf("%d nodes: %.0f questions a second", nodes, rate)
 		}
-		// Up to one interval until the first check, 500 ms until the second, and 500 ms of margin.
+		// The first check comes within one interval and the second 500 ms later. Another 500 ms is
+		// a safety margin.
 		if delay := component.ShutdownDelay(inv); delay < every+time.Second || delay > 10*time.Second {
 			t.Errorf("%d nodes: a server that is to end serves on for %s, asked every %s", nodes, delay, every)
 		}
@@ -179,8 +180,8 @@ func TestBalancersThatCanNotAskAreTold(t *testing.T) {
 	}
 }
 
-// Two balancers move to a new port one at a time, and each is checked at its old port until it is
-// updated. If the other balancer has already moved, no old port is used.
+// Two load balancers move to a new port one at a time. Each is checked at its old port until it is
+// updated. If the other load balancer has already moved, no check uses the old port.
 func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
 	a := newAuthority(t)
 	at := func(kind string, port int) *Plan {

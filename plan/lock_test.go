@@ -154,8 +154,8 @@ func TestAllocateSubnets(t *testing.T) {
 	}
 }
 
-// Whichever hosts are added or removed, no two subnets overlap, all are inside the pod network, and
-// remaining hosts keep their subnets.
+// After any hosts are added or removed, all subnets are inside the pod network and don't overlap.
+// The remaining hosts keep their subnets.
 func TestAllocatedSubnetsAreStable(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	pods := prefix("10.244.0.0/16")
@@ -221,8 +221,8 @@ func TestProposeLock(t *testing.T) {
 	}
 }
 
-// A digest that the inventory pins is not stored in the lock file. It may be wrong, and must not
-// come back when the pin is removed.
+// A digest that the inventory pins is not stored in the lock file. The digest may be wrong, so it
+// must not stay in use after the pin is removed.
 func TestLockFileLeavesOutPins(t *testing.T) {
 	inv := load(t, "lab")
 	wrong := strings.Repeat("0", 64)

@@ -64,7 +64,8 @@ func TestExposedMetricsChangeOnlyListenAddresses(t *testing.T) {
 	}
 }
 
-// A rolling update checks the nodes that still have the old setting with the new plan's checks.
+// During a rolling update, the new plan's health checks also run on nodes that still have the old
+// setting.
 func TestExposedMetricsKeepHealthChecks(t *testing.T) {
 	rollouts := func(p *Plan) map[StepID]Rollout {
 		all := map[StepID]Rollout{}

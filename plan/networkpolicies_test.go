@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Unenforced network policies are a warning in every plan, and never block one.
+// Unenforced network policies cause a warning in every plan, but never block an apply.
 func TestIdlePolicies(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -39,8 +39,8 @@ func TestIdlePolicies(t *testing.T) {
 	}
 }
 
-// Policy rules are removed after kube-router, which would recreate them. A limited plan keeps them,
-// because kube-router still runs on all hosts.
+// Policy rules are removed after kube-router, which would otherwise recreate them. A plan that is
+// limited to some hosts keeps the rules, because kube-router still runs on all hosts.
 func TestPolicyRulesGoLast(t *testing.T) {
 	old := withNetwork(t, networks()["routes-policies"])
 	next := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})

@@ -12,8 +12,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// On a running cluster, no client switches to a new virtual IP before it is up and in the
-// certificates. Nothing waits in a first installation, or if the address already exists.
+// On a running cluster, clients switch to a new virtual IP only after the address is up and is
+// listed in the certificates. No step waits in a first installation, or if the address already
+// exists.
 func TestAddressComesFirst(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
@@ -108,8 +109,8 @@ func TestAddressGoesLast(t *testing.T) {
 	}
 }
 
-// When keepalived or its whole host is removed, it stops after new hosts have started and while the
-// others still accept its advertisements.
+// If keepalived or its host is removed, keepalived stops after the new hosts have started. At that
+// time, the other hosts must still accept its VRRP advertisements.
 func TestKeepalivedLeavesFirst(t *testing.T) {
 	withHosts := func(names ...string) *inventory.Inventory {
 		inv := load(t, "virtual-address")
@@ -139,7 +140,7 @@ func TestKeepalivedLeavesFirst(t *testing.T) {
 			orderly = append(orderly, *item.Step)
 		}
 		component.TopologicalSort(orderly) // panics on a cycle
-		// A keepalived that was killed has left the address on its host.
+		// If keepalived was killed, the virtual IP is still assigned to its host.
 		o := observed.Hosts["master-1"]
 		o.Facts.Host.Addresses = append(o.Facts.Host.Addresses, vip)
 		observed.Hosts["master-1"] = o

@@ -34,7 +34,8 @@ func encrypting(t *testing.T, a keyAuthorities, key string) *Plan {
 	return p
 }
 
-// encryptedBy is like becomes, and also observes the API servers' manifests and etcd's stored data.
+// encryptedBy extends the result of becomes with the API servers' manifests and the data stored in
+// etcd.
 func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.Stored) Observed {
 	t.Helper()
 	observed := becomes(t, a.authority, old, next)

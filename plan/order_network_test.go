@@ -17,7 +17,8 @@ import (
 )
 
 // follows returns the observed state of hosts to which the plan old was applied. Only the state
-// files are realistic, so orphans are found and every step of next is a change.
+// files are realistic. A diff therefore finds the orphaned resources, and treats every step of the
+// plan next as a change.
 func follows(old, next *Plan) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	for _, h := range next.Inventory.Hosts {
@@ -110,7 +111,7 @@ func TestHandOver(t *testing.T) {
 					}
 				}
 			}
-			// Hosts change one at a time, with a gate in between.
+			// Hosts change one at a time, with a health check in between.
 			hosts := next.Hosts()
 			for _, ids := range [][]StepID{arrivals, departures} {
 				for _, a := range ids {
@@ -156,8 +157,8 @@ func waitsFor(steps map[StepID]Step, id, on StepID, seen map[StepID]bool) bool {
 	return false
 }
 
-// There is no handover when only a host is added or removed, on fresh machines, or in a switch to
-// an external network.
+// Hosts need no one-at-a-time network handover in these cases: only a host is added or removed, the
+// machines are fresh, or the new network is external.
 func TestNothingHandedOver(t *testing.T) {
 	routes := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	lessRoutes := func() Observed {
@@ -184,8 +185,8 @@ func TestNothingHandedOver(t *testing.T) {
 	}
 }
 
-// Restarting a network daemon briefly disconnects its host, so restarts also go one host at a time.
-// Reloading or enabling the daemon does not.
+// Restarting a network daemon briefly disconnects its host, so hosts restart it one at a time.
+// Reloading or enabling the daemon does not disconnect the host.
 func TestHandOverOfRestarts(t *testing.T) {
 	p := withNetwork(t, networks()["flannel-etcd"])
 	for action, gates := range map[resource.Action]int{resource.Restart: 6, resource.Reload: 0, resource.Update: 0} {
@@ -248,9 +249,9 @@ func TestFlannelGoesOnWithoutAHost(t *testing.T) {
 	}
 }
 
-// A limited plan keeps cluster-wide resources, because the other hosts may need them. It also keeps
-// the resources that flannel's DaemonSet would recreate. If flannel runs as a unit on the host,
-// those are removed with it.
+// A plan that is limited to some hosts keeps cluster-wide resources, because the other hosts may
+// need them. The plan also keeps the resources that flannel's DaemonSet would recreate. If flannel
+// runs as a systemd unit, its resources are removed together with the unit.
 func TestLimitKeepsWhatIsShared(t *testing.T) {
 	for store, links := range map[string]int{inventory.StoreKubernetes: 0, inventory.StoreEtcd: 2} {
 		flannel := networks()["flannel-etcd"]
@@ -275,9 +276,9 @@ func TestLimitKeepsWhatIsShared(t *testing.T) {
 	}
 }
 
-// An earlier kinstall version had one resource for each route. A host with such records keeps the
-// routes that are still needed, drops their individual records, and deletes the routes to removed
-// hosts.
+// An earlier kinstall version recorded one resource for each route. A host with such records keeps
+// the routes that are still needed and drops their individual records. The routes to removed hosts
+// are deleted.
 func TestRoutesOfAnotherVersion(t *testing.T) {
 	p := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	observed := follows(p, p)
@@ -325,7 +326,7 @@ func TestRoutesOfAnotherVersion(t *testing.T) {
 		}
 	}
 
-	// In a switch to another network, they are deleted as usual.
+	// In a switch to another network, the old routes are deleted as usual.
 	next := withNetwork(t, networks()["flannel-etcd"])
 	for name, o := range follows(p, next).Hosts {
 		o.Facts.Host.State.Resources["route:10.244.99.0/24"] = &fact.Record{Digest: "10.88.0.99"}

@@ -29,7 +29,7 @@ func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 	return func(later, earlier StepID) bool { return edges.Reachable(edges[later])[earlier] }
 }
 
-// User steps run before and after every phase while the cluster changes in other ways.
+// User steps can run before and after every phase of an apply that also makes other changes.
 func TestStepsBetweenPhases(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 35, kubernetes: 2, etcd: 7, balancers: 3}
 	w := living(t, loadDraft(t, first))

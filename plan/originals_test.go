@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A first installation saves everything that it takes over on a host, including the paths that
-// runtimes create. Later applies save only new resources.
+// A first installation saves the original state of everything that kinstall takes over on a host,
+// including the paths that container runtimes create. Later applies do so only for new resources.
 func TestOriginals(t *testing.T) {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}}
@@ -36,7 +36,7 @@ func TestOriginals(t *testing.T) {
 	}
 }
 
-// If a distribution uses a different file or package, that one is saved.
+// If a distribution uses a different file or package, the distribution's file or package is saved.
 func TestOriginalsOfRHEL(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}, Items: []Item{

@@ -34,9 +34,9 @@ func refusedBy(t *testing.T, block string) string {
 	return strings.Join(all, "\n")
 }
 
-// Users can't override a flag that kinstall sets, unless it is listed here as overridable. Every
-// such flag must also be in the lists that validate users' flags, because an incomplete list would
-// reject valid flags.
+// Users can't override a flag that kinstall sets, unless this test lists it as overridable. Every
+// flag that kinstall sets must also be in the lists that validate users' flags. An incomplete list
+// would reject valid flags.
 func TestOwnFlagsStayKinstalls(t *testing.T) {
 	inv := load(t, "lab")
 	p := compile(t, dual(inv))
@@ -47,7 +47,7 @@ func TestOwnFlagsStayKinstalls(t *testing.T) {
 			"audit-log-maxage", "audit-log-maxbackup", "audit-log-maxsize", "audit-log-path", "audit-policy-file", "authentication-config",
 			"profiling", "service-account-extend-token-expiration", "tls-cipher-suites",
 		},
-		"controller_manager": {"bind-address", "controllers", "profiling"}, // the probes follow the address
+		"controller_manager": {"bind-address", "controllers", "profiling"}, // the probes use the configured address
 		"scheduler":          {"bind-address", "profiling"},
 		"kubelet":            nil,
 		"etcd":               {"feature-gates", "watch-progress-notify-interval"},
@@ -108,8 +108,8 @@ func flagsIn(text, before string) []string {
 func TestOwnSettingsStayKinstalls(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
-		"kubelet.clusterDNS",   // for a cache on each node
-		"kubelet.cgroupDriver", // has two valid values, and the runtime follows it
+		"kubelet.clusterDNS",   // for a node-local DNS cache
+		"kubelet.cgroupDriver", // has two valid values, and the runtime uses the same one
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.runtime_type",

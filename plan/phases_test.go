@@ -14,15 +14,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keepsPhases fails if a change or gate waits for a step of a later phase. It runs on every
-// simulated delta and on those of the golden files. The exceptions are documented on the type
-// phase.
+// keepsPhases fails the test if a change or health check waits for a step of a later phase. It runs
+// on every delta of the simulations and of the golden files. The comment of the type phase lists
+// the exceptions.
 func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
 	g := d.ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
 	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
-	latest := make([]int, len(nodes)) // the dependency with the latest phase, also through unchanged steps; -1 for none
+	latest := make([]int, len(nodes)) // each node's dependency with the latest phase, even through unchanged steps; -1 for none
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
 	look = func(i int) int {
@@ -132,8 +132,8 @@ func TestPhasesAreDocumented(t *testing.T) {
 	documented(t, "../docs/guides/changing.md", "plan/internal/order/phases.go", table)
 }
 
-// documented compares a table in a page with the one generated from a source file. With -update it
-// rewrites the table.
+// documented compares a table in a documentation page with the table generated from a source file.
+// With -update it rewrites the page's table.
 func documented(t *testing.T, page, source, table string) {
 	t.Helper()
 	begin, end := "<!-- table of "+source+" -->\n", "<!-- end of table -->\n"

@@ -26,7 +26,7 @@ func TestPlacement(t *testing.T) {
 			inv.Hosts = append(inv.Hosts, inventory.Host{Name: words[0], Labels: map[string]string{"zone": words[1]}, State: words[2]})
 		}
 		lock := inventory.Lock{Steps: map[string][]string{"job": strings.Fields(c.locked)}}
-		for range 2 { // the second plan changes nothing
+		for range 2 { // the second plan must change nothing
 			lock.Steps = component.PlaceSteps(inv, lock)
 			if got := strings.Join(lock.Steps["job"], " "); got != c.want {
 				t.Errorf("%s: on %q, want %q", c.name, got, c.want)

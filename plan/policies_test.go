@@ -16,8 +16,8 @@ const (
 	goodWebhook = "apiVersion: v1\nkind: Config\nclusters: [{name: a, cluster: {server: https://audit.example.com}}]\ncontexts: [{name: a, context: {cluster: a, user: a}}]\ncurrent-context: a\nusers: [{name: a, user: {token: hush}}]\n"
 )
 
-// withPolicies compiles a single control-plane node with additional blocks. files holds the local
-// files by their name in the inventory.
+// withPolicies compiles a single control-plane node with additional blocks. files maps the local
+// file names in the inventory to their content.
 func withPolicies(t *testing.T, blocks string, files map[string]string) (*Plan, string) {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/single.hcl")
@@ -173,8 +173,8 @@ func TestNoAuditLog(t *testing.T) {
 	}
 }
 
-// Cluster-wide feature gates reach every component. A component's own flags or settings override
-// individual gates.
+// Cluster-wide feature gates apply to every component. A component's own flags or settings override
+// individual feature gates.
 func TestFeatureGates(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {

@@ -129,8 +129,8 @@ func TestFeatureGatesOfPools(t *testing.T) {
 	}
 }
 
-// Local files that a pool's or host's registries name are read, and copied only to those hosts. The
-// same goes for the kernel parameters that kubelets need.
+// If the registry settings of a pool or host refer to local files, only the affected hosts get
+// those files. The same applies to the kernel parameters that kubelets need.
 func TestPoolsBringTheirOwn(t *testing.T) {
 	inv := poolsWith(t, "mirrors = [\"https://mirror.rack7.example.com\"]", "username = \"u\"\n password_file = \"password\"\n ca_file = \"ca.pem\"",
 		"systemReserved = { memory = \"1Gi\" }", "protectKernelDefaults = false")

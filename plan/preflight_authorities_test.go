@@ -22,7 +22,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// endingAuthorities is a pki directory whose etcd CA expires at a given time, and the other CAs
+// endingAuthorities is a pki directory whose etcd CA expires at a given time. The other CAs expire
 // years later.
 type endingAuthorities struct {
 	certificates map[string][]byte
@@ -157,8 +157,8 @@ type succeeded struct{ noAuthorities }
 
 func (succeeded) SHA256(_ string, part resource.Part) string { return string(part) }
 
-// During a CA rotation, the CA file has two certificates, and the controller manager signs with a
-// file that has one.
+// During a CA rotation, the CA file contains two certificates. The controller manager signs with a
+// separate file that contains only one.
 func TestSigningCertificate(t *testing.T) {
 	inv := load(t, "lab")
 	for _, tt := range []struct {

@@ -55,7 +55,7 @@ func TestConditionsOfHosts(t *testing.T) {
 		}, want: []string{
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf replaces ExecStart of kinstall's own kubelet.service: have systemd leave it out:\n" +
 				"mkdir -p /etc/systemd/system/kubelet.service.d && ln -s /dev/null /etc/systemd/system/kubelet.service.d/10-kubeadm.conf && systemctl daemon-reload"}},
-		{condition: "drop-ins", lines: []string{ // masked
+		{condition: "drop-ins", lines: []string{ // the drop-in is masked
 			"/etc/systemd/system/kubelet.service.d/10-kubeadm.conf", "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf:ExecStart=",
 		}},
@@ -210,7 +210,8 @@ func TestForwarding(t *testing.T) {
 	}
 }
 
-// The cluster ID of most members decides whose data is a leftover.
+// The etcd cluster ID that most members have is the current one. Data with another ID is a
+// leftover.
 func TestEarlierCluster(t *testing.T) {
 	memberHosts := func(clusters ...uint64) []membership.Host {
 		var memberHosts []membership.Host
@@ -273,12 +274,12 @@ func TestClocks(t *testing.T) {
 	}
 }
 
-// A full database is reported with its fix, and a plan that applies the fix is not blocked.
+// A full etcd database is reported with a hint. A plan that follows the hint is not blocked.
 func TestEtcdSpace(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		full   bool
-		quota  string // in the inventory
+		quota  string // the quota that the inventory sets
 		config string // observed content, "" if it matches the plan
 		want   bool
 	}{

@@ -14,11 +14,11 @@ func TestPreflightOfIdentities(t *testing.T) {
 	const one, two = "11111111111111111111111111111111", "22222222222222222222222222222222"
 	type machine struct {
 		id, key string
-		address string // "": the host's own
+		address string // "" for the host's own address
 	}
 	for _, tt := range []struct {
 		name     string
-		machines map[string]machine // of shaolin, wudang, emei, huashan
+		machines map[string]machine // the machines of shaolin, wudang, emei and huashan
 		pinned   map[string]string
 		limit    []string
 		// elsewhere lists the hosts that were queried although the plan excludes them.

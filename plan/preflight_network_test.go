@@ -33,7 +33,7 @@ func TestPreflightOfTheWire(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		network inventory.Network
-		host    fact.Host // huashan, 10.88.0.14, with the planned pod subnet 10.244.1.0/24
+		host    fact.Host // facts of huashan (10.88.0.14), whose planned pod subnet is 10.244.1.0/24
 		paths   map[string]fact.Path
 		want    []string // summary, hint
 	}{
@@ -124,7 +124,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 		network inventory.Network
 		mode    string
 		runtime string
-		modules map[string]fact.Value // unlisted modules are loaded
+		modules map[string]fact.Value // all other modules are loaded
 		want    []string
 	}{
 		{name: "VXLAN", network: vxlan, modules: map[string]fact.Value{"vxlan": {}}, want: []string{

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// If the balancer's own program holds the port, stopping it does not help. The hint says to remove
-// the port from the user's configuration.
+// If the load balancer's daemon already uses the port, stopping the daemon does not help. The hint
+// advises removing the port from the user's configuration.
 func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 	for _, tt := range []struct{ process, kind, hint string }{
 		{"haproxy", inventory.BalancerHAProxy, "grep -rnw 8443 /etc/haproxy"},
@@ -28,7 +28,8 @@ func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 	}
 }
 
-// An earlier cluster keeps running without its kubelet. The hint has the command that stops it.
+// The components of an earlier cluster keep running without their kubelet. The hint contains the
+// command that stops them.
 func TestPortOfAnEarlierCluster(t *testing.T) {
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
@@ -38,8 +39,8 @@ func TestPortOfAnEarlierCluster(t *testing.T) {
 	}
 }
 
-// A preinstalled nginx keeps its default site, which is a problem only if nginx can't start with
-// it.
+// A preinstalled nginx keeps its default site. The site is a problem only if it prevents nginx from
+// starting.
 func TestNginxSiteInTheWay(t *testing.T) {
 	const site = "server {\n\tlisten 80 default_server;\n\tlisten [::]:80 default_server;\n}\n"
 	for _, tt := range []struct {

@@ -20,7 +20,7 @@ func TestPreflightOfNetworks(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		network  inventory.Network
-		networks []string // of huashan, 10.88.0.14
+		networks []string // the networks of huashan (10.88.0.14)
 		mtu      int
 		want     []string
 	}{
@@ -71,7 +71,7 @@ func TestPreflightOfOpenVSwitch(t *testing.T) {
 		tun     bool
 		tunnel  string // tunnel_address
 		eth1    []string
-		without bool // no eth1
+		without bool // the host has no eth1
 		br0     bool
 		want    []string
 	}{
@@ -129,7 +129,7 @@ func TestPreflightOfDualStack(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		network   inventory.Network
-		addresses []string // of huashan, fd00:27::14, each with its interface
+		addresses []string // the addresses of huashan (fd00:27::14), each with its interface
 		networks  []string
 		want      []string
 	}{
@@ -167,8 +167,8 @@ func TestPreflightOfDualStack(t *testing.T) {
 	}
 }
 
-// All ports are checked before the first apply. A load balancer's ports are always checked, unless
-// the load balancer itself holds them.
+// All ports are checked before the first apply. A load balancer's ports are checked before every
+// apply, unless the load balancer itself listens on them.
 func TestPreflightOfPorts(t *testing.T) {
 	knows := func(units ...string) fact.State {
 		state := fact.State{Resources: map[string]*fact.Record{"x:y": {}}}

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A value in the inventory replaces a limit's minimum, even if it is equal or lower. It is then
-// exact, and is written to the file that is read last.
+// A sysctl value in the inventory replaces kinstall's minimum for that limit, even if the value is
+// equal or lower. The value is then enforced exactly, and is written to the file that is read last.
 func TestSysctlsOfTheInventoryReplaceMinimums(t *testing.T) {
 	inv := load(t, "single")
 	inv.Preparation.Sysctls = map[string]string{"fs.inotify.max_user_watches": "1048576", "vm.max_map_count": "262144"}

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// A plan depends only on its arguments: no clock, no network, no files, no randomness. Only package
-// inventory reads files, and only the inventory's own.
+// A plan depends only on its arguments. It uses no clock, network, files or randomness. Only
+// package inventory reads files, and only files that belong to the inventory.
 func TestPlanIsPure(t *testing.T) {
 	forbidden := []string{"os", "os/exec", "os/signal", "os/user", "syscall", "net/http", "net/rpc", "net/smtp", "crypto/rand", "math/rand", "math/rand/v2", "io/ioutil", "plugin", "unsafe", "log", "log/slog"}
 	allowed := map[string][]string{filepath.Join("inventory", "load.go"): {"os"}, filepath.Join("inventory", "source.go"): {"os"}}

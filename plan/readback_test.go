@@ -155,9 +155,9 @@ func shellWords(script string) []string {
 	return words
 }
 
-// undoubled unescapes a character that is escaped by doubling. A single one is shown as
-// "(replaced)" if the real parser would expand it: when it precedes a character in before, or
-// always if before is "".
+// undoubled unescapes a character that is escaped by doubling. A single occurrence becomes
+// "(replaced)" if the real parser would expand it. The parser does so if the next character is in
+// before, or if before is "".
 func undoubled(s string, sign byte, before string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -194,8 +194,8 @@ func leavesInto(all map[string]string, at string, node any) {
 	}
 }
 
-// wordsInto splits lines into words as a shell and systemd do. Double quotes group blanks, and
-// inside them a backslash escapes the next character.
+// wordsInto splits lines into words as a shell and systemd do. Spaces inside double quotes don't
+// end a word. Inside double quotes, a backslash escapes the next character.
 func wordsInto(all map[string]string, at, text string) {
 	for number, line := range strings.Split(text, "\n") {
 		word, quoted, index, any := "", byte(0), 0, false
@@ -263,7 +263,7 @@ func parseKubeconfig(content []byte) error {
 	}](content)
 }
 
-// parse validates a file with the parser that its path selects.
+// parse validates a file. The file's path determines the parser.
 func parse(path string, content []byte) error {
 	if !bytes.HasSuffix(content, []byte("\n")) || bytes.Contains(content, []byte("<no value>")) {
 		return fmt.Errorf("not rendered as meant:\n%s", content)
@@ -443,7 +443,7 @@ func parseUnit(content []byte) error {
 	return nil
 }
 
-// parseNginx checks that directives end with a semicolon and blocks close.
+// parseNginx checks that directives end with a semicolon and that all blocks are closed.
 func parseNginx(content []byte) error {
 	depth := 0
 	for line := range strings.Lines(string(content)) {
@@ -486,8 +486,8 @@ func parseHAProxy(content []byte) error {
 	return nil
 }
 
-// parseKeepalived checks that each line is a keyword with plain words or one
-// quoted command after it, and that blocks close.
+// parseKeepalived checks that all blocks are closed, and that each line is a keyword followed by
+// plain words or by one quoted command.
 func parseKeepalived(content []byte) error {
 	form := regexp.MustCompile(`^([a-z_]+( [A-Za-z0-9_./:-]+)*( "[A-Za-z0-9_./ -]+")?( \{)?|[0-9a-f.:]+|\})$`)
 	depth := 0
@@ -512,7 +512,7 @@ func parseKeepalived(content []byte) error {
 	return nil
 }
 
-// parseBird checks that statements end with a semicolon and blocks close.
+// parseBird checks that statements end with a semicolon and that all blocks are closed.
 func parseBird(content []byte) error {
 	depth := 0
 	for line := range strings.Lines(string(content)) {

@@ -36,7 +36,7 @@ func SimulateChange(t *testing.T, installed, edited string) *Delta {
 		t.Fatalf("installation: %v", run.failed)
 	}
 	delta := after.Diff(w.observe(after))
-	// The simulation stores no files on the workstation, so they would always be planned.
+	// The simulation stores no files on the workstation, so every plan would create them.
 	delta.Items = slices.DeleteFunc(delta.Items, func(item Item) bool { return item.Step.Host == Operator })
 	return delta
 }

@@ -128,7 +128,7 @@ func TestPulledImages(t *testing.T) {
 	}
 }
 
-// Every release of every variant can be pinned by its name.
+// The inventory can pin every release of every variant by the release's name.
 func TestReleasesCanBePinned(t *testing.T) {
 	names := map[string]bool{}
 	for _, inv := range variants(t) {

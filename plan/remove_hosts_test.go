@@ -73,8 +73,8 @@ func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step
 	return own, steps
 }
 
-// A removed host is drained, stopped, cleaned up and forgotten, in this order. The test compares
-// the steps with golden files and then checks the general ordering rules.
+// A removed host is drained, stopped, cleaned up and deleted from the records, in this order. The
+// test compares the steps with golden files and then checks the general ordering rules.
 func TestDepartures(t *testing.T) {
 	lab := load(t, "lab")
 	split := load(t, "split")
@@ -188,8 +188,8 @@ func TestDepartureAlone(t *testing.T) {
 	}
 }
 
-// An etcd member is removed from the list after the API servers are updated and before it stops. A
-// permanently lost member is removed first.
+// An etcd member is removed from the member list after the API servers are updated, and before the
+// member stops. A permanently lost member is removed first.
 func TestMembersDepart(t *testing.T) {
 	lab := load(t, "lab")
 	leaves := []string{"wudang", "emei"}

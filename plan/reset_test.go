@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// noted adds the list of originals that a host saved before kinstall changed it.
+// noted adds a host's list of originals: the state that was saved before kinstall changed the host.
 func noted(facts fact.Set, list string) {
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.OriginalsPath}, fact.File{Exists: true, Content: []byte(list)})
 }
@@ -39,8 +39,8 @@ func resetOf(t *testing.T, inv *inventory.Inventory, list string, edit func(*Obs
 	return next.Diff(observed)
 }
 
-// A host's originals are restored after all of kinstall's resources are removed and before the host
-// is forgotten, so that an interrupted reset can resume.
+// A reset first removes all of kinstall's resources from a host, then restores the host's original
+// state, and deletes the host from the records last. An interrupted reset can therefore resume.
 func TestResetComesLast(t *testing.T) {
 	lab := load(t, "lab")
 	for _, c := range []struct {

@@ -31,7 +31,8 @@ func backupOf(p *Plan, a authority, edit func(*resource.SnapshotContents)) resou
 	return s
 }
 
-// expectSaid checks that the problems contain the text, or that there are none if it is "".
+// expectSaid checks that the problems contain the text. If the text is "", there must be no
+// problems.
 func expectSaid(t *testing.T, problems []Problem, want string) {
 	t.Helper()
 	var said []string
@@ -43,7 +44,7 @@ func expectSaid(t *testing.T, problems []Problem, want string) {
 	}
 }
 
-// expectChain checks that each step changes something and waits for the one before it.
+// expectChain checks that each step changes something and waits for the previous step.
 func expectChain(t *testing.T, d *Delta, chain ...StepID) {
 	t.Helper()
 	steps := map[StepID]Step{}
@@ -73,7 +74,7 @@ func TestRestoreChecksEncryptionKeys(t *testing.T) {
 	one, plain := secretboxKey("one"), resource.InTheClear()
 	for _, test := range []struct {
 		name            string
-		hosts, wanted   string // key names; "" for no encryption, and "new" for bare hosts
+		hosts, wanted   string // key names; "" for no encryption, and "new" for fresh hosts
 		backup          resource.StorageKey
 		rewrites        bool
 		refusal, advice string

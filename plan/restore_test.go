@@ -46,8 +46,8 @@ func tellRevision(t *testing.T, observed Observed) {
 	observed.Cluster.Put(fact.EtcdMembersKey, found)
 }
 
-// No member stops before all have the data ready, and none starts before all have stopped. An
-// interrupted restore resumes.
+// No etcd member stops until all members have the restored data ready. No member starts until all
+// have stopped. An interrupted restore resumes.
 func TestRestoreALivingCluster(t *testing.T) {
 	a := newAuthority(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
@@ -161,9 +161,9 @@ func TestRestoredRevisions(t *testing.T) {
 	}
 }
 
-// Components that cache objects by version restart once etcd is up: API servers first, then their
-// clients. Their uptime does not matter, because a previous restore may just have started them. A
-// stopped component has no cache.
+// Components that cache objects by resource version restart once etcd is up: API servers first,
+// then their clients. They restart even if they started recently, because a previous restore may
+// have started them. A stopped component has no cache and needs no restart.
 func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)

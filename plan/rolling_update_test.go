@@ -14,13 +14,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// After an unfinished first installation, running services get no rolling update, which would wait
-// for nodes and an API server that don't exist yet. Once one member has passed its health check,
-// the whole group gets a rolling update.
+// After an unfinished first installation, running services get no rolling update. A rolling update
+// would wait for nodes and an API server that don't exist yet. Once one member of a group has
+// passed its health check, the whole group gets a rolling update.
 func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		record *fact.Record // shaolin's runtime record; those of the other hosts are unproven
+		record *fact.Record // the record of shaolin's runtime; the other hosts' runtimes have not passed a health check
 		want   int          // number of control-plane runtimes in the rolling update
 	}{
 		{"none is known", nil, 0},
@@ -54,7 +54,7 @@ func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
 }
 
 // On a host without a running API server, the serving certificate is renewed as an ordinary file.
-// Only the host whose API server is running gets a rolling update for it.
+// The renewal is part of a rolling update only on the host whose API server is running.
 func TestTurnsOfAServingCertificate(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
@@ -82,8 +82,9 @@ func TestTurnsOfAServingCertificate(t *testing.T) {
 	}
 }
 
-// A file that an interrupted run wrote is part of the member's turn, although nothing is left to
-// write. It is recorded if the health check passes, and rolled back if it fails.
+// A file that an interrupted run wrote is part of the member's rolling update, although nothing is
+// left to write. The file is recorded if the health check passes, and rolled back if the check
+// fails.
 func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
 	inv, a := load(t, "lab"), newAuthority(t)
 	p := compileWith(t, inv, a)
@@ -118,8 +119,8 @@ func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
 	t.Error("the kubelet has no turn")
 }
 
-// A crashed static pod with the last healthy manifest is only checked, because there is nothing to
-// roll back. A manifest that an interrupted run wrote can be rolled back.
+// If a crashed static pod still has its last healthy manifest, the pod is only checked, because
+// there is nothing to roll back. A manifest that an interrupted run wrote can be rolled back.
 func TestTurnsOfWhatIsOnlyLookedAt(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
@@ -170,8 +171,8 @@ func TestTurnsKeepFilesWhereTheyAre(t *testing.T) {
 	}
 }
 
-// Members with an expired certificate count as down. They don't wait for healthy peers, because
-// there can't be any.
+// Members with an expired certificate count as down. They don't wait for healthy peers, because no
+// peer can be healthy.
 func TestTurnsAfterCertificatesEnded(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	unit := resource.Unit{Name: KubeletUnit}

@@ -76,9 +76,9 @@ type settingCase struct {
 	before, after edits
 	limit         []string
 	hosts         func(*world)   // changes the hosts after the installation
-	observe       func(Observed) // adds answers that the simulation lacks
-	// refused is a text in the plan's only problem, or "" for no problem. named is a text in one of
-	// its disruptions, or "" for no disruption.
+	observe       func(Observed) // adds facts that the simulation does not provide
+	// refused is part of the plan's only problem, or "" for no problem. named is part of one of the
+	// plan's disruptions, or "" for no disruption.
 	refused, named string
 }
 
@@ -337,7 +337,7 @@ func TestEveryChangeRuleIsEnforced(t *testing.T) {
 	}
 }
 
-// An unchanged inventory has no refusal and no disruption, whatever it contains.
+// An unchanged inventory causes no refusal and no disruption, regardless of its settings.
 func TestUnchangedSettings(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 // simEtcd is the simulated member list that all members agree on.
 type simEtcd struct {
 	members  []simMember
-	founders string // the initial cluster of the first members
+	founders string // the --initial-cluster value of the first members
 	last     uint64 // the last assigned member ID
 }
 
@@ -59,7 +59,8 @@ func (w *world) memberRuns(m simMember) bool {
 	return !w.host(m.host).down && w.host(m.host).member == m.id && w.runs(m.host, layout.EtcdService)
 }
 
-// voters counts the running voters and all voters, except the member with the ID without.
+// voters counts the running voting members and all voting members. The parameter without is the ID
+// of a member to exclude.
 func (w *world) voters(without uint64) (up, all int) {
 	for _, m := range w.etcd.members {
 		if m.learner || m.id == without {
@@ -78,8 +79,8 @@ func (w *world) quorum() bool {
 	return all > 0 && up > all/2
 }
 
-// joins simulates etcd's start and reports whether it succeeds. A host without data bootstraps a
-// cluster, or joins one whose member list matches its configuration exactly.
+// joins simulates etcd's start and reports whether it succeeds. A host without data either
+// bootstraps a cluster or joins one. To join, its configuration must match the member list exactly.
 func (w *world) joins(host string) bool {
 	h := w.host(host)
 	if h.member == 0 {
@@ -101,7 +102,7 @@ func (w *world) joins(host string) bool {
 		}
 		i := w.etcd.find(func(m simMember) bool { return m.host == host })
 		if i < 0 || w.etcd.members[i].served {
-			return false // the other members know that it was already bootstrapped
+			return false // the other members know that this member was already bootstrapped
 		}
 		h.member = w.etcd.members[i].id
 		w.put(host, memberPath, fact.File{Exists: true, Type: "directory", Owner: hardening.EtcdUser, Group: hardening.EtcdUser})
@@ -164,8 +165,8 @@ func changesList(r resource.Resource) bool {
 	return false
 }
 
-// changeList changes the member list as etcd and package provision do. It fails if the list is not
-// the expected one, and asks for a retry while etcd would reject the change.
+// changeList changes the member list as etcd and package provision do. It fails if the current list
+// differs from the expected list. It asks for a retry as long as etcd would reject the change.
 func (r *simRun) changeList(item Item) error {
 	w := r.w
 	observed := Observed{Cluster: fact.NewSet(fact.Host{})}

@@ -15,8 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// The faults that can occur at any moment of a run. Each script that is sent to a host is one
-// moment.
+// The faults that a run can suffer. A fault can occur at each script that is sent to a host.
 const (
 	crash      = "kinstall dies"
 	lostBefore = "the connection breaks before the script runs"
@@ -54,8 +53,8 @@ type simRun struct {
 	// State for checking the invariants.
 	begin   map[StepID]fact.Record // initial on-disk records of members and their parts
 	serving map[string]int         // start counts of the processes that were running initially
-	seen    map[StepID]bool        // members that were really healthy, according to the simulation
-	proven  map[string]bool        // programs whose canary has passed, see programOf
+	seen    map[StepID]bool        // members that the simulation knows to be healthy
+	proven  map[string]bool        // components whose canary has passed its health check, see programOf
 	broken  map[string]bool        // hosts that were unreachable at some moment
 }
 
@@ -65,7 +64,7 @@ type simNode struct {
 	waiting int
 	skipped bool
 
-	asked   bool // the peer checks passed, which holds unless a peer loses power now
+	asked   bool // the peer checks passed; the peers stay healthy unless one loses power now
 	changed []Item
 	before  map[resource.Process]string // processes before the change; nil accepts any process
 }
@@ -176,7 +175,7 @@ func (r *simRun) fail(err error) {
 	}
 }
 
-// script runs one action on a host, and injects the fault that is scheduled for this moment.
+// script runs one action on a host, and injects the fault that is scheduled for this script.
 func (r *simRun) script(host string, do func() error) error {
 	r.moment++
 	fault := r.faults[r.moment]
@@ -305,7 +304,7 @@ func (r *simRun) plain(n *simNode) {
 			end(nil)
 			return
 		case item.Change.Action == resource.Verify:
-			// Checked at the end, like the units that this run starts.
+			// This step is checked at the end, like the units that this run starts.
 			record := item.Change.Record
 			record.Unproven = true
 			r.started = append(r.started, item)
@@ -377,7 +376,8 @@ func (r *simRun) perform(item Item) (fact.Record, error) {
 // errStale is provision.ErrStale.
 var errStale = errors.New("changed on the host since it was planned")
 
-// unchanged makes the staleness check of a script that writes a file.
+// unchanged simulates the check that a file has not changed since the plan was made. Scripts run
+// this check before they write a file.
 func (r *simRun) unchanged(item Item) error {
 	var path string
 	switch f := item.Step.Resource.(type) {
@@ -394,7 +394,7 @@ func (r *simRun) unchanged(item Item) error {
 	default:
 		return nil
 	}
-	// A restart writes no file; its evidence is a process ID.
+	// A restart writes no file, so the change's Evidence is a process ID.
 	if a := item.Change.Action; a != resource.Deferred && a != resource.Restart && r.w.host(item.Step.Host).files[path].SHA256 != item.Change.Evidence {
 		return errStale
 	}
@@ -553,7 +553,7 @@ func (r *simRun) change(n *simNode) error {
 	return nil
 }
 
-// after checks that a member is healthy and runs a different process than before.
+// after checks that a member is healthy and that its process was replaced.
 func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[resource.Process]string, error) {
 	host := n.host()
 	if r.w.host(host).down {
@@ -593,8 +593,8 @@ func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[reso
 	return now, nil
 }
 
-// rollBack restores the previous files. It returns the processes that must have been replaced
-// before the health check can pass.
+// rollBack restores the previous files. It returns the processes that must be replaced before the
+// health check can pass.
 func (r *simRun) rollBack(n *simNode) (map[resource.Process]string, error) {
 	host := n.host()
 	before := r.processes(n)

@@ -23,10 +23,10 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// TestSimulatedTeam manages one simulated cluster from two real pki directories, with
-// random edits, applies, rotations, backups, restores and copies. Any command may be
-// killed. A command that succeeds must leave all data readable and no retired key in use,
-// and the keys that hosts use must be recoverable at all times.
+// TestSimulatedTeam manages one simulated cluster from two real pki directories, with random edits,
+// applies, rotations, backups, restores and copies. Any command may be killed. After a command
+// succeeds, all data must be readable and no retired key may be in use. The keys that hosts use
+// must be recoverable at all times.
 func TestSimulatedTeam(t *testing.T) {
 	seeded(t)
 	unlessSaid(t, "rapid.checks", "15")
@@ -59,7 +59,8 @@ func TestSimulatedTeam(t *testing.T) {
 	}
 }
 
-// workstation is one directory: an inventory, of which only encryption.key varies, and pki/.
+// workstation is one user's directory, with an inventory and pki/. Only the inventory's
+// encryption.key varies.
 type workstation struct {
 	pki string
 	key string // "" for no encryption
@@ -73,12 +74,12 @@ type team struct {
 	masters int
 	dirs    [2]*workstation
 
-	store    *pki.Store                 // of the running command
+	store    *pki.Store                 // the pki directory of the running command
 	restores *resource.SnapshotContents // the backup of the running restore
 	stored   []resource.StorageKey      // the keys that the Secrets in etcd are encrypted with
 	backups  []resource.SnapshotContents
-	// current has the keys in use after the last command that succeeded. retired has those
-	// that such a command replaced.
+	// current lists the keys in use after the last successful command. retired lists the keys that
+	// a successful command has replaced.
 	current  map[string][]string
 	retired  map[string]bool
 	rotating bool // a rotation was started since the last command that succeeded
@@ -165,15 +166,16 @@ func (m *team) run(command string, d *workstation, p *Plan, mayBeKilled bool) bo
 	return outcome == "succeeded"
 }
 
-// edit picks from few names, so that both directories create a key of the same name, and
-// return to retired ones.
+// edit picks a key from a short list of names. As a result, both directories create keys of the
+// same name and reuse retired names.
 func (m *team) edit(d *workstation) {
 	d.key = rapid.SampledFrom([]string{"one", "two", "three", ""}).Draw(m.t, "key")
 }
 
 func (m *team) apply(d *workstation) { m.run("apply", d, m.compile(d, ""), true) }
 
-// rotate runs up to three stages, as the command does until the user declines one.
+// rotate runs up to three stages of a rotation. The real command also stops when the user declines
+// a stage.
 func (m *team) rotate(d *workstation) {
 	name := rapid.SampledFrom(AuthorityNames()).Draw(m.t, "CA")
 	for range rapid.SampledFrom([]int{3, 1, 2}).Draw(m.t, "stages") {
@@ -219,7 +221,7 @@ func (m *team) copyPKI(from, to *workstation) {
 	}
 }
 
-// recover must make any directory current.
+// recover recovers the keys from the hosts. This must bring any directory up to date.
 func (m *team) recover(d *workstation) {
 	p := m.compile(d, "")
 	record, holders := p.KeyRecord(m.w.observe(p))
@@ -242,7 +244,8 @@ func (m *team) recover(d *workstation) {
 	}
 }
 
-// ring returns the keys with which an API server reads Secrets. It writes with the first.
+// ring returns the keys with which an API server reads Secrets. The API server writes with the
+// first key.
 func (m *team) ring(host string) []resource.StorageKey {
 	files := m.w.host(host).files
 	if !bytes.Contains(files[layout.ManifestPath(layout.APIServerPod)].Content, []byte(layout.EncryptionFlag)) {

@@ -23,9 +23,9 @@ import (
 // badLevel is an invalid log level. A simulated process that reads it at startup fails.
 const badLevel = "no-such-level"
 
-// world simulates hosts and a cluster as far as plans query them: files, processes with the files
-// that they loaded at startup, and the hosts' state files. It knows nothing about the invariants
-// that the tests check.
+// world simulates the parts of hosts and of a cluster that plans query: files, processes with the
+// files that they loaded at startup, and the hosts' state files. It knows nothing about the
+// invariants that the tests check.
 type world struct {
 	tb        testing.TB
 	authority authority
@@ -45,7 +45,7 @@ type world struct {
 	// started, if not nil, is called each time a process starts.
 	started func(host, name string, p *simProcess)
 	etcd    simEtcd
-	// intercept, if not nil, may execute a step instead of the world.
+	// intercept, if not nil, may execute a step in place of the simulation.
 	intercept func(host string, item Item) (_ fact.Record, done bool)
 }
 
@@ -60,14 +60,14 @@ type simHost struct {
 	kept      map[string]fact.File
 	down      bool   // powered off
 	free      int64  // free disk space in bytes; 0 means plenty
-	member    uint64 // the etcd member whose data it has, 0 for none
+	member    uint64 // the ID of the etcd member whose data is on the host; 0 for none
 }
 
 // simProcess is the process of a unit or a static pod.
 type simProcess struct {
 	pod   bool
 	reads []string
-	// loaded are the digests of the files that it read at its last start.
+	// loaded contains the digests of the files that the process read at its last start.
 	loaded    map[string]string
 	starts    int
 	began     time.Time
@@ -76,11 +76,13 @@ type simProcess struct {
 	unhealthy bool // has failed
 	// withKubelet marks a pod that was restarted by its kubelet's restart.
 	withKubelet bool
-	// version is the Kubernetes version in its binary or manifest, or "" for other programs.
+	// version is the Kubernetes version in the process's binary or manifest, or "" if the process
+	// is not part of Kubernetes.
 	version string
-	// port is where a load balancer listens; 0 for other programs.
+	// port is the port on which a load balancer listens, or 0 for other processes.
 	port int
-	// only, if not nil, holds the digests of the only files with which the process can start.
+	// only, if not nil, contains the digests of the files that the process requires. It fails to
+	// start with any other files.
 	only map[string]string
 }
 
@@ -126,9 +128,9 @@ func (w *world) write(host, path string, content []byte, own resource.Ownership)
 	return sum
 }
 
-// has reports whether a host has all files in only, and the process has loaded no others. A process
-// that was rolled back is told to read its successor's files. The files that only its own
-// configuration names are still on disk.
+// has reports whether the host has all files in the map only, and the process has loaded no other
+// files. After a rollback, the simulation gives a process the file list of the new configuration.
+// The files that only the old configuration refers to are still on disk.
 func (h *simHost) has(only, loaded map[string]string) bool {
 	for path, sum := range only {
 		if h.files[path].SHA256 != sum {
@@ -143,7 +145,7 @@ func (h *simHost) has(only, loaded map[string]string) bool {
 	return true
 }
 
-// start starts or restarts a process. The files that it reads decide whether it works.
+// start starts or restarts a process. Whether the process works depends on the files that it reads.
 func (w *world) start(host, name string, pod bool, reads []string) {
 	w.pass()
 	h := w.host(host)
@@ -272,7 +274,7 @@ func (w *world) ready(host string) bool {
 
 var errNot = errors.New("does not hold")
 
-// passes evaluates a gate once.
+// passes evaluates a health check step (a gate) once.
 func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 	if len(g.Without) == 0 {
 		return w.holds(inv, g.Check)
@@ -575,7 +577,7 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 			return change.Record
 		}
 		content := h.files[r.Takes.Path].Content
-		if change.Evidence == "" { // the kubelet obtains it while it starts
+		if change.Evidence == "" { // the kubelet obtains the certificate at startup
 			content = w.authority.issue(w.tb, r.Wanted)
 		}
 		return know(fact.KindCertificates, r.Wanted.Path, fact.Certificates{Exists: true, Link: true, PEM: content})
@@ -696,7 +698,8 @@ func (w *world) carryOutOnCluster(item Item) fact.Record {
 	return item.Change.Record
 }
 
-// keep saves copies of the files that a turn replaces, like provision's script.
+// keep saves copies of the files that a rolling update replaces, like the script in package
+// provision.
 func (w *world) keep(host string, files []KeptFile) error {
 	h := w.host(host)
 	for _, kept := range files {
@@ -713,7 +716,7 @@ func (w *world) keep(host string, files []KeptFile) error {
 	return nil
 }
 
-// restore rolls back one file, like provision's script.
+// restore rolls back one file, like the script in package provision.
 func (w *world) restore(host string, kept KeptFile) error {
 	h := w.host(host)
 	copied, ok := h.kept[kept.Path]

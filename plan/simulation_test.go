@@ -142,8 +142,8 @@ func drawDraft(t *rapid.T) draft {
 	return d
 }
 
-// drawBalancer places a load balancer on a random number of control-plane nodes. With none, a
-// cluster of three control-plane nodes gets node-local balancers.
+// drawBalancer places a load balancer on a random number of control-plane nodes. If that number is
+// zero, a cluster of three control-plane nodes gets node-local load balancers.
 func (d *draft) drawBalancer(t *rapid.T) {
 	d.balancers = rapid.IntRange(0, min(3, d.masters)).Draw(t, "balancers")
 	if d.balancers > 0 {
@@ -152,7 +152,7 @@ func (d *draft) drawBalancer(t *rapid.T) {
 	}
 }
 
-// mutate returns a randomly changed inventory, with the same hosts or one worker more or less.
+// mutate returns a randomly changed inventory. It may add or remove one worker.
 func (d draft) mutate(t *rapid.T) draft {
 	d.args, d.labels = maps.Clone(d.args), maps.Clone(d.labels)
 	if d.minor == 35 && rapid.Bool().Draw(t, "an upgrade") {
@@ -238,8 +238,8 @@ func (w *world) diff(t *rapid.T, p *Plan) *Delta {
 	return delta
 }
 
-// refused reports whether the plan has problems while hosts are down, as it does for a change of
-// etcd's members.
+// refused reports whether the plan has problems while hosts are down. For example, a change of
+// etcd's members is refused then.
 func (w *world) refused(p *Plan) bool {
 	down := 0
 	for _, h := range w.hosts {
@@ -250,7 +250,7 @@ func (w *world) refused(p *Plan) bool {
 	return down > 0 && len(p.Diff(w.observe(p)).Problems) > 0
 }
 
-// whole reports whether all hosts are up and the API answers, which removing a host requires.
+// whole reports whether all hosts are up and the API responds. Removing a host requires both.
 func (w *world) whole(inv *inventory.Inventory) bool {
 	for _, h := range w.hosts {
 		if h.down {
@@ -260,7 +260,8 @@ func (w *world) whole(inv *inventory.Inventory) bool {
 	return w.api(inv)
 }
 
-// seeded fixes the random seed unless -rapid.seed is given, as it is by "make test-changes".
+// seeded sets a fixed random seed unless -rapid.seed is given. "make test-changes" passes that
+// flag.
 func seeded(t *testing.T) {
 	t.Helper()
 	unlessSaid(t, "rapid.seed", "1")
@@ -280,8 +281,11 @@ func unlessSaid(t *testing.T, name, value string) {
 }
 
 // TestSimulation applies pairs of inventories to simulated hosts, injects random faults, and checks
-// kinstall's guarantees: it never causes a loss of quorum, groups respect their batch size, nothing
-// is recorded without a health check, and every run ends converged or rolled back.
+// kinstall's guarantees:
+//   - kinstall never causes a loss of quorum.
+//   - Rolling updates respect their batch size.
+//   - Nothing is recorded without a health check.
+//   - Every run ends converged or rolled back.
 func TestSimulation(t *testing.T) {
 	seeded(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -337,7 +341,8 @@ func TestSimulation(t *testing.T) {
 // show the same on real machines.
 func TestSimulatedExamples(t *testing.T) {
 	seeded(t)
-	// Each check tries one order on many hosts, so a few are enough for routine runs.
+	// Each rapid check tests one step order on many hosts, so a few checks are enough for routine
+	// runs.
 	unlessSaid(t, "rapid.checks", "5")
 	a := modelAuthority()
 	for _, pattern := range []string{"../inventories/*.hcl", "../inventories/*/*.hcl"} {
@@ -388,9 +393,10 @@ func TestSimulatedInterruptions(t *testing.T) {
 	}
 }
 
-// upset injects random trouble: a process that works only with its current files, a host without
-// power, or one of three etcd members without data. The flags etcd and wipe disable the etcd cases,
-// because a member that moves or gets a bad flag needs a state to roll back to.
+// upset injects random faults: a process that works only with its current files, a host without
+// power, or one of three etcd members without data. The parameters etcd and wipe must be true to
+// allow faults in etcd. Callers turn them off if a member moves or gets an invalid flag, because
+// that member needs a state to roll back to.
 func (w *world) upset(t *rapid.T, etcd, wipe bool) {
 	hosts := slices.Sorted(maps.Keys(w.hosts))
 	if rapid.IntRange(0, 3).Draw(t, "one that does not take it") == 0 {
@@ -417,7 +423,7 @@ func (w *world) restorePower() {
 	}
 }
 
-// calm removes the injected trouble. Only processes with a bad flag still fail.
+// calm removes the injected faults. Only processes with an invalid flag still fail.
 func (w *world) calm() {
 	w.restorePower()
 	for _, h := range w.hosts {
@@ -482,7 +488,7 @@ func (r *simRun) skew() {
 func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	if w.dark() {
 		if problems := p.Diff(w.observe(p)).Problems; len(problems) > 0 {
-			t.Logf("apply refuses: %v", problems) // no upgrade without all API servers
+			t.Logf("apply refuses: %v", problems) // an upgrade needs all API servers
 			return nil
 		}
 	}
@@ -533,7 +539,7 @@ func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 }
 
 // wellAsBefore checks that all processes still run. The exception is a removed etcd member that
-// lost its data: its unit is deleted only after everything else has succeeded.
+// lost its data. Its unit is deleted only after everything else has succeeded.
 func (w *world) wellAsBefore(t *rapid.T) {
 	for _, name := range slices.Sorted(maps.Keys(w.hosts)) {
 		for _, process := range slices.Sorted(maps.Keys(w.hosts[name].processes)) {
@@ -570,7 +576,7 @@ func (r *simRun) mayTake(n *simNode) {
 	}
 }
 
-// promises checks the invariants that must hold at every moment.
+// promises checks the invariants that must be true at all times.
 func (r *simRun) promises() {
 	r.skew()
 	away := map[string]int{}
@@ -590,7 +596,7 @@ func (r *simRun) promises() {
 			away[n.Turn.Group]++
 		}
 	}
-	unproven := map[string]int{} // members that are down, by program without a successful canary
+	unproven := map[string]int{} // number of members that are down, for each component whose canary has not passed
 	for _, g := range Groups(r.inv) {
 		most := max(1, g.AtOnce)
 		if program := programOf(g); !r.proven[program] {
@@ -605,7 +611,7 @@ func (r *simRun) promises() {
 	}
 }
 
-// programOf returns the name under which a group shares its canary with other groups.
+// programOf returns the name of a group's component. Groups of the same component share one canary.
 func programOf(g rollout.Group) string {
 	if g.Program != "" {
 		return g.Program
@@ -623,14 +629,14 @@ func processName(item Item) string {
 	return ""
 }
 
-// witness marks a member as really healthy if its process runs with the files that are on disk.
+// witness marks a member as healthy if its process runs with the files that are on disk.
 func (r *simRun) witness(n *simNode) {
 	h := r.w.host(n.host())
 	name := processName(n.item())
 	if p := h.processes[name]; p != nil {
 		for path, digest := range p.loaded {
 			if h.files[path].SHA256 != digest {
-				return // it runs with outdated files
+				return // the process runs with outdated files
 			}
 		}
 	}

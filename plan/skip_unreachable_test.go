@@ -113,8 +113,8 @@ func TestSkipAWorker(t *testing.T) {
 	})
 }
 
-// While a control-plane node is down, changes that need it as a healthy peer are postponed, and so
-// are their dependents. Unrelated changes are applied.
+// While a control-plane node is down, changes that need it as a healthy peer are postponed. Steps
+// that depend on those changes are postponed too. Unrelated changes are applied.
 func TestSkipAMaster(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -157,8 +157,8 @@ func TestSkipAMaster(t *testing.T) {
 	})
 }
 
-// A member's inputs are recorded only after it passes its health check with them, so those of a
-// postponed member are not recorded.
+// A member's inputs are recorded only after the member passes its health check with them. The
+// inputs of a postponed member are therefore not recorded.
 func TestSkipRecordsNothingUnseen(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -237,8 +237,8 @@ func TestSkipKeepsWhatLeaves(t *testing.T) {
 	})
 }
 
-// If only some hosts got a new CA, the skipped host would trust none of them. A CA file that one
-// host has lost is still restored.
+// A new CA is postponed, because the skipped host would not trust the hosts that use it. A CA file
+// that one host has lost is still restored.
 func TestSkipKeepsAuthorities(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -346,7 +346,7 @@ func TestSkipInAFirstInstallation(t *testing.T) {
 
 		w.restorePower()
 		observed := w.observe(p)
-		var members fact.EtcdMembers // the list of an etcd that was bootstrapped with all three
+		var members fact.EtcdMembers // the member list of an etcd that was bootstrapped with all three hosts
 		for i, h := range p.Inventory.With(inventory.RoleEtcd) {
 			members.Members = append(members.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{peerURL(*h)}})
 		}
@@ -385,7 +385,8 @@ func TestSkipTheBalancer(t *testing.T) {
 	})
 }
 
-// Nothing starts without an etcd quorum, or without locks on a majority to keep other applies out.
+// An apply does not start without an etcd quorum. It also needs locks on a majority of the hosts,
+// to exclude other applies.
 func TestSkipTooMany(t *testing.T) {
 	for _, c := range []struct{ down, want string }{
 		{"", ""},

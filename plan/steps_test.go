@@ -75,7 +75,7 @@ func TestUserSteps(t *testing.T) {
 	}
 }
 
-// A user step can't manage any kind of resource that kinstall manages.
+// A user step can't manage a resource of any kind that kinstall already manages.
 func TestUserStepsOfKinstall(t *testing.T) {
 	_, problems := withSteps(t,
 		&inventory.UserStep{Name: "one", Hosts: []string{"master-1"}, Mode: 0o644, Unit: KubeletUnit, Files: map[string]string{
@@ -92,8 +92,8 @@ func TestUserStepsOfKinstall(t *testing.T) {
 	}
 }
 
-// The hosts of a step share a secret, which is first created on the local machine and is owned by
-// the step's user. The unit restarts when the secret changes.
+// The hosts of a step share a secret. The secret is first created on the local machine. On the
+// hosts, the step's user owns it. The unit restarts when the secret changes.
 func TestSecretOfAStep(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Roles: []string{inventory.RoleWorker}, Packages: []string{"docker-registry"}, Mode: 0o644, User: "docker-registry",
@@ -131,7 +131,7 @@ func TestSecretOfAStep(t *testing.T) {
 	}
 }
 
-// If two steps use the same path, the second one is reported with its position in the inventory.
+// If two steps use the same path, the second step is reported with its position in the inventory.
 func TestSecretsOfTwoSteps(t *testing.T) {
 	_, problems := withSteps(t,
 		&inventory.UserStep{Name: "one", Mode: 0o644, Secret: "/etc/secret", Place: "lab.hcl:12"},
@@ -146,8 +146,8 @@ func TestSecretsOfTwoSteps(t *testing.T) {
 	}
 }
 
-// A step's certificate covers the host and the given names. The step's user owns its key, and a new
-// certificate restarts the unit.
+// A step's certificate is valid for the host and the given names. The step's user owns the private
+// key. A new certificate restarts the unit.
 func TestCertificateOfAStep(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Hosts: []string{"worker-1"}, User: "docker-registry", Certificate: "/etc/docker/registry/tls.crt", CertSANs: []string{"registry.example.com"}, Unit: "docker-registry.service",

@@ -74,8 +74,8 @@ func TestUpgradeOrder(t *testing.T) {
 	}
 }
 
-// The dependencies of a minor upgrade hold for every inventory with Kubernetes. No process may be
-// newer than an API server that it uses, and all images are imported before the first API server
+// A minor upgrade has the required dependencies in every inventory with Kubernetes. No process may
+// be newer than an API server that it uses. All images are imported before the first API server
 // changes.
 func TestUpgradeEdges(t *testing.T) {
 	for name, inv := range variants(t) {
@@ -200,7 +200,7 @@ func reaches(nodes []Node, from, to int) bool {
 }
 
 // The golden file shows the refused version changes with their hints, and the warnings for the
-// accepted ones.
+// accepted changes.
 func TestUpgradeProblems(t *testing.T) {
 	kubelet := func(host, version string) func(*world) {
 		return func(w *world) { w.host(host).processes[KubeletUnit].version = version }
@@ -354,7 +354,7 @@ func TestUpgradeTakenBack(t *testing.T) {
 				if slices.Contains(c.is, process) {
 					want = "1.36.3"
 				}
-				// These two are in one group, so their order is not defined.
+				// These two components are in one group, so their order is not defined.
 				if c.process == layout.ControllerPod && process == layout.SchedulerPod {
 					continue
 				}
@@ -366,8 +366,8 @@ func TestUpgradeTakenBack(t *testing.T) {
 	}
 }
 
-// Later runs finish an upgrade that is killed at any point, any number of times. The skew policy
-// holds at every moment.
+// An upgrade can be killed at any point, any number of times, and a later run finishes it. The
+// version skew policy is never violated.
 func TestUpgradeInterrupted(t *testing.T) {
 	seeded(t)
 	from, to := upgradable(35, 4), upgradable(36, 3)
@@ -391,9 +391,9 @@ func TestUpgradeInterrupted(t *testing.T) {
 	})
 }
 
-// Adjacent minor versions, which may run side by side, differ only in version numbers, including
-// the apiVersion of AuthenticationConfiguration. Their API servers and kubelets get the same
-// arguments.
+// Adjacent minor versions may run side by side. Their plans differ only in version numbers,
+// including the apiVersion of AuthenticationConfiguration. Their API servers and kubelets get the
+// same arguments.
 func TestMinorsSideBySide(t *testing.T) {
 	minors := inventory.SupportedMinors()
 	for i := range minors[1:] {
@@ -449,9 +449,9 @@ func TestUpgradeOfKubelets(t *testing.T) {
 	golden(t, "testdata/upgrade/kubelets.txt", []byte(got.String()))
 }
 
-// An apply that was killed during an API server's update left that server drained. It must pass its
-// health check before the balancers add it back. Only then can the next server be drained and
-// updated.
+// An apply that was killed during an API server's update left that server drained. The server must
+// pass its health check before the load balancers add it back. Only then can the next server be
+// drained and updated.
 func TestUpgradeMendsBalancers(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())

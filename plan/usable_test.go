@@ -69,7 +69,7 @@ func TestUnusable(t *testing.T) {
 		name      string
 		inventory func(*inventory.Inventory)
 		found     func(Observed)
-		want      string // "" for nothing
+		want      string // "" if no failure is expected
 		hint      string // part of the hint
 	}{
 		{name: "all is well", found: func(Observed) {}},
@@ -132,7 +132,8 @@ func TestUnusable(t *testing.T) {
 	}
 }
 
-// A failure is reported as drift that no write can fix, and the apply waits for it to clear.
+// A failure is reported as drift that the apply can't fix by writing anything. The apply waits
+// until the failure is gone.
 func TestUnusableInAPlan(t *testing.T) {
 	p := compile(t, load(t, "three-masters"))
 	name := p.Inventory.Nodes()[0].Name

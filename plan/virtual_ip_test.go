@@ -30,8 +30,8 @@ func keepalivedConfigs(t *testing.T, p *Plan) map[string]string {
 	return configs
 }
 
-// The load balancer's hosts list each other as peers and agree on the shared settings. Each has a
-// different priority, and the first has the highest.
+// The load balancer's hosts list each other as peers and agree on the shared settings. Each host
+// has a different priority, and the first host has the highest.
 func TestVirtualAddressIsShared(t *testing.T) {
 	inv := load(t, "virtual-address")
 	inv.LoadBalancer.Hosts = []string{"balancer-2", "balancer-1", "master-1"}
@@ -100,7 +100,7 @@ func TestPreflightOfTheVirtualAddress(t *testing.T) {
 		networks    []string
 		mac         string
 		holder      string
-		shared      bool // the holder has run keepalived until now
+		shared      bool // the host that has the virtual IP has run keepalived until now
 		unreachable string
 		want        string
 	}{
@@ -153,7 +153,7 @@ func TestPreflightOfTheVirtualAddress(t *testing.T) {
 	}
 }
 
-// The holder of the virtual IP is changed after all other hosts.
+// The host that has the virtual IP is updated after all other hosts.
 func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
@@ -185,7 +185,8 @@ func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 	}
 }
 
-// A single host could not fail the virtual IP over, and the next apply would reject that inventory.
+// A virtual IP needs a second host for failover. The next apply would reject an inventory with only
+// one.
 func TestVirtualAddressStaysShared(t *testing.T) {
 	_, err := load(t, "virtual-address").Without([]string{"balancer-2"})
 	if err == nil || err.Error() != "only balancer-1 would be left to hold the virtual IP "+vip+" without balancer-2" {

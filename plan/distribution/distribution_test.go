@@ -18,13 +18,13 @@ var update = flag.Bool("update", false, "rewrite the tables in docs/reference/di
 func TestOf(t *testing.T) {
 	for _, tt := range []struct {
 		id, version, like string
-		want              string // ID VERSION SUPPORT, "" for one that is not known
+		want              string // "ID VERSION SUPPORT", or "" for an unknown distribution
 	}{
 		{"debian", "12", "", "debian 12 tried"},
 		{"debian", "13", "", "debian 13 tried"},
 		{"debian", "14", "", "debian 13 untried"},
 		{"debian", "10", "", "debian 11 untried"},
-		{"debian", "", "", "debian 13 untried"}, // testing
+		{"debian", "", "", "debian 13 untried"}, // Debian testing has no version
 		{"ubuntu", "24.04", "debian", "ubuntu 24.04 untried"},
 		{"ubuntu", "25.10", "debian", "ubuntu 24.04 untried"},
 		{"linuxmint", "22.1", "ubuntu debian", "linuxmint 22.1 untried"},
@@ -76,7 +76,7 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// Of relies on this order to fall back to the previous release.
+// The function Of relies on this order to fall back to the previous release.
 func TestTableIsInOrder(t *testing.T) {
 	for i := 1; i < len(releases); i++ {
 		before, r := releases[i-1], releases[i]

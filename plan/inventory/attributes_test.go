@@ -9,7 +9,7 @@ import (
 
 // textAttribute is an attribute or label that accepts user text.
 type textAttribute struct {
-	Path   []string // the blocks around it, outermost first
+	Path   []string // the enclosing blocks, outermost first
 	Labels []string `json:",omitempty"` // the attribute exists only if the last block has one of these labels
 	Name   string   `json:",omitempty"` // "" for the last block's label
 	Shape  string   // "text", "list", "map", "keys" or "settings"

@@ -2,7 +2,7 @@ package inventory
 
 import "testing"
 
-// Without Kubernetes there is no version to compile expressions for.
+// An inventory without Kubernetes has no Kubernetes version, so expressions can't be compiled.
 func TestAccessWithoutKubernetes(t *testing.T) {
 	inv := mustLoad(t, `cluster "c" {}
 

@@ -76,7 +76,8 @@ func fingerprintsOf(t *testing.T, dir, text string) map[string]string {
 	return Fingerprints(inv, nil)
 }
 
-// Equal fingerprints also prove that no digest of a secret is among them.
+// The fingerprints stay equal when a secret changes, which also proves that they contain no digest
+// of a secret.
 func TestFingerprintsIgnoreSecretsAndTheWorkstation(t *testing.T) {
 	anna := fingerprintsOf(t, "/home/anna", strings.NewReplacer("LOCAL", "anna", "SECRET", "first").Replace(fingerprinted))
 	ci := fingerprintsOf(t, "/builds/7", "# A comment.\n"+strings.NewReplacer("LOCAL", "runner", "SECRET", "second", " = ", "=").Replace(fingerprinted))

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A flag in removedFlags must not be in the list of a version at or after its removal.
+// A flag in removedFlags must not be listed for the Kubernetes version that removed it, or for any
+// later version.
 func TestRemovedFlags(t *testing.T) {
 	for _, minor := range SupportedMinors() {
 		for _, row := range removedFlags {

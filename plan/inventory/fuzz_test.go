@@ -14,7 +14,7 @@ import (
 // printable and short, and a result must survive a round trip. `make test-fuzz` runs each target
 // for a minute. Inputs that found bugs are in testdata/fuzz.
 
-// mostPrinted limits the output of one Load, in bytes.
+// mostPrinted is the maximum size of the diagnostics of one Load call, in bytes.
 const mostPrinted = 256 << 10
 
 func checkPrinted(t *testing.T, files map[string]*hcl.File, diags hcl.Diagnostics) {

@@ -23,7 +23,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files and docs/inventory*.md")
 
-// virtual serves files from memory, under paths that are the same everywhere.
+// virtual is an in-memory file system. Its paths are the same on every machine.
 type virtual map[string]string
 
 func (v virtual) read(path string) ([]byte, error) {
@@ -62,7 +62,7 @@ func render(t *testing.T, files map[string]*hcl.File, diags hcl.Diagnostics) str
 	return out.String()
 }
 
-// golden compares with a file, or rewrites it.
+// golden compares output with a golden file. With -update it rewrites the file.
 func golden(t *testing.T, path string, got []byte) {
 	t.Helper()
 	if *update {
@@ -89,7 +89,7 @@ func comparers() cmp.Options {
 		cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
 		cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }),
 		cmpopts.EquateEmpty(),
-		cmpopts.IgnoreFields(Signer{}, "Place"), cmpopts.IgnoreFields(UserStep{}, "Place"), cmpopts.IgnoreFields(Addon{}, "Block"), cmpopts.IgnoreFields(Encryption{}, "Place"), cmpopts.IgnoreFields(AtRest{}, "KeyPlace"), cmpopts.IgnoreFields(Inventory{}, "Places"), cmpopts.IgnoreTypes(Defaulted{}), // the canonical form has other lines
+		cmpopts.IgnoreFields(Signer{}, "Place"), cmpopts.IgnoreFields(UserStep{}, "Place"), cmpopts.IgnoreFields(Addon{}, "Block"), cmpopts.IgnoreFields(Encryption{}, "Place"), cmpopts.IgnoreFields(AtRest{}, "KeyPlace"), cmpopts.IgnoreFields(Inventory{}, "Places"), cmpopts.IgnoreTypes(Defaulted{}), // line numbers differ in the canonical form
 	}
 }
 
@@ -257,7 +257,7 @@ func TestInvalid(t *testing.T) {
 	if t.Failed() || *update {
 		return
 	}
-	// These classes need input that a folder can't hold. Other tests cover them.
+	// These classes need input that can't be stored in a testdata folder. Other tests cover them.
 	elsewhere := map[*problemClass]bool{fileUnreadable: true, fileTooLarge: true, nestedTooDeep: true, tooMuch: true}
 	for _, e := range problemClasses {
 		if !seen[e.summary] && !elsewhere[e] {
@@ -279,8 +279,8 @@ func TestProblemClassesAreComplete(t *testing.T) {
 	}
 }
 
-// TestSchema: every attribute of the schema is documented, its example works,
-// and its default decodes.
+// TestSchema checks that every attribute is documented, that its example works, and that its
+// default decodes.
 func TestSchema(t *testing.T) {
 	var walk func(where string, b *block)
 	walk = func(where string, b *block) {
@@ -460,7 +460,7 @@ func TestDiagnosticsAreBounded(t *testing.T) {
 	}
 }
 
-// A missing variables file gives one error, without errors about unset variables and without the
+// A missing variables file causes only one error. There are no errors about unset variables, and no
 // hint about `kinstall init`.
 func TestMissingVariablesFile(t *testing.T) {
 	_, _, diags := loadText(string(Starter())+"\nvariable \"zone\" {}\nlocals {\n x = var.zone\n}\n", Options{VarFiles: []string{"/nobody.hclvars"}})
@@ -626,7 +626,7 @@ func TestSourceControlCharactersAreEscaped(t *testing.T) {
 	}
 }
 
-// TestLarge: an inventory of 5,000 hosts loads at once, in reasonable time.
+// An inventory of 5,000 hosts loads in reasonable time.
 func TestLarge(t *testing.T) {
 	inv := mustLoad(t, `
 cluster "big" {

@@ -58,7 +58,7 @@ func TestEverySettingHasAChangeRule(t *testing.T) {
 
 const changesPage = "inventory-changes.md"
 
-// changeText says in the reference whether a setting can change.
+// changeText returns the reference's text on whether a setting can change.
 func changeText(setting string) string {
 	link := func(text, section string) string { return fmt.Sprintf("[%s](%s#%s)", text, changesPage, section) }
 	rules := ChangeRules()
@@ -88,8 +88,8 @@ const changesTail = "\n## Keys of args and settings\n\n" +
 	"`kinstall validate` refuses the flags that kinstall sets itself, such as `service-cluster-ip-range` and `data-dir`. " +
 	"It also refuses `service-account-issuer`, `etcd-prefix` and `root-dir`; their rules apply when someone has set them on a host by hand.\n"
 
-// referChanges writes the page about changes. Settings with the same rule
-// share a row.
+// referChanges writes the reference page about changing settings. Settings with the same rule share
+// a row.
 func referChanges() []byte {
 	out := bytes.NewBufferString(changesHead)
 	for _, section := range []struct {

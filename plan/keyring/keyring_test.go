@@ -47,9 +47,11 @@ func ringText(ring resource.Keyring) string {
 	return strings.Join(words, ",")
 }
 
-// holderOf parses a holder such as "a new,old". The prefix "+" means that the API server runs with
-// the file, "?" that it is not known to have loaded the file, and "*" that the host has no API
-// server. A holder without keys has no file.
+// holderOf parses a Holder such as "a new,old". A Holder without keys has no encryption
+// configuration file. The prefixes are:
+//   - "+": the API server runs with the file
+//   - "?": the API server may not have loaded the file
+//   - "*": the host has no API server
 func holderOf(text string) Holder {
 	name, keys, _ := strings.Cut(text, " ")
 	h := Holder{Host: strings.TrimLeft(name, "+?*"), Living: !strings.Contains(name, "*"), Runs: strings.Contains(name, "+"), Exists: keys != "", Ring: ringOf(keys)}
@@ -65,7 +67,7 @@ func storedAs(first, last string) storedIn {
 
 func unknownStored(string) (fact.Stored, bool) { return fact.Stored{}, false }
 
-// The remaining stages follow from the observed state, wherever an apply was killed.
+// The remaining stages are derived from the observed state, no matter when an apply was killed.
 func TestKeyStages(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -184,8 +186,8 @@ func (w *keyWorld) reload(s *keyServer) {
 	}
 }
 
-// apply executes a plan in the order of Delta.encrypt, and is killed at step number dies. It
-// reports whether it finished.
+// apply executes a plan in the order of Delta.encrypt. The parameter dies is the step number at
+// which the apply is killed. The result reports whether the apply finished.
 func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 	on := len(w.wanted) > 0
 	var holders []Holder
@@ -255,7 +257,7 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 			s.Ring, s.Exists, s.Seen = nil, false, false
 			continue
 		}
-		s.Ring, s.Exists = w.wanted, true // needed if there were no stages
+		s.Ring, s.Exists = w.wanted, true // needed if the plan had no stages
 		w.reload(s)
 		s.Seen = true
 	}

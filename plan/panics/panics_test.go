@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A panic in one of a group's goroutines becomes the error of the Recover around Wait, with the
-// original stack. The other goroutines finish first.
+// If a goroutine of a Group panics, Wait panics too, after the other goroutines have finished.
+// Recover returns that panic as an error with the original stack.
 func TestGroupRaisesAPanicAgain(t *testing.T) {
 	others := 0
 	err := Recover(func() error {

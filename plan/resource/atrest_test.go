@@ -122,7 +122,7 @@ func TestStorageSecrets(t *testing.T) {
 	}
 }
 
-// The file is up to date only after an API server is verified to have loaded it.
+// The file counts as up to date only after kinstall has verified that the API server loaded it.
 func TestEncryptionConfigDiff(t *testing.T) {
 	known := boxKey
 	known.Fingerprint = "f"

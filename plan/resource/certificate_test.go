@@ -124,8 +124,8 @@ func TestCertificateDiff(t *testing.T) {
 		spec    resource.Certificate
 		cert    string                // "" if the file is missing
 		edit    func(c, k *fact.File) // modifies the observed certificate and key
-		record  *fact.Record          // nil to record the observed certificate and key
-		unknown bool                  // never recorded
+		record  *fact.Record          // nil means that the record matches the observed certificate and key
+		unknown bool                  // the state file has no record
 		want    resource.Action
 		reasons []resource.Reason
 	}{
@@ -155,7 +155,7 @@ func TestCertificateDiff(t *testing.T) {
 		{name: "just before the renewal window", cert: ca.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(30 * day) }), want: resource.NoOp},
 		{name: "expired", cert: ca.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(-3 * day); c.NotBefore = now().Add(-9 * day) }), want: resource.Replace,
 			reasons: because(resource.Expiry, "expired 3 days ago")},
-		// A renewed certificate would also expire with its CA.
+		// Renewal would not help, because the new certificate would also expire with its CA.
 		{name: "ends with its authority", spec: ends, cert: ending.issue(t, func(c *x509.Certificate) { c.NotAfter = ending.cert.NotAfter }), want: resource.NoOp},
 		{name: "ends before its authority", spec: ends, cert: ending.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(3 * day) }), want: resource.Replace,
 			reasons: because(resource.Expiry, "expires in 3 days")},

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A Docker restart also restarts the containers only if docker0 or its configuration changes, and
-// the plan shows that.
+// A Docker restart also restarts the containers only if the bridge docker0 or its configuration
+// changes. The plan shows when that happens.
 func TestDockerUnitDiff(t *testing.T) {
 	config := resource.File{Path: "/etc/docker/daemon.json", Content: "{}"}
 	const network, restart = "part:/etc/docker/daemon.json#network", "part:/etc/docker/daemon.json#restart"
@@ -26,7 +26,7 @@ func TestDockerUnitDiff(t *testing.T) {
 		name     string
 		unit     resource.Unit
 		active   string
-		recorded map[string]string // digests that differ from those wanted
+		recorded map[string]string // recorded digests that differ from the desired digests
 		bridge   []string
 		want     resource.Action
 		reasons  []string

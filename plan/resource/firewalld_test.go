@@ -7,7 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The observed firewalld state is compared with the zone, minus the sources of other zones.
+// The observed firewalld state is compared with the desired zone. Sources that belong to other
+// zones are excluded.
 func TestFirewalldZoneDiff(t *testing.T) {
 	z := resource.FirewalldZone{Sources: []string{"10.0.0.1", "10.0.0.2"}}
 	says := func(lines ...string) map[fact.Key]any {

@@ -24,7 +24,7 @@ func TestUnitHealth(t *testing.T) {
 			"artifact:a":       {Digest: "sum", Files: map[string]string{"/usr/local/bin/a": sha("binary")}},
 		}
 	}
-	// The process began at 9:26:53; the files are a day older.
+	// The process started at 9:26:53. The files are a day older.
 	type world struct {
 		unit           fact.Unit
 		config, binary fact.File
@@ -92,8 +92,8 @@ func TestUnitHealth(t *testing.T) {
 	})
 }
 
-// An up-to-date unit is recorded with its observed process, so that the next plan can detect a
-// different one.
+// The record of an up-to-date unit identifies its process, so that the next plan can detect a
+// different process.
 func TestUnitRecordsItsProcess(t *testing.T) {
 	config := resource.File{Path: "/etc/a.conf", Content: "config"}
 	u := resource.Unit{Name: "a.service", Inputs: []resource.Input{config}}

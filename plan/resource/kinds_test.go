@@ -15,7 +15,7 @@ import (
 )
 
 // Every Resource type in this package has its own kind, and every kind has a descriptor. The test
-// finds the types in the source, so that a new one cannot be forgotten.
+// finds the types in the source code, so it covers new types automatically.
 func TestEveryResourceIsDescribed(t *testing.T) {
 	kinds := kindsOfTypes(t)
 	if len(kinds) < 20 {

@@ -9,12 +9,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Differs describes any difference between the planned and the found member list.
+// Differs describes any difference between the planned and the observed member list.
 func TestEtcdListDiffers(t *testing.T) {
 	url := func(s string) []string { return []string{"https://" + s + ":2380"} }
 	list := resource.EtcdList{
 		{ID: 1, Name: "shaolin", PeerURLs: url("a")},
-		{Name: "wudang", PeerURLs: url("b"), Learner: true, Replaces: 7}, // it is added in the same plan
+		{Name: "wudang", PeerURLs: url("b"), Learner: true, Replaces: 7}, // the same plan adds this member
 	}
 	shaolin := fact.EtcdMember{ID: 1, Name: "shaolin", PeerURLs: url("a")}
 	wudang := fact.EtcdMember{ID: 2, PeerURLs: url("b"), Learner: true}
@@ -38,7 +38,8 @@ func TestEtcdListDiffers(t *testing.T) {
 	}
 }
 
-// A membership change depends on the current list, and is a no-op if an earlier run made it.
+// A membership change depends on the current member list. It is a no-op if an earlier run has
+// already made the change.
 func TestEtcdMemberChanges(t *testing.T) {
 	peer := []string{"https://10.0.0.1:2380"}
 	entry := resource.EtcdEntry{Name: "emei", PeerURLs: peer, Replaces: 7}

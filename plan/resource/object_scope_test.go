@@ -36,7 +36,7 @@ func TestClusterScoped(t *testing.T) {
 			known = slices.DeleteFunc(known, func(k string) bool { return k == kind })
 		}
 	}
-	if want := []string{"apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"}; !slices.Equal(known, want) { // they have clients of their own
+	if want := []string{"apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"}; !slices.Equal(known, want) { // these kinds have separate clients
 		t.Errorf("not among Kubernetes' kinds: %v", known)
 	}
 }

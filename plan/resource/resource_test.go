@@ -31,7 +31,7 @@ func found(content string, mode uint32) fact.File {
 
 func sha(content string) string { return resource.SHA256([]byte(content)) }
 
-// diffCase is one test case for a resource's Diff.
+// diffCase is one test case for a resource's Diff method.
 type diffCase struct {
 	name    string
 	r       resource.Resource
@@ -145,7 +145,7 @@ func TestFileChangeShowsBothTexts(t *testing.T) {
 	}
 }
 
-// A secret is never fetched or shown, whatever the difference.
+// A secret is never fetched or shown, no matter how it differs from the desired state.
 func TestSecretsNeverEnterAChange(t *testing.T) {
 	const secret, other = "wanted-secret", "found-secret"
 	f := resource.File{Path: "/secret", Content: secret, Sensitive: true}
@@ -630,8 +630,8 @@ func TestNotObservedIsAnError(t *testing.T) {
 	}
 }
 
-// A block that the host reports as up to date needs no content. The query carries the digest of
-// exactly the lines that Splice writes.
+// If the host reports that a block is up to date, the file's content is not needed. The query
+// contains the digest of exactly the lines that Splice writes.
 func TestBlockByDigest(t *testing.T) {
 	b := resource.Block{Path: "/etc/hosts", Name: "hosts", Content: "10.0.0.1 a\n"}
 	lines, err := b.Splice("")

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A certificate that the kubelet renewed is accepted. One that it failed to renew, or cannot renew,
-// is reissued.
+// A certificate that the kubelet renewed is accepted. If the kubelet failed to renew a certificate,
+// or cannot renew it, the certificate is reissued.
 func TestRotatedCertificateDiff(t *testing.T) {
 	ca, other := newAuthority(t), newAuthority(t)
 	planned := resource.Certificate{
@@ -39,7 +39,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 		name    string
 		found   fact.Certificates
 		planned string // the certificate issued before; "" for none
-		known   bool   // recorded
+		known   bool   // the state file has a record
 		want    resource.Action
 		takes   bool
 		reasons []resource.Reason

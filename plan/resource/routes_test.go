@@ -107,7 +107,7 @@ func TestStaticRoutes(t *testing.T) {
 	}
 }
 
-// A change lists some routes and counts the rest. Removes is always complete.
+// A change lists some routes and only counts the rest. The field Removes is always complete.
 func TestManyStaticRoutes(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(200)}
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{string(r.ID()): {Ranges: []string{"10.0.0.0/8"}}}}})

@@ -20,7 +20,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// thousands returns the expected report for thousands of names: the first ten, truncated.
+// thousands returns the expected report for thousands of names. Only the first ten names are
+// listed, in truncated form.
 func thousands() []string {
 	var all []string
 	for i := range 10 {
@@ -29,7 +30,7 @@ func thousands() []string {
 	return append(all, "1990 more like these")
 }
 
-// A CSR fits only if the kubelet itself requests a serving certificate for its own names and
+// A CSR is accepted only if the kubelet itself requests a serving certificate for its own names and
 // addresses.
 func TestMisfits(t *testing.T) {
 	wanted := resource.Certificate{

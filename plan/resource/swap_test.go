@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The plan lists units that turn swap on until they are disabled or blocked.
+// Units that turn swap on appear in the plan until they are disabled or blocked.
 func TestSwapUnits(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

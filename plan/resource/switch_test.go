@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Diff detects and names every difference in the live switch.
+// Diff reports every difference between the running switch and the desired switch.
 func TestSwitchDiff(t *testing.T) {
 	wanted := resource.Switch{
 		Name: "br0", Datapath: "netdev", FailMode: "secure", Address: "10.92.0.11/24", Flows: "/etc/flows", Script: "/make",

@@ -111,7 +111,7 @@ func TestStaticPodDiff(t *testing.T) {
 		{name: "input not known yet", r: unknown, records: wrote(want), answers: at(found(want, 0o600)), want: resource.Update, reasons: because(resource.Follows, "restart: /ca.key changes")},
 	})
 
-	// The digest in the manifest follows the input.
+	// The digest in the manifest changes when the input changes.
 	other := p
 	other.Inputs = []resource.Input{resource.File{Path: "/etc/a.conf", Content: "changed"}}
 	if changed, _ := other.Render(fact.NewSet(fact.Host{})); changed == want {

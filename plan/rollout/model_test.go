@@ -8,7 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world models the effect of a Machine's commands on members, as far as its guarantees need.
+// world models the effect of a Machine's commands on members, in enough detail to check the
+// Machine's guarantees.
 type world struct {
 	t       *rapid.T
 	m       *Machine
@@ -79,7 +80,7 @@ func TestPromises(t *testing.T) {
 			case !one.ended:
 				t.Fatalf("%s was told to have no end", name)
 			case one.touched && !one.recorded && !one.back:
-				// If only the recording failed, the healthy change stays.
+				// If only writing the record failed, the healthy change is kept.
 				if !one.seen {
 					t.Fatalf("%s was touched, and neither seen nor rolled back", name)
 				}
@@ -88,7 +89,7 @@ func TestPromises(t *testing.T) {
 	})
 }
 
-// program returns the name under which a member shares its canary.
+// program returns the name of a member's component. Members of the same component share one canary.
 func (w *world) program(one *modelled) string {
 	if p := w.groups[one.Group].Program; p != "" {
 		return p
@@ -129,7 +130,7 @@ func (w *world) answer() {
 	w.take(w.m.Step(e))
 }
 
-// take checks commands against the guarantees, and queues those that need an answer.
+// take checks commands against the guarantees, and queues the commands that need a response.
 func (w *world) take(commands []Command) {
 	for _, c := range commands {
 		one := w.members[c.Member]
@@ -198,7 +199,7 @@ func (w *world) begins(one *modelled) {
 	}
 }
 
-// batches checks how many running members are in progress.
+// batches checks how many running members are being updated at the same time.
 func (w *world) batches() {
 	under, canaries := map[string]int{}, map[string]int{}
 	for _, c := range w.outstanding {

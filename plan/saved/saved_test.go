@@ -17,7 +17,7 @@ const secret = "open sesame"
 
 var salt = []byte("sixteen bytes of")
 
-// delta has one change of a file.
+// delta returns a Delta with one file change.
 func delta(change resource.Change) *plan.Delta {
 	p := &plan.Plan{
 		Inventory: &inventory.Inventory{Hosts: []inventory.Host{{Name: "emei"}}},
@@ -117,7 +117,8 @@ func TestCompare(t *testing.T) {
 	})
 }
 
-// The file contains neither a secret nor a fast digest of one, which would allow guessing.
+// The saved plan contains no secret. It also contains no fast digest of a secret, which would allow
+// guessing the secret.
 func TestNoSecrets(t *testing.T) {
 	evidence := resource.SHA256([]byte(secret))
 	c := resource.Change{Action: resource.Update, Sensitive: true, Evidence: evidence,

@@ -16,7 +16,7 @@ func TestEtcdData(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change     func(*world)
 		severity   status.Severity
-		text, hint string // of the first finding
+		text, hint string // the first finding's text and hint
 	}{
 		"an older database": {func(w *world) {
 			w.put("master-1", fact.KindCondition, "etcd-history", []string{"snapshot " + snapshot})

@@ -30,8 +30,8 @@ func unreachable(o *plan.Observation) {
 	*o = plan.Observation{Err: errors.New("master-1: connect to 192.168.10.11:22: no route to host")}
 }
 
-// Each story is a fault and the expected first line of the status. Some also have golden files for
-// the text and JSON output.
+// Each case consists of a fault and the expected first line of the status. Some cases also have
+// golden files for the text and JSON output.
 var stories = []struct {
 	name   string
 	change func(*world)

@@ -26,7 +26,7 @@ const day = 24 * time.Hour
 var now = time.Date(2026, 12, 21, 9, 26, 53, 0, time.UTC)
 
 // world is an observed cluster: three control-plane nodes, two load balancers with a virtual IP,
-// and a worker. It is healthy until a story changes it.
+// and a worker. It is healthy until a test case changes it.
 type world struct {
 	t        *testing.T
 	plan     *plan.Plan
