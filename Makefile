@@ -88,7 +88,7 @@ test-networks: build ## test each pod network, network policies, and Docker with
 .PHONY: test-changes
 test-changes: export KINSTALL_TESTS = changes
 test-changes: build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (50 minutes)
-	$(GO) test -count 1 -timeout 40m -run '^(TestSimul|TestPromises|TestUpgradeInterrupted|TestKeysAreNeverMissed)' ./plan ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
+	$(GO) test -count 1 -timeout 40m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
 	$(E2E) -run '^Test(Changes.*|Members|Hosts|Upgrade)$$' ./e2e
 
 .PHONY: test-access
@@ -145,7 +145,7 @@ test-faults: ## inject a kill, disconnect, power failure, full disk or lost lock
 	. .ci/go-toolchain && KINSTALL_FAULTS=all go test -timeout 300m -parallel 8 -count 1 -v -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
 
 # Tests that take seconds each: simulations, faults, hostile input, timeouts, the browser.
-SLOW_TESTS := Simul Promises UpgradeInterrupted UpgradeEdges UpgradeProblems PhasesOfChanges CompileIs CompileGrows \
+SLOW_TESTS := Simul RolloutGuarantees UpgradeInterrupted UpgradeEdges UpgradeProblems PhasesOfChanges CompileIs CompileGrows \
 	Faults KilledWhile TwoApplies ManyWorkers Hostile HundredHostile DiagnosticsAreBounded \
 	WaitingInVain WaitingEnds NotLocked ProgramHangs StepHasADeadline FenceKeeps OpenSSH Page \
 	MirrorHosts LongRevertible UndoneUnit HostThatIsCutOff CrashBeforeConfirming ConnectionLost RevertibleStepThatArrives

@@ -9,7 +9,7 @@ import (
 )
 
 // The ready-made add-ons need no edits, and one cluster can use all of them together.
-func TestReadyAddons(t *testing.T) {
+func TestReadyMadeAddonsCompile(t *testing.T) {
 	files, err := filepath.Glob("../inventories/addons/*.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)

@@ -132,7 +132,7 @@ func TestAddonImages(t *testing.T) {
 }
 
 // An object must not be defined twice.
-func TestAddonObjectTwice(t *testing.T) {
+func TestDuplicateAddonObject(t *testing.T) {
 	_, problems := withAddons(t, laterManifest+"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: coredns, namespace: kube-system}\n---\n"+"apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {a: b}}\n")
 	for _, want := range []string{`/later.yaml:9, a manifest of the add-on "later", has Deployment coredns, which`, "/later.yaml:13"} {
 		if !strings.Contains(problems, want) {
@@ -212,7 +212,7 @@ func TestUnrenderedChartPostponesDeletions(t *testing.T) {
 }
 
 // Hosts are removed in the usual order while an add-on is blocked or failing.
-func TestDepartureIgnoresAddons(t *testing.T) {
+func TestHostRemovalIgnoresAddons(t *testing.T) {
 	gate := &Step{Host: Cluster, Resource: component.AddonGate("shop", nil)}
 	web := &Step{Host: Cluster, Resource: resource.Object{APIVersion: "v1", Kind: "ConfigMap", Name: "web", Addon: true, Owner: "shop"}}
 	d := &Delta{Plan: compile(t, load(t, "single")), Leaving: []Departure{{Name: "gone", Forgotten: true}},

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 )
 
-func TestMistypedObjects(t *testing.T) {
+func TestManifestFieldTypeErrors(t *testing.T) {
 	_, problems := component.ManifestObjects([]byte(`apiVersion: v1
 kind: ResourceQuota
 metadata: {name: team}

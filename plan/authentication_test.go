@@ -81,7 +81,7 @@ func renderedAuthentication(t *testing.T, p *Plan) apiserverv1.AuthenticationCon
 
 // One file configures both the OIDC providers and the limits on anonymous requests. API servers of
 // every supported minor version accept that file.
-func TestProviders(t *testing.T) {
+func TestOIDCProviders(t *testing.T) {
 	ca, _ := somebody(t)
 	for _, version := range versions() {
 		p, problem := withPoliciesOf(t, version, provider, map[string]string{"id-ca.pem": "# the provider's\n" + string(ca)})
@@ -122,7 +122,7 @@ func TestProviders(t *testing.T) {
 
 // If a user's file has settings for anonymous requests, they are kept. Otherwise kinstall adds its
 // limits.
-func TestOwnAuthenticationConfiguration(t *testing.T) {
+func TestUserAuthenticationConfiguration(t *testing.T) {
 	const block = "authentication {\n  config_file = \"authn.yaml\"\n}\n"
 	const jwt = "jwt:\n- issuer: {url: https://id.example.com, audiences: [a]}\n  claimMappings:\n    username: {expression: \"'x:' + claims.sub\"}\n"
 	for _, tt := range []struct {
@@ -204,7 +204,7 @@ func withPoliciesOf(t *testing.T, version, blocks string, files map[string]strin
 
 // All errors for which an API server would reject a file are reported at once, with file and line.
 // The messages reveal no secrets.
-func TestAccessFiles(t *testing.T) {
+func TestAuthenticationAndAuthorizationFileErrors(t *testing.T) {
 	ca, key := somebody(t)
 	const config = "authentication {\n  config_file = \"f\"\n}\n"
 	const authorities = "authentication {\n  oidc \"a\" {\n    issuer_url = \"https://a.example.com\"\n    client_id = \"a\"\n    ca_file = \"f\"\n  }\n}\n"

@@ -112,7 +112,7 @@ func TestAuthorizationWebhooks(t *testing.T) {
 
 // A webhook before RBAC receives only users' requests. Cluster components therefore keep working
 // while the webhook is down.
-func TestWebhooksLeaveTheClusterAlone(t *testing.T) {
+func TestWebhooksSkipClusterComponents(t *testing.T) {
 	resources := &authorizationv1.ResourceAttributes{Verb: "get", Resource: "pods"}
 	path := func(path string) *authorizationv1.NonResourceAttributes {
 		return &authorizationv1.NonResourceAttributes{Verb: "get", Path: path}

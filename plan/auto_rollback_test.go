@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-func TestRevertsItself(t *testing.T) {
+func TestChangesWithAutoRollback(t *testing.T) {
 	docker := resource.Unit{Name: DockerUnit, Docker: &resource.Docker{Bridge: "10.1.10.1/24"}}
 	for _, test := range []struct {
 		host   string
@@ -48,7 +48,7 @@ func TestRevertsItself(t *testing.T) {
 
 // A file that is read at boot and could make a host unreachable is written last. The same change
 // must first succeed on the running host.
-func TestBootFilesFollowWhatRevertsItself(t *testing.T) {
+func TestBootFilesWaitForChangesWithAutoRollback(t *testing.T) {
 	checked := 0
 	for name, inv := range variants(t) {
 		p := compile(t, inv)

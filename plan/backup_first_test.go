@@ -79,7 +79,7 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 	}
 }
 
-func TestBackupBeforeAChangeOfEncryptionKeys(t *testing.T) {
+func TestBackupBeforeEncryptionKeyChange(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
 	prefix := old.keyring["secrets"][0].Prefix()

@@ -456,7 +456,7 @@ func TestAddedHostRestartsNothingElse(t *testing.T) {
 	}
 }
 
-func TestPrivateKeysStayWhereTheyBelong(t *testing.T) {
+func TestPrivateKeysReachOnlyHostsThatNeedThem(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
 		for _, s := range p.Steps {
@@ -475,7 +475,7 @@ func TestPrivateKeysStayWhereTheyBelong(t *testing.T) {
 	}
 }
 
-func TestCompileReportsEverything(t *testing.T) {
+func TestCompileReportsAllErrors(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Artifacts.Images = map[string]string{"registry.example/app:1": "/images/app.tar", inv.Runtime.SandboxImage: "/images/mine.tar"}
 	inv.Hosts[0].PodSubnet = inv.Cluster.ServiceCIDR
@@ -501,7 +501,7 @@ func TestCompileReportsEverything(t *testing.T) {
 	}
 }
 
-func TestInOrderRefusesMistakes(t *testing.T) {
+func TestSortRejectsCyclesAndUnknownSteps(t *testing.T) {
 	a, b := resource.Module{Name: "a"}, resource.Module{Name: "b"}
 	for name, steps := range map[string][]Step{
 		"cycle":        {{Host: "h", Resource: a, After: model.IDOf("h", b)}, {Host: "h", Resource: b, After: model.IDOf("h", a)}},

@@ -9,7 +9,7 @@ import (
 
 // If a daemon can validate its configuration file, the file is validated before it is written. This
 // also applies when a load balancer drains an API server.
-func TestConfigurationsAreTested(t *testing.T) {
+func TestConfigurationFilesAreValidated(t *testing.T) {
 	tests := map[string]resource.ConfigTest{
 		"/etc/nginx/":                     resource.NginxTest,
 		"/etc/keepalived/":                resource.KeepalivedTest,

@@ -15,7 +15,7 @@ import (
 
 // The control plane survives the loss of the load balancer. On control-plane nodes, all components
 // use the local API server and wait for no balancer.
-func TestMastersDialTheirOwnServer(t *testing.T) {
+func TestControlPlaneUsesLocalAPIServer(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
 		after := map[StepID][]StepID{}
@@ -68,7 +68,7 @@ func awaited(after map[StepID][]StepID, id StepID) map[StepID]bool {
 
 // Controller managers and schedulers exit when no API server responds for a while. Before an apply
 // finishes, it checks that they are running again.
-func TestOnlyAPIServerIsNotTheLastThingSeen(t *testing.T) {
+func TestControllersAreCheckedAfterAPIOutage(t *testing.T) {
 	for _, tt := range []struct {
 		masters int
 		program string

@@ -62,7 +62,7 @@ func bareAnswer(q fact.Query) any {
 }
 
 // On fresh machines every step is a change, there are no problems, and there is no rolling update.
-func TestDeltaOfBareMachines(t *testing.T) {
+func TestDeltaOfFreshMachines(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)
 		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
@@ -117,7 +117,7 @@ func TestLimit(t *testing.T) {
 }
 
 // The test checks which hosts record the API objects and etcd resources in their state files.
-func TestKeepers(t *testing.T) {
+func TestHostsThatRecordClusterResources(t *testing.T) {
 	for name, want := range map[string][]string{
 		"split":          {"master-1", "master-2"},
 		"docker-flannel": {"one", "three", "four"},

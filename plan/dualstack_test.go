@@ -21,7 +21,7 @@ func TestDualStackGolden(t *testing.T) {
 }
 
 // kinstall does not override IPv6 forwarding if the inventory sets it.
-func TestDualStackWithOwnForwarding(t *testing.T) {
+func TestDualStackKeepsUserForwardingSetting(t *testing.T) {
 	inv := dual(load(t, "lab"))
 	inv.Preparation.Sysctls = map[string]string{component.ForwardingV6: "1"}
 	p := compile(t, inv)

@@ -12,7 +12,7 @@ import (
 // Two control-plane nodes may have different keys with the same name, for example after a mistake
 // with backups. The key that is not in the pki directory is reported, regardless of the order of
 // the nodes.
-func TestKeysOfOneName(t *testing.T) {
+func TestDifferentEncryptionKeysWithSameName(t *testing.T) {
 	key := func(fingerprint string) resource.StorageKey {
 		return resource.StorageKey{Provider: inventory.ProviderSecretbox, Name: "one", Fingerprint: fingerprint}
 	}

@@ -63,7 +63,7 @@ func TestEncryptionKeyFiles(t *testing.T) {
 
 // A plan contains no encryption key. The API server mounts the directory of the encryption
 // configuration and reloads the file, so a change needs no restart.
-func TestEncryptionIsDelivered(t *testing.T) {
+func TestEncryptionConfigIsMountedAndReloaded(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}}}
 	p := encrypting(t, a, "new")
 	made := map[string]bool{}

@@ -95,7 +95,7 @@ func ordered(t *testing.T, d *Delta) []StepID {
 
 // During a membership change, etcd keeps its quorum, and its clients always have the address of a
 // working member.
-func TestMembersInOrder(t *testing.T) {
+func TestEtcdMembershipChangeOrder(t *testing.T) {
 	a := newAuthority(t)
 	const (
 		shaolin = "shaolin/unit:etcd.service"
@@ -149,7 +149,7 @@ func TestMembersInOrder(t *testing.T) {
 }
 
 // Adding or removing a member restarts no other member and writes none of its files.
-func TestMembersAreLeftAlone(t *testing.T) {
+func TestEtcdMembershipChangeRestartsNoOtherMember(t *testing.T) {
 	a := newAuthority(t)
 	three := []string{"shaolin", "wudang", "emei"}
 	for _, tt := range []struct{ old, new []string }{{[]string{"shaolin"}, three}, {three, []string{"shaolin"}}} {
@@ -164,7 +164,7 @@ func TestMembersAreLeftAlone(t *testing.T) {
 }
 
 // A joining member starts with the member list that is current when it joins.
-func TestBootstrapOfAJoiner(t *testing.T) {
+func TestBootstrapOfJoiningEtcdMember(t *testing.T) {
 	a := newAuthority(t)
 	old, next := withMembers(t, a, "shaolin"), withMembers(t, a, "shaolin", "wudang", "emei")
 	got := map[string]string{}
@@ -193,7 +193,7 @@ func TestBootstrapOfAJoiner(t *testing.T) {
 
 // A member can join while a worker is down. The old member is not removed or stopped until all
 // hosts can receive the new member list.
-func TestMembersMoveWithoutAWorker(t *testing.T) {
+func TestEtcdMemberMovesWhileWorkerIsDown(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("worker-0")

@@ -239,7 +239,7 @@ func TestEtcdGuardAndDataScripts(t *testing.T) {
 	}
 }
 
-func TestHistoryScript(t *testing.T) {
+func TestEtcdHistoryScript(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Backup.Directory = filepath.Join(t.TempDir(), "it's here")
 	expect := func(want string) {

@@ -162,7 +162,7 @@ func tellSteps(changes []membership.Change) (told []string) {
 
 // The member list changes in an order that always keeps a quorum, or not at all. An interrupted
 // change can resume from any point.
-func TestMembers(t *testing.T) {
+func TestEtcdMembershipPlan(t *testing.T) {
 	const three = "shaolin wudang emei"
 	for _, s := range []etcdStory{
 		// These cases need no change and have no problems.
@@ -297,7 +297,7 @@ func TestMembers(t *testing.T) {
 }
 
 // The probe queries each host for the facts that the membership plan needs.
-func TestMembersAreAskedFor(t *testing.T) {
+func TestEtcdMembershipQueries(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	asked := func(queries []fact.Query) (names []string) {
 		for _, q := range queries {

@@ -25,7 +25,7 @@ func renumbered(t *testing.T, d draft, hosts ...string) *inventory.Inventory {
 	return inv
 }
 
-func TestMovedMembers(t *testing.T) {
+func TestEtcdMemberAddressChanges(t *testing.T) {
 	three := draft{masters: 3, workers: 1, runtime: "containerd", network: `"routes" {}`, kubernetes: 2, etcd: 7, balancers: 3}
 	one := three
 	one.masters, one.balancers = 1, 1
@@ -64,7 +64,7 @@ func TestMovedMembers(t *testing.T) {
 }
 
 // If etcd runs on separate hosts, an apply can change the addresses of the control-plane nodes.
-func TestMovedAPIServers(t *testing.T) {
+func TestAPIServerAddressChanges(t *testing.T) {
 	cluster := draft{masters: 3, workers: 1, runtime: "containerd", network: `"routes" {}`, kubernetes: 2, etcd: 7, balancers: 3, members: []string{"worker-0"}}
 	w := living(t, loadDraft(t, cluster))
 	p := compileWith(t, renumbered(t, cluster, "master-0", "master-1", "master-2"), modelAuthority())
@@ -78,7 +78,7 @@ func TestMovedAPIServers(t *testing.T) {
 	}
 }
 
-func TestMemberHintsDeleteNothing(t *testing.T) {
+func TestEtcdMemberHintsDeleteNothing(t *testing.T) {
 	const three = "shaolin wudang emei"
 	for _, s := range []etcdStory{
 		{roles: "shaolin", data: three, state: three, lived: three, begun: three},

@@ -13,7 +13,7 @@ import (
 
 // Every etcd client certificate belongs to an etcd user or a member. No worker has the certificate
 // of a user with the root role.
-func TestEveryClientOfEtcdIsKnown(t *testing.T) {
+func TestEveryEtcdClientIsAUserOrMember(t *testing.T) {
 	clients := map[string]component.EtcdUser{}
 	for _, c := range component.EtcdUsers() {
 		clients[c.User] = c
@@ -45,7 +45,7 @@ func TestEveryClientOfEtcdIsKnown(t *testing.T) {
 	}
 }
 
-func TestWantedEtcdAccess(t *testing.T) {
+func TestDesiredEtcdAccess(t *testing.T) {
 	inv := &inventory.Inventory{}
 	inv.Hosts = []inventory.Host{{Name: "m", Roles: []string{inventory.RoleEtcd, inventory.RoleMaster}}}
 	inv.Cluster.Version = "1.36.3"
@@ -68,7 +68,7 @@ func TestWantedEtcdAccess(t *testing.T) {
 }
 
 // Hints name a certificate that has the required permissions.
-func TestAdviceOnEtcd(t *testing.T) {
+func TestEtcdHintsNameAuthorizedCertificate(t *testing.T) {
 	both := inventory.Host{Name: "both", Roles: []string{inventory.RoleEtcd, inventory.RoleMaster}}
 	member := inventory.Host{Name: "member", Roles: []string{inventory.RoleEtcd}}
 	for _, tt := range []struct {

@@ -8,7 +8,7 @@ import (
 )
 
 // When firewalld loads a new zone, it removes the rules that other programs added.
-func TestFirewallRulesFollowTheZone(t *testing.T) {
+func TestFirewallRulesWaitForFirewalldZone(t *testing.T) {
 	for name, inv := range variants(t) {
 		for _, s := range compile(t, inv).Steps {
 			if _, rule := s.Resource.(resource.FirewallRule); rule && !slices.Contains(s.After, NewStepID(s.Host, resource.FirewalldZone{}.ID())) {

@@ -51,7 +51,7 @@ func TestRenderedFilesParse(t *testing.T) {
 	}
 }
 
-func TestMerge(t *testing.T) {
+func TestMergeUserSettings(t *testing.T) {
 	base := func() map[string]any {
 		return map[string]any{"a": map[string]any{"x": "1", "y": "2"}, "b": []any{"one"}, "c": true}
 	}
@@ -77,7 +77,7 @@ func TestMerge(t *testing.T) {
 }
 
 // containerd's parser does not accept 200.0 as an integer.
-func TestWholeNumbersStayWhole(t *testing.T) {
+func TestIntegersAreNotRenderedAsFloats(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {
 		t.Fatal(err)

@@ -300,7 +300,7 @@ func TestHardeningChecksCanFail(t *testing.T) {
 }
 
 // The user's flags override the hardening flags.
-func TestHardeningYields(t *testing.T) {
+func TestUserFlagsOverrideHardening(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 
 // Every kind of network, runtime and load balancer that an inventory can name has exactly one table
 // row.
-func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
+func TestEveryInventoryKindHasATableRow(t *testing.T) {
 	var networks, runtimes, balancers []string
 	for _, n := range model.NetworkKinds() {
 		networks = append(networks, n.Kind)
@@ -61,7 +61,7 @@ func TestEveryKindOfTheInventoryIsDescribed(t *testing.T) {
 
 // Each step has the scope that its kind's descriptor specifies. A daemon that carries pod traffic
 // is recognized as such, both when its network is added and when the network is removed.
-func TestStepsAreAsDescribed(t *testing.T) {
+func TestStepsMatchKindDescriptors(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {
 			own := model.NetworkOf(inv)

@@ -60,7 +60,7 @@ server {
 	}
 }
 
-func TestListenersTake(t *testing.T) {
+func TestListenerHostSelection(t *testing.T) {
 	master := inventory.Host{Name: "m", Roles: []string{"etcd", "master"}, Labels: map[string]string{"node-role.kubernetes.io/control-plane": ""}}
 	worker := inventory.Host{Name: "w", Roles: []string{"worker"}, Labels: map[string]string{"ingress": "public", "zone": "a"}}
 	balancer := inventory.Host{Name: "b"}

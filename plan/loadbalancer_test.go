@@ -35,7 +35,7 @@ var (
 
 // In a switch to node-local load balancers, the new load balancers pass their health checks first.
 // Then the clients switch to them. The old load balancer is removed last.
-func TestBalancersFollowEachOther(t *testing.T) {
+func TestSwitchToNodeLocalBalancersOrder(t *testing.T) {
 	for _, old := range []inventory.LoadBalancer{nginxOnEmei, haproxyOnEmei} {
 		before, next := withBalancer(t, old), withBalancer(t, onEachNode)
 		delta := next.Diff(follows(before, next))
@@ -70,7 +70,7 @@ func TestBalancersFollowEachOther(t *testing.T) {
 
 // A new load balancer on the same host and port replaces the old one, which listens until then. In
 // other cases nothing is replaced.
-func TestBalancersReplaceEachOther(t *testing.T) {
+func TestBalancerReplacementOnSamePort(t *testing.T) {
 	for _, c := range []struct {
 		old, next inventory.LoadBalancer
 		want      string
@@ -100,7 +100,7 @@ func TestBalancersReplaceEachOther(t *testing.T) {
 
 // The distribution's HAProxy service is stopped only if the package was installed for the
 // node-local balancer.
-func TestIdleBalancerIsStopped(t *testing.T) {
+func TestUnusedHAProxyServiceIsStopped(t *testing.T) {
 	next := withBalancer(t, onEachNode)
 	for _, c := range []struct {
 		old  *Plan
@@ -128,7 +128,7 @@ func TestIdleBalancerIsStopped(t *testing.T) {
 
 // A load balancer checks a terminating API server twice before the server stops listening. Even
 // with thousands of nodes, the checks don't overload the servers.
-func TestServersAreAskedInTime(t *testing.T) {
+func TestBalancerHealthCheckInterval(t *testing.T) {
 	for _, nodes := range []int{4, 500, 501, 2000, 5000} {
 		inv := &inventory.Inventory{LoadBalancer: &inventory.LoadBalancer{Kind: inventory.BalancerLocal}, Hosts: make([]inventory.Host, nodes)}
 		for i := range inv.Hosts {
@@ -147,7 +147,7 @@ func TestServersAreAskedInTime(t *testing.T) {
 }
 
 // Without anonymous health checks, an API server is drained through the balancer's configuration.
-func TestBalancersThatCanNotAskAreTold(t *testing.T) {
+func TestBalancerDrainsWithoutAnonymousHealthChecks(t *testing.T) {
 	inv := load(t, "lab")
 	lb := haproxyOnEmei
 	inv.LoadBalancer = &lb
@@ -182,7 +182,7 @@ func TestBalancersThatCanNotAskAreTold(t *testing.T) {
 
 // Two load balancers move to a new port one at a time. Each is checked at its old port until it is
 // updated. If the other load balancer has already moved, no check uses the old port.
-func TestBalancersAreAskedWhereTheyListen(t *testing.T) {
+func TestBalancersAreCheckedAtTheirCurrentPort(t *testing.T) {
 	a := newAuthority(t)
 	at := func(kind string, port int) *Plan {
 		inv := load(t, "lab")

@@ -223,7 +223,7 @@ func TestProposeLock(t *testing.T) {
 
 // A digest that the inventory pins is not stored in the lock file. The digest may be wrong, so it
 // must not stay in use after the pin is removed.
-func TestLockFileLeavesOutPins(t *testing.T) {
+func TestLockFileOmitsPinnedDigests(t *testing.T) {
 	inv := load(t, "lab")
 	wrong := strings.Repeat("0", 64)
 	inv.Artifacts.SHA256 = map[string]string{"etcd": wrong}
@@ -239,7 +239,7 @@ func TestLockFileLeavesOutPins(t *testing.T) {
 }
 
 // A proposed lock is unchanged after it is written, read and proposed again.
-func TestLockSurvivesItsFile(t *testing.T) {
+func TestLockFileRoundTrip(t *testing.T) {
 	for _, name := range cases(t) {
 		inv := load(t, name)
 		lock := ProposeLock(inv, inventory.Lock{}, digests(inv))

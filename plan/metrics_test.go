@@ -84,7 +84,7 @@ func TestExposedMetricsKeepHealthChecks(t *testing.T) {
 	}
 }
 
-func TestExposedMetricsYieldToExplicitSettings(t *testing.T) {
+func TestExplicitSettingsOverrideExposedMetrics(t *testing.T) {
 	inv := withExposedMetrics(t, "single")
 	inv.Scheduler.Args = map[string]string{"bind-address": "127.0.0.1"}
 	inv.KubeProxy.Settings = map[string]any{"metricsBindAddress": "127.0.0.1:10249"}

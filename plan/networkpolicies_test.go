@@ -11,7 +11,7 @@ import (
 )
 
 // Unenforced network policies cause a warning in every plan, but never block an apply.
-func TestIdlePolicies(t *testing.T) {
+func TestUnenforcedNetworkPolicies(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		found *fact.NetworkPolicies
@@ -41,7 +41,7 @@ func TestIdlePolicies(t *testing.T) {
 
 // Policy rules are removed after kube-router, which would otherwise recreate them. A plan that is
 // limited to some hosts keeps the rules, because kube-router still runs on all hosts.
-func TestPolicyRulesGoLast(t *testing.T) {
+func TestPolicyRulesAreRemovedLast(t *testing.T) {
 	old := withNetwork(t, networks()["routes-policies"])
 	next := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	const daemonSet StepID = "(cluster)/object:apps/v1/DaemonSet/kube-system/kube-router"

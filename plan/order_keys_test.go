@@ -61,7 +61,7 @@ func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.St
 }
 
 // The stages of a key change are ordered so that no API server encounters data that it can't read.
-func TestKeysInOrder(t *testing.T) {
+func TestEncryptionKeyChangeOrder(t *testing.T) {
 	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	const (
 		file    = "encryption:" + layout.EncryptionFile
@@ -128,7 +128,7 @@ func TestKeysInOrder(t *testing.T) {
 }
 
 // A missing key is reported before anything is changed.
-func TestLostKeys(t *testing.T) {
+func TestMissingEncryptionKeys(t *testing.T) {
 	both := map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}
 	a := keyAuthorities{newAuthority(t), both}
 	under := func(key string) fact.Stored {

@@ -45,7 +45,7 @@ func withNetwork(t *testing.T, network inventory.Network) *Plan {
 
 // The golden files record the order and dependencies of a switch between two networks. The test
 // then checks the general ordering rules.
-func TestHandOver(t *testing.T) {
+func TestNetworkSwitchOrder(t *testing.T) {
 	all := networks()
 	all["routes"] = inventory.Network{Kind: inventory.NetworkRoutes}
 	for _, tt := range []struct{ from, to string }{
@@ -159,7 +159,7 @@ func waitsFor(steps map[StepID]Step, id, on StepID, seen map[StepID]bool) bool {
 
 // Hosts need no one-at-a-time network handover in these cases: only a host is added or removed, the
 // machines are fresh, or the new network is external.
-func TestNothingHandedOver(t *testing.T) {
+func TestChangesWithoutNetworkHandover(t *testing.T) {
 	routes := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	lessRoutes := func() Observed {
 		observed := follows(routes, routes)
@@ -187,7 +187,7 @@ func TestNothingHandedOver(t *testing.T) {
 
 // Restarting a network daemon briefly disconnects its host, so hosts restart it one at a time.
 // Reloading or enabling the daemon does not disconnect the host.
-func TestHandOverOfRestarts(t *testing.T) {
+func TestNetworkDaemonsRestartOneHostAtATime(t *testing.T) {
 	p := withNetwork(t, networks()["flannel-etcd"])
 	for action, gates := range map[resource.Action]int{resource.Restart: 6, resource.Reload: 0, resource.Update: 0} {
 		delta := &Delta{Plan: p}
@@ -206,7 +206,7 @@ func TestHandOverOfRestarts(t *testing.T) {
 }
 
 // A network switch is refused if it would cut off an unreachable host.
-func TestHandOverWithoutAHost(t *testing.T) {
+func TestNetworkSwitchWithUnreachableHost(t *testing.T) {
 	all := networks()
 	old, next := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes}), withNetwork(t, all["bird-ospf"])
 	observed := follows(old, next)
@@ -222,7 +222,7 @@ func TestHandOverWithoutAHost(t *testing.T) {
 }
 
 // Restarting flannel with the same network does not cut off an unreachable host.
-func TestFlannelGoesOnWithoutAHost(t *testing.T) {
+func TestFlannelRestartWithUnreachableHost(t *testing.T) {
 	first := draft{masters: 1, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"kubernetes\"\n}", balancers: 1}
 	w := living(t, loadDraft(t, first))
 	w.powerCut("worker-1")
@@ -252,7 +252,7 @@ func TestFlannelGoesOnWithoutAHost(t *testing.T) {
 // A plan that is limited to some hosts keeps cluster-wide resources, because the other hosts may
 // need them. The plan also keeps the resources that flannel's DaemonSet would recreate. If flannel
 // runs as a systemd unit, its resources are removed together with the unit.
-func TestLimitKeepsWhatIsShared(t *testing.T) {
+func TestLimitKeepsClusterWideResources(t *testing.T) {
 	for store, links := range map[string]int{inventory.StoreKubernetes: 0, inventory.StoreEtcd: 2} {
 		flannel := networks()["flannel-etcd"]
 		flannel.Store = store
@@ -279,7 +279,7 @@ func TestLimitKeepsWhatIsShared(t *testing.T) {
 // An earlier kinstall version recorded one resource for each route. A host with such records keeps
 // the routes that are still needed and drops their individual records. The routes to removed hosts
 // are deleted.
-func TestRoutesOfAnotherVersion(t *testing.T) {
+func TestRouteRecordsOfEarlierVersion(t *testing.T) {
 	p := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	observed := follows(p, p)
 	var kept []string

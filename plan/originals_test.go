@@ -11,7 +11,7 @@ import (
 
 // A first installation saves the original state of everything that kinstall takes over on a host,
 // including the paths that container runtimes create. Later applies do so only for new resources.
-func TestOriginals(t *testing.T) {
+func TestOriginalsAreSaved(t *testing.T) {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}}
 	for _, r := range []resource.Resource{
@@ -37,7 +37,7 @@ func TestOriginals(t *testing.T) {
 }
 
 // If a distribution uses a different file or package, the distribution's file or package is saved.
-func TestOriginalsOfRHEL(t *testing.T) {
+func TestOriginalsAreSavedOnRHEL(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}, Items: []Item{
 		{Step: &Step{Host: "emei", Resource: resource.File{Path: "/etc/there", Elsewhere: map[string]resource.File{"RHEL": {Path: "/etc/here"}}}}, Change: &resource.Change{}},

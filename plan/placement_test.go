@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-func TestPlacement(t *testing.T) {
+func TestUserStepPlacement(t *testing.T) {
 	for _, c := range []struct{ name, hosts, spread, locked, want string }{ // a host is NAME/ZONE/STATE
 		{"by name, whatever the order of blocks", "c/n/active b/n/active a/n/active", "", "", "a b"},
 		{"one in each zone", "a/n/active b/n/active c/s/active", "zone", "", "a c"},
@@ -35,7 +35,7 @@ func TestPlacement(t *testing.T) {
 	}
 }
 
-func TestPlacementThatCannotBe(t *testing.T) {
+func TestImpossibleUserStepPlacement(t *testing.T) {
 	p, said := withSteps(t, &inventory.UserStep{Name: "job", Count: 9, Run: "true", Place: "lab.hcl:3"})
 	if p == nil || len(said) != 1 || !strings.Contains(said[0], "lab.hcl:3 gets 5 of the 9 hosts") {
 		t.Errorf("too few hosts: %q", said)

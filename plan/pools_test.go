@@ -56,7 +56,7 @@ func changedSteps(t *testing.T, before, after *Plan) map[string][]string {
 }
 
 // A setting of a pool or host affects only its own hosts.
-func TestPoolsTouchTheirHosts(t *testing.T) {
+func TestPoolSettingsAffectOnlyPoolHosts(t *testing.T) {
 	const (
 		kubelet    = "file:" + layout.KubeletConfig
 		unit       = "unit:" + KubeletUnit
@@ -131,7 +131,7 @@ func TestFeatureGatesOfPools(t *testing.T) {
 
 // If the registry settings of a pool or host refer to local files, only the affected hosts get
 // those files. The same applies to the kernel parameters that kubelets need.
-func TestPoolsBringTheirOwn(t *testing.T) {
+func TestPoolFilesAndSysctlsReachOnlyPoolHosts(t *testing.T) {
 	inv := poolsWith(t, "mirrors = [\"https://mirror.rack7.example.com\"]", "username = \"u\"\n password_file = \"password\"\n ca_file = \"ca.pem\"",
 		"systemReserved = { memory = \"1Gi\" }", "protectKernelDefaults = false")
 	files := OperatorFiles(inv)

@@ -105,9 +105,9 @@ func TestConditionsOfHosts(t *testing.T) {
 	}
 }
 
-// TestReach checks the reports of blocked ports in a cluster of three control-plane nodes and a
-// worker.
-func TestReach(t *testing.T) {
+// TestPreflightBlockedPorts checks the reports of blocked ports in a cluster of three control-plane
+// nodes and a worker.
+func TestPreflightBlockedPorts(t *testing.T) {
 	const networks = "let these networks in: 10.88.0.0/24, 10.244.0.0/16."
 	open := func(string, string, int) bool { return false }
 	for _, tt := range []struct {
@@ -181,7 +181,7 @@ func TestConditionScripts(t *testing.T) {
 }
 
 // A chain is reported if it drops forwarded packets and accepts only replies and pings.
-func TestForwarding(t *testing.T) {
+func TestPreflightForwardingChains(t *testing.T) {
 	at := slices.IndexFunc(preflight.HostConditions(), func(c preflight.HostCondition) bool { return c.Name == "forwarding" })
 	for _, tt := range []struct{ chain, policy, rules, want string }{
 		{"inet filter", "drop", "ct state established,related accept\nmeta l4proto { icmp, ipv6-icmp } accept", "inet filter forward\n"},
@@ -212,7 +212,7 @@ func TestForwarding(t *testing.T) {
 
 // The etcd cluster ID that most members have is the current one. Data with another ID is a
 // leftover.
-func TestEarlierCluster(t *testing.T) {
+func TestPreflightLeftoverEtcdData(t *testing.T) {
 	memberHosts := func(clusters ...uint64) []membership.Host {
 		var memberHosts []membership.Host
 		for i, id := range clusters {
@@ -244,7 +244,7 @@ func TestEarlierCluster(t *testing.T) {
 }
 
 // If one clock differs from all others, that clock is reported.
-func TestClocks(t *testing.T) {
+func TestPreflightClockSkew(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		skew []time.Duration // of shaolin, wudang, emei and huashan
@@ -275,7 +275,7 @@ func TestClocks(t *testing.T) {
 }
 
 // A full etcd database is reported with a hint. A plan that follows the hint is not blocked.
-func TestEtcdSpace(t *testing.T) {
+func TestPreflightEtcdQuota(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		full   bool

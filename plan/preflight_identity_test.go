@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-func TestPreflightOfIdentities(t *testing.T) {
+func TestPreflightHostIdentities(t *testing.T) {
 	const one, two = "11111111111111111111111111111111", "22222222222222222222222222222222"
 	type machine struct {
 		id, key string

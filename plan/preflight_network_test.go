@@ -18,7 +18,7 @@ var (
 )
 
 // Each problem states what was found and how to fix it.
-func TestPreflightOfTheWire(t *testing.T) {
+func TestPreflightHostNetworking(t *testing.T) {
 	ours := fact.State{Resources: map[string]*fact.Record{"link:flannel.1": {}, "unit:kubelet.service": {}}}
 	via := func(destination, gateway, device string) []fact.HostRoute {
 		return []fact.HostRoute{{Destination: destination, Route: fact.Route{Exists: true, Via: gateway, Device: device}}}
@@ -118,7 +118,7 @@ func TestPreflightOfTheWire(t *testing.T) {
 }
 
 // Missing kernel modules are reported if a feature of the inventory needs them.
-func TestPreflightOfTheKernel(t *testing.T) {
+func TestPreflightKernelModules(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		network inventory.Network
@@ -166,7 +166,7 @@ func TestPreflightOfTheKernel(t *testing.T) {
 }
 
 // Each host probes at most two others, and is probed by at least one.
-func TestPathPeers(t *testing.T) {
+func TestNetworkProbePeers(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Network = routes
 	got := map[string][]string{}

@@ -12,7 +12,7 @@ import (
 
 // If the load balancer's daemon already uses the port, stopping the daemon does not help. The hint
 // advises removing the port from the user's configuration.
-func TestPortOfTheBalancersOwnProgram(t *testing.T) {
+func TestPortUsedByExistingBalancer(t *testing.T) {
 	for _, tt := range []struct{ process, kind, hint string }{
 		{"haproxy", inventory.BalancerHAProxy, "grep -rnw 8443 /etc/haproxy"},
 		{"nginx", inventory.BalancerNginx, "grep -rnw 8443 /etc/nginx"},
@@ -30,7 +30,7 @@ func TestPortOfTheBalancersOwnProgram(t *testing.T) {
 
 // The components of an earlier cluster keep running without their kubelet. The hint contains the
 // command that stops them.
-func TestPortOfAnEarlierCluster(t *testing.T) {
+func TestPortUsedByLeftoverCluster(t *testing.T) {
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
 	problems := preflight.CheckPorts(inv, host, Observation{Facts: fact.NewSet(fact.Host{Listening: map[int]string{6443: "kube-apiserver"}})})
@@ -41,7 +41,7 @@ func TestPortOfAnEarlierCluster(t *testing.T) {
 
 // A preinstalled nginx keeps its default site. The site is a problem only if it prevents nginx from
 // starting.
-func TestNginxSiteInTheWay(t *testing.T) {
+func TestConflictingNginxDefaultSite(t *testing.T) {
 	const site = "server {\n\tlisten 80 default_server;\n\tlisten [::]:80 default_server;\n}\n"
 	for _, tt := range []struct {
 		name      string

@@ -10,7 +10,7 @@ import (
 )
 
 // A Docker package that is too old for cri-dockerd is reported before anything is changed.
-func TestPreflightOfDockerPackages(t *testing.T) {
+func TestPreflightDockerPackages(t *testing.T) {
 	for _, tt := range []struct {
 		name, cri, os, version, installed, want string
 	}{

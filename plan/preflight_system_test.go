@@ -13,7 +13,7 @@ import (
 )
 
 // A plan reports distributions that are unknown, too old or untested.
-func TestPreflightOfDistributions(t *testing.T) {
+func TestPreflightDistributions(t *testing.T) {
 	const glibc = "its C library is glibc 2.31, and containerd 2.4.2 needs 2.34 or newer"
 	for _, tt := range []struct {
 		name        string

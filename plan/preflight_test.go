@@ -16,7 +16,7 @@ import (
 )
 
 // Each pod network is checked against the hosts' links and MTU.
-func TestPreflightOfNetworks(t *testing.T) {
+func TestPreflightPodNetworks(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		network  inventory.Network
@@ -59,7 +59,7 @@ func TestPreflightOfNetworks(t *testing.T) {
 }
 
 // The kernel and the host are checked for Open vSwitch's requirements.
-func TestPreflightOfOpenVSwitch(t *testing.T) {
+func TestPreflightOpenVSwitch(t *testing.T) {
 	kernel := inventory.Network{Kind: inventory.NetworkOpenVSwitch, Tunnel: inventory.TunnelGRE, Datapath: inventory.DatapathKernel, Interface: "eth1"}
 	userspace := kernel
 	userspace.Datapath = inventory.DatapathUserspace
@@ -125,7 +125,7 @@ func TestPreflightOfOpenVSwitch(t *testing.T) {
 }
 
 // With dual-stack, the same checks apply to the IPv6 address.
-func TestPreflightOfDualStack(t *testing.T) {
+func TestPreflightDualStack(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		network   inventory.Network
@@ -169,7 +169,7 @@ func TestPreflightOfDualStack(t *testing.T) {
 
 // All ports are checked before the first apply. A load balancer's ports are checked before every
 // apply, unless the load balancer itself listens on them.
-func TestPreflightOfPorts(t *testing.T) {
+func TestPreflightPorts(t *testing.T) {
 	knows := func(units ...string) fact.State {
 		state := fact.State{Resources: map[string]*fact.Record{"x:y": {}}}
 		for _, unit := range units {

@@ -11,7 +11,7 @@ import (
 
 // A sysctl value in the inventory replaces kinstall's minimum for that limit, even if the value is
 // equal or lower. The value is then enforced exactly, and is written to the file that is read last.
-func TestSysctlsOfTheInventoryReplaceMinimums(t *testing.T) {
+func TestInventorySysctlsReplaceMinimums(t *testing.T) {
 	inv := load(t, "single")
 	inv.Preparation.Sysctls = map[string]string{"fs.inotify.max_user_watches": "1048576", "vm.max_map_count": "262144"}
 	got, files := map[string]resource.Sysctl{}, map[string]string{}

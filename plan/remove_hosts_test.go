@@ -75,7 +75,7 @@ func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step
 
 // A removed host is drained, stopped, cleaned up and deleted from the records, in this order. The
 // test compares the steps with golden files and then checks the general ordering rules.
-func TestDepartures(t *testing.T) {
+func TestHostRemovalOrder(t *testing.T) {
 	lab := load(t, "lab")
 	split := load(t, "split")
 	flannel := without(lab)
@@ -150,7 +150,7 @@ func TestDepartures(t *testing.T) {
 }
 
 // Even if no other host changes, the host stops only after it is drained.
-func TestDepartureAlone(t *testing.T) {
+func TestHostRemovalWithoutOtherChanges(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)
 	rest := without(lab, "huashan")
@@ -190,7 +190,7 @@ func TestDepartureAlone(t *testing.T) {
 
 // An etcd member is removed from the member list after the API servers are updated, and before the
 // member stops. A permanently lost member is removed first.
-func TestMembersDepart(t *testing.T) {
+func TestEtcdMemberRemovalOrder(t *testing.T) {
 	lab := load(t, "lab")
 	leaves := []string{"wudang", "emei"}
 	for _, forget := range [][]string{nil, {"emei"}} {
@@ -239,7 +239,7 @@ func TestMembersDepart(t *testing.T) {
 	}
 }
 
-func TestCheckDepartures(t *testing.T) {
+func TestHostRemovalChecks(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)
 	for _, c := range []struct {
@@ -306,7 +306,7 @@ func TestCheckDepartures(t *testing.T) {
 
 // If all control-plane nodes are new and the other nodes are not, an apply would create a second
 // cluster.
-func TestCheckMasters(t *testing.T) {
+func TestReplacingAllControlPlaneNodesIsRefused(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)
 	moved := without(lab)
@@ -346,7 +346,7 @@ func TestCheckMasters(t *testing.T) {
 }
 
 // Removing a host during an upgrade creates no dependency cycle.
-func TestDepartureInAnUpgrade(t *testing.T) {
+func TestHostRemovalDuringUpgrade(t *testing.T) {
 	for _, network := range []string{`"routes" {}`, "\"flannel\" {\n  store = \"etcd\"\n}", "\"flannel\" {\n  store = \"kubernetes\"\n}"} {
 		d := upgradable(35, 4)
 		d.network = network

@@ -41,7 +41,7 @@ func resetOf(t *testing.T, inv *inventory.Inventory, list string, edit func(*Obs
 
 // A reset first removes all of kinstall's resources from a host, then restores the host's original
 // state, and deletes the host from the records last. An interrupted reset can therefore resume.
-func TestResetComesLast(t *testing.T) {
+func TestResetFollowsResourceRemoval(t *testing.T) {
 	lab := load(t, "lab")
 	for _, c := range []struct {
 		name, list string
@@ -98,7 +98,7 @@ func TestResetKeepsTheQuorum(t *testing.T) {
 }
 
 // A whole cluster is uninstalled host by host, without using its API.
-func TestDismantle(t *testing.T) {
+func TestUninstallCluster(t *testing.T) {
 	lab := load(t, "lab")
 	p := Dismantle(lab, resource.Reset{})
 	observed := Observed{Hosts: map[string]Observation{}}

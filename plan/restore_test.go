@@ -48,7 +48,7 @@ func tellRevision(t *testing.T, observed Observed) {
 
 // No etcd member stops until all members have the restored data ready. No member starts until all
 // have stopped. An interrupted restore resumes.
-func TestRestoreALivingCluster(t *testing.T) {
+func TestRestoreRunningCluster(t *testing.T) {
 	a := newAuthority(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
 	p := old.Restore(backup)
@@ -237,7 +237,7 @@ func TestRestoreWithoutAnyMember(t *testing.T) {
 }
 
 // The cluster ID is computed as etcd computes it.
-func TestClusterOfARestoration(t *testing.T) {
+func TestRestoredClusterID(t *testing.T) {
 	s := resource.EtcdSnapshot{Token: "wuxia-abc", Members: map[string][]string{"emei": {"https://10.0.0.3:2380"}, "wudang": {"https://10.0.0.2:2380"}}}
 	if got := s.ClusterID(); got != 0x2f4f65d686bf7f43 || s.InitialCluster() != "emei=https://10.0.0.3:2380,wudang=https://10.0.0.2:2380" {
 		t.Errorf("%x, %s", got, s.InitialCluster())

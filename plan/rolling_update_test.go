@@ -17,7 +17,7 @@ import (
 // After an unfinished first installation, running services get no rolling update. A rolling update
 // would wait for nodes and an API server that don't exist yet. Once one member of a group has
 // passed its health check, the whole group gets a rolling update.
-func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
+func TestRollingUpdateNeedsPassedHealthCheck(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		record *fact.Record // the record of shaolin's runtime; the other hosts' runtimes have not passed a health check
@@ -55,7 +55,7 @@ func TestTurnsOfWhatWasSeenToWork(t *testing.T) {
 
 // On a host without a running API server, the serving certificate is renewed as an ordinary file.
 // The renewal is part of a rolling update only on the host whose API server is running.
-func TestTurnsOfAServingCertificate(t *testing.T) {
+func TestRollingUpdateOfServingCertificate(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	pod := resource.StaticPod{Name: layout.APIServerPod, Node: "shaolin", Path: ManifestDirectory + "/kube-apiserver.yaml"}
@@ -85,7 +85,7 @@ func TestTurnsOfAServingCertificate(t *testing.T) {
 // A file that an interrupted run wrote is part of the member's rolling update, although nothing is
 // left to write. The file is recorded if the health check passes, and rolled back if the check
 // fails.
-func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
+func TestRollingUpdateIncludesFilesOfInterruptedApply(t *testing.T) {
 	inv, a := load(t, "lab"), newAuthority(t)
 	p := compileWith(t, inv, a)
 	observed := installed(t, p, a)
@@ -121,7 +121,7 @@ func TestTurnsTakeInWhatADeadRunWrote(t *testing.T) {
 
 // If a crashed static pod still has its last healthy manifest, the pod is only checked, because
 // there is nothing to roll back. A manifest that an interrupted run wrote can be rolled back.
-func TestTurnsOfWhatIsOnlyLookedAt(t *testing.T) {
+func TestRollingUpdateOfCrashedStaticPod(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
 	w.hosts["master-2"].processes[layout.SchedulerPod].running = false
@@ -143,7 +143,7 @@ func TestTurnsOfWhatIsOnlyLookedAt(t *testing.T) {
 }
 
 // Saved copies of secrets are deleted as soon as no rollback needs them.
-func TestTurnsKeepSecretsApart(t *testing.T) {
+func TestRollingUpdateDeletesCopiesOfSecrets(t *testing.T) {
 	for part, want := range map[resource.Part]bool{
 		resource.PartPrivateKey: true, resource.PartVRRPPassword: true,
 		resource.PartCertificate: false, resource.PartBundle: false, resource.PartPublicKey: false,
@@ -158,7 +158,7 @@ func TestTurnsKeepSecretsApart(t *testing.T) {
 }
 
 // A rollback restores the file that was replaced, even if the distribution uses another path.
-func TestTurnsKeepFilesWhereTheyAre(t *testing.T) {
+func TestRollbackUsesDistributionPaths(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: "/etc/there"}, fact.File{Exists: true, Type: "file", SHA256: "1"})
 	file := resource.File{Path: "/etc/here", Elsewhere: map[string]resource.File{"RHEL": {Path: "/etc/there"}}}
@@ -173,7 +173,7 @@ func TestTurnsKeepFilesWhereTheyAre(t *testing.T) {
 
 // Members with an expired certificate count as down. They don't wait for healthy peers, because no
 // peer can be healthy.
-func TestTurnsAfterCertificatesEnded(t *testing.T) {
+func TestRollingUpdateAfterCertificatesExpired(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	unit := resource.Unit{Name: KubeletUnit}
 	for _, c := range []struct {

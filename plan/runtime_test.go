@@ -57,7 +57,7 @@ func TestKubeProxyModes(t *testing.T) {
 	}
 }
 
-func TestPreflightOfIPVS(t *testing.T) {
+func TestPreflightIPVS(t *testing.T) {
 	inv := load(t, "single")
 	host := inv.Hosts[0]
 	for _, test := range []struct {
@@ -79,7 +79,7 @@ func TestPreflightOfIPVS(t *testing.T) {
 	}
 }
 
-func TestPreflightOfRuntime(t *testing.T) {
+func TestPreflightRuntime(t *testing.T) {
 	inv := load(t, "docker")
 	for unit, want := range map[string][]string{
 		"unit:containerd.service": {`its containers run in containerd, and the inventory says runtime "docker"`},
@@ -94,7 +94,7 @@ func TestPreflightOfRuntime(t *testing.T) {
 }
 
 // A host may have only one Docker.
-func TestPreflightOfDockersSource(t *testing.T) {
+func TestPreflightDockerSource(t *testing.T) {
 	for _, tt := range []struct {
 		name, version string
 		packages      []string
@@ -177,7 +177,7 @@ func TestRegistryCredentials(t *testing.T) {
 }
 
 // An orphaned drop-in is removed before its unit restarts.
-func TestDropInLeavesFirst(t *testing.T) {
+func TestOrphanedDropInIsRemovedBeforeRestart(t *testing.T) {
 	p := compile(t, load(t, "cri-dockerd"))
 	const dropIn = "file:/etc/systemd/system/docker.service.d/kinstall-proxy.conf"
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}

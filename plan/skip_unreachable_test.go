@@ -58,7 +58,7 @@ func changedHosts(d *Delta) []string {
 
 // A worker that is down blocks nothing. All other hosts converge, and the worker catches up when it
 // is back.
-func TestSkipAWorker(t *testing.T) {
+func TestSkipUnreachableWorker(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("worker-0")
@@ -115,7 +115,7 @@ func TestSkipAWorker(t *testing.T) {
 
 // While a control-plane node is down, changes that need it as a healthy peer are postponed. Steps
 // that depend on those changes are postponed too. Unrelated changes are applied.
-func TestSkipAMaster(t *testing.T) {
+func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("master-1")
@@ -159,7 +159,7 @@ func TestSkipAMaster(t *testing.T) {
 
 // A member's inputs are recorded only after the member passes its health check with them. The
 // inputs of a postponed member are therefore not recorded.
-func TestSkipRecordsNothingUnseen(t *testing.T) {
+func TestSkipDoesNotRecordPostponedMembers(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.args = map[string]string{"etcd": "2"}
@@ -191,7 +191,7 @@ func TestSkipRecordsNothingUnseen(t *testing.T) {
 }
 
 // An upgrade waits for all API servers, because a kubelet must not be newer than any of them.
-func TestSkipAMasterOfAnotherVersion(t *testing.T) {
+func TestSkipControlPlaneNodeDuringUpgrade(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.kubernetes++
@@ -217,7 +217,7 @@ func TestSkipAMasterOfAnotherVersion(t *testing.T) {
 }
 
 // Resources are not deleted while an unreachable host may still use them.
-func TestSkipKeepsWhatLeaves(t *testing.T) {
+func TestSkipPostponesDeletions(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.balancers = 0
@@ -239,7 +239,7 @@ func TestSkipKeepsWhatLeaves(t *testing.T) {
 
 // A new CA is postponed, because the skipped host would not trust the hosts that use it. A CA file
 // that one host has lost is still restored.
-func TestSkipKeepsAuthorities(t *testing.T) {
+func TestSkipPostponesCAChanges(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("worker-0")
@@ -304,7 +304,7 @@ func TestSkipSimulation(t *testing.T) {
 }
 
 // New members don't bootstrap a second etcd cluster while the only existing member is powered off.
-func TestSkipFoundsNoSecondEtcd(t *testing.T) {
+func TestSkipBootstrapsNoSecondEtcd(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 1, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7}
 		w := newWorld(t, modelAuthority())
@@ -322,7 +322,7 @@ func TestSkipFoundsNoSecondEtcd(t *testing.T) {
 
 // A first installation continues without a control-plane node that is down, if the others form a
 // quorum.
-func TestSkipInAFirstInstallation(t *testing.T) {
+func TestSkipDuringFirstInstallation(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1}
 		p := compileWith(t, loadDraft(t, d), modelAuthority())
@@ -365,7 +365,7 @@ func TestSkipInAFirstInstallation(t *testing.T) {
 }
 
 // While the only load balancer is down, steps that need the API endpoint are postponed.
-func TestSkipTheBalancer(t *testing.T) {
+func TestSkipUnreachableLoadBalancer(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1}
 		p := compileWith(t, loadDraft(t, d), modelAuthority())
@@ -387,7 +387,7 @@ func TestSkipTheBalancer(t *testing.T) {
 
 // An apply does not start without an etcd quorum. It also needs locks on a majority of the hosts,
 // to exclude other applies.
-func TestSkipTooMany(t *testing.T) {
+func TestSkipRequiresMajority(t *testing.T) {
 	for _, c := range []struct{ down, want string }{
 		{"", ""},
 		{"wudang", ""},
@@ -413,7 +413,7 @@ func TestSkipTooMany(t *testing.T) {
 }
 
 // The etcd members and the control-plane nodes are on separate hosts.
-func TestSkipTooManyOfTwoKinds(t *testing.T) {
+func TestSkipRequiresControlPlaneWithSeparateEtcd(t *testing.T) {
 	inv := load(t, "split")
 	p := compile(t, inv)
 	observed := Observed{Hosts: map[string]Observation{}}

@@ -321,7 +321,7 @@ func (w *world) versions() map[string]string {
 
 // If the new version does not start on the first host, its binary or manifest is rolled back and no
 // other host is upgraded.
-func TestUpgradeTakenBack(t *testing.T) {
+func TestFailedUpgradeIsRolledBack(t *testing.T) {
 	for _, c := range []struct {
 		process string
 		file    string
@@ -394,7 +394,7 @@ func TestUpgradeInterrupted(t *testing.T) {
 // Adjacent minor versions may run side by side. Their plans differ only in version numbers,
 // including the apiVersion of AuthenticationConfiguration. Their API servers and kubelets get the
 // same arguments.
-func TestMinorsSideBySide(t *testing.T) {
+func TestAdjacentMinorVersionsGetSameArguments(t *testing.T) {
 	minors := inventory.SupportedMinors()
 	for i := range minors[1:] {
 		newer, older := load(t, "three-masters"), load(t, "three-masters")
@@ -452,7 +452,7 @@ func TestUpgradeOfKubelets(t *testing.T) {
 // An apply that was killed during an API server's update left that server drained. The server must
 // pass its health check before the load balancers add it back. Only then can the next server be
 // drained and updated.
-func TestUpgradeMendsBalancers(t *testing.T) {
+func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
 	unit, pod := NewStepID("master-0", layout.UnitID(layout.NginxUnit)), resource.StaticPod{Path: layout.ManifestPath(layout.APIServerPod)}.ID()

@@ -31,7 +31,7 @@ func seenCluster(p *Plan) Observed {
 	return o
 }
 
-func TestUnusable(t *testing.T) {
+func TestFailuresThatBreakPods(t *testing.T) {
 	p := compile(t, load(t, "three-masters"))
 	nodes := p.Inventory.Nodes()
 	first, second := nodes[0].Name, nodes[1].Name
@@ -134,7 +134,7 @@ func TestUnusable(t *testing.T) {
 
 // A failure is reported as drift that the apply can't fix by writing anything. The apply waits
 // until the failure is gone.
-func TestUnusableInAPlan(t *testing.T) {
+func TestFailuresThatBreakPodsAreDrift(t *testing.T) {
 	p := compile(t, load(t, "three-masters"))
 	name := p.Inventory.Nodes()[0].Name
 	o := seenCluster(p)

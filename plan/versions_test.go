@@ -10,7 +10,7 @@ import (
 )
 
 // A component's version is read only from sources that reliably show it.
-func TestVersionsFound(t *testing.T) {
+func TestObservedVersions(t *testing.T) {
 	manifest := func(content string) func(Observed) {
 		return func(o Observed) {
 			o.Hosts["emei"].Facts.Put(fact.Key{Kind: fact.KindFile, Name: "/etc/kubernetes/manifests/kube-apiserver.yaml"},

@@ -32,7 +32,7 @@ func keepalivedConfigs(t *testing.T, p *Plan) map[string]string {
 
 // The load balancer's hosts list each other as peers and agree on the shared settings. Each host
 // has a different priority, and the first host has the highest.
-func TestVirtualAddressIsShared(t *testing.T) {
+func TestVirtualIPKeepalivedConfigs(t *testing.T) {
 	inv := load(t, "virtual-address")
 	inv.LoadBalancer.Hosts = []string{"balancer-2", "balancer-1", "master-1"}
 	p := compile(t, inv)
@@ -72,7 +72,7 @@ func TestVirtualAddressIsShared(t *testing.T) {
 }
 
 // IPv6 hosts use VRRP version 3, which has no password.
-func TestVirtualAddressOfIPv6(t *testing.T) {
+func TestVirtualIPOnIPv6(t *testing.T) {
 	inv := load(t, "virtual-address")
 	text := strings.NewReplacer("192.168.10.", "fd00:10::").Replace
 	for i := range inv.Hosts {
@@ -92,7 +92,7 @@ func TestVirtualAddressOfIPv6(t *testing.T) {
 	}
 }
 
-func TestPreflightOfTheVirtualAddress(t *testing.T) {
+func TestPreflightVirtualIP(t *testing.T) {
 	inv := load(t, "virtual-address")
 	const mac = "02:42:0a:58:00:40"
 	for _, c := range []struct {
@@ -154,7 +154,7 @@ func TestPreflightOfTheVirtualAddress(t *testing.T) {
 }
 
 // The host that has the virtual IP is updated after all other hosts.
-func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
+func TestVirtualIPHolderIsUpdatedLast(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
 	for _, holder := range inv.LoadBalancer.Hosts {
@@ -187,7 +187,7 @@ func TestHolderOfTheVirtualAddressIsLast(t *testing.T) {
 
 // A virtual IP needs a second host for failover. The next apply would reject an inventory with only
 // one.
-func TestVirtualAddressStaysShared(t *testing.T) {
+func TestVirtualIPNeedsTwoHosts(t *testing.T) {
 	_, err := load(t, "virtual-address").Without([]string{"balancer-2"})
 	if err == nil || err.Error() != "only balancer-1 would be left to hold the virtual IP "+vip+" without balancer-2" {
 		t.Error(err)

@@ -48,7 +48,7 @@ func TestWaits(t *testing.T) {
 }
 
 // A step that depends on all of a host's changes does not take quadratic time.
-func TestWaitsOfMany(t *testing.T) {
+func TestWaitsIsNotQuadratic(t *testing.T) {
 	const many = 3000
 	var steps []string
 	for i := range many {

@@ -15,7 +15,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the tables in docs/reference/distributions.md")
 
-func TestOf(t *testing.T) {
+func TestDistributionLookup(t *testing.T) {
 	for _, tt := range []struct {
 		id, version, like string
 		want              string // "ID VERSION SUPPORT", or "" for an unknown distribution
@@ -86,8 +86,8 @@ func TestTableIsInOrder(t *testing.T) {
 	}
 }
 
-// TestDocumented checks that the tables in distributions.md are up to date.
-func TestDocumented(t *testing.T) {
+// TestDistributionsAreDocumented checks that the tables in distributions.md are up to date.
+func TestDistributionsAreDocumented(t *testing.T) {
 	var releasesTable, packagesTable strings.Builder
 	releasesTable.WriteString("| distribution | support | package manager | default firewall | security module | C library | remark |\n|---|---|---|---|---|---|---|\n")
 	for _, r := range releases {

@@ -6,7 +6,7 @@ import (
 )
 
 // The log lines use the components' own formats and messages.
-func TestHint(t *testing.T) {
+func TestHintForLogLine(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
 		{"kubelet, instances", `E1121 15:04:45.123456    1234 kubelet.go:1649] "Failed to start cAdvisor" err="inotify_init: too many open files"`, "fs.inotify.max_user_instances"},
 		{"kubelet, manifests", `E1121 15:04:45.123456    1234 file_linux.go:61] "Unable to read config path" err="unable to create inotify: too many open files" path="/etc/kubernetes/manifests"`, "fs.inotify.max_user_instances"},
@@ -79,7 +79,7 @@ func TestHint(t *testing.T) {
 	}
 }
 
-func TestTrouble(t *testing.T) {
+func TestUnitFailureDescription(t *testing.T) {
 	for _, tt := range []struct {
 		want string
 		unit Unit

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCrashLast(t *testing.T) {
+func TestCrashLastEndsLogWithCrash(t *testing.T) {
 	const fatal = `{"level":"fatal","msg":"discovery failed"}`
 	for name, tt := range map[string]struct{ log, want string }{
 		"a panic": {

@@ -7,9 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestComplaints checks one informational line and one warning or error in each component's log
-// format.
-func TestComplaints(t *testing.T) {
+// The test has one informational line and one warning or error in each component's log format.
+func TestWarningsAndErrorsInLogs(t *testing.T) {
 	for _, test := range []struct{ name, well, complaint string }{
 		{"klog", `I1220 02:01:07.412345    1234 server.go:487] "Kubelet version" kubeletVersion="v1.36.3"`,
 			`E1220 02:01:07.512345    1234 run.go:72] "command failed" err="unknown flag: --no-such-flag"`},

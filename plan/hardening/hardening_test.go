@@ -14,8 +14,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the table in docs/reference/cis.md")
 
-// TestDocumentation checks that the table in cis.md is up to date.
-func TestDocumentation(t *testing.T) {
+// TestCISRulesAreDocumented checks that the table in cis.md is up to date.
+func TestCISRulesAreDocumented(t *testing.T) {
 	const page, begin, end = "../../docs/reference/cis.md", "<!-- table of package hardening -->\n", "<!-- end of table -->\n"
 	text, err := os.ReadFile(page)
 	if err != nil {
@@ -106,7 +106,7 @@ func TestRulesAreComplete(t *testing.T) {
 	}
 }
 
-func TestMatches(t *testing.T) {
+func TestPathPatternMatches(t *testing.T) {
 	for _, tt := range []struct {
 		pattern, file string
 		want          bool

@@ -164,7 +164,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-func TestValid(t *testing.T) {
+func TestValidInventories(t *testing.T) {
 	cases, err := filepath.Glob("testdata/valid/*/inventory.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -226,9 +226,9 @@ func caseOptions(t *testing.T, dir string, files map[string]*hcl.File) Options {
 	return opts
 }
 
-// TestInvalid compares the diagnostics for each folder with its golden file. Every problem class
-// needs a case.
-func TestInvalid(t *testing.T) {
+// TestInvalidInventories compares the diagnostics for each folder with its golden file. Every
+// problem class needs a case.
+func TestInvalidInventories(t *testing.T) {
 	cases, err := filepath.Glob("testdata/invalid/*/inventory.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -360,7 +360,7 @@ func TestEncodingsAndLineEndings(t *testing.T) {
 	}
 }
 
-func TestStarter(t *testing.T) {
+func TestStarterInventoryLoads(t *testing.T) {
 	inv := mustLoad(t, string(Starter()))
 	if got := len(inv.Hosts); got != 4 {
 		t.Errorf("the starter has %d hosts, want 4", got)
@@ -396,7 +396,7 @@ func TestDeterminism(t *testing.T) {
 	}
 }
 
-func TestFiles(t *testing.T) {
+func TestUnusableInventoryFiles(t *testing.T) {
 	deny := func(path string) ([]byte, error) {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: fs.ErrPermission}
 	}
@@ -469,7 +469,7 @@ func TestMissingVariablesFile(t *testing.T) {
 	}
 }
 
-func TestHomeUnknown(t *testing.T) {
+func TestUnknownHomeDirectory(t *testing.T) {
 	t.Setenv("HOME", "")
 	_, _, diags := Load(testPath, Options{ReadFile: virtual{testPath: string(Starter())}.read})
 	got := render(t, nil, diags)
@@ -581,7 +581,7 @@ func TestDataDirectory(t *testing.T) {
 }
 
 // Count includes omitted diagnostics.
-func TestCount(t *testing.T) {
+func TestDiagnosticCount(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("cluster \"c\" {\n version = \"1.36.3\"\n}\n")
 	for i := range 200 {
@@ -627,7 +627,7 @@ func TestSourceControlCharactersAreEscaped(t *testing.T) {
 }
 
 // An inventory of 5,000 hosts loads in reasonable time.
-func TestLarge(t *testing.T) {
+func TestLargeInventory(t *testing.T) {
 	inv := mustLoad(t, `
 cluster "big" {
   version         = "1.36.3"

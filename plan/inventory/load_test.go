@@ -97,7 +97,7 @@ func TestReadFile(t *testing.T) {
 	}
 }
 
-func TestDeepVariablesFile(t *testing.T) {
+func TestDeeplyNestedVariablesFile(t *testing.T) {
 	for name, value := range map[string]string{
 		"closed": `{"x": ` + strings.Repeat("[", 200000) + strings.Repeat("]", 200000) + "}",
 		"open":   `{"x": ` + strings.Repeat("[", 200000),

@@ -172,7 +172,7 @@ func TestPools(t *testing.T) {
 }
 
 // Hosts without overrides share their pool's settings structs.
-func TestPoolsAreShared(t *testing.T) {
+func TestHostsSharePoolSettings(t *testing.T) {
 	inv := mustLoad(t, inPools("", "kubelet {\n settings = { maxPods = 32 }\n}", `
 }
 host "c" {

@@ -266,7 +266,7 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 
 // For any desired keys and any interruption, every API server can always read all data in etcd. In
 // the end, all data uses the desired keys.
-func TestKeysAreNeverMissed(t *testing.T) {
+func TestKeyChangesKeepDataReadable(t *testing.T) {
 	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // make test-changes sets another seed
 		if err := seed.Value.Set("1"); err != nil {
 			t.Fatal(err)

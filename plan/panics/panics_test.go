@@ -8,7 +8,7 @@ import (
 
 // If a goroutine of a Group panics, Wait panics too, after the other goroutines have finished.
 // Recover returns that panic as an error with the original stack.
-func TestGroupRaisesAPanicAgain(t *testing.T) {
+func TestGroupPropagatesPanic(t *testing.T) {
 	others := 0
 	err := Recover(func() error {
 		var g Group
@@ -43,7 +43,7 @@ func TestGroupReturnsTheFirstError(t *testing.T) {
 	}
 }
 
-func TestEach(t *testing.T) {
+func TestEachRunsAllAndPropagatesPanic(t *testing.T) {
 	got := make([]int, 3)
 	Each(3, func(i int) { got[i] = i + 1 })
 	if got[0]+got[1]+got[2] != 6 {
@@ -59,7 +59,7 @@ func TestEach(t *testing.T) {
 }
 
 // The handler receives the panic of a goroutine that nobody waits for.
-func TestHandler(t *testing.T) {
+func TestHandlerReceivesPanic(t *testing.T) {
 	told := make(chan *Error, 1)
 	h := Handler(func(e *Error) { told <- e })
 	h.Go(func() { _ = deep() })

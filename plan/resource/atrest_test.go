@@ -91,7 +91,7 @@ func TestKeyringRenders(t *testing.T) {
 	}
 }
 
-func TestParseKeyringRefuses(t *testing.T) {
+func TestParseKeyringRejectsInvalidInput(t *testing.T) {
 	for _, line := range []string{"", "# keys:", "kind: EncryptionConfiguration", "# keys: []", `# keys: {"secrets":[{"provider":"x","more":1}]}`, "# keys: hush"} {
 		if ring, err := resource.ParseKeyring(line); err == nil || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%q is read as %v, %v", line, ring, err)
@@ -100,7 +100,7 @@ func TestParseKeyringRefuses(t *testing.T) {
 }
 
 // A key's length is validated, and errors do not reveal the key.
-func TestStorageSecrets(t *testing.T) {
+func TestEncryptionKeyValidation(t *testing.T) {
 	for _, tt := range []struct {
 		provider string
 		length   int

@@ -214,7 +214,7 @@ func TestCertificateDiff(t *testing.T) {
 	}
 }
 
-func TestCertificateNeverAsksForItsKey(t *testing.T) {
+func TestCertificateNeverFetchesPrivateKey(t *testing.T) {
 	for _, q := range (resource.Certificate{Path: "/a.crt", KeyPath: "/a.key"}).Queries() {
 		if q.Name == "/a.key" && q.Content {
 			t.Error("the private key's content is asked for")

@@ -123,7 +123,7 @@ func TestEtcdAccessInterrupted(t *testing.T) {
 	}
 }
 
-func TestEtcdAccessLocked(t *testing.T) {
+func TestEtcdAccessDetectsLockout(t *testing.T) {
 	for _, user := range []string{"root", "kinstall"} {
 		found := asWanted()
 		found.Users[user] = []string{"health"}

@@ -16,7 +16,7 @@ import (
 
 // Every Resource type in this package has its own kind, and every kind has a descriptor. The test
 // finds the types in the source code, so it covers new types automatically.
-func TestEveryResourceIsDescribed(t *testing.T) {
+func TestEveryResourceHasADescriptor(t *testing.T) {
 	kinds := kindsOfTypes(t)
 	if len(kinds) < 20 {
 		t.Fatalf("only %d resources found in the source: %v", len(kinds), kinds)

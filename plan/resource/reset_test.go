@@ -10,7 +10,7 @@ import (
 )
 
 // The plan lists the packages to uninstall, with either package manager.
-func TestResetNamesPackages(t *testing.T) {
+func TestResetListsPackages(t *testing.T) {
 	for _, os := range []fact.Host{{OS: "debian", OSVersion: "12"}, {OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}}} {
 		facts := fact.NewSet(os)
 		facts.Put(file(fact.OriginalsPath), found("package\tsocat\tnone\npackage\tkmod\tinstalled\n", 0o600))

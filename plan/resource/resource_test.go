@@ -311,7 +311,7 @@ func TestImageDiff(t *testing.T) {
 
 // If the state is from a version that did not record the image's digest, the existing image is
 // accepted.
-func TestImageRemembersItsContent(t *testing.T) {
+func TestImageDigestIsRecorded(t *testing.T) {
 	i := resource.Image{Reference: "registry.k8s.io/pause:3.10.1", SHA256: "new"}
 	facts := host(map[string]*fact.Record{string(i.ID()): {Digest: "new"}}, map[fact.Key]any{
 		{Kind: fact.KindImage, Name: i.Reference}: fact.Image{Observable: true, Exists: true, Digest: "sha256:aa"},
@@ -417,7 +417,7 @@ func TestHostnameAndSwapDiff(t *testing.T) {
 	}
 }
 
-func TestAuthorityDiff(t *testing.T) {
+func TestCADiff(t *testing.T) {
 	f := resource.AuthorityFile{Authority: "etcd", Part: resource.PartCertificate, Path: "/ca.crt", SHA256: sha("ca")}
 	later := f
 	later.SHA256 = ""
@@ -601,7 +601,7 @@ func TestObjectDiff(t *testing.T) {
 	})
 }
 
-func TestOperatorKindsDiff(t *testing.T) {
+func TestWorkstationKindsDiff(t *testing.T) {
 	run(t, []diffCase{
 		{name: "lock unchanged", r: resource.LockFile{Path: "l", Before: []byte("a"), After: []byte("a")}, want: resource.NoOp},
 		{name: "lock new", r: resource.LockFile{Path: "l", After: []byte("a")}, want: resource.Create},
@@ -617,7 +617,7 @@ func TestOperatorKindsDiff(t *testing.T) {
 }
 
 // Every kind returns an error for a missing fact instead of guessing.
-func TestNotObservedIsAnError(t *testing.T) {
+func TestMissingFactIsAnError(t *testing.T) {
 	for _, r := range []resource.Resource{
 		resource.File{Path: "/f"}, resource.Directory{Path: "/d"}, resource.Block{Path: "/b", Name: "n"}, resource.SwapOff{},
 		resource.Sysctl{Key: "k"}, resource.Module{Name: "m"}, resource.Package{Name: "p"}, resource.Route{Destination: "d"},

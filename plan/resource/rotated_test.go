@@ -105,7 +105,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 }
 
 // The file contains a private key, so its content must never be fetched.
-func TestRotatedCertificateNeverAsksForItsKey(t *testing.T) {
+func TestRotatedCertificateNeverFetchesPrivateKey(t *testing.T) {
 	spec := resource.RotatedCertificate{Wanted: resource.Certificate{Path: "/current.pem", KeyPath: "/current.pem"}, Takes: resource.Pair{Path: "/a.crt", KeyPath: "/a.key"}}
 	for _, q := range spec.Queries() {
 		if q.Content && q.Name != "/a.crt" {

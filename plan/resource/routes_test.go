@@ -18,7 +18,7 @@ func tableOf(n int) *resource.RouteTable {
 	return resource.NewRouteTable(routes)
 }
 
-func TestRanges(t *testing.T) {
+func TestRouteDestinationsMergeIntoRanges(t *testing.T) {
 	for _, c := range []struct{ destinations, want []string }{
 		{nil, nil},
 		{[]string{"10.244.1.0/24", "10.244.0.0/24"}, []string{"10.244.0.0/23"}},
@@ -132,7 +132,7 @@ func TestManyStaticRoutes(t *testing.T) {
 }
 
 // A host gets no route to itself, and its query names that route.
-func TestOwnRoute(t *testing.T) {
+func TestHostGetsNoRouteToItself(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(3), Own: []string{"10.0.0.1"}}
 	var got []string
 	for _, route := range r.Routes() {

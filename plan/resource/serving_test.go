@@ -32,7 +32,7 @@ func thousands() []string {
 
 // A CSR is accepted only if the kubelet itself requests a serving certificate for its own names and
 // addresses.
-func TestMisfits(t *testing.T) {
+func TestServingCSRValidation(t *testing.T) {
 	wanted := resource.Certificate{
 		CommonName: "system:node:emei", Organization: []string{"system:nodes"}, DNSNames: []string{"emei"}, Addresses: []string{"10.27.52.72", "fd00::1"}, Server: true,
 	}

@@ -74,7 +74,7 @@ func TestSwitchDiff(t *testing.T) {
 }
 
 // A route through a device differs from a route through a gateway.
-func TestRouteOfDevice(t *testing.T) {
+func TestRouteThroughDevice(t *testing.T) {
 	wanted := resource.Route{Destination: "10.244.0.0/16", Device: "cni0"}
 	for _, test := range []struct {
 		found fact.Route

@@ -77,7 +77,7 @@ func TestUnitWaitsForUnknownInputs(t *testing.T) {
 	}
 }
 
-func TestUnitAsksForItsInputs(t *testing.T) {
+func TestUnitQueriesItsInputs(t *testing.T) {
 	u := resource.Unit{Name: "a.service", Inputs: []resource.Input{resource.Certificate{Path: "/c.crt", KeyPath: "/c.key"}}}
 	var names []string
 	for _, q := range u.Queries() {

@@ -29,8 +29,8 @@ type modelled struct {
 	recorded                   bool
 }
 
-// TestPromises injects random failures and checks the guarantees in the package comment.
-func TestPromises(t *testing.T) {
+// TestRolloutGuarantees injects random failures and checks the guarantees in the package comment.
+func TestRolloutGuarantees(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{t: t, members: map[string]*modelled{}, groups: map[string]Group{}, failed: map[string]bool{}, proven: map[string]bool{}}
 		var members []Member

@@ -58,7 +58,7 @@ func taken(t *testing.T, d *plan.Delta, from []saved.Source) saved.Plan {
 	return again
 }
 
-func TestCompare(t *testing.T) {
+func TestCompareWithSavedPlan(t *testing.T) {
 	update := resource.Change{Action: resource.Update, Evidence: strings.Repeat("a", 64), Text: &resource.Text{Name: "content", Before: "a\n", After: "b\n"}}
 	changed := func(f func(*resource.Change)) resource.Change {
 		c := update
@@ -119,7 +119,7 @@ func TestCompare(t *testing.T) {
 
 // The saved plan contains no secret. It also contains no fast digest of a secret, which would allow
 // guessing the secret.
-func TestNoSecrets(t *testing.T) {
+func TestSavedPlanContainsNoSecrets(t *testing.T) {
 	evidence := resource.SHA256([]byte(secret))
 	c := resource.Change{Action: resource.Update, Sensitive: true, Evidence: evidence,
 		Text: &resource.Text{Before: secret}, Fields: []resource.Field{{Name: "token", Sensitive: true}}}

@@ -86,7 +86,7 @@ func TestBackups(t *testing.T) {
 }
 
 // A malformed entry does not count as a backup.
-func TestNoBackup(t *testing.T) {
+func TestMalformedEntryIsNoBackup(t *testing.T) {
 	w := newWorld(t)
 	for _, line := range []string{"etcd-20261341T256161Z-r1.db 5", "etcd-20261221T032653Z-r1.db", "etcd-20261221T032653Z-r1.db -5", "\x1b[2J"} {
 		w.put("master-1", fact.KindCondition, "backups", []string{line})

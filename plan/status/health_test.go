@@ -12,7 +12,7 @@ import (
 )
 
 // A check that could not run is never reported as a defect, and never as healthy.
-func TestUnknown(t *testing.T) {
+func TestCheckThatCannotRunIsUnknown(t *testing.T) {
 	rejected := &fact.UnknownError{Err: errors.New("remote error: tls: bad certificate")}
 	for name, setup := range map[string]func(*world){
 		"etcd rejects the certificate": func(w *world) {

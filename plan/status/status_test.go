@@ -189,7 +189,7 @@ func TestOneCauseOneFinding(t *testing.T) {
 
 // Checks cover only reachable hosts. They never include etcd, because its health check would disarm
 // an alarm.
-func TestChecks(t *testing.T) {
+func TestChecksSkipEtcdAndUnreachableHosts(t *testing.T) {
 	w := newWorld(t)
 	w.host("master-1", unreachable)
 	var got []string
@@ -203,7 +203,7 @@ func TestChecks(t *testing.T) {
 }
 
 // In a large cluster, the table lists only the hosts that need attention.
-func TestManyHosts(t *testing.T) {
+func TestLargeClusterListsOnlyHostsThatNeedAttention(t *testing.T) {
 	doc := status.Document{Cluster: "large", Well: true}
 	for i := range 500 {
 		host := status.Host{Name: "worker-" + string(rune('a'+i%26)), Node: &status.Node{Ready: true}}
@@ -227,7 +227,7 @@ func TestManyHosts(t *testing.T) {
 }
 
 // The example in docs/guides/status.md matches the real output.
-func TestDocsShowTrueOutput(t *testing.T) {
+func TestDocsExampleMatchesOutput(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guides/status.md")
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ func settings(text string) map[string]string {
 
 func nothingPending(string) bool { return false }
 
-func TestUndone(t *testing.T) {
+func TestUndoneChanges(t *testing.T) {
 	for name, test := range map[string]struct {
 		applied   []string
 		inventory string
@@ -84,7 +84,7 @@ func TestLogIsBounded(t *testing.T) {
 	}
 }
 
-func TestParseRefusesWhatItCannotWriteAgain(t *testing.T) {
+func TestParseRejectsLogsThatCannotRoundTrip(t *testing.T) {
 	for _, text := range []string{`{"version": 2}`, `{"version": 1, "applies": [{"time": "2026-01-01T00:00:00+24:00"}]}`, `{"version": 1`} {
 		var file bytes.Buffer
 		w := gzip.NewWriter(&file)

@@ -18,7 +18,7 @@ import (
 // Adding a worker changes one line of /etc/hosts, and of its copy, on each existing host. Some pod
 // networks also list all hosts in their configuration. With such a network, only the network
 // daemons restart.
-func TestNewWorkerTouchesOthersLittle(t *testing.T) {
+func TestAddingAWorkerBarelyChangesOtherHosts(t *testing.T) {
 	all := networks()
 	all["routes"] = inventory.Network{Kind: inventory.NetworkRoutes}
 	all["external"] = inventory.Network{Kind: inventory.NetworkExternal}

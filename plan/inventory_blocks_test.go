@@ -10,7 +10,7 @@ import (
 
 // Every compiled step belongs to an inventory block. If the inventory contains that block, the
 // block's line number is available.
-func TestStepsKnowTheirBlock(t *testing.T) {
+func TestEveryStepHasAnInventoryBlock(t *testing.T) {
 	inv := load(t, "lab")
 	content, err := os.ReadFile("../docs/reference/inventory.md") // this page lists all blocks
 	if err != nil {

@@ -19,7 +19,7 @@ func (forgetting) Stage(name string) resource.Stage {
 
 // The old CA is removed from the local machine after it is removed from all hosts, so that an
 // interrupted apply can resume.
-func TestAuthorityIsForgottenLast(t *testing.T) {
+func TestOldCAIsRemovedLocallyLast(t *testing.T) {
 	a, other := newAuthority(t), newAuthority(t)
 	inv := load(t, "lab")
 	before, p := compileWith(t, inv, a), compileWith(t, inv, forgetting{other})

@@ -9,7 +9,7 @@ import (
 
 // Compile allocates about the same number of bytes per host for 800 hosts as for 200. Quadratic
 // work would fail this test.
-func TestCompileGrowsWithItsHosts(t *testing.T) {
+func TestCompileGrowsLinearly(t *testing.T) {
 	for _, network := range largeNetworks {
 		t.Run(network.name, func(t *testing.T) {
 			bytesPerHost := func(workers int) float64 {

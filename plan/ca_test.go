@@ -31,7 +31,7 @@ func warnings(t *testing.T, inv *inventory.Inventory, authorities Authorities) [
 
 // When the key algorithm changes, an existing CA keeps its key, with a warning. Leaf certificates
 // get new keys.
-func TestAuthorityKeepsItsKey(t *testing.T) {
+func TestCAKeepsKeyWhenAlgorithmChanges(t *testing.T) {
 	inv := load(t, "lab")
 	authorities := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 	if got := warnings(t, inv, authorities); len(got) > 0 {
@@ -60,7 +60,7 @@ func (below) Chain(name string) []byte { return []byte("the chain of " + name) }
 
 // With an intermediate CA, hosts verify clients with the intermediate only, and pods get the chain
 // to the root.
-func TestIntermediates(t *testing.T) {
+func TestIntermediateCAs(t *testing.T) {
 	p := compileWith(t, load(t, "lab"), below{endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))})
 	parts := map[string]resource.Part{}
 	for _, s := range p.Steps {
@@ -120,7 +120,7 @@ func hasFlags(t *testing.T, p *Plan, pod string, must, mustNot []string) {
 
 // With an external signer, no host gets the CA's key. Features that need the key are disabled, with
 // a warning.
-func TestAuthoritiesOfASigner(t *testing.T) {
+func TestExternalSignerCAs(t *testing.T) {
 	inv := load(t, "lab")
 	inv.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{AuthorityKubernetes, AuthorityEtcd}, Place: "lab.hcl:7"}}
 	authorities := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))

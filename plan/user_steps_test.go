@@ -76,7 +76,7 @@ func TestUserSteps(t *testing.T) {
 }
 
 // A user step can't manage a resource of any kind that kinstall already manages.
-func TestUserStepsOfKinstall(t *testing.T) {
+func TestUserStepsCannotManageKinstallResources(t *testing.T) {
 	_, problems := withSteps(t,
 		&inventory.UserStep{Name: "one", Hosts: []string{"master-1"}, Mode: 0o644, Unit: KubeletUnit, Files: map[string]string{
 			"/etc/hosts": "/hosts", "/etc/kubernetes/pki/ca.crt": "/ca", "/usr/local/bin/kubelet": "/kubelet", "/etc/motd": "/motd",
@@ -94,7 +94,7 @@ func TestUserStepsOfKinstall(t *testing.T) {
 
 // The hosts of a step share a secret. The secret is first created on the local machine. On the
 // hosts, the step's user owns it. The unit restarts when the secret changes.
-func TestSecretOfAStep(t *testing.T) {
+func TestUserStepSecret(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Roles: []string{inventory.RoleWorker}, Packages: []string{"docker-registry"}, Mode: 0o644, User: "docker-registry",
 		Secret: "/etc/docker/registry/secret", Directory: "/srv/registry", Unit: "docker-registry.service",
@@ -132,7 +132,7 @@ func TestSecretOfAStep(t *testing.T) {
 }
 
 // If two steps use the same path, the second step is reported with its position in the inventory.
-func TestSecretsOfTwoSteps(t *testing.T) {
+func TestUserStepSecretPathConflict(t *testing.T) {
 	_, problems := withSteps(t,
 		&inventory.UserStep{Name: "one", Mode: 0o644, Secret: "/etc/secret", Place: "lab.hcl:12"},
 		&inventory.UserStep{Name: "other", Mode: 0o644, Hosts: []string{"master-1"}, Secret: "/etc/secret", Place: "lab.hcl:16"},
@@ -148,7 +148,7 @@ func TestSecretsOfTwoSteps(t *testing.T) {
 
 // A step's certificate is valid for the host and the given names. The step's user owns the private
 // key. A new certificate restarts the unit.
-func TestCertificateOfAStep(t *testing.T) {
+func TestUserStepCertificate(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Hosts: []string{"worker-1"}, User: "docker-registry", Certificate: "/etc/docker/registry/tls.crt", CertSANs: []string{"registry.example.com"}, Unit: "docker-registry.service",
 	})
@@ -177,7 +177,7 @@ func TestCertificateOfAStep(t *testing.T) {
 }
 
 // A certificate for the API's name would let its holder impersonate the API server.
-func TestCertificateOfAStepIsNotTheAPIs(t *testing.T) {
+func TestUserStepCertificateCannotImpersonateAPIServer(t *testing.T) {
 	for _, name := range []string{"kubernetes.default.svc", "*.default.svc", "10.96.0.1"} {
 		_, problems := withSteps(t, &inventory.UserStep{Name: "registry", Certificate: "/etc/tls.crt", CertSANs: []string{name}, Place: "lab.hcl:12"})
 		if len(problems) != 1 || !strings.Contains(problems[0], `The step "registry" at lab.hcl:12 has a certificate for `) {

@@ -15,7 +15,7 @@ import (
 // On a running cluster, clients switch to a new virtual IP only after the address is up and is
 // listed in the certificates. No step waits in a first installation, or if the address already
 // exists.
-func TestAddressComesFirst(t *testing.T) {
+func TestVirtualIPIsUpBeforeClientsSwitch(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
 	server := resource.StaticPod{Path: ManifestDirectory + "/" + layout.APIServerPod + ".yaml"}.ID()
@@ -74,7 +74,7 @@ func TestAddressComesFirst(t *testing.T) {
 }
 
 // A removed virtual IP stays up until all its clients have switched to another address.
-func TestAddressGoesLast(t *testing.T) {
+func TestVirtualIPIsRemovedAfterClientsSwitch(t *testing.T) {
 	before := compile(t, load(t, "virtual-address"))
 	for _, c := range []struct {
 		name   string
@@ -111,7 +111,7 @@ func TestAddressGoesLast(t *testing.T) {
 
 // If keepalived or its host is removed, keepalived stops after the new hosts have started. At that
 // time, the other hosts must still accept its VRRP advertisements.
-func TestKeepalivedLeavesFirst(t *testing.T) {
+func TestKeepalivedRemovalOrder(t *testing.T) {
 	withHosts := func(names ...string) *inventory.Inventory {
 		inv := load(t, "virtual-address")
 		inv.LoadBalancer.Hosts = names

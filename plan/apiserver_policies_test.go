@@ -86,7 +86,7 @@ func TestPolicyFiles(t *testing.T) {
 
 // Policy files are copied unchanged to control-plane nodes and mounted. A change restarts the API
 // servers.
-func TestPoliciesAreDelivered(t *testing.T) {
+func TestPolicyFilesAreCopiedAndMounted(t *testing.T) {
 	p, problem := withPolicies(t, `
 audit {
   policy_file  = "audit.yaml"

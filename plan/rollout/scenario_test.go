@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestStories drives a Machine with the scenarios in testdata/stories. A story begins with
+// TestScenarios drives a Machine with the scenarios in testdata/stories. A story begins with
 //
 //	members
 //	GROUP [at-once=N] [program=NAME]: MEMBER[=down|=unchanged|=inconclusive] …
@@ -17,7 +17,7 @@ import (
 // and continues with one event per block: KIND MEMBER… or KIND MEMBER=ERROR, with "_" for spaces.
 // The prefix "untouched:_" in ERROR sets Event.Untouched. The expected output is the machine's
 // commands.
-func TestStories(t *testing.T) {
+func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
 		var m *Machine
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -37,7 +37,7 @@ func refusedBy(t *testing.T, block string) string {
 // Users can't override a flag that kinstall sets, unless this test lists it as overridable. Every
 // flag that kinstall sets must also be in the lists that validate users' flags. An incomplete list
 // would reject valid flags.
-func TestOwnFlagsStayKinstalls(t *testing.T) {
+func TestReservedFlagsCannotBeOverridden(t *testing.T) {
 	inv := load(t, "lab")
 	p := compile(t, dual(inv))
 	overridable := map[string][]string{
@@ -105,7 +105,7 @@ func flagsIn(text, before string) []string {
 }
 
 // Users can't override a setting in a generated configuration, unless it is listed here.
-func TestOwnSettingsStayKinstalls(t *testing.T) {
+func TestReservedSettingsCannotBeOverridden(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
 		"kubelet.clusterDNS",   // for a node-local DNS cache

@@ -69,7 +69,7 @@ func endingAt(t *testing.T, end time.Time) endingAuthorities {
 	return a
 }
 
-func TestPreflightOfAuthorities(t *testing.T) {
+func TestPreflightCAExpiry(t *testing.T) {
 	clock := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // the hosts' time
 	const day = 24 * time.Hour
 	for _, tt := range []struct {
@@ -130,7 +130,7 @@ func TestPreflightOfAuthorities(t *testing.T) {
 }
 
 // The command that the hint gives for an expiring CA also works with an encrypted key.
-func TestKeyToSignWith(t *testing.T) {
+func TestCAExpiryHintSupportsEncryptedKey(t *testing.T) {
 	inv := load(t, "lab")
 	a := resource.Authority{Name: "etcd"}
 	for _, tt := range []struct {
@@ -159,7 +159,7 @@ func (succeeded) SHA256(_ string, part resource.Part) string { return string(par
 
 // During a CA rotation, the CA file contains two certificates. The controller manager signs with a
 // separate file that contains only one.
-func TestSigningCertificate(t *testing.T) {
+func TestSigningCertificateDuringCARotation(t *testing.T) {
 	inv := load(t, "lab")
 	for _, tt := range []struct {
 		authorities Authorities
@@ -191,7 +191,7 @@ type followed struct {
 func (f followed) Certificate(string) []byte { return slices.Concat(f.text, f.before.text) }
 
 // Worker kubelets request their certificates only after the controller managers have the new key.
-func TestNewKeyBeforeRequests(t *testing.T) {
+func TestControllersGetNewCAKeyBeforeKubeletCSRs(t *testing.T) {
 	inv := loadDraft(t, upgradable(36, 3))
 	w := living(t, inv)
 	p := compileWith(t, inv, followed{newAuthority(t), modelAuthority()})

@@ -30,7 +30,7 @@ func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 }
 
 // User steps can run before and after every phase of an apply that also makes other changes.
-func TestStepsBetweenPhases(t *testing.T) {
+func TestUserStepsBetweenPhases(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 35, kubernetes: 2, etcd: 7, balancers: 3}
 	w := living(t, loadDraft(t, first))
 	for name, change := range map[string]func(*draft){
@@ -75,7 +75,7 @@ func TestStepsBetweenPhases(t *testing.T) {
 	}
 }
 
-func TestStepStartsBeforeItStops(t *testing.T) {
+func TestMovedUserStepStartsOnNewHostFirst(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 1, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 35, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
 	inv.Steps = []*inventory.UserStep{{Name: "job", Hosts: []string{"worker-1"}, Unit: "job.timer"}}
@@ -87,7 +87,7 @@ func TestStepStartsBeforeItStops(t *testing.T) {
 	}
 }
 
-func TestSysctlsOfSteps(t *testing.T) {
+func TestUserStepSysctls(t *testing.T) {
 	set := func(name, value string) *inventory.UserStep {
 		return &inventory.UserStep{Name: name, Hosts: []string{"worker-1"}, Sysctls: map[string]string{"vm.swappiness": value}, Place: "lab.hcl:3"}
 	}
