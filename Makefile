@@ -59,12 +59,12 @@ lab: build ## boot four lab machines and install a cluster on them
 	bin/lab exec -- bin/kinstall apply -yes $(LAB_INVENTORY)
 	@bin/lab exec -- sh -c 'bin/kinstall kubeconfig -out "$$KINSTALL_VAR_lab/admin.conf" $(LAB_INVENTORY)'
 	@echo; bin/lab kubectl get nodes -o wide
-	@echo; echo 'Go on:'; \
-	echo '  bin/lab kubectl get pods -A                                the cluster'; \
-	echo '  bin/lab exec -- bin/kinstall plan $(LAB_INVENTORY)       nothing to change'; \
-	echo '  bin/lab ssh huashan                                        a machine'; \
-	echo '  bin/lab stop shaolin                                       a power cut'; \
-	echo '  make lab-down                                              remove it all'
+	@echo; echo 'Next steps:'; \
+	echo '  bin/lab kubectl get pods -A                                list the pods'; \
+	echo '  bin/lab exec -- bin/kinstall plan $(LAB_INVENTORY)       confirm that nothing needs to change'; \
+	echo '  bin/lab ssh huashan                                        log in to a machine'; \
+	echo '  bin/lab stop shaolin                                       simulate a power failure'; \
+	echo '  make lab-down                                              remove the lab'
 
 .PHONY: lab-down
 lab-down: build ## remove the lab's machines, and keep the caches
@@ -144,7 +144,7 @@ test-all: test test-networks test-changes test-access test-operations test-addon
 test-faults: ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
 	. .ci/go-toolchain && KINSTALL_FAULTS=all go test -timeout 300m -parallel 8 -count 1 -v -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
 
-# Tests that take seconds each: simulations, faults, hostile input, timeouts, the browser.
+# Name prefixes of tests that take seconds each: simulations, faults, hostile input, timeouts, the browser.
 SLOW_TESTS := Simul RolloutGuarantees UpgradeInterrupted UpgradeEdges UpgradeProblems PhasesOfChanges CompileIs CompileGrows \
 	Faults KilledWhile TwoApplies ManyWorkers Hostile HundredHostile DiagnosticsAreBounded \
 	WaitingInVain WaitingEnds NotLocked ProgramHangs StepHasADeadline FenceKeeps OpenSSH Page \

@@ -15,8 +15,8 @@ import (
 )
 
 // keepsPhases fails the test if a change or health check waits for a step of a later phase. It runs
-// on every delta of the simulations and of the golden files. The comment of the type phase lists
-// the exceptions.
+// on every delta of the simulations and of the golden files. The comment of order.Phase lists the
+// exceptions.
 func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
 	g := d.ordering()
