@@ -146,13 +146,13 @@ func TestServingCertificateDiff(t *testing.T) {
 	} {
 		facts := host(nil, map[fact.Key]any{{Kind: fact.KindCertificates, Name: wanted.Path}: test.found, file("/kubelet.crt"): fact.File{}, file("/kubelet.key"): fact.File{}})
 		facts.Host.Time = now()
-		for what, c := range map[resource.Action]resource.Resource{test.rotated: requested, test.own: resource.ServingCertificate{Certificate: requested}} {
-			if test.rotated == test.own {
-				what = test.own
-			}
-			change, err := c.Diff(facts)
-			if err != nil || change.Action != what {
-				t.Errorf("%s: %T: %s (%v), want %s", name, c, change.Action, err, what)
+		for _, c := range []struct {
+			r    resource.Resource
+			want resource.Action
+		}{{requested, test.rotated}, {resource.ServingCertificate{Certificate: requested}, test.own}} {
+			change, err := c.r.Diff(facts)
+			if err != nil || change.Action != c.want {
+				t.Errorf("%s: %T: %s (%v), want %s", name, c.r, change.Action, err, c.want)
 			}
 		}
 	}
