@@ -235,9 +235,9 @@ func TestAuthenticationAndAuthorizationFileErrors(t *testing.T) {
 		{"too few paths", config, hints + "anonymous:\n  enabled: true\n  conditions: [{path: /livez}]\n", []string{"3: requests without credentials don't get to /healthz"}},
 		{"a flag beside it", config + "api_server {\n  args = { anonymous-auth = true }\n}\n", hints + "anonymous: {enabled: true}\n", []string{"3: api_server.args has anonymous-auth"}},
 
-		{"authorities", authorities, string(ca) + string(ca), nil},
-		{"a key among authorities", authorities, string(ca) + "\n" + string(key), []string{"it holds a private key"}},
-		{"no authorities", authorities, "hush", []string{"1: it has no certificate in PEM"}},
+		{"CAs", authorities, string(ca) + string(ca), nil},
+		{"a private key among CAs", authorities, string(ca) + "\n" + string(key), []string{"it holds a private key"}},
+		{"no CAs", authorities, "hush", []string{"1: it has no certificate in PEM"}},
 		{"a broken certificate", authorities, "-----BEGIN CERTIFICATE-----\naHVzaA==\n-----END CERTIFICATE-----\n", []string{"1: a certificate can't be read"}},
 
 		{"tokens", tokens, "hush,jane,1\nhush2,joe,2,\"a,b\"\n", nil},

@@ -103,7 +103,7 @@ func TestDestructiveChanges(t *testing.T) {
 		"a node is cordoned":                 {change(unchanged, state(inventory.StateCordoned), scratchPod), nil},
 		"a node is drained":                  {change(unchanged, state(inventory.StateDrained), scratchPod), []string{"data-loss: draining huashan deletes the emptyDir volumes of shop/cache"}},
 		"a host loses the etcd role":         {change(unchanged, func(inv *inventory.Inventory) { inv.Hosts[0].Roles = []string{inventory.RoleMaster} }), []string{"host-removal: etcd members are removed: shaolin"}},
-		"a host loses the master role": {change(unchanged, func(inv *inventory.Inventory) { inv.Hosts[0].Roles = []string{inventory.RoleEtcd} }),
+		"a host loses the control-plane role": {change(unchanged, func(inv *inventory.Inventory) { inv.Hosts[0].Roles = []string{inventory.RoleEtcd} }),
 			[]string{"host-removal: no longer runs pods on shaolin", "host-removal: the control plane is removed from shaolin"}},
 		"a host is removed": {func() *Delta {
 			p := compile(t, without(load(t, "lab"), "huashan"))

@@ -223,11 +223,11 @@ func TestEtcdMembershipPlan(t *testing.T) {
 			"add huashan (shaolin)", "start huashan (*huashan shaolin)", "promote huashan (*huashan shaolin)", "remove shaolin in the end (huashan shaolin)"}},
 
 		// A member that has lost its data is replaced.
-		{name: "installed anew", roles: three, data: "shaolin wudang", state: "shaolin wudang", lived: "shaolin wudang", list: "emei! shaolin! wudang!", ill: "emei", steps: []string{
+		{name: "reinstalled", roles: three, data: "shaolin wudang", state: "shaolin wudang", lived: "shaolin wudang", list: "emei! shaolin! wudang!", ill: "emei", steps: []string{
 			"remove emei (emei shaolin wudang)", "add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
 		{name: "its disk was wiped while it ran", roles: three, data: "shaolin wudang", state: three, list: "emei! shaolin! wudang!", runs: three, steps: []string{
 			"clear emei (emei shaolin wudang)", "remove emei (emei shaolin wudang)", "add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
-		{name: "installed anew at another address", roles: three, data: "shaolin wudang", list: "emei@10.88.0.77! shaolin! wudang!", ill: "emei", steps: []string{
+		{name: "reinstalled at another address", roles: three, data: "shaolin wudang", list: "emei@10.88.0.77! shaolin! wudang!", ill: "emei", steps: []string{
 			"remove emei (emei shaolin wudang)", "add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
 		{name: "with the data of a member that was removed", roles: three, data: three, stray: "emei", list: "shaolin! wudang!", steps: []string{
 			"clear emei (shaolin wudang)", "add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
@@ -253,13 +253,13 @@ func TestEtcdMembershipPlan(t *testing.T) {
 			"shaolin: has the data of a member of etcd in /var/lib/etcd and not the role", "huashan: has no data of etcd"}},
 		{name: "all moved, limited", roles: "huashan", limit: "huashan", elsewhere: three, data: "shaolin", state: "shaolin", lived: "shaolin", want: []string{
 			"shaolin: has the data of a member of etcd in /var/lib/etcd and not the role", "huashan: has no data of etcd"}},
-		{name: "two of three installed anew", roles: three, data: "shaolin", state: "shaolin", lived: "shaolin", begun: three, want: []string{
+		{name: "two of three reinstalled", roles: three, data: "shaolin", state: "shaolin", lived: "shaolin", begun: three, want: []string{
 			"wudang: has no data of etcd (/var/lib/etcd/member is not there), though the cluster has lived", "emei: has no data of etcd (/var/lib/etcd/member is not there), though the cluster has lived"}},
 		{name: "two of three lack their data, and etcd answers still", roles: three, data: "shaolin", list: "emei! shaolin! wudang!", runs: three, want: []string{
 			"(cluster): 1 of 3 members of etcd serve; 2 are needed to change its list of members; emei: its data is gone"}},
-		{name: "one of two installed anew", roles: "shaolin wudang", data: "shaolin", list: "shaolin! wudang!", ill: "wudang", want: []string{
+		{name: "one of two reinstalled", roles: "shaolin wudang", data: "shaolin", list: "shaolin! wudang!", ill: "wudang", want: []string{
 			"(cluster): 1 of 2 members of etcd serve; 2 are needed to change its list of members; wudang: its data is gone"}},
-		{name: "one that is ill stays, and the two others leave", roles: "emei", data: three, list: "emei! shaolin! wudang!", ill: "emei", runs: three, want: []string{
+		{name: "an unhealthy member stays, and the two others are removed", roles: "emei", data: three, list: "emei! shaolin! wudang!", ill: "emei", runs: three, want: []string{
 			"(cluster): wudang can't leave etcd: of the 2 members that stay 1 would serve, and 2 are needed"}},
 		{name: "one joins while one does not answer", roles: three + " huashan", data: three, list: "emei! shaolin! wudang!", ill: "emei", runs: three, want: []string{
 			"(cluster): emei does not serve; etcd adds members only while all others do"}},

@@ -68,12 +68,12 @@ func TestAllocateSubnets(t *testing.T) {
 			want: map[string]string{"a": "10.244.2.0/24", "b": "10.244.3.0/24", "c": "10.244.1.0/24", "d": "10.244.0.0/24"},
 		},
 		{
-			name: "another size in the way",
+			name: "fixed subnets of other sizes are skipped",
 			inv:  nodes("10.244.0.0/16", 24, append(named("a", "b"), fixed("c", "10.244.0.64/26"), fixed("d", "10.244.2.0/23"))...),
 			want: map[string]string{"a": "10.244.1.0/24", "b": "10.244.4.0/24", "c": "10.244.0.64/26", "d": "10.244.2.0/23"},
 		},
 		{
-			name: "the subnet of a host that went is free again",
+			name: "the subnet of a removed host is free again",
 			inv:  nodes("10.244.0.0/16", 24, named("b", "new")...),
 			lock: map[string]string{"a": "10.244.0.0/24", "b": "10.244.1.0/24"},
 			want: map[string]string{"b": "10.244.1.0/24", "new": "10.244.0.0/24"},

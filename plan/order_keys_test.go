@@ -163,14 +163,14 @@ func TestMissingEncryptionKeys(t *testing.T) {
 			}
 		})
 	}
-	t.Run("a master that -limit leaves out", func(t *testing.T) {
+	t.Run("a control-plane node that -limit excludes", func(t *testing.T) {
 		old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
 		delta := next.Limit([]string{"shaolin"}).Diff(encryptedBy(t, a, old, next, under("old")))
 		if len(delta.Problems) == 0 || !strings.Contains(delta.Problems[0].Summary, "-limit leaves the host out") {
 			t.Errorf("%+v", delta.Problems)
 		}
 	})
-	t.Run("a master that is away", func(t *testing.T) {
+	t.Run("an unreachable control-plane node", func(t *testing.T) {
 		old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
 		observed := encryptedBy(t, a, old, next, under("old"))
 		observed.Hosts["emei"] = Observation{Err: errors.New("no route")}

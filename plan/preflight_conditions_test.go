@@ -250,7 +250,7 @@ func TestPreflightClockSkew(t *testing.T) {
 		skew []time.Duration // of shaolin, wudang, emei and huashan
 		want []string
 	}{
-		{"well", []time.Duration{0, time.Second, 0, -time.Second}, nil},
+		{"healthy", []time.Duration{0, time.Second, 0, -time.Second}, nil},
 		{"a host's", []time.Duration{0, -4512 * time.Millisecond, 0, 0}, []string{"wudang: its clock is off by 4.51s (allowed: 2s)"}},
 		{"the operator's", []time.Duration{time.Hour, time.Hour + time.Second, time.Hour, time.Hour}, []string{
 			"(operator): the clock of this machine is off by 1h0m1s: those of all 4 hosts agree on another time"}},
@@ -283,7 +283,7 @@ func TestPreflightEtcdQuota(t *testing.T) {
 		config string // observed content, "" if it matches the plan
 		want   bool
 	}{
-		{name: "well"},
+		{name: "healthy"},
 		{name: "full", full: true, want: true},
 		{name: "full, and the quota is raised", full: true, quota: "8589934592", config: "ETCD_QUOTA_BACKEND_BYTES=\"16777216\"\n"},
 		{name: "full, and raised above the default", full: true, quota: "8589934592", config: "ETCD_NAME=\"a\"\n"},

@@ -52,7 +52,7 @@ func TestConflictingNginxDefaultSite(t *testing.T) {
 		listening map[int]string
 		want      string
 	}{
-		{"all is well", true, true, true, "inactive", nil, ""},
+		{"no problem", true, true, true, "inactive", nil, ""},
 		{"IPv6 is off", false, true, true, "failed", nil, "listens at [::]:80, and IPv6 is switched off"},
 		{"IPv6 is off, and nginx runs", false, true, true, "active", nil, ""},
 		{"IPv6 is off, no site", false, true, false, "failed", nil, ""},

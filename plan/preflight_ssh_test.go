@@ -17,7 +17,7 @@ func TestCheckSSH(t *testing.T) {
 		login SSHLogin
 		want  []Problem
 	}{
-		{"all well", SSHLogin{}, nil},
+		{"no problem", SSHLogin{}, nil},
 		{"hardened", SSHLogin{Closed: closed, Sessions: 2, SessionsNeeded: 3, Settings: []SSHSetting{
 			{Name: "MaxSessions", Value: "2", Path: "/etc/ssh/sshd_config", Line: 12}, {Name: "AllowTcpForwarding", Value: "no", Path: "/etc/ssh/sshd_config.d/h.conf", Line: 4}}}, []Problem{
 			{Host: "emei", Summary: what + ": AllowTcpForwarding no (/etc/ssh/sshd_config.d/h.conf:4)",

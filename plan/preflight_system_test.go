@@ -23,8 +23,8 @@ func TestPreflightDistributions(t *testing.T) {
 	}{
 		{name: "tried", os: "debian", version: "12"},
 		{name: "not known", os: "alpine", version: "3.22", want: []string{`runs "alpine 3.22", which kinstall does not know`}},
-		{name: "untried", os: "ubuntu", version: "24.04", want: []string{`runs "ubuntu 24.04", which kinstall accepts and has not been tried on`}},
-		{name: "untried and installed", os: "ubuntu", version: "24.04", edit: func(_ *inventory.Inventory, h *fact.Host) {
+		{name: "untested", os: "ubuntu", version: "24.04", want: []string{`runs "ubuntu 24.04", which kinstall accepts and has not been tried on`}},
+		{name: "untested and installed", os: "ubuntu", version: "24.04", edit: func(_ *inventory.Inventory, h *fact.Host) {
 			h.State.Resources = map[string]*fact.Record{"package:socat": {Digest: "installed"}}
 		}},
 		{name: "too old for containerd", os: "ubuntu", version: "20.04", want: []string{glibc, `runs "ubuntu 20.04", which kinstall accepts and has not been tried on`}},

@@ -321,11 +321,11 @@ func TestReplacingAllControlPlaneNodesIsRefused(t *testing.T) {
 		edit func(*Observed)
 		want int
 	}{
-		{"nodes live", func(*Observed) {}, 1},
-		{"a first installation that died", func(o *Observed) {
+		{"nodes are running", func(*Observed) {}, 1},
+		{"an interrupted first installation", func(o *Observed) {
 			delete(o.Hosts["huashan"].Facts.Host.State.Resources, string(layout.UnitID(KubeletUnit)))
 		}, 0},
-		{"a master can't be asked", func(o *Observed) { o.Hosts["new-shaolin"] = Observation{Err: errors.New("down")} }, 0},
+		{"a control-plane node is unreachable", func(o *Observed) { o.Hosts["new-shaolin"] = Observation{Err: errors.New("down")} }, 0},
 	} {
 		p := &Plan{Inventory: moved, Steps: []Step{{Host: "huashan", Resource: resource.Unit{Name: KubeletUnit}}}}
 		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}

@@ -72,7 +72,7 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		want      string // "" if no failure is expected
 		hint      string // part of the hint
 	}{
-		{name: "all is well", found: func(Observed) {}},
+		{name: "healthy", found: func(Observed) {}},
 		{name: "no API answers", found: func(o Observed) { o.Cluster = fact.NewSet(fact.Host{}) }},
 		{name: "another network's configuration", found: pod(func(p *fact.ClusterPod) {
 			p.Address, p.Trouble = "", `plugin type="calico" failed (add): failed to find plugin "calico" in path [/opt/cni/bin]`
@@ -99,11 +99,11 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		{name: "service addresses of the user's own", inventory: own, found: view(fact.PodView{API: fact.Silent}), want: "node " + first + ": pods there don't reach the API at its service address"},
 		{name: "no default route", found: view(fact.PodView{API: fact.Answers, Host: fact.Silent, DNS: fact.Answers}),
 			want: "node " + first + ": the host's own programs don't reach the API at its service address, its pods do", hint: "`ip route add 10.96.0.0/12 dev INTERFACE`"},
-		{name: "the name service", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent}), want: "node " + first + ": pods there get no answer from the name service"},
-		{name: "the name service asks itself", found: all(view(fact.PodView{API: fact.Answers, DNS: fact.Refuses}),
+		{name: "cluster DNS is down", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent}), want: "node " + first + ": pods there get no answer from the name service"},
+		{name: "CoreDNS forwards to itself", found: all(view(fact.PodView{API: fact.Answers, DNS: fact.Refuses}),
 			dns(fact.ClusterPod{Name: "a"}, fact.ClusterPod{Name: "b", Trouble: "crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\""})),
 			want: "the name service: none of its pods is ready: crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\"", hint: "upstreams"},
-		{name: "one of the name service's pods is enough", found: dns(fact.ClusterPod{Name: "a", Trouble: "x"}, fact.ClusterPod{Name: "b", Ready: true})},
+		{name: "one ready CoreDNS pod is enough", found: dns(fact.ClusterPod{Name: "a", Trouble: "x"}, fact.ClusterPod{Name: "b", Ready: true})},
 		{name: "a host that was not asked", found: all(node(fact.Node{Exists: true}), func(o Observed) { delete(o.Hosts, first) })},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -28,7 +28,7 @@ func TestWaits(t *testing.T) {
 		{"steps in another order than their edges", []string{"a/3 after a/1 a/2", "a/2 after a/1", "a/1"}, []string{"a/2 after a/1", "a/3 after a/2"}},
 		{"between hosts, through the cluster", []string{"a/1", "b/1", "(cluster)/g after a/1 b/1", "c/1 after (cluster)/g a/1 b/1"},
 			[]string{"(cluster)/g after a/1 b/1", "c/1 after (cluster)/g"}},
-		{"unknown steps and circles end nothing", []string{"a/1 after a/2 x/9", "a/2 after a/1"}, []string{"a/1 after a/2"}},
+		{"unknown steps and cycles are tolerated", []string{"a/1 after a/2 x/9", "a/2 after a/1"}, []string{"a/1 after a/2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string

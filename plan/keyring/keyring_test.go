@@ -88,7 +88,7 @@ func TestKeyStages(t *testing.T) {
 			"write b: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
 		{"both write", []string{"+a new,clear", "+b new,clear"}, "new", storedAs("", "new"), []string{
 			"rewrite secrets", "drop a: new", "drop b: new"}},
-		{"written, and not seen to be read", []string{"+a new,clear", "+?b new,clear"}, "new", storedAs("", "new"), []string{
+		{"written, but not verified as loaded", []string{"+a new,clear", "+?b new,clear"}, "new", storedAs("", "new"), []string{
 			"read b: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
 		{"rewritten", []string{"+a new,clear", "+b new,clear"}, "new", storedAs("new", "new"), []string{
 			"rewrite secrets", "drop a: new", "drop b: new"}},
@@ -96,15 +96,15 @@ func TestKeyStages(t *testing.T) {
 			"rewrite secrets", "drop b: new"}},
 		{"one has dropped, and somebody wrote what it can't read", []string{"+a new", "+b new,clear"}, "new", storedAs("", "new"), []string{
 			"read a: new,clear", "rewrite secrets", "drop a: new", "drop b: new"}},
-		{"a master more", []string{"+a new", "*b"}, "new", unknownStored, nil},
-		{"a master more, meanwhile", []string{"+a old", "*b"}, "new", storedAs("old", "old"), []string{
+		{"a new control-plane node", []string{"+a new", "*b"}, "new", unknownStored, nil},
+		{"a new control-plane node during a key change", []string{"+a old", "*b"}, "new", storedAs("old", "old"), []string{
 			"read a: old,new", "read b: old,new", "write a: new,old", "write b: new,old", "rewrite secrets", "drop a: new", "drop b: new"}},
 
 		{"another key", []string{"+a old"}, "new", storedAs("old", "old"), []string{
 			"read a: old,new", "write a: new,old", "rewrite secrets", "drop a: new"}},
 		{"overtaken by a third", []string{"+a new,old", "+b old,new"}, "third", storedAs("new", "old"), []string{
 			"read a: new,old,third", "read b: old,new,third", "write a: third,new,old", "write b: third,old,new", "rewrite secrets", "drop a: third", "drop b: third"}},
-		{"taken back", []string{"+a new,old", "+b old,new"}, "old", storedAs("new", "old"), []string{
+		{"rolled back", []string{"+a new,old", "+b old,new"}, "old", storedAs("new", "old"), []string{
 			"write a: old,new", "rewrite secrets", "drop a: old", "drop b: old"}},
 		{"a file that is gone", []string{"+a", "+b old"}, "new", storedAs("old", "old"), []string{
 			"read a: old,new", "read b: old,new", "write a: new,old", "write b: new,old", "rewrite secrets", "drop a: new", "drop b: new"}},

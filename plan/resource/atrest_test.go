@@ -145,7 +145,7 @@ func TestEncryptionConfigDiff(t *testing.T) {
 		{"nothing there", fact.File{}, "", fact.Record{}, resource.Create, ""},
 		{"deleted", fact.File{}, "", proven, resource.Create, "deleted on the host"},
 		{"as it is to be", good, line, proven, resource.NoOp, ""},
-		{"not seen to be read", good, line, unproven, resource.Update, "not seen to have read it"},
+		{"not verified as loaded", good, line, unproven, resource.Update, "not seen to have read it"},
 		{"of an apply that died", good, line, fact.Record{}, resource.Update, "not seen to have read it"},
 		{"changed on the host", good, line, fact.Record{Files: map[string]string{"/e": "other"}}, resource.Update, "not seen to have read it"},
 		{"other keys", good, strings.Replace(line, "2026-11", "2025", 1), proven, resource.Update, "changed in the inventory"},

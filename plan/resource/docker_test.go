@@ -46,7 +46,7 @@ func TestDockerUnitDiff(t *testing.T) {
 		{name: "another MTU", unit: u, bridge: []string{"10.1.10.1/24"},
 			recorded: map[string]string{string(config.ID()): "old", restart: "old", network: "old"}, want: resource.Restart, stops: true,
 			reasons: []string{again + file, "its network changes: all containers of this host are restarted"}},
-		{name: "crash before the bridge was made anew", unit: u, bridge: []string{"172.17.0.1/16"}, want: resource.Restart, stops: true,
+		{name: "crash before the bridge was recreated", unit: u, bridge: []string{"172.17.0.1/16"}, want: resource.Restart, stops: true,
 			reasons: []string{"docker0 changes from 172.17.0.1/16 to 10.1.10.1/24: all containers of this host are restarted"}},
 		{name: "no bridge", unit: u, want: resource.Restart, stops: true,
 			reasons: []string{"docker0 changes from nothing to 10.1.10.1/24: all containers of this host are restarted"}},
@@ -89,7 +89,7 @@ func TestDockerImageDiff(t *testing.T) {
 	loaded := map[string]*fact.Record{"image:registry.example/app:1": {Digest: "archive"}}
 	run(t, []diffCase{
 		{name: "there", r: i, records: loaded, answers: map[fact.Key]any{key: fact.Image{Observable: true, Exists: true}}, want: resource.NoOp},
-		{name: "tagged anew", r: i, records: map[string]*fact.Record{"image:registry.example/app:1": {Digest: "archive", Content: "sha256:aa"}},
+		{name: "retagged", r: i, records: map[string]*fact.Record{"image:registry.example/app:1": {Digest: "archive", Content: "sha256:aa"}},
 			answers: map[fact.Key]any{key: fact.Image{Observable: true, Exists: true, Digest: "sha256:bb"}}, want: resource.Replace,
 			reasons: because(resource.Drift, "names another image than the one imported"), fields: []resource.Field{{Name: "image", Before: "sha256:bb", After: "sha256:aa"}}},
 		{name: "absent", r: i, answers: map[fact.Key]any{key: fact.Image{Observable: true}}, want: resource.Create},

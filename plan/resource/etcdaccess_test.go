@@ -60,7 +60,7 @@ func TestEtcdAccessDiff(t *testing.T) {
 			f.Roles["flannel"] = []fact.EtcdGrant{{Mode: "read", Key: "/coreos.com/network/", End: "/coreos.com/network0"}}
 		}, action: Update, fields: "role flannel: read /coreos.com/network/* → readwrite /coreos.com/network/*"},
 		{name: "a stranger", change: func(f *fact.EtcdAccess) { f.Users["mallory"] = []string{"root"} }, action: Update, fields: "user mallory: root → "},
-		{name: "taken back", change: func(*fact.EtcdAccess) {}, off: true, action: Update,
+		{name: "turned off", change: func(*fact.EtcdAccess) {}, off: true, action: Update,
 			fields: "authentication: on → off; role flannel: readwrite /coreos.com/network/* → ; role health: read health → ; role root: everything → ; user flannel: flannel → ; user health: health → ; user kinstall: root → ; user root: root → "},
 		{name: "off as wanted", change: func(f *fact.EtcdAccess) { *f = fact.EtcdAccess{} }, off: true, action: NoOp},
 	} {

@@ -78,7 +78,7 @@ func TestUnitHealth(t *testing.T) {
 				w.unit.ActiveState, w.unit.SubState, w.unit.Result, w.unit.ExecMainCode, w.unit.ExecMainStatus = "activating", "auto-restart", "exit-code", 1, 1
 			}),
 			reasons: because(resource.Drift, "crashes: exit code 1")},
-		{name: "never started well", r: u, want: resource.Create,
+		{name: "never started successfully", r: u, want: resource.Create,
 			answers: at(func(w *world) { w.unit.ActiveState, w.unit.SubState = "activating", "auto-restart" }),
 			reasons: append(because(resource.Missing, "to be started"), because(resource.Missing, "crashes")...)},
 		{name: "waits for its peers", r: u, records: records("boot/2"), want: resource.NoOp,

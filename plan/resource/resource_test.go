@@ -126,7 +126,7 @@ func TestFileDiff(t *testing.T) {
 		{name: "owner", r: f, records: written("wanted\n"),
 			answers: at(fact.File{Exists: true, Type: "file", Mode: 0o644, Owner: "nobody", Group: "nogroup", SHA256: sha("wanted\n")}), want: resource.Update,
 			reasons: because(resource.Drift, "owner nobody:nogroup instead of root:root, changed on the host")},
-		{name: "directory in the way", r: f, answers: at(fact.File{Exists: true, Type: "directory"}), err: "a directory is in the way"},
+		{name: "a directory at the path", r: f, answers: at(fact.File{Exists: true, Type: "directory"}), err: "a directory is in the way"},
 		{name: "not observed is not absent", r: f, err: fact.ErrNotObserved.Error()},
 	})
 }
@@ -201,7 +201,7 @@ func TestDirectoryDiff(t *testing.T) {
 		{name: "a program's, with something of root's in it", r: data, records: map[string]*fact.Record{"directory:/d": {Digest: "0700 etcd:etcd"}},
 			answers: map[fact.Key]any{file("/d"): of("etcd"), file("/d/member"): of("root")}, want: resource.Update,
 			reasons: because(resource.Drift, "/d/member belongs to root")},
-		{name: "file in the way", r: d, answers: map[fact.Key]any{file("/d"): found("", 0o644)}, err: "a file is in the way"},
+		{name: "a file at the path", r: d, answers: map[fact.Key]any{file("/d"): found("", 0o644)}, err: "a file is in the way"},
 	})
 }
 
@@ -278,7 +278,7 @@ func TestArtifactDiff(t *testing.T) {
 			reasons: because(resource.Drift, "/usr/local/bin/etcdctl deleted on the host")},
 		{name: "mode", r: a, records: record("new"), answers: both(found("e", 0o644), found("c", 0o755)), want: resource.Update,
 			reasons: because(resource.Drift, "/usr/local/bin/etcd has mode 0644")},
-		{name: "directory in the way", r: a, answers: both(fact.File{Exists: true, Type: "directory"}, fact.File{}), err: "in the way"},
+		{name: "a directory at the path", r: a, answers: both(fact.File{Exists: true, Type: "directory"}, fact.File{}), err: "in the way"},
 	})
 }
 
@@ -428,13 +428,13 @@ func TestCADiff(t *testing.T) {
 		{name: "as wanted", r: f, records: wrote, answers: at(found("ca", 0o644)), want: resource.NoOp},
 		{name: "missing", r: f, answers: at(fact.File{}), want: resource.Create,
 			fields: []resource.Field{{Name: "holds", After: "certificate of authority etcd"}}},
-		{name: "of an authority yet to be created", r: later, answers: at(fact.File{}), want: resource.Create},
+		{name: "of a CA yet to be created", r: later, answers: at(fact.File{}), want: resource.Create},
 		{name: "drift", r: f, records: wrote, answers: at(found("evil", 0o644)), want: resource.Update, reasons: because(resource.Drift, "changed on the host")},
 		{name: "mode", r: f, records: wrote, answers: at(found("ca", 0o666)), want: resource.Update, reasons: because(resource.Drift, "mode 0666 instead of 0644, changed on the host")},
-		{name: "the authority was lost", r: later, answers: at(found("ca", 0o644)), err: "not in the pki directory"},
-		{name: "authority exists", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true}, want: resource.NoOp},
-		{name: "authority missing", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca"}, want: resource.Create},
-		{name: "key in the clear", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true}, want: resource.Update, reasons: because(resource.Intent, "its private key lies in the clear")},
+		{name: "the CA was lost", r: later, answers: at(found("ca", 0o644)), err: "not in the pki directory"},
+		{name: "CA exists", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true}, want: resource.NoOp},
+		{name: "CA missing", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca"}, want: resource.Create},
+		{name: "unencrypted key", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true}, want: resource.Update, reasons: because(resource.Intent, "its private key lies in the clear")},
 		{name: "key encrypted", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true, Encrypted: true}, want: resource.NoOp},
 		{name: "key of somebody else", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true, Remote: true}, want: resource.NoOp},
 		{name: "secret missing", r: resource.Authority{Name: "step-registry", Shared: true}, want: resource.Create,

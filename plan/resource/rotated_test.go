@@ -46,7 +46,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 	}{
 		{name: "a new node", want: resource.Create},
 		{name: "a node with a planned one", planned: issue(ca, nil), want: resource.Create, takes: true},
-		{name: "a planned one near its end", planned: issue(ca, lasting(350*day, 30*time.Minute)), want: resource.Create},
+		{name: "a planned certificate expires soon", planned: issue(ca, lasting(350*day, 30*time.Minute)), want: resource.Create},
 		{name: "a planned one of another node", planned: issue(ca, func(c *x509.Certificate) { c.Subject.CommonName = "system:node:other" }), want: resource.Create},
 		{name: "deleted", known: true, want: resource.Create, reasons: []resource.Reason{{Cause: resource.Drift, Text: "missing on the host"}, restart}},
 		{name: "what the link leads to is deleted", found: fact.Certificates{Link: true}, want: resource.Create, reasons: []resource.Reason{{Cause: resource.Drift, Text: "missing on the host"}, restart}},
@@ -59,7 +59,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 			reasons: []resource.Reason{{Cause: resource.Expiry, Text: "expired 3 days ago, and the kubelet has not renewed it"}, restart}},
 		{name: "another node's", found: fact.Certificates{Exists: true, Link: true, PEM: []byte(issue(ca, func(c *x509.Certificate) { c.Subject.CommonName = "system:node:other" }))}, want: resource.Replace,
 			reasons: []resource.Reason{{Cause: resource.Intent, Text: "subject is CN=system:node:other"}, restart}},
-		{name: "of another authority", found: fact.Certificates{Exists: true, Link: true, PEM: []byte(issue(other, nil))}, want: resource.Replace,
+		{name: "issued by another CA", found: fact.Certificates{Exists: true, Link: true, PEM: []byte(issue(other, nil))}, want: resource.Replace,
 			reasons: []resource.Reason{{Cause: resource.Drift, Text: "not issued by authority kubernetes"}, restart}},
 		{name: "no link", found: fact.Certificates{Exists: true, PEM: []byte(issue(ca, nil))}, want: resource.Replace,
 			reasons: []resource.Reason{{Cause: resource.Drift, Text: "a file instead of a link, which the kubelet can't replace"}, restart}},

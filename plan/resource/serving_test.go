@@ -140,9 +140,9 @@ func TestServingCertificateDiff(t *testing.T) {
 		found        fact.Certificates
 		rotated, own resource.Action
 	}{
-		"none":      {fact.Certificates{}, resource.Deferred, resource.Deferred},
-		"good":      {fact.Certificates{Exists: true, Link: true, PEM: []byte(ca.issue(t, nil))}, resource.NoOp, resource.NoOp},
-		"of before": {fact.Certificates{Exists: true, Link: true, PEM: []byte(ca.issue(t, func(c *x509.Certificate) { c.DNSNames = []string{"kubernetes", "old"} }))}, resource.Replace, resource.Deferred},
+		"none":           {fact.Certificates{}, resource.Deferred, resource.Deferred},
+		"good":           {fact.Certificates{Exists: true, Link: true, PEM: []byte(ca.issue(t, nil))}, resource.NoOp, resource.NoOp},
+		"outdated names": {fact.Certificates{Exists: true, Link: true, PEM: []byte(ca.issue(t, func(c *x509.Certificate) { c.DNSNames = []string{"kubernetes", "old"} }))}, resource.Replace, resource.Deferred},
 	} {
 		facts := host(nil, map[fact.Key]any{{Kind: fact.KindCertificates, Name: wanted.Path}: test.found, file("/kubelet.crt"): fact.File{}, file("/kubelet.key"): fact.File{}})
 		facts.Host.Time = now()

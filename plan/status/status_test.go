@@ -68,10 +68,10 @@ var stories = []struct {
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(day))
 		w.certificate("master-2", w.apiServerCertificate("master-2"), now.Add(12*day))
 	}, "warning:  master-1: its certificate apiserver.crt ends tomorrow, 2026-12-22; 2", true},
-	{"a certificate has ended", func(w *world) {
+	{"a certificate has expired", func(w *world) {
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(-day))
 	}, "error:    master-1: its certificate apiserver.crt ended on 2026-12-20", false},
-	{"an authority ends", func(w *world) {
+	{"a CA expires soon", func(w *world) {
 		w.add(plan.Operator, resource.Authority{Name: "etcd", CommonName: "etcd", Exists: true,
 			Certificate: w.sign(&x509.Certificate{Subject: pkix.Name{CommonName: "etcd"}, IsCA: true, BasicConstraintsValid: true, NotAfter: now.Add(12 * day)})})
 	}, `warning:  the authority "etcd" ends on 2027-01-02, in 12 days`, false},
