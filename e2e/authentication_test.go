@@ -35,11 +35,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// worldOutside is the address at which machines reach the operator's side of the lab.
+// worldOutside is the address at which machines reach the simulated workstation.
 const worldOutside = "10.89.0.254"
 
-// listen starts an HTTPS server on the operator's side of the lab, with a certificate from o. It
-// returns the URL and a function that stops the server.
+// listen starts an HTTPS server on the simulated workstation, with a certificate from o. It returns
+// the URL and a function that stops the server.
 func (o *office) listen(t *testing.T, w *world, handler http.Handler) (url string, end func()) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -200,9 +200,11 @@ func (w *world) inventoryText(t *testing.T) string {
 	return string(text)
 }
 
-// TestAuthentication tests authentication and authorization: OIDC tokens, a webhook that denies
-// requests and then fails, static tokens and ABAC after they are explicitly allowed, and
-// configurations that API servers reject.
+// TestAuthentication tests authentication and authorization:
+//   - OIDC tokens
+//   - a webhook that first denies requests and later fails
+//   - static tokens and ABAC, once the inventory explicitly allows them
+//   - configurations that API servers reject
 func TestAuthentication(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-authentication", kubernetes("authentication")...)
@@ -306,7 +308,7 @@ current-context: guard
 			if err := ask(t, jane, guarded); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), guardsReason) {
 				t.Errorf("%s: %v", guarded, err)
 			}
-			w.mustKubectl(t, "-n", guarded, "get", "configmaps") // an administrator
+			w.mustKubectl(t, "-n", guarded, "get", "configmaps") // as an administrator
 			users := door.users()
 			t.Logf("it was asked about %q", users)
 			if !slices.Contains(users, "jane@example.com") {

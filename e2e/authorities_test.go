@@ -260,7 +260,8 @@ host "taishan" {
 			w.put(t, "office/etcd.key", etcd.keyPEM(t), 0o600)
 			w.put(t, "office/sign.sh", []byte("#!/bin/sh\ncd office && exec openssl x509 -req -in /dev/stdin -CA etcd.crt -CAkey etcd.key -copy_extensions copyall -days \"$1\"\n"), 0o700)
 			w.edit(t, "  signer \"cfssl\" {", "  signer \"command\" {\n    authorities = [\"etcd\"]\n    command     = [\"office/sign.sh\", \"365\"]\n  }\n\n  signer \"cfssl\" {")
-			// The certificates stay valid. Only the copy of pki/ changes: it loses the key.
+			// The certificates stay valid. The only change is that the key is removed from the copy
+			// of pki/.
 			if got := changed(w.apply(t, "-passphrase-file", "passphrase").stdout); len(got) != 1 || !strings.Contains(got[0], "pki-copy") {
 				t.Errorf("changed: %v", got)
 			}

@@ -68,7 +68,7 @@ func (a asked) String() string {
 }
 
 // from sends requests to an address until the returned function is called. It runs on the given
-// machine, or on the operator's side if machine is "".
+// machine, or on the simulated workstation if machine is "".
 func (p asker) from(t *testing.T, what, machine, name, address string) func() asked {
 	t.Helper()
 	var client *exec.Cmd
@@ -135,7 +135,7 @@ func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 			t.Logf("%s: in flight, begun %.3f s before: %s", a.what, cut.Sub(l.begun).Seconds(), l.cause)
 		}
 	}
-	if inFlight > 3 { // one server's share of a second of requests
+	if inFlight > 3 { // one second of requests, divided among three servers
 		t.Errorf("%s: %d requests were in flight", a.what, inFlight)
 	}
 }

@@ -34,8 +34,8 @@ func TestAvailabilityVirtualAddress(t *testing.T) {
 	tell(t, []chapter{
 		{"installed", func(t *testing.T) {
 			t.Logf("installed: %.1f s", w.apply(t).elapsed.Seconds())
-			// If both start together, the first in the list gets the virtual IP. Otherwise the host
-			// that started first keeps it.
+			// If both hosts start at the same time, the first host in the list gets the virtual IP.
+			// Otherwise the host that started first keeps the virtual IP.
 			if one = w.whoHolds(t); !slices.Contains(balancers, one) {
 				t.Fatalf("%q have the address", one)
 			}
@@ -189,8 +189,8 @@ func (w *world) stays(t *testing.T, host string) {
 	}
 }
 
-// losesPower cuts the power of the virtual IP's holder while clients send requests and watch
-// through it. It then restarts the host.
+// losesPower cuts the power of the host that has the virtual IP, and then restarts the host.
+// Meanwhile clients send requests and run a watch through the virtual IP.
 func (w *world) losesPower(t *testing.T, host, other string) {
 	w.holds(t, host)
 	ended, watched := w.poll(t, "without "+host, sharedAddress+":8443", "/readyz"), w.watchThrough(t, sharedAddress+":8443")
@@ -282,8 +282,8 @@ func (w *world) watchThrough(t *testing.T, address string) func() time.Duration 
 	}
 }
 
-// refuses adds an invalid file to nginx's configuration that kinstall does not manage, so that
-// nginx rejects every configuration change.
+// refuses makes nginx reject every configuration change. It adds an invalid configuration file that
+// kinstall does not manage.
 func (w *world) refuses(t *testing.T) {
 	const config = "/etc/nginx/stream.d/kinstall.conf"
 	on := "emei"

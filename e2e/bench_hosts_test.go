@@ -41,10 +41,10 @@ func TestBenchmarkWorker(t *testing.T) {
 	t.Log(seen)
 }
 
-// switchPort is the interface that connects the operator's side to the lab's network.
+// switchPort is the interface that connects the simulated workstation to the lab's network.
 const switchPort = "br0"
 
-// sent is how many bytes the operator's side has sent to the machines so far.
+// sent returns the number of bytes that the simulated workstation has sent to the machines.
 func (w *world) sent(t *testing.T) int64 {
 	t.Helper()
 	var links []struct {

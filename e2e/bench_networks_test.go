@@ -55,7 +55,7 @@ const (
 
 var streamWorkload = onEachNode("stream", `[stream, serve, ":7777"]`)
 
-// measureNetwork builds a cluster of two hosts, and measures from the first.
+// measureNetwork builds a cluster of two hosts, and runs the measurements from the first host.
 func measureNetwork(t *testing.T, network networkCase, stream string) (pods, hosts way) {
 	w := networkWorld(t, "e2e-bench", network.block)
 	_, two := w.without(t, "lushan")
@@ -118,7 +118,7 @@ func readWay(t *testing.T, printed string) way {
 	return way{numbers[0], numbers[1], numbers[2]}
 }
 
-// medianWay is the median of each figure.
+// medianWay returns the median of each measured value.
 func medianWay(rounds []way) way {
 	median := func(figure func(way) float64) float64 {
 		var all []float64

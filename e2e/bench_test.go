@@ -66,7 +66,7 @@ func TestBenchmarkInstall(t *testing.T) {
 		seconds(noop.elapsed), report.Connections, report.Execs)
 }
 
-// lastReport is the report at the end of what apply -json printed.
+// lastReport parses the report at the end of the output of apply -json.
 func lastReport(t *testing.T, printed string) (report struct{ Connections, Execs int }) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(printed), "\n")

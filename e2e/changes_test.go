@@ -26,9 +26,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// TestChanges tests rolling updates on a running cluster. A change goes to one member first, must
-// pass its health check before the next member, and is rolled back if it fails. The subtests are
-// independent and share one cluster.
+// TestChanges tests rolling updates on a running cluster. A change is applied to one member first.
+// That member must pass its health check before the next member is changed; otherwise the change is
+// rolled back. The subtests are independent and share one cluster.
 func TestChanges(t *testing.T) {
 	partOf(t, "changes")
 	w := newWorld(t, "e2e-changes", kubernetes("cluster")...)
@@ -62,7 +62,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// background is a kinstall process, or another program on the operator's side, that runs
+// background is a kinstall process, or another program on the simulated workstation, that runs
 // concurrently with the test.
 type background struct {
 	*exec.Cmd
@@ -162,7 +162,8 @@ func hasText(file, text string) string {
 	return fmt.Sprintf("{ mapfile -t lines <%s; } 2>/dev/null && [[ ${lines[*]} == *'%s'* ]]", file, text)
 }
 
-// killedInstallation installs a cluster on fresh machines, and kills kinstall twice on the way.
+// killedInstallation installs a cluster on fresh machines, and kills kinstall twice during the
+// installation.
 func killedInstallation(t *testing.T, w *world) {
 	t.Helper()
 	begin := time.Now()
@@ -176,8 +177,8 @@ func killedInstallation(t *testing.T, w *world) {
 	r := w.apply(t, "-lock-timeout", "2m")
 	t.Logf("first installation: the third apply took %s; in all %s", r.elapsed.Round(100*time.Millisecond), time.Since(begin).Round(100*time.Millisecond))
 	for _, host := range nodes {
-		// A later upload removes a killed run's temporary files only after a day, when they can no
-		// longer belong to a running apply.
+		// kinstall removes a killed run's temporary files only after a day, when they can no longer
+		// belong to a running apply. Remove them here.
 		w.ssh(t, host, "rm -rf /var/tmp/kinstall.*")
 	}
 	soundCluster(t, w)
@@ -263,8 +264,8 @@ func restarted(before, now map[string]string) []string {
 // brokenChange is a change that its component rejects.
 type brokenChange struct {
 	name     string // the component's name
-	old, new string // in the inventory
-	says     string // the cause
+	old, new string // the text to replace in the inventory, and its replacement
+	says     string // the expected cause in the error
 	hint     string
 }
 
@@ -284,8 +285,8 @@ func brokenChanges() []brokenChange {
 	}
 }
 
-// takenBack applies broken changes one after the other. Each must touch only one machine, and be
-// rolled back there.
+// takenBack applies broken changes one after the other. Each change must affect only one machine,
+// and must be rolled back on that machine.
 func takenBack(t *testing.T, w *world, changes ...brokenChange) {
 	good, err := os.ReadFile(w.inventory)
 	if err != nil {
@@ -318,8 +319,9 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 	}
 	touched := restarted(before, processes(t, w))
 	if program == "kube-apiserver" {
-		// Draining the API server reloads nginx, which replaces its workers. A leader on that host
-		// may also restart, because it was without the API server for longer than its lease.
+		// Draining the API server reloads nginx, which replaces its workers. A leading controller
+		// manager or scheduler on that host may also restart, because it could not renew its lease
+		// in time.
 		host := ""
 		if i := slices.IndexFunc(touched, func(process string) bool { return strings.HasSuffix(process, " "+program) }); i >= 0 {
 			host = strings.TrimSuffix(touched[i], " "+program)
@@ -344,9 +346,10 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 	t.Logf("%s: refused and taken back in %s, touched %v; a plan says so after %s", program, r.elapsed.Round(100*time.Millisecond), touched, took.Round(100*time.Millisecond))
 }
 
-// brokenBalancer changes a load balancer's port in three ways that fail: a user's file prevents
-// nginx from reloading; a firewall blocks the new port; or another process has the port. nginx does
-// not report the last case, so the plan must.
+// brokenBalancer changes a load balancer's port, and makes the change fail in three ways:
+//   - A user's file prevents nginx from reloading.
+//   - A firewall blocks the new port.
+//   - Another process uses the port. nginx does not report this, so the plan must.
 func brokenBalancer(t *testing.T, w *world) {
 	const broken = "/etc/nginx/modules-enabled/99-of-the-user.conf"
 	good, err := os.ReadFile(w.inventory)

@@ -25,8 +25,8 @@ var (
 	addresses = map[string]string{"shaolin": "10.88.0.11", "wudang": "10.88.0.12", "emei": "10.88.0.13", "huashan": "10.88.0.14"}
 )
 
-// TestCluster follows one cluster from fresh machines onward. Each part builds on the earlier ones.
-// One machine runs Debian 13, and the others Debian 12.
+// TestCluster installs a cluster on fresh machines and then changes it. Each subtest depends on the
+// earlier subtests. One machine runs Debian 13, and the others run Debian 12.
 func TestCluster(t *testing.T) {
 	w := newMixedWorld(t, "e2e", map[string]string{"huashan": "trixie"}, kubernetes("cluster")...)
 	told := func(chapter func(*testing.T, *world)) func(*testing.T) {
@@ -53,8 +53,8 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// listing is every path of a machine that kinstall could have touched, with
-// modification times.
+// listing is a command that prints every path that kinstall could have changed on a machine, with
+// its modification time.
 const listing = `find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /var/log -o -path /tmp -o -path /var/tmp \) -prune -o -printf '%p %m %u %s %T@\n' 2>/dev/null | sort; ls -A /tmp /var/tmp`
 
 func planChangesNothing(t *testing.T, w *world) {
@@ -420,7 +420,7 @@ func moveBalancer(t *testing.T, w *world) {
 	if left := w.ssh(t, "emei", "ls /etc/nginx/stream.d /etc/nginx/modules-enabled | grep kinstall || true; systemctl is-active nginx || true"); left != "inactive" {
 		t.Errorf("the load balancer is still on emei: %s", left)
 	}
-	w.kubeconfig = "" // the old one points to emei
+	w.kubeconfig = "" // the old kubeconfig points to emei
 	for _, node := range nodes {
 		if r := w.kubectl(t, "get", "node", node, "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`); r.stdout != "True" {
 			t.Errorf("%s is not Ready: %s", node, r)
@@ -447,7 +447,7 @@ func moveBalancer(t *testing.T, w *world) {
 // other instances become leaders, and pods keep running. After power returns, the node recovers by
 // itself with all data written before and during the outage.
 func powerCut(t *testing.T, w *world) {
-	replicas := 4 // the count after moveBalancer
+	replicas := 4 // the number of replicas after moveBalancer
 	for _, host := range masters {
 		survivor := masters[(slices.Index(masters, host)+1)%len(masters)]
 		before, meanwhile := "before-"+host, "without-"+host
@@ -548,7 +548,7 @@ func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	return ""
 }
 
-// after reports whether an RFC 3339 time from the API is later than than.
+// after reports whether written, an RFC 3339 time from the API, is later than the other time.
 func after(written string, than time.Time) bool {
 	at, err := time.Parse(time.RFC3339, written)
 	return err == nil && at.After(than)

@@ -41,13 +41,13 @@ const (
 	operatorElsewhere = "10.77.5.1"
 
 	goodSubnet = `pod_subnet = "10.77.20.0/24"`
-	badSubnet  = `pod_subnet = "10.77.5.0/24"` // for songshan, so that taishan routes its replies to kinstall there
+	badSubnet  = `pod_subnet = "10.77.5.0/24"` // if songshan gets this subnet, taishan routes replies for kinstall to songshan
 
-	// undoing lists the traces of an automatic rollback on taishan.
+	// undoing is a command that lists the leftovers of an automatic rollback on taishan.
 	undoing = `ls /var/lib/kinstall/revert/*/armed /var/lib/kinstall/revert/*/reverting /etc/systemd/system/kinstall-revert.service /etc/systemd/system/sysinit.target.wants/kinstall-revert.service 2>/dev/null; systemctl list-units --no-legend --state=active,activating,failed 'kinstall-revert*'`
 )
 
-// moveOperator gives the operator's side an address in another network.
+// moveOperator gives the simulated workstation an address in another network.
 func (s confirmStory) moveOperator(t *testing.T) {
 	t.Helper()
 	for _, command := range [][]string{
@@ -118,7 +118,7 @@ func (s confirmStory) route(t *testing.T) {
 	s.unchanged(t)
 }
 
-// reachable tells whether taishan can be dialled within a second.
+// reachable returns an error if a connection to taishan can't be opened within a second.
 func (s confirmStory) reachable(t *testing.T) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -167,7 +167,7 @@ func (s confirmStory) crash(t *testing.T) {
 }
 
 // rule tests a firewall rule that no inventory can express. It builds the delta directly, and runs
-// the executor on the operator's side.
+// the executor on the simulated workstation.
 func (s confirmStory) rule(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
@@ -181,8 +181,7 @@ func (s confirmStory) rule(t *testing.T) {
 	}
 }
 
-// TestDropPort22 is a part of TestChangesConfirm, run on the operator's side of
-// the lab.
+// TestDropPort22 is a part of TestChangesConfirm, run on the simulated workstation.
 func TestDropPort22(t *testing.T) {
 	path := os.Getenv("KINSTALL_CONFIRM_INVENTORY")
 	if path == "" {
@@ -209,7 +208,8 @@ func TestDropPort22(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Plan.Diff would treat everything else on the host as an orphan.
+	// Build the delta by hand, because Plan.Diff would treat all other resources on the host as
+	// orphans.
 	delta := &plan.Delta{Plan: p, Observed: observed, Items: []plan.Item{
 		{Step: &p.Steps[0], Change: &resource.Change{Action: resource.Create}},
 	}}

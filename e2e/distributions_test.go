@@ -166,7 +166,7 @@ func (w *world) balancersAnswer(t *testing.T) {
 	}
 }
 
-// dial connects from the operator's side of the lab and hangs up.
+// dial opens a connection from the simulated workstation and closes it.
 func (w *world) dial(t *testing.T, address string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // ufw drops packets silently

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// TestDocker tests hosts with Docker and no Kubernetes. Containers must reach each other by address
-// through every change to the hosts. Each part builds on the earlier ones.
+// TestDocker tests hosts with Docker and no Kubernetes. After every change to the hosts, containers
+// must still reach each other by address. Each subtest depends on the earlier subtests.
 func TestDocker(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-docker", "testdata/docker.hcl", operatorPart)
@@ -107,7 +107,7 @@ func TestDockerFlannel(t *testing.T) {
 
 const (
 	flannelBlock = "network \"flannel\" {\n  store = \"etcd\"\n}"
-	aloneRole    = "roles          = [\"container\"]\n  pod_subnet     = \"10.1.10.0/24\"" // taishan's
+	aloneRole    = "roles          = [\"container\"]\n  pod_subnet     = \"10.1.10.0/24\"" // in taishan's host block
 	memberRole   = "roles          = [\"container\", \"etcd\"]\n  pod_subnet     = \"10.1.10.0/24\""
 )
 
@@ -221,7 +221,7 @@ type dockerStory struct {
 
 func (s *dockerStory) hosts() []string { return slices.Sorted(maps.Keys(s.subnets)) }
 
-// gateway is the first address of a subnet, docker0's.
+// gateway returns the first address of a subnet, which is the address of docker0.
 func gateway(subnet string) string { return strings.TrimSuffix(subnet, "0/24") + "1" }
 
 // server starts the container that every host runs. It serves 50 MB of data, their digest, and the
@@ -330,7 +330,7 @@ func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	}
 }
 
-// daemons fingerprints dockerd and the containers.
+// daemons returns values that change when dockerd or a container restarts.
 func (s *dockerStory) daemons(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -430,8 +430,8 @@ func (s *dockerStory) otherSubnet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A setting that Docker rejects is rolled back on the first host and reaches no other. The
-	// containers keep running.
+	// A setting that Docker rejects is rolled back on the first host, and is not applied to the
+	// other hosts. The containers keep running.
 	before := s.daemons(t)
 	s.edit(t, "cgroup_driver", "settings = { \"no-such-setting\" = true }\n  cgroup_driver")
 	r := s.run(t, "apply", "-yes", s.inventory)
@@ -550,7 +550,7 @@ func (s *dockerStory) hostRemoved(t *testing.T) {
 	s.reach(t, false)
 	authorities := "pki"
 	if s.unit == "flanneld.service" {
-		authorities = "pki/[^e]*" // all but etcd's
+		authorities = "pki/[^e]*" // all files except those of the etcd CA
 	}
 	if entries, err := filepath.Glob(filepath.Join(s.dir, authorities)); err != nil || len(entries) > 0 {
 		t.Errorf("authorities without Kubernetes: %v %v", entries, err)

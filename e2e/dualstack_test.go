@@ -114,7 +114,7 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 	w.unchanged(t)
 }
 
-// plannedAddresses is the address plan by host.
+// plannedAddresses returns the address plan by host.
 func plannedAddresses(t *testing.T, w *world) map[string]plan.AddressRow {
 	t.Helper()
 	var document struct{ Addresses []plan.AddressRow }
@@ -155,7 +155,8 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 	t.Helper()
 	pods := map[string]string{}             // names by host
 	addresses := map[string][2]netip.Addr{} // pod addresses by host
-	// Read the addresses inside the pods, because the API is stale for a while after a reboot.
+	// Read the addresses inside the pods, because the API reports old addresses for a while after a
+	// reboot.
 	eventually(t, 2*time.Minute, "a pod on each machine", func() string {
 		for host, p := range podsByNode(t, w, "noise") {
 			pods[host] = p.name
@@ -193,7 +194,7 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 		}
 		noise[host] = strings.Fields(w.mustKubectl(t, "exec", pods[host], "--", "sha256sum", "/www/noise"))[0]
 	}
-	// Full-size packets must pass without fragmentation. Smaller ones would not test the MTU.
+	// Full-size packets must pass without fragmentation. Smaller packets would not test the MTU.
 	for from := range rows {
 		for to := range rows {
 			if from == to {

@@ -12,8 +12,8 @@ import (
 )
 
 // TestEarlierVersions installs clusters with earlier versions of kinstall and their inventories.
-// The current version must take each over in one apply, and a second apply must change nothing. The
-// test needs the Git history.
+// The current version must take over each cluster in one apply, and a second apply must change
+// nothing. The test needs the Git history.
 func TestEarlierVersions(t *testing.T) {
 	partOf(t, "earlier")
 	for _, version := range []struct {

@@ -199,7 +199,7 @@ func TestEncryption(t *testing.T) {
 				b.kill(t)
 				t.Logf("killed after %s", took.Round(100*time.Millisecond))
 				hide(t, 10)
-				for range 3 { // whichever API server writes them
+				for range 3 { // write several batches, because either API server may handle them
 					hide(t, 5)
 				}
 				if under, others := lie(t, ""); under > 0 {

@@ -35,7 +35,7 @@ func TestExamples(t *testing.T) {
 		files = append(files, found...)
 	}
 	for _, file := range files {
-		if strings.HasSuffix(file, ".lock.hcl") { // left by someone who ran the example
+		if strings.HasSuffix(file, ".lock.hcl") { // a lock file from an earlier run of the example
 			continue
 		}
 		name := strings.TrimSuffix(filepath.Base(file), ".hcl")

@@ -16,7 +16,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// TestFailures checks the messages for common failures, and that they leave nothing half written.
+// TestFailures checks the messages for common failures, and checks that no failure leaves a partly
+// written file.
 func TestFailures(t *testing.T) {
 	w := newWorld(t, "e2e-fail", kubernetes("single")...)
 	good, err := os.ReadFile(w.inventory)
@@ -78,7 +79,7 @@ func brokenHCL(t *testing.T, w *world) {
 }
 
 func wrongHostKey(t *testing.T, w *world) {
-	// The key of another machine: what an impostor would present.
+	// Generate a different host key, such as an impostor would present.
 	key := strings.Fields(w.ssh(t, "taishan", "ssh-keygen -q -t ed25519 -N '' -f /tmp/k <<< y >/dev/null; cat /tmp/k.pub; rm /tmp/k /tmp/k.pub"))
 	known := filepath.Join(w.dir, "wrong_hosts")
 	if err := os.WriteFile(known, []byte("10.89.0.11 "+key[0]+" "+key[1]+"\n"), 0o600); err != nil {
@@ -169,7 +170,7 @@ func truncatedArtifact(t *testing.T, w *world) {
 	}
 }
 
-// etcdArchive is etcd's release in a mirror.
+// etcdArchive returns the path of etcd's release archive in a mirror.
 func etcdArchive(t *testing.T, mirror string) string {
 	t.Helper()
 	matches, err := filepath.Glob(filepath.Join(mirror, "github.com/etcd-io/etcd/releases/download/v"+components.Default().Etcd+"/etcd-*.tar.gz"))
@@ -179,7 +180,7 @@ func etcdArchive(t *testing.T, mirror string) string {
 	return matches[0]
 }
 
-// digest is a file's SHA-256 in hex.
+// digest returns a file's SHA-256 in hex.
 func digest(t *testing.T, file string) string {
 	t.Helper()
 	content, err := os.ReadFile(file)
@@ -226,7 +227,7 @@ func locked(t *testing.T, w *world) {
 	}
 }
 
-// afterwards applies the good inventory after all these failures.
+// afterwards applies the valid inventory after the failure tests have run.
 func afterwards(t *testing.T, w *world) {
 	var state fact.State
 	if err := json.Unmarshal([]byte(w.ssh(t, "taishan", "cat "+fact.StatePath)), &state); err != nil {

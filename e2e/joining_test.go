@@ -13,9 +13,9 @@ host "hengshan" {
 }
 `
 
-// Settings for the kubelet block. With planned, kinstall renews the kubelets' certificates. With
-// renewed, kubelets also renew their serving certificates; they renew their client certificates by
-// default.
+// Settings for the kubelet block. With the setting planned, kinstall renews the kubelets'
+// certificates. With the setting renewed, kubelets renew their own serving certificates, in
+// addition to the client certificates that they renew by default.
 const (
 	planned = "  certificates = \"planned\"\n"
 	renewed = "  serving_certificates = \"requested\"\n"
@@ -137,7 +137,7 @@ cd /root
 openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout /dev/null -subj "`+c.subject+`" -addext "subjectAltName=`+c.alternatives+`" -out request.pem 2>/dev/null
 printf '{"apiVersion":"certificates.k8s.io/v1","kind":"CertificateSigningRequest","metadata":{"name":"foreign-`+c.name+`"},"spec":{"signerName":"kubernetes.io/kubelet-serving","usages":["digital signature","server auth"],"request":"%s"}}' "$(base64 -w 0 request.pem)" > request.json
 curl -sS --cacert /etc/kubernetes/pki/ca.crt --cert `+currentCertificate+` --key `+currentCertificate+` -H 'Content-Type: application/json' -d @request.json https://10.89.0.11:6443/apis/certificates.k8s.io/v1/certificatesigningrequests`)
-				if c.says == "" { // the API server itself rejects it (NodeRestriction)
+				if c.says == "" { // the API server itself rejects the CSR (NodeRestriction)
 					if !strings.Contains(said, "can only create a node CSR with CN=system:node:hengshan") {
 						t.Errorf("a foreign %s: %s", c.name, said)
 					}

@@ -32,14 +32,14 @@ import (
 // judge is a real program that validates files rendered by kinstall.
 type judge struct {
 	program string
-	// reads lists the files that the program gets together. Directories end with a slash. Hosts
-	// without the first entry are skipped.
+	// reads lists the files that the program validates together. Directories end with a slash.
+	// Hosts that lack the first entry are skipped.
 	reads []string
 	// ask returns the shell script that runs the validation.
 	ask func(files map[string]string) string
-	// last is the expected error of a program that has no validation mode. Such a program is
-	// started without something that it needs only after reading its configuration. It is "" for a
-	// program that exits with 0.
+	// last is the expected error of a program that has no validation mode. The test makes such a
+	// program fail right after it has read its configuration, for example with a missing file. last
+	// is "" for a program that exits with 0.
 	last string
 	// never is the warning that the program prints when it tolerates a mistake.
 	never string
@@ -87,7 +87,7 @@ func judges() []judge {
 			ask: askAPIServer, last: "unable to read admission control configuration"},
 		{program: "kube-controller-manager", reads: []string{manifests + "kube-controller-manager.yaml"}, ask: askPod("--kubeconfig=/missing"), last: "/missing: no such file"},
 		{program: "kube-scheduler", reads: []string{manifests + "kube-scheduler.yaml"}, ask: askPod(), last: `scheduler\.conf: no such file`},
-		// These accept unknown fields with a warning.
+		// The kubelet and kube-proxy accept unknown fields with a warning.
 		{program: "kubelet", reads: []string{"/var/lib/kubelet/config.yaml", unitDirectory + "kubelet.service"},
 			ask: askKubelet, last: "/missing: no such file", never: "strict decoding"},
 		{program: "kube-proxy", reads: []string{"/var/lib/kube-proxy/config.yaml", unitDirectory + "kube-proxy.service"},
@@ -114,7 +114,7 @@ func unjudged() map[string]string {
 	}
 }
 
-// Paths that several judges read.
+// Paths that several validators read.
 const (
 	unitDirectory    = "/etc/systemd/system/"
 	scripts          = "/usr/local/lib/kinstall/"
@@ -239,7 +239,7 @@ func TestJudges(t *testing.T) {
 	t.Run("a refusal says why", func(t *testing.T) { w.refusals(t, hosts) })
 }
 
-// isShown reports whether the judge reads a file.
+// isShown reports whether j validates the file at path.
 func (j judge) isShown(path string) bool {
 	return slices.ContainsFunc(j.reads, func(read string) bool {
 		return path == read || strings.HasSuffix(read, "/") && strings.HasPrefix(path, read)
@@ -315,7 +315,8 @@ type answer struct {
 	said string
 }
 
-// show runs a judge on each distinct set of files, ignoring differences in numbers and host names.
+// show runs the validator j on each distinct set of files. Differences in numbers and host names
+// are ignored.
 func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 	t.Helper()
 	var asked []string // hosts
@@ -386,7 +387,7 @@ func (w *world) send(t *testing.T, command string, input io.Reader) string {
 	return stdout.String()
 }
 
-// tarOf is an archive of files by path.
+// tarOf returns a tar archive of the files, which are keyed by path.
 func tarOf(t *testing.T, files map[string][]byte) io.Reader {
 	t.Helper()
 	var archive bytes.Buffer
@@ -410,8 +411,8 @@ func tarOf(t *testing.T, files map[string][]byte) io.Reader {
 	return &archive
 }
 
-// credentials returns a certificate or key for every path that the files reference, because
-// programs read those before they validate the rest.
+// credentials returns a certificate or key for every path that the files reference. Programs read
+// these credentials before they validate the rest of their configuration.
 func credentials(t *testing.T, authority *office, hosts []rendered) map[string][]byte {
 	t.Helper()
 	public, err := x509.MarshalPKIXPublicKey(authority.key.Public())

@@ -33,7 +33,7 @@ func (w *world) example(t *testing.T, page, words string) string {
 	return found
 }
 
-// with applies some inventory blocks, runs the check works, and removes the blocks again.
+// with adds blocks to the inventory, applies them, calls works, and removes the blocks again.
 func (w *world) with(t *testing.T, blocks string, works func()) {
 	t.Helper()
 	w.edit(t, routesBlock, routesBlock+"\n"+blocks)

@@ -60,7 +60,7 @@ func newMembers(t *testing.T, name string, parts ...string) *members {
 
 var rolesOf = regexp.MustCompile(`(?s)host "(\w+)" \{.*?roles   = \[([^]]*)\]`)
 
-// become gives the role `etcd` to some hosts, and takes it from the others.
+// become gives the role `etcd` to the named hosts, and removes it from all other hosts.
 func (m *members) become(t *testing.T, names ...string) {
 	t.Helper()
 	content, err := os.ReadFile(m.inventory)
@@ -143,8 +143,7 @@ func (m *members) settled(t *testing.T, names ...string) {
 	m.mu.Unlock()
 }
 
-// change makes exactly these hosts the members. Those that stay are not
-// restarted.
+// change makes exactly these hosts the etcd members. The members that remain are not restarted.
 func (m *members) change(t *testing.T, names ...string) {
 	t.Helper()
 	before := m.pids(t)
@@ -189,8 +188,8 @@ func (m *members) even(t *testing.T) {
 	}
 }
 
-// killed starts an apply for each moment, and kills it when that etcdctl command succeeds on the
-// machine. It then runs a complete apply.
+// killed starts an apply for each etcdctl command in moments, and kills the apply as soon as that
+// command succeeds on the machine. It then runs a complete apply.
 func (m *members) killed(t *testing.T, on string, moments ...string) {
 	t.Helper()
 	for _, moment := range moments {

@@ -46,7 +46,7 @@ func namesForPods(t *testing.T, w *world) {
 	})
 }
 
-// nameServer starts a DNS server for some names on the operator's side of the lab.
+// nameServer starts a DNS server for some names on the simulated workstation.
 func (w *world) nameServer(t *testing.T, names map[string]string) (address string) {
 	t.Helper()
 	conn, err := w.lab.ListenPacket("udp4", outside+":0")

@@ -91,7 +91,7 @@ func networkWorld(t *testing.T, lab, block string) *world {
 // 5737). It has no route to pods.
 const outside = "192.0.2.1"
 
-// serveOutside starts a server on the operator's side of the lab that returns the client's address.
+// serveOutside starts a server on the simulated workstation that returns the client's address.
 func (w *world) serveOutside(t *testing.T) {
 	t.Helper()
 	if r := w.exec(t, "ip", "address", "replace", outside+"/32", "dev", "lo"); r.code != 0 {
@@ -151,12 +151,12 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.create(t, networkWorkload)
 	reach(t, w, network.mtu)
 
-	// Add a host. On the other hosts, only the entries about it change.
+	// Add a host. On the other hosts, only the entries for the new host change.
 	subnets, pods := podCIDRs(t, w), podsByNode(t, w, "noise")
 	w.write(t, three)
 	touched := map[string][]string{}
 	for _, line := range changed(w.run(t, "plan", "-verbose", w.inventory).stdout) {
-		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") { // pki-copy changes because it contains the lock file
+		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") { // ignore pki-copy, which changes because it contains the lock file
 			touched[host] = append(touched[host], change)
 		}
 	}
@@ -220,7 +220,7 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.unchanged(t)
 }
 
-// without returns the current inventory, and the inventory without a host.
+// without returns the current inventory, and the same inventory without the given host.
 func (w *world) without(t *testing.T, host string) (all, rest string) {
 	t.Helper()
 	content, err := os.ReadFile(w.inventory)
@@ -268,7 +268,7 @@ func inTheWay(t *testing.T, w *world) {
 	if r.code != 1 {
 		t.Errorf("things are in the way, and the exit code is %d", r.code)
 	}
-	problems, _, _ := strings.Cut(r.stdout, "\n# risks") // the beginning of the plan
+	problems, _, _ := strings.Cut(r.stdout, "\n# risks") // problems are listed before the risks
 	for _, want := range []string{
 		"UDP port 8472, which flannel needs, is taken by socat",
 		"virbr7 has the address 10.244.9.1/24, which is of the pod network 10.244.0.0/16",
@@ -333,7 +333,8 @@ func reach(t *testing.T, w *world, mtu string) {
 	subnets := podCIDRs(t, w)
 	hosts := slices.Sorted(maps.Keys(subnets))
 	var pods map[string]pod
-	// Read the addresses inside the pods, because the API is stale for a while after a reboot.
+	// Read the addresses inside the pods, because the API reports old addresses for a while after a
+	// reboot.
 	eventually(t, 2*time.Minute, "a pod on each node", func() string {
 		pods = podsByNode(t, w, "noise")
 		for _, host := range hosts {

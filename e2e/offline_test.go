@@ -106,7 +106,7 @@ func TestLargeSite(t *testing.T) {
 	w.edit(t, "artifacts {", "artifacts {\nmirror_hosts = [\"host-0\"]")
 	w.mustRun(t, "bundle", w.inventory, "-out", "site")
 	var oneHost int64
-	if err := filepath.Walk(w.dir, func(_ string, info fs.FileInfo, err error) error { // includes the toolbox
+	if err := filepath.Walk(w.dir, func(_ string, info fs.FileInfo, err error) error { // the total size includes the toolbox image
 		if err == nil && !info.IsDir() {
 			oneHost += info.Size()
 		}

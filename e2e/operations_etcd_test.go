@@ -15,7 +15,8 @@ import (
 
 const (
 	etcdTestCtl = "etcdctl --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /etc/kubernetes/pki/etcd/backup-client.crt --key /etc/kubernetes/pki/etcd/backup-client.key --endpoints https://127.0.0.1:2379 "
-	// etcdTestBackup runs a scheduled backup. systemd limits how often a unit may start.
+	// etcdTestBackup runs a scheduled backup. It resets the unit first, because systemd limits how
+	// often a unit may start.
 	etcdTestBackup = "systemctl reset-failed kinstall-backup 2>/dev/null; systemctl start kinstall-backup"
 )
 
@@ -56,7 +57,8 @@ func TestOperationsEtcdData(t *testing.T) {
 		{"an empty cluster overtakes the snapshot", func(t *testing.T) {
 			kept := w.ssh(t, host, "ls /var/lib/etcd-backups")
 			w.ssh(t, host, "systemctl stop etcd; mv /var/lib/etcd/member /root/good; touch /run/kinstall-etcd-bootstrap; systemctl start etcd")
-			// A restore of the empty database raises its revision faster than writes would.
+			// Raise the revision of the empty database with a restore, which is faster than writing
+			// to it.
 			w.ssh(t, host, etcdTestCtl+`snapshot save /root/empty.db && systemctl stop etcd && . /etc/etcd/bootstrap.env &&
 etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 100000 --mark-compacted --name `+host+` \
 	--initial-cluster $ETCD_INITIAL_CLUSTER --initial-cluster-token $ETCD_INITIAL_CLUSTER_TOKEN --initial-advertise-peer-urls ${ETCD_INITIAL_CLUSTER#*=} && chown -R etcd: /root/empty`)
@@ -89,8 +91,9 @@ etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 1
 	})
 }
 
-// TestOperationsEtcdMember damages one of three members, then all of them, and checks that
-// the guard does not hinder the changes that kinstall makes on purpose.
+// TestOperationsEtcdMember damages one of three members, and then all of them. It also checks that
+// etcd-guard.sh, which keeps etcd from starting without its data, does not block kinstall's own
+// changes.
 func TestOperationsEtcdMember(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-etcd-member", "testdata/etcd.hcl", operatorPart, containersPart)
@@ -121,7 +124,8 @@ func TestOperationsEtcdMember(t *testing.T) {
 			w.unchanged(t)
 		}},
 		{"one member is rolled back", func(t *testing.T) {
-			// This restart also makes another member the leader, which tracks emei's progress.
+			// This restart also makes another member the leader. The leader remembers how much of
+			// the log emei has.
 			w.ssh(t, "emei", "systemctl stop etcd; cp -a /var/lib/etcd/member /root/early; systemctl start etcd")
 			w.ssh(t, "emei", "for i in $(seq 20); do "+etcdTestCtl+"put precious yes; done; "+etcdTestCtl+"get precious")
 			w.ssh(t, "emei", "systemctl stop etcd; rm -r /var/lib/etcd/member; cp -a /root/early /var/lib/etcd/member; systemctl start --no-block etcd")
@@ -212,8 +216,8 @@ func (w *world) etcdHealthy(t *testing.T) {
 	})
 }
 
-// etcdApplyFails expects that apply refuses to run or fails, and gives the texts as the
-// reason. It returns the plan that apply printed.
+// etcdApplyFails expects that apply refuses to run or fails, and that the reason contains the
+// texts. It returns the plan that apply printed.
 func (w *world) etcdApplyFails(t *testing.T, texts ...string) string {
 	t.Helper()
 	r := w.run(t, "apply", "-yes", w.inventory)
@@ -244,7 +248,7 @@ func (w *world) etcdRestoreAsHinted(t *testing.T, host, hint string) {
 	w.mustRun(t, append(strings.Fields(etcdCommand(t, hint, "kinstall restore"))[1:], "-yes")...)
 }
 
-// etcdCommand returns the command in a hint that begins with the prefix.
+// etcdCommand extracts from a hint the command that begins with prefix.
 func etcdCommand(t *testing.T, hint, prefix string) string {
 	t.Helper()
 	match := regexp.MustCompile("`(" + regexp.QuoteMeta(prefix) + "[^`]*)`").FindStringSubmatch(hint)
@@ -254,7 +258,7 @@ func etcdCommand(t *testing.T, hint, prefix string) string {
 	return match[1]
 }
 
-// etcdSays expects the texts in output whose lines may be wrapped.
+// etcdSays checks that the output contains the texts, ignoring line wrapping.
 func etcdSays(t *testing.T, output string, texts ...string) {
 	t.Helper()
 	unwrapped := strings.Join(strings.Fields(output), " ")

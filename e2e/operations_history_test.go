@@ -111,7 +111,7 @@ func TestOperationsHistory(t *testing.T) {
 		historyExpectUndoes(t, w, `host "huashan".labels.zone`)
 		saved := filepath.Join(t.TempDir(), "revert.plan")
 		w.mustRun(t, "plan", "-out", saved, w.inventory)
-		w.apply(t, "-limit", "songshan") // another entry in the history does not make the plan stale
+		w.apply(t, "-limit", "songshan") // a new history entry does not invalidate the saved plan
 		w.mustRun(t, "apply", saved)
 		w.unchanged(t)
 	})

@@ -38,7 +38,8 @@ func recoveryCodeBlocks(page string) string {
 	return code.String()
 }
 
-// TestDisasterRecoveryCommandsAreTested needs no lab.
+// TestDisasterRecoveryCommandsAreTested checks that the tests use every command of
+// docs/guides/disaster-recovery.md. It needs no lab.
 func TestDisasterRecoveryCommandsAreTested(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil {
@@ -82,7 +83,7 @@ func newRecoveryWorld(t *testing.T, name, story string) *world {
 }
 
 // recoveryStep runs a command of docs/guides/disaster-recovery.md and expects an exit code. It adds
-// only the flags that the page gives for scripts, which answer the prompts.
+// only the flags that the page recommends to answer prompts in scripts.
 func (w *world) recoveryStep(t *testing.T, code int, command string) result {
 	t.Helper()
 	if !slices.Contains(recoveryCommands(t), command) {
@@ -118,7 +119,7 @@ func (w *world) recoveryInstall(t *testing.T) {
 {apiVersion: v1, kind: Secret, type: kubernetes.io/service-account-token, metadata: {name: deployer, annotations: {kubernetes.io/service-account.name: default}}}`)
 	w.recoveryToken(t, "")
 	w.recoveryStep(t, 0, `kinstall backup lab.hcl -out wuxia.backup`)
-	snapshot, err := w.lab.SSH(t.Context(), "taishan", `systemctl start kinstall-backup && systemctl start kinstall-backup && cat "$(ls /var/lib/etcd-backups/*.db | tail -1)"`).Output() // the first start may join the timer's
+	snapshot, err := w.lab.SSH(t.Context(), "taishan", `systemctl start kinstall-backup && systemctl start kinstall-backup && cat "$(ls /var/lib/etcd-backups/*.db | tail -1)"`).Output() // start twice: the first call may only wait for a run that the timer started
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +139,7 @@ func (w *world) recoveryToken(t *testing.T, old string) (token string) {
 	return token
 }
 
-// recoveryWorked expects the Secrets of the backup, and a cluster with nothing left to do.
+// recoveryWorked checks that the backup's Secrets exist and that the plan is empty.
 func (w *world) recoveryWorked(t *testing.T) {
 	t.Helper()
 	if got := w.mustKubectl(t, "get", "secrets", "-o", "name"); got != "secret/before\nsecret/deployer" {
@@ -160,7 +161,7 @@ func (w *world) recoveryRefused(t *testing.T, message string) {
 	}
 }
 
-// recoverySays ignores where lines are wrapped.
+// recoverySays checks that the output contains message, ignoring line wrapping.
 func recoverySays(t *testing.T, r result, message string) {
 	t.Helper()
 	if !strings.Contains(strings.Join(strings.Fields(r.stdout+r.stderr), " "), message) {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestOperationsSettings edits settings that can't change freely, and rolls out a kubelet
-// setting that breaks nodes, on a cluster with an external pod network.
+// TestOperationsSettings edits settings whose changes are restricted, and rolls out a kubelet
+// setting that breaks nodes. The cluster has an external pod network.
 func TestOperationsSettings(t *testing.T) {
 	partOf(t, "operations")
 	s := settingsStory{newWorld(t, "e2e-settings", kubernetes("settings")...)}

@@ -36,7 +36,7 @@ func TestOperationsStatus(t *testing.T) {
 	}
 }
 
-// statusOneLine undoes the wrapping of lines.
+// statusOneLine returns the output as one line.
 func statusOneLine(r result) string { return strings.Join(strings.Fields(r.stdout), " ") }
 
 // statusHealthy expects, without waiting, that status and plan find nothing.
@@ -99,13 +99,13 @@ func statusValidatingWebhook(t *testing.T, w *world) {
 	w.create(t, statusWebhook("Validating", ""))
 	defer w.mustKubectl(t, "delete", "validatingwebhookconfiguration", "guard")
 	statusFinds(t, w, "pods can't be created", "pods.guard.example", "default/guard has no ready endpoints", "kubectl edit validatingwebhookconfiguration guard")
-	w.apply(t) // is not blocked, and leaves the user's object alone
+	w.apply(t) // apply is not blocked, and does not change the user's webhook
 }
 
 func statusMutatingWebhook(t *testing.T, w *world) {
 	w.create(t, statusWebhook("Mutating", "namespaceSelector: {matchLabels: {mesh: enabled}}\n  objectSelector: {matchLabels: {sidecar: wanted}}"))
 	defer w.mustKubectl(t, "delete", "mutatingwebhookconfiguration", "guard")
-	w.unchanged(t) // it selects no namespace yet
+	w.unchanged(t) // the webhook selects no namespace yet
 	w.create(t, "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {mesh: enabled}}\n")
 	statusFinds(t, w, "in namespace shop", "MutatingWebhookConfiguration guard")
 }
@@ -219,14 +219,14 @@ func statusSandboxes(t *testing.T, w *world) {
 		w.ssh(t, "worker", "mv /usr/local/sbin/runc.real /usr/local/sbin/runc")
 		wait()
 		w.apply(t)
-		statusHealthy(t, w) // although the events still exist
+		statusHealthy(t, w) // healthy, although the old events still exist
 	}()
 	statusFinds(t, w, "worker: new pods can't start: the sandbox of pod default/stuck fails", "kubectl cordon worker")
 }
 
 func statusImageLayers(t *testing.T, w *world) {
 	w.ssh(t, "worker", "rm -rf /var/lib/containerd/io.containerd.snapshotter.v1.*/snapshots/*")
-	statusFinds(t, w, "worker: new pods can't start: image layers were deleted", "kinstall apply") // before any pod has failed
+	statusFinds(t, w, "worker: new pods can't start: image layers were deleted", "kinstall apply") // reported before any pod has failed
 	wait := statusPod(t, w, "after-layers")
 	t.Logf("apply: %s", w.apply(t))
 	statusHealthy(t, w)

@@ -87,7 +87,7 @@ func TestOperationsTeam(t *testing.T) {
 		unused[block[1]] = true
 	}
 	documented := maps.Clone(unused)
-	// follow runs the shortest block of the page that contains the words.
+	// follow runs the page's shortest code block that contains words.
 	follow := func(t *testing.T, in *world, words string) result {
 		t.Helper()
 		script := ""
@@ -102,7 +102,8 @@ func TestOperationsTeam(t *testing.T) {
 		delete(unused, script)
 		return in.shell(t, script)
 	}
-	// refused expects every command to stop with one message, and the keys on the host to stay.
+	// refused checks that every command stops with one short message, and that the keys on the host
+	// do not change.
 	refused := func(t *testing.T, in *world, want ...string) {
 		t.Helper()
 		const keys = "cd /etc/kubernetes/pki && sha256sum ca.* sa.* etcd/ca.crt front-proxy-ca.crt"

@@ -120,7 +120,7 @@ spec:
     command: [sleep, "3600"]
 `
 
-// operatorAddress returns the address at which the machines reach the operator's side.
+// operatorAddress returns the address at which the machines reach the simulated workstation.
 func operatorAddress(t *testing.T, w *world) string {
 	t.Helper()
 	r := w.exec(t, "ip", "-o", "-4", "address", "show", "dev", "br0", "scope", "global")
@@ -133,7 +133,7 @@ func operatorAddress(t *testing.T, w *world) string {
 	return ""
 }
 
-// witness is a server on the operator's side that records its requests.
+// witness is a server on the simulated workstation that records its requests.
 type witness struct {
 	address string
 
@@ -147,7 +147,7 @@ func (s *witness) calls() []string {
 	return slices.Clone(s.asked)
 }
 
-// serve starts a server on a free port of the operator's side. It uses TLS if there is a
+// serve starts a server on a free port of the simulated workstation. It uses TLS if there is a
 // certificate.
 func serve(t *testing.T, l *lab.Lab, operator string, certificate tls.Certificate, handler http.Handler) *witness {
 	t.Helper()

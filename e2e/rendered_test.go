@@ -101,7 +101,7 @@ func renderedHosts(t *testing.T, authority *office) []rendered {
 func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}
-	operator, err := inventory.ReadFile(operatorPart) // appended as in the other tests
+	operator, err := inventory.ReadFile(operatorPart) // the other tests append this fragment too
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 	return all
 }
 
-// noAuthorities is a pki directory before the first apply.
+// noAuthorities is an empty pki directory, as it is before the first apply.
 type noAuthorities struct{}
 
 func (noAuthorities) Certificate(string) []byte                             { return nil }

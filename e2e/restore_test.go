@@ -75,7 +75,8 @@ func TestRestore(t *testing.T) {
 			create(t, "meanwhile")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
-			// Components that restart twice within fact.Settling count as crashing for that long.
+			// A component that restarts twice within fact.Settling is reported as crashing until
+			// that period has passed.
 			w.settles(t, 2*fact.Settling, "after going back")
 			says(t, 0, "healthy: ")
 			follows(t)

@@ -9,7 +9,7 @@ import (
 )
 
 // TestRotate rotates each CA and the service account key while clients send ten requests per
-// second. It kills kinstall along the way.
+// second. It also kills kinstall during the rotations.
 func TestRotate(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-rotate", kubernetes("hosts")...)

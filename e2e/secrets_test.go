@@ -17,7 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// secretWatch is a running e2e/secretwatch process, on a machine or on the operator's side.
+// secretWatch is a running e2e/secretwatch process, on a machine or on the simulated workstation.
 type secretWatch struct {
 	where  string
 	cmd    *exec.Cmd

@@ -46,8 +46,8 @@ var earlierLives = []struct {
 		"a firewall stands before it: other hosts don't get through to port 10250 (the kubelet)"},
 }
 
-// earlierLife checks that the plan reports each leftover with a command that removes it, and that
-// no problem remains after those commands.
+// earlierLife checks that the plan reports each leftover, together with a command that removes it.
+// After those commands have run, no problem may remain.
 func earlierLife(t *testing.T, w *world) {
 	var want []string
 	for _, life := range earlierLives {
@@ -72,7 +72,7 @@ func earlierLife(t *testing.T, w *world) {
 			w.ssh(t, p.Host, commands)
 		}
 	}
-	// The plan has no complete command for these.
+	// The plan suggests no complete command for these two leftovers.
 	w.ssh(t, "huashan", "nft delete table inet hostfw")
 	w.ssh(t, "emei", "rm /var/lib/kubelet; mkdir /var/lib/kubelet")
 	if problems := w.problems(t); len(problems) > 0 {

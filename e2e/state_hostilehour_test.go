@@ -157,7 +157,7 @@ func passes(t *testing.T, w *world) {
 		if err := w.lab.Cut(t.Context(), "huashan"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(20 * time.Second) // time without the cable
+		time.Sleep(20 * time.Second) // duration of the network outage
 		if err := w.lab.Heal(t.Context(), "huashan"); err != nil {
 			t.Fatal(err)
 		}

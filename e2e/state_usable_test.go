@@ -48,7 +48,7 @@ mount -t tmpfs -o size=100m,mode=750 tmpfs /var/lib/kubelet`)
 	for _, host := range []string{"shaolin", "huashan"} {
 		w.ssh(t, host, "echo 'nameserver 127.0.0.1' >/etc/resolv.conf")
 	}
-	// Preflight checks report both before anything is changed.
+	// Preflight checks report the CNI file and the DNS server before anything is changed.
 	saysSo(t, w, "pods would get the network of /etc/cni/net.d/10-calico.conflist", "asks a name server at 127.0.0.1", "upstreams = [")
 	w.ssh(t, "huashan", "mv /etc/cni/net.d/10-calico.conflist /root/")
 	w.edit(t, "dns {\n", "dns {\n  upstreams = [\"none\"]\n")

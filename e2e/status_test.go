@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestStatus causes a series of faults in a running cluster. Status must report each at the top of
-// the page, and report a healthy cluster after the fix.
+// TestStatus causes a series of faults in a running cluster. Status must report each fault at the
+// top of its output, and report a healthy cluster after the fix.
 func TestStatus(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-status", kubernetes("vip")...)
@@ -22,7 +22,7 @@ func TestStatus(t *testing.T) {
 	w.edit(t, routesBlock, "etcd {\n  args = { \"quota-backend-bytes\" = \"16777216\" }\n}\n\n"+routesBlock)
 	w.apply(t)
 
-	// says waits until the findings at the top of the page contain text. "" means healthy.
+	// says waits until the findings at the top of the status output contain text. "" means healthy.
 	says := func(t *testing.T, text string) {
 		t.Helper()
 		code := 1

@@ -228,7 +228,7 @@ func badVersion(t *testing.T, w *world, mirror, good string) {
 	upgradedTo(t, w, nodesOf(t, w), "v"+components.PreviousKubernetes)
 }
 
-// nodesOf are the names of the cluster's nodes.
+// nodesOf returns the names of the cluster's nodes.
 func nodesOf(t *testing.T, w *world) []string {
 	t.Helper()
 	return strings.Fields(w.mustKubectl(t, "get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"))

@@ -37,7 +37,8 @@ type world struct {
 	hosts      string // file that replaces /etc/hosts for programs; "" for the real one
 }
 
-// preparedDir is the temporary directory of prepared, or "" if prepared has not run.
+// preparedDir is the temporary directory that the function prepared creates. It is "" until that
+// function has run.
 var preparedDir string
 
 // prepared builds the mirror and the kinstall binary once per process. All worlds share them.
@@ -258,7 +259,7 @@ func (w *world) machines(t *testing.T) []lab.Machine {
 	return machines
 }
 
-// result is the output and exit code of a program on the operator's side.
+// result is the output and exit code of a program on the simulated workstation.
 type result struct {
 	stdout, stderr string
 	code           int
@@ -269,7 +270,7 @@ func (r result) String() string {
 	return fmt.Sprintf("exit code %d after %s\n--- stdout\n%s\n--- stderr\n%s", r.code, r.elapsed.Round(time.Millisecond), r.stdout, r.stderr)
 }
 
-// exec runs a program on the operator's side of the lab.
+// exec runs a program on the simulated workstation.
 func (w *world) exec(t *testing.T, argv ...string) result {
 	t.Helper()
 	return w.execContext(t.Context(), t, argv...)
@@ -450,7 +451,7 @@ func changed(printed string) []string {
 	return all
 }
 
-// chapter is a subtest that depends on the ones before it.
+// chapter is a subtest that depends on the earlier subtests.
 type chapter struct {
 	name string
 	test func(*testing.T)

@@ -12,7 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// spellings are ways to write one object. Each has the kind and name of its key, and the field VALUE.
+// spellings lists equivalent manifests for each object, keyed by "KIND/NAME". VALUE is a
+// placeholder for a label.
 var spellings = map[string][]string{
 	"ConfigMap/edited": {
 		"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: edited, labels: {VALUE}}",
@@ -33,7 +34,8 @@ var spellings = map[string][]string{
 }
 
 // randomEdits moves objects between API versions, spellings, files, add-ons, manifests and charts.
-// After each apply, exactly the wanted objects exist, and one that was wanted before has its UID.
+// After each apply, exactly the desired objects must exist. An object that was also desired before
+// must keep its UID.
 func randomEdits(t *testing.T, w *addonWorld) {
 	for name, value := range map[string]string{"rapid.seed": "1", "rapid.checks": "4", "rapid.shrinktime": "1ms", "rapid.nofailfile": "true"} {
 		if given := flag.Lookup(name); given.Value.String() == given.DefValue {
@@ -43,7 +45,7 @@ func randomEdits(t *testing.T, w *addonWorld) {
 	w.put(t, "crd.yaml", crd("Widget", "Cluster"))
 	w.kubectl(t, "apply -f crd.yaml")
 	w.kubectl(t, "wait --for=condition=established -f crd.yaml")
-	known := map[string]string{} // UIDs
+	known := map[string]string{} // the objects' UIDs
 	rapid.Check(t, func(t *rapid.T) {
 		for range 5 {
 			files, wanted := map[string]string{}, map[string]string{}

@@ -16,7 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// TestAddonsWithAPIServer has one subtest for each defect that needs no running pod.
+// TestAddonsWithAPIServer runs the add-on regression tests that need an API server but no running
+// pod.
 func TestAddonsWithAPIServer(t *testing.T) {
 	w := newAddonWorld(t)
 	for _, c := range []struct {
@@ -227,7 +228,7 @@ aggregationRule: {clusterRoleSelectors: [{matchLabels: {drift: "true"}}]}
 rules: []
 `)
 	w.apply(t, chart)
-	w.kubectl(t, "patch clusterrole drift -p", `{"rules":[{"apiGroups":[""],"resources":["pods"],"verbs":["get"]}]}`) // as its controller would
+	w.kubectl(t, "patch clusterrole drift -p", `{"rules":[{"apiGroups":[""],"resources":["pods"],"verbs":["get"]}]}`) // simulates the aggregation controller
 	w.kubectl(t, "patch configmap a -n drift -p", `{"data":{"x":"two","theirs":"1"}}`)
 	w.kubectl(t, "delete configmap b -n drift")
 	d := w.apply(t, chart)
@@ -288,7 +289,7 @@ webhooks:
 	if d := w.look(t, w.blocks); d.Summary().Delete > 0 {
 		t.Errorf("an object is deleted although its replacement can't be created:\n%s", text(d))
 	}
-	w.apply(t, w.manifest(t, "gadgets", kinds+fmt.Sprintf(gadget, 2))) // without the webhook
+	w.apply(t, w.manifest(t, "gadgets", kinds+fmt.Sprintf(gadget, 2))) // this manifest omits the webhook
 	w.expect(t, "2", "get gadget one -o jsonpath={.spec.size}")
 }
 
@@ -309,7 +310,7 @@ func interruptedAddon(t *testing.T, w *addonWorld) {
 	w.blocks = w.manifest(t, "typo", configMap("typo", "")+deployment("typo"), `timeout = "1h"`) + w.chart(t, "slow", deployment("slow"), `timeout = "1h"`)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	var early fact.State // what a kill after the first change would leave
+	var early fact.State // the state that a kill after the first change would leave
 	gates := 0
 	_, err := w.try(ctx, t, func(e Event) {
 		if e.Kind == Finished && early.Resources == nil {
@@ -337,7 +338,7 @@ func renamedRelease(t *testing.T, w *addonWorld) {
 	before := w.kubectl(t, "get configmaps -n rename", uids)
 	w.blocks = strings.Replace(old, `addon "rename"`, `addon "renamed"`, 1)
 	d, f := w.plan(t)
-	d.Items = slices.DeleteFunc(d.Items, func(item plan.Item) bool { return item.Change.Action == resource.Delete }) // as after Ctrl-C
+	d.Items = slices.DeleteFunc(d.Items, func(item plan.Item) bool { return item.Change.Action == resource.Delete }) // simulates Ctrl-C before the deletions
 	check[*Report](t)((&Executor{Fleet: f}).Apply(t.Context(), d))
 	f.Close()
 	shows(t, w.apply(t, w.blocks), "- release rename/rename", "its hooks do not run")
@@ -366,7 +367,7 @@ spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: non
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	if _, err := w.try(ctx, t, func(e Event) {
-		if e.Kind == Progress && strings.Contains(e.Text, "hook Job migrate") { // which never ends here
+		if e.Kind == Progress && strings.Contains(e.Text, "hook Job migrate") { // the Job never finishes, because no controller runs it
 			w.put(t, "pending.json", w.kubectl(t, "get secret sh.helm.release.v1.killed.v2 -n killed -o json"))
 			interrupt()
 		}
@@ -374,7 +375,7 @@ spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: non
 		t.Fatalf("error %v", err)
 	}
 	w.expect(t, "failed", "get secret sh.helm.release.v1.killed.v2 -n killed -o jsonpath={.metadata.labels.status}")
-	w.kubectl(t, "replace --force -f pending.json") // as after a kill
+	w.kubectl(t, "replace --force -f pending.json") // simulates a kill, which leaves the release pending
 	shows(t, w.apply(t, w.chart(t, "killed", configMap("settings", `v: "2"`))), "revision 2 has the status pending-upgrade")
 	w.expect(t, "2", "get configmap settings -n killed -o jsonpath={.data.v}")
 }
@@ -395,7 +396,7 @@ func selfDeletingJob(t *testing.T, w *addonWorld) {
 	w.blocks = w.manifest(t, "once", fmt.Sprintf(job, "one"))
 	if _, err := w.try(t.Context(), t, func(e Event) {
 		if _, gate := e.Item.Step.Resource.(resource.Gate); gate && e.Kind == Started {
-			w.kubectl(t, "delete job once") // as the TTL controller would
+			w.kubectl(t, "delete job once") // simulates the TTL controller
 		}
 	}); err != nil {
 		t.Error(err)
@@ -406,8 +407,9 @@ func selfDeletingJob(t *testing.T, w *addonWorld) {
 	shows(t, w.look(t, w.manifest(t, "once", fmt.Sprintf(job, "two"))), "+ object batch/v1/Job//once")
 }
 
-// earlierChart builds what 0d469c76 left of a chart: its objects, hooks and a placeholder for the
-// release, all applied as a manifest. e2e's TestAddonsOfEarlierVersion runs that version itself.
+// earlierChart installs a chart in the way that kinstall did at commit 0d469c76: the objects, the
+// hooks and a placeholder for the release are all applied as a manifest. TestAddonsOfEarlierVersion
+// in package e2e runs that version itself.
 func earlierChart(t *testing.T, w *addonWorld) {
 	record := `{"name":"earlier","namespace":"earlier","version":1,"config":{"debug":true},"chart":{"metadata":{"name":"earlier","version":"1.0.0"}},"info":{"status":"deployed","description":"Applied by kinstall: change it in the inventory"}}`
 	encode := base64.StdEncoding.EncodeToString
@@ -433,11 +435,12 @@ data: {release: `+encode([]byte(encode([]byte(record))))+"}\n"))
 	w.expect(t, `{"a":"b"}`, "get configmap conf -n earlier -o jsonpath={.data}")
 }
 
-// TestAddonsAdoptHelmRelease takes over what the real helm installed, with both of its ways to apply.
+// TestAddonsAdoptHelmRelease adopts releases that the real helm command installed, with server-side
+// apply and with client-side apply.
 func TestAddonsAdoptHelmRelease(t *testing.T) {
 	w := newAddonWorld(t)
 	template := configMap("conf", `a: b{{ if .Values.debug }}, debug: "on"{{ end }} `) + "{{ if .Values.debug }}\n" + configMap("extra", "") + "{{ end }}\n" +
-		// Like Grafana's chart, this one has a checksum that is random only at installation.
+		// Like Grafana's chart, this chart has a checksum that is random only at installation.
 		`{{ define "password" }}{{ (lookup "v1" "Secret" .Release.Namespace "login").data | default (dict "password" (randAlphaNum 12 | b64enc)) | toJson }}{{ end }}
 ---
 apiVersion: v1

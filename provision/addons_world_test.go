@@ -31,10 +31,11 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// addonWorld is a real API server and its etcd on the loopback interface, behind an in-process
-// SSH host. It has no controllers and no nodes, so pods never start; package e2e tests those.
+// addonWorld is a real API server and its etcd on the loopback interface, behind an in-process SSH
+// host. It has no controllers and no nodes, so pods never start. Package e2e tests add-ons with
+// running pods.
 type addonWorld struct {
-	dir     string // of the inventory
+	dir     string // the inventory's directory
 	address string
 	host    *testHost
 	store   *pki.Store
@@ -107,7 +108,7 @@ func newAddonWorld(t *testing.T) *addonWorld {
 			t.Fatalf("the API server is not ready: %s", out)
 		}
 	}
-	w.apply(t) // the host gets a state, which marks it as installed
+	w.apply(t) // writes the host's state file, which marks the host as installed
 	return w
 }
 
@@ -190,7 +191,7 @@ func (w *addonWorld) helm(t *testing.T, args string) string {
 	return w.run(t, filepath.Join(w.mirror.Dir, components.Helm), strings.Fields(args)...)
 }
 
-// put writes pairs of a file name and its content.
+// put writes files. Its arguments alternate between a file name and that file's content.
 func (w *addonWorld) put(t failer, files ...string) {
 	t.Helper()
 	for pair := range slices.Chunk(files, 2) {
@@ -205,7 +206,8 @@ func (w *addonWorld) put(t failer, files ...string) {
 	}
 }
 
-// chart writes a chart with one template, and returns an addon block for it in a namespace of its name.
+// chart writes a chart with one template, and returns an addon block for it. The namespace has the
+// same name as the chart.
 func (w *addonWorld) chart(t failer, name, template string, attributes ...string) string {
 	t.Helper()
 	w.put(t, name+"/Chart.yaml", "apiVersion: v2\nname: "+name+"\nversion: 1.0.0\n", name+"/templates/all.yaml", template)
@@ -229,12 +231,13 @@ func (w *addonWorld) inventory(t failer) *inventory.Inventory {
 	return inv
 }
 
-// plan connects, locks and compares, as apply does, with only the steps of add-ons.
+// plan connects, takes the locks and computes the delta, as apply does. It includes only the
+// add-ons' steps.
 func (w *addonWorld) plan(t failer) (*plan.Delta, *fleet.Fleet) {
 	t.Helper()
 	inv, files, digests := w.inventory(t), map[string][]byte{}, map[string]string{}
 	for _, path := range plan.OperatorFiles(inv) {
-		files[path], _ = os.ReadFile(path) // a chart is no file
+		files[path], _ = os.ReadFile(path) // fails for a chart, which is a directory
 	}
 	for _, r := range plan.Releases(inv) {
 		digests[r.Location] = resource.SHA256(nil)
@@ -265,7 +268,7 @@ func (w *addonWorld) plan(t failer) (*plan.Delta, *fleet.Fleet) {
 			t.Fatalf("%s", problem.Summary)
 		}
 	}
-	d.Problems = nil // preflight checks of the test machine
+	d.Problems = nil // ignore preflight problems of the test machine
 	return d, f
 }
 
@@ -289,7 +292,7 @@ func text(d *plan.Delta) string {
 	return b.String()
 }
 
-// try plans and applies, and returns the plan and how the apply ended.
+// try plans and applies, and returns the plan and the apply's error.
 func (w *addonWorld) try(ctx context.Context, t failer, notify func(Event)) (*plan.Delta, error) {
 	t.Helper()
 	d, f := w.plan(t)
@@ -312,7 +315,7 @@ func (w *addonWorld) apply(t failer, blocks ...string) *plan.Delta {
 	return d
 }
 
-// look plans some addon blocks.
+// look returns the plan for the given addon blocks.
 func (w *addonWorld) look(t failer, blocks ...string) *plan.Delta {
 	t.Helper()
 	w.blocks = strings.Join(blocks, "")
@@ -321,7 +324,7 @@ func (w *addonWorld) look(t failer, blocks ...string) *plan.Delta {
 	return d
 }
 
-// shows expects that a plan's text has some strings.
+// shows checks that a plan's text contains the wanted strings.
 func shows(t failer, d *plan.Delta, wanted ...string) {
 	t.Helper()
 	printed := text(d)

@@ -191,7 +191,7 @@ func TestArtifacts(t *testing.T) {
 	}
 }
 
-// Uploads take longest, so they are the most likely to be hit by a connection loss.
+// Uploads take the longest, so a lost connection is most likely to interrupt an upload.
 func TestConnectionLostDuringAnUpload(t *testing.T) {
 	needRoot(t)
 	releases := &localReleases{files: map[string]string{}}

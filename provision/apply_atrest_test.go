@@ -68,8 +68,8 @@ func (f *testFleet) applyWith(t *testing.T, checks *fakeChecks) error {
 	return err
 }
 
-// The file is readable only by root, and is recorded once the API server has loaded it. Its keys
-// appear nowhere else.
+// The encryption configuration is readable only by root. It is recorded in the state once the API
+// server has loaded it. Its keys appear nowhere else.
 func TestEncryptionFileIsRead(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]
@@ -104,7 +104,8 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	}
 }
 
-// A stage is recorded under the file's ID. It is rolled back if the API server does not load it.
+// A stage of a key rotation is recorded under the ID of the encryption configuration. The stage is
+// rolled back if the API server does not load it.
 func TestEncryptionStageIsRolledBack(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]

@@ -96,8 +96,8 @@ func TestHostRemoval(t *testing.T) {
 	}
 }
 
-// A dead run's unconfirmed changes are confirmed on a removed host too. A rollback during the
-// removal would leave files behind.
+// Before a host is removed, the unconfirmed changes of a crashed run are confirmed. Otherwise an
+// automatic rollback during the removal would leave files behind.
 func TestHostRemovalAfterACrashedRun(t *testing.T) {
 	f := appliedFleet(t)
 	h := f.hosts["huashan"]

@@ -106,7 +106,8 @@ esac
 	}
 }
 
-// Data of a deleted user returns to its numeric owner, and no user is created.
+// If a directory's original owner no longer exists, the numeric UID is restored and no user is
+// created.
 func TestDirectoryReturnsToANumericOwner(t *testing.T) {
 	needRoot(t)
 	bin, data := t.TempDir(), t.TempDir()

@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
-// kube-router's network policy rules are deleted atomically after it exits. Other rules stay.
+// kube-router's network policy rules are deleted atomically after kube-router exits. Other rules
+// stay.
 func TestPolicyRulesAreRemoved(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]

@@ -50,7 +50,7 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 	}
 }
 
-// A changed member list is reported as a stale plan.
+// If etcd's member list changed after the plan was made, the plan is reported as stale.
 func TestChangedMemberListIsStale(t *testing.T) {
 	err := stale(fmt.Errorf("add wudang: %w", cluster.ErrMoved))
 	if !errors.Is(err, fleet.ErrStale) || !errors.Is(err, cluster.ErrMoved) {

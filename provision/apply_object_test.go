@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// What an object is held against before it is applied: what the plan saw, or
-// nothing if it is judged only then.
+// Before an object is applied, it is compared with the version that the plan observed. If the
+// change is deferred until apply, there is no such version.
 func TestObservedObject(t *testing.T) {
 	o := resource.Object{APIVersion: "v1", Kind: "Service", Namespace: "kube-system", Name: "kube-dns"}
 	facts := fact.NewSet(fact.Host{})

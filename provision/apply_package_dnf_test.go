@@ -54,8 +54,8 @@ func TestPackagesOfRHEL(t *testing.T) {
 	}
 }
 
-// RHEL's keepalived package includes a harmless configuration file, which does not make the plan
-// stale. Neither does a secret that a package generates.
+// RHEL's keepalived package installs a harmless configuration file after the plan was made. That
+// file does not invalidate the plan, and neither does a secret that a package generates.
 func TestPackageInstallsAManagedFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -99,7 +99,7 @@ func TestPackageThatNoRepositoryHas(t *testing.T) {
 	}
 }
 
-// The step waits for the holder of dnf's lock.
+// The step waits while another process holds dnf's lock.
 func TestDNFIsBusy(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "huashan")
 	f.step("huashan", resource.Package{Name: "socat"})
@@ -118,7 +118,8 @@ echo done >>"$HOST/dnf"
 	}
 }
 
-// A file with another path on a distribution family is written and recorded under that path.
+// If a file has a different path on a distribution family, it is written and recorded under that
+// path.
 func TestFileWithADistributionSpecificPath(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]

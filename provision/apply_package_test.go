@@ -20,7 +20,8 @@ case "$*" in *" install "*) echo "$names" >>"$HOST/apt" ;; esac
 case " $names " in *" gone "*) echo "E: Unable to locate package gone" >&2; exit 100 ;; esac
 `
 
-// One call installs all packages, even if there are more than the host has slots.
+// One call installs all packages, even if their number exceeds the host's limit of concurrent
+// steps.
 func TestPackagesAreInstalledTogether(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -40,7 +41,8 @@ func TestPackagesAreInstalledTogether(t *testing.T) {
 	}
 }
 
-// On Ubuntu, needrestart would restart all users of an updated library, on all hosts at once.
+// On Ubuntu, needrestart would restart every service that uses an updated library, on all hosts at
+// once.
 func TestPackagesRestartNoOtherServices(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -91,7 +93,7 @@ func TestPackageManagerIsBusy(t *testing.T) {
 }
 
 // Packages start only the services that kinstall does not configure. kinstall's policy-rc.d is
-// removed afterwards, and a user's own is kept.
+// removed afterwards, and a user's own policy-rc.d is kept.
 func TestPackagesDoNotStartServices(t *testing.T) {
 	for _, own := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own policy %v", own), func(t *testing.T) {
@@ -124,8 +126,8 @@ done
 	}
 }
 
-// If a package maps to several on a distribution, all are installed, and any failure fails the
-// step.
+// If one package name maps to several packages on a distribution, all of them are installed. The
+// step fails if any of them fails.
 func TestPackagesHaveOtherNames(t *testing.T) {
 	for _, missing := range []bool{false, true} {
 		f := newFleet(t, fleet.Options{}, "emei")

@@ -136,7 +136,7 @@ func TestResetCluster(t *testing.T) {
 	}
 }
 
-// The next reset resumes one that was killed at any point.
+// If a reset is killed at any point, the next reset completes it.
 func TestResetKilled(t *testing.T) {
 	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]
@@ -161,7 +161,8 @@ func TestResetKilled(t *testing.T) {
 	}
 }
 
-// One host is reset while its block is still in the inventory, and the other host drops its record.
+// One host is reset while its block is still in the inventory. The other host deletes its record of
+// that host.
 func TestResetHost(t *testing.T) {
 	f, before := customizedFleet(t)
 	block := f.inventory.Hosts[1]
@@ -195,8 +196,8 @@ func TestResetHost(t *testing.T) {
 	}
 }
 
-// kinstall's own files are never saved as originals, even if an installation died before it wrote
-// any state and the inventory then changed.
+// Originals are the copies that a reset restores. kinstall's own files are never saved as
+// originals, even if an installation died before it wrote any state and the inventory then changed.
 func TestOriginalsAreSavedOnce(t *testing.T) {
 	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]
@@ -216,7 +217,8 @@ func TestOriginalsAreSavedOnce(t *testing.T) {
 	}
 }
 
-// Originals other than files and directories are saved and restored with the host's own tools.
+// Original settings other than files and directories are saved and restored with the host's own
+// tools.
 func TestOriginalsOfEachKind(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]

@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A kubelet's certificate and key, new or existing, are placed behind the symlink that the kubelet
-// reads. Removing the resource deletes all of its files.
+// A kubelet's certificate and key, new or existing, are stored at the target of the symlink that
+// the kubelet reads. Removing the resource deletes all of its files.
 func TestRotatedCertificateEndToEnd(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -64,7 +64,7 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 	f.mustApply(t, f.survey(t))
 	planned := h.read(t, h.path("/var/lib/kubelet/pki/kubelet-client.crt"))
 
-	// The node keeps the certificate that it has.
+	// The node keeps its current certificate.
 	rotated := again(true)
 	delta := f.survey(t)
 	f.mustApply(t, delta)
@@ -79,7 +79,7 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		t.Errorf("the second plan changes %v", found)
 	}
 
-	// The kubelet renews the certificate, which needs no change. An invalid certificate is
+	// When the kubelet renews the certificate, the plan has no change. An invalid certificate is
 	// replaced.
 	other := h.path("/var/lib/kubelet/pki/kubelet-client-2026-06-01-12-00-00.pem")
 	if err := os.WriteFile(other, []byte(whole("before")), 0o600); err != nil {
@@ -138,7 +138,8 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 }
 
 // A kubelet with a certificate from kinstall keeps it until its rolling update, and then requests a
-// serving certificate. A kubelet with an unusable certificate is made to request one.
+// serving certificate. If the certificate is unusable, kinstall makes the kubelet request a new
+// one.
 func TestRequestedCertificate(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

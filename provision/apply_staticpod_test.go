@@ -18,14 +18,15 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/service"
 )
 
-// The new manifest is moved out and back only after the old pod is gone, and ends up in place.
+// The new manifest is moved out of the manifest directory and back only after the old pod is gone.
+// At the end, the manifest is in place.
 func TestReplacePod(t *testing.T) {
 	const uid = "pod38f99970bfda0ef97e052486fdade2d6"
 	for _, c := range []struct {
 		name    string
 		process string // content of /proc/PID/cgroup; "" if there is no such process
-		cgroup  string // of the pod, below /sys/fs/cgroup
-		want    string // what was done to the manifest
+		cgroup  string // the pod's cgroup, below /sys/fs/cgroup
+		want    string // the expected operations on the manifest
 	}{
 		{"no pod before", "", "", "placed\n"},
 		{"cgroups of both versions", "4:memory:/kubepods/burstable/" + uid + "/c0ffee\n0::/init.scope\n", "memory/kubepods/burstable/" + uid, "placed\ngone\ntaken\nput back\n"},
@@ -133,7 +134,7 @@ func TestRestartPod(t *testing.T) {
 	}
 	ended := make(chan struct{})
 	go func() {
-		_ = program.Wait() // killed
+		_ = program.Wait() // returns an error, because the process was killed
 		close(ended)
 	}()
 	pid := strconv.Itoa(program.Process.Pid)
@@ -162,8 +163,8 @@ func TestRestartPod(t *testing.T) {
 	}
 }
 
-// A static pod with the right manifest that is not running appears in every plan. Applying that
-// step writes and records nothing.
+// If a static pod has the right manifest but is not running, every plan has a step for it. Applying
+// that step writes and records nothing.
 func TestCheckWritesNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -64,7 +64,8 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
 	}
-	// The restart's own script records it, in case the connection breaks right afterwards.
+	// The script that restarts the unit also records the restart, in case the connection breaks
+	// right afterwards.
 	f.mustApply(t, delta)
 	last := h.ran()[len(h.ran())-1]
 	if !strings.Contains(last, fact.StatePath) {
@@ -197,8 +198,8 @@ exit 0
 	}
 }
 
-// A new load balancer starts next to the old one if they can share the port, and otherwise after
-// it. The old one is restarted if the new one does not start.
+// A new load balancer starts while the old one still runs, if they can share the port. Otherwise
+// the old one stops first. The old one is restarted if the new one does not start.
 func TestReplace(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -271,8 +272,8 @@ esac
 	}
 }
 
-// Replacing a load balancer fails if the new one can't be enabled, because it would be missing
-// after the next boot.
+// Replacing a load balancer fails if the new unit can't be enabled, because it would not start at
+// the next boot.
 func TestReplaceReportsEveryFailure(t *testing.T) {
 	for _, fails := range []string{"daemon-reload", "enable", "disable"} {
 		dir := t.TempDir()

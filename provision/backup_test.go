@@ -70,7 +70,8 @@ esac
 `, size*1024, leader, h.dir))
 }
 
-// snapshot sets the snapshot that etcd serves: content, with the checksum of "database".
+// snapshot sets the content of the snapshot that etcd serves. The checksum is valid only if content
+// is "database".
 func (h backedUp) snapshot(content string, revision int) {
 	h.t.Helper()
 	sum := sha256.Sum256([]byte("database"))
@@ -126,7 +127,8 @@ func TestBackupKeepsTheLast(t *testing.T) {
 		t.Errorf("%v, mode %v", err, info.Mode())
 	}
 
-	// A snapshot that can't be sent off the host is a failure, but is kept like the others.
+	// If a snapshot can't be sent off the host, the backup fails, but the snapshot is kept like any
+	// other.
 	if err := os.WriteFile(filepath.Join(h.dir, "backups", "refuse"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +170,7 @@ func TestBackupThatFailsRemovesNothing(t *testing.T) {
 	}
 }
 
-// take expects a successful run at a revision.
+// take runs a backup at the given revision and expects success.
 func (h backedUp) take(revision int, args ...string) {
 	h.t.Helper()
 	h.snapshot("database", revision)
@@ -236,7 +238,7 @@ func TestBackupBeforeAChange(t *testing.T) {
 	h := newBackedUp(t, "")
 	h.take(41)
 	h.take(42)
-	h.leads("8", 100) // any member takes these
+	h.leads("8", 100) // a backup before a change does not need the leader
 	for revision := 43; revision <= 48; revision++ {
 		h.take(revision, "members")
 	}

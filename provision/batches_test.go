@@ -105,8 +105,8 @@ func TestBatchedStepsThatAreKilled(t *testing.T) {
 	}
 }
 
-// Ready services start in one script, after the host's files. Each has its own result, and those
-// that started are recorded.
+// Services that are ready to start share one script, which runs after the host's files are written.
+// Each service has its own result, and each started service is recorded.
 func TestBinariesShareAScript(t *testing.T) {
 	needRoot(t)
 	for _, broken := range []string{"none", "b.service"} {
@@ -144,7 +144,7 @@ if [ "$3" = `+broken+` ]; then echo "$3 is broken" >&2; exit 1; fi`)
 	}
 }
 
-// A hanging service does not affect those that the same script started before it.
+// A hanging service does not affect the services that the same script started earlier.
 func TestProgramHangsInABatch(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 5 * time.Second}}, "shaolin")

@@ -69,7 +69,7 @@ func TestManyWorkersJoin(t *testing.T) {
 		rotated := resource.RotatedCertificate{Wanted: wanted, Takes: resource.Pair{Path: taken.Path, KeyPath: taken.KeyPath}, Unit: "kubelet.service",
 			Join: &resource.Join{Server: "https://api.example.com:6443", Authority: "/ca.crt", File: h.path("/bootstrap.conf")}}
 		asked := f.step(name, rotated)
-		// A file step stands in for starting the kubelet.
+		// A file step simulates the start of the kubelet.
 		start := h.path("/started")
 		if name == ill {
 			start = h.path("/a-file/started")

@@ -33,7 +33,8 @@ func TestMayStopMember(t *testing.T) {
 	}
 }
 
-// The etcd gate passes if a quorum is healthy and all unhealthy members are explicitly excluded.
+// The etcd health check passes if a quorum is healthy and all unhealthy members are explicitly
+// excluded.
 func TestHealthyWithout(t *testing.T) {
 	health := func(leader string, ill ...string) cluster.Health {
 		h := cluster.Health{Leader: leader}

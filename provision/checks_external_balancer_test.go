@@ -58,7 +58,7 @@ func TestReachAll(t *testing.T) {
 	}
 }
 
-// A cancellation is reported as such, not as unreached servers.
+// The error after a cancellation reports the cancellation, not the servers that were not reached.
 func TestReachAllInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	err := new(UnreachedError).reachAll(ctx, "api.example.com:6443", map[string]string{"a": "shaolin"}, []string{"shaolin"}, func(context.Context, string) (string, error) {
@@ -93,7 +93,8 @@ func TestReachAllWithASilentServer(t *testing.T) {
 	})
 }
 
-// An attempt that times out reports the unreached servers, and the next attempt resumes from there.
+// An attempt that times out reports the servers that it did not reach. The next attempt continues
+// with those servers.
 func TestReachAllResumes(t *testing.T) {
 	search := &UnreachedError{}
 	waiting := map[string]string{"a": "shaolin", "b": "wudang", "c": "emei"}

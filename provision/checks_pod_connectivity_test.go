@@ -98,7 +98,7 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-// Routes that another network set don't count.
+// Routes that another pod network installed are ignored.
 func TestRoutesLearned(t *testing.T) {
 	f, gates := podNetwork(t, "emei", "huashan")
 	gates.delta.Plan.Inventory.Network = inventory.Network{Kind: inventory.NetworkBird}

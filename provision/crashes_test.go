@@ -70,7 +70,8 @@ func TestBackOffCounts(t *testing.T) {
 	}
 }
 
-// A member that is only verified fails on a new crash, not on earlier ones.
+// A member that is checked without being changed fails only on a new crash. Earlier crashes are
+// ignored.
 func TestCrashesBeforeVerification(t *testing.T) {
 	p := resource.Process{Host: "emei", Pod: "kube-scheduler"}
 	runs := func(crashes int) map[resource.Process]processStatus {
@@ -86,7 +87,7 @@ func TestCrashesBeforeVerification(t *testing.T) {
 	}{
 		{"it runs on", runs(2), runs(2), false},
 		{"it crashed once more", runs(2), runs(3), true},
-		{"it waits to be started again", waits(3), waits(3 + 1), false}, // as backOff counts
+		{"it waits to be started again", waits(3), waits(3 + 1), false}, // the back-off adds one crash
 		{"it was started again, and crashed", waits(3), waits(4 + 1), true},
 		{"it never crashed", map[resource.Process]processStatus{p: {pod: "a", identity: "a 1"}}, runs(1), false},
 	} {
@@ -132,8 +133,8 @@ func TestWaitingEndsWithAProgram(t *testing.T) {
 	}
 }
 
-// A process that may still recover is waited for until the timeout, and then named. It has crashed
-// only once, or this run will change it.
+// A process may still recover if it has crashed only once, or if this run will change it. The wait
+// then continues until the timeout, and the error names the process.
 func TestWaitingInVainNamesTheProgram(t *testing.T) {
 	kubelet := resource.Process{Host: "wudang", Unit: "kubelet.service"}
 	for _, c := range []struct {

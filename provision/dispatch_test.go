@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Slots are limited per host, and in total by -parallelism.
+// The number of concurrent steps is limited per host, and in total by -parallelism.
 func TestSlots(t *testing.T) {
 	for _, c := range []struct{ parallelism, onOne, onThree int }{{1, 1, 1}, {7, stepsPerHost, 7}, {100, stepsPerHost, 3 * stepsPerHost}} {
 		f := newFleet(t, fleet.Options{Parallelism: c.parallelism}, "shaolin", "wudang", "emei")

@@ -145,7 +145,8 @@ func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
 		f.step("shaolin", named(name))
 	}
 	go func() {
-		// Wait until all slots are in use. If they never are, the test times out.
+		// Wait until the host runs its maximum number of steps. If that never happens, the test
+		// times out.
 		for s.most("shaolin") < stepsPerHost {
 			runtime.Gosched()
 		}
@@ -207,7 +208,7 @@ func TestApplyInterrupted(t *testing.T) {
 	began, release := s.block("slow")
 	slow := f.step("shaolin", named("slow"))
 	next := f.step("shaolin", named("next"), slow)
-	// Add more steps than slots. The queued ones must never start.
+	// Add more steps than can run at once. The queued steps must never start.
 	var running []<-chan struct{}
 	for i := range 2 * stepsPerHost {
 		name := fmt.Sprintf("w%d", i)
@@ -359,7 +360,8 @@ func TestApplyWithoutChanges(t *testing.T) {
 		t.Errorf("adoption of what is adopted took %d execs", n)
 	}
 
-	// It also drops the records of resources that left the inventory and need no removal.
+	// Apply also drops the records of resources that were removed from the inventory and need no
+	// cleanup.
 	f.steps = nil
 	f.step("shaolin", resource.Directory{Path: h.path("/run"), Ownership: self(t, 0o755)})
 	f.reconnect(t, fleet.Options{})

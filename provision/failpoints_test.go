@@ -16,9 +16,9 @@ import (
 // wrap them.
 var traced = []string{"base64", "cat", "chmod", "chown", "cp", "install", "ln", "mkdir", "mktemp", "mv", "openssl", "rm", "sha256sum", "sync", "timeout"}
 
-// failpoints are the boundaries between the commands of all scripts that change hosts. The
-// boundaries of one host are counted in order. At the chosen one, the script pauses while a fault
-// is injected.
+// failpoints injects a fault between two commands of a script that changes a host. Each such
+// position is a boundary, and the boundaries of one host are numbered in order. At the chosen
+// boundary, the script pauses while the fault is injected.
 type failpoints struct {
 	on    *testHost
 	at    int // number of the boundary, from 1; 0 for none
@@ -37,8 +37,8 @@ type failpoints struct {
 type script struct {
 	on    *testHost
 	token string // the lock's token; "" for a read-only script
-	pid   int    // of its process group, 0 while it is being started
-	begun bool   // it has passed the fence
+	pid   int    // ID of its process group; 0 while the script is being started
+	begun bool   // the script has passed the lock check
 }
 
 // where describes a boundary that was passed.
@@ -61,7 +61,7 @@ func (f *failpoints) count() int {
 // watch instruments a script that changes the host with boundaries. It returns the script and a
 // function to call when the command has ended.
 func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, func()) {
-	const fence = "trap - HUP INT TERM\n" // the fenced script starts after this line
+	const fence = "trap - HUP INT TERM\n" // this line ends the lock check
 	before, behind, changes := strings.Cut(text, fence)
 	s := &script{on: h}
 	if changes {
@@ -126,7 +126,7 @@ func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, fun
 	}
 }
 
-// begin is called when a script that changes a host has passed the fence.
+// begin is called when a script that changes a host has passed the lock check.
 func (f *failpoints) begin(s *script) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -46,8 +46,8 @@ func (h *testHost) onDisk(member string) []byte {
 	return all
 }
 
-// seen returns the file that records a member's last healthy inputs. It is outside the host, whose
-// disk may be full or lose power.
+// seen returns the path of the file that records a member's last healthy inputs. The file is stored
+// outside the host, because the host's disk may be full or lose power.
 func (h *testHost) seen(member string) string { return h.dir + "." + member }
 
 func (h *testHost) noteSeen(member string) error {

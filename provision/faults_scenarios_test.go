@@ -20,14 +20,15 @@ import (
 // version names one desired state of an inventory.
 type version string
 
-// The versions that are used outside the table.
+// The versions that code outside the versions map refers to.
 const (
 	bare     version = "bare"
 	leaving  version = "leaving"
 	founding version = "founding" // only the local files
 )
 
-// desired is a version's state on each host. The second host has only the members.
+// desired is the state of each host in one version. The second host has only the members:
+// member.service and the static pod.
 type desired struct {
 	text        string   // plain files
 	member      string   // configuration of member.service

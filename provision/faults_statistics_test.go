@@ -19,9 +19,9 @@ var update = flag.Bool("update", false, "write what the suite of faults has coun
 // allFaults reports whether all combinations are tested, in place of a random sample.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
 
-// drawFaults returns the faults to test with a scenario, and the number of boundaries for each. The
-// default is three faults at one boundary. KINSTALL_FAULTS=all tests every fault at every boundary,
-// and a number tests every fault at that many.
+// drawFaults returns the faults to test with a scenario, and the number of boundaries for each
+// fault. The default is three faults at one boundary. KINSTALL_FAULTS=all tests every fault at
+// every boundary, and KINSTALL_FAULTS=N tests every fault at N boundaries.
 func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, points int) {
 	kinds = slices.Clone(injectedFaults)
 	if allFaults() {
@@ -56,14 +56,15 @@ func (f *faultStatistics) story(s scenario, boundaries int) {
 	f.boundaries[s.name] = boundaries
 }
 
-// begun counts a combination before it runs, so that a fatal one counts too.
+// begun counts a combination of scenario and fault before it runs, so that it is counted even if
+// the test aborts.
 func (f *faultStatistics) begun(s scenario, m injectedFault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tried[[2]string{s.name, m.name}]++
 }
 
-// add records the result of a combination.
+// add records the result of one combination of scenario and fault.
 func (f *faultStatistics) add(s scenario, m injectedFault, w *faultWorld) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,7 +76,7 @@ func (f *faultStatistics) add(s scenario, m injectedFault, w *faultWorld) {
 	f.unexpected += w.unexpected
 }
 
-// String has a row for each scenario and a column for each fault.
+// String returns a table with a row for each scenario and a column for each fault.
 func (f *faultStatistics) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -33,7 +33,7 @@ var faultHosts = []string{"shaolin", "wudang"}
 // patientDial is a generous connection timeout, so that slow machines don't fail the test.
 const patientDial = time.Minute
 
-// memberChecks judges a member by the files that it was started with.
+// memberChecks decides whether a member is healthy from the files that it was started with.
 type memberChecks struct {
 	fakeChecks
 	hosts map[string]*testHost
@@ -160,8 +160,8 @@ type faultWorld struct {
 
 	mu     sync.Mutex
 	passed map[string]map[string]bool // by host and path: every state of a file during an apply without faults
-	// Counts for one combination: all failures, and the files that were neither old nor new or were
-	// not in the delta.
+	// Counts for one injected fault. trouble counts all failures. unexpected counts the files that
+	// were neither old nor new, or were not in the delta.
 	trouble, unexpected int
 }
 
@@ -238,8 +238,8 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Errorf(format, a...)
 }
 
-// strike applies a scenario and injects a fault at a boundary. With 0, it injects none and records the
-// hosts' intermediate states. It returns when the apply has ended.
+// strike applies a scenario and injects a fault at the boundary with the number at. If at is 0, it
+// injects no fault and records the hosts' intermediate states. It returns when the apply has ended.
 func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault) (err error) {
 	t.Helper()
 	w.Close()
@@ -272,7 +272,8 @@ func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault
 		if had == 0 || err != nil && !s.rollsBack {
 			t.Fatalf("it ended after %d boundaries, before the fault: %v", had, err)
 		}
-		// More steps shared a script this time, so inject the fault at the last boundary.
+		// This run had fewer boundaries, because more steps shared a script. Inject the fault at
+		// the last boundary instead.
 		return w.strike(t, s, had, kind)
 	}
 	return err

@@ -18,7 +18,7 @@ func TestTwoAppliesAtOnce(t *testing.T) {
 	t.Parallel()
 	clusters, rounds := 1, 5
 	if allFaults() {
-		clusters, rounds = 4, 250 // mostly, one waits for the other
+		clusters, rounds = 4, 250 // in most rounds, one apply waits for the other
 	}
 	var done, overlaps atomic.Int64
 	t.Cleanup(func() {

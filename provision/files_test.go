@@ -230,7 +230,8 @@ func TestWriteFileFailsCleanly(t *testing.T) {
 	}
 }
 
-// Other scripts may use any exit code.
+// Exit code fleet.ExitStale has a special meaning only for scripts that write files. Other scripts
+// may use any exit code.
 func TestExitCodeOfOtherScriptsIsNotStale(t *testing.T) {
 	m, _ := machineOf(t)
 	err := m.Script(t.Context(), "other", fmt.Sprintf("exit %d\n", fleet.ExitStale))
@@ -282,7 +283,8 @@ exec /usr/bin/sha256sum "$@"
 	}
 }
 
-// Of several files in one command, none is written unless all are unchanged since the plan.
+// If one command writes several files, it writes none of them unless all are unchanged since the
+// plan.
 func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 	m, h := machineOf(t)
 	key, cert := h.path("/etc/x.key"), h.path("/etc/x.crt")

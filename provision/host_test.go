@@ -85,8 +85,8 @@ func (h *testHost) program(t *testing.T, name, script string) {
 // sentText matches the file content embedded in a script. See withText.
 var sentText = regexp.MustCompile(`kinstall_text='(?:[^']|'\\'')*'`)
 
-// serve is the sshtest.Handler. Standard input is what package ssh sends: a
-// line with a mark and two sizes, the script, the payload.
+// serve is the sshtest.Handler. Package ssh sends three parts on standard input: a line with a mark
+// and two sizes, the script, and the payload.
 func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer) int {
 	in := bufio.NewReader(stdin)
 	header, err := in.ReadString('\n')
@@ -218,7 +218,7 @@ func (h *testHost) ran() []string {
 	return append([]string(nil), h.scripts...)
 }
 
-// printed returns all that scripts wrote so far.
+// printed returns the output of all scripts so far.
 func (h *testHost) printed() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -108,8 +108,8 @@ func misbehaving(t *testing.T, how sshtest.Misbehaviour) *sshtest.Server {
 
 const escapes = "\x1b[2J\x1b]0;owned\x07\r\u202eevil\x00\x9b"
 
-// However a host misbehaves, it is reported as unreachable in time and with little memory. The
-// error is short and safe to print, and other hosts are not affected.
+// A host that misbehaves in any way is reported as unreachable, within limits on time and memory.
+// The error is short and safe to print, and other hosts are not affected.
 func TestHostileHosts(t *testing.T) {
 	honest := honestAnswer(t)
 	garbage := make([]byte, 100<<10)

@@ -24,8 +24,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// The budget of a first installation on one host, from its first change to its last. A
-// control-plane node takes 20 scripts, and one or two more if a gate opens during a batch.
+// The limits for a first installation on one host, from its first change to its last. A
+// control-plane node needs 20 scripts, and one or two more if a health check passes during a batch.
 const (
 	mostScripts   = 22
 	mostProcesses = 720
@@ -184,7 +184,7 @@ func summarizeScript(script string) string {
 	return fmt.Sprintf("%.100s", own)
 }
 
-// A first installation of a control-plane node and a worker stays within the budget of scripts and
+// A first installation of a control-plane node and a worker stays within the limits on scripts and
 // processes. Only the installed programs are faked.
 func TestInstallationTakesFewScripts(t *testing.T) {
 	needRoot(t)

@@ -36,8 +36,8 @@ func TestLockIsReacquired(t *testing.T) {
 	}
 }
 
-// During a network outage, Connect waits for as long as the lock may be reacquired. Gates rely on
-// that.
+// During a network outage, Connect waits for as long as the lock may be reacquired. Health checks
+// rely on this wait.
 func TestConnectWaitsForTheLock(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

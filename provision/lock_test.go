@@ -131,7 +131,7 @@ func TestLockWithoutSomeControlPlaneNodes(t *testing.T) {
 	if !errors.As(err, &few) || few.Locked != 1 || few.Of != 3 || few.Failed["wudang"] == nil || few.Failed["emei"] == nil {
 		t.Fatalf("with one of three masters: %v", err)
 	}
-	for _, name := range []string{"shaolin", "huashan"} { // these were released
+	for _, name := range []string{"shaolin", "huashan"} { // the locks on these hosts were released
 		if text := f.hosts[name].read(t, f.hosts[name].path(fleet.LockPath)); text != "" {
 			t.Errorf("%s: the lock's file holds %q", name, text)
 		}
@@ -280,7 +280,7 @@ func TestNoMajorityHint(t *testing.T) {
 	}
 }
 
-// Of several simultaneous runs, one gets all locks.
+// If several runs start at the same time, one of them gets all locks.
 func TestLockAtTheSameTime(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})

@@ -18,8 +18,8 @@ import (
 
 var mirrorAddress = netip.AddrPortFrom(netip.MustParseAddr("127.0.0.77"), inventory.MirrorPort)
 
-// mirrored transfers two files to several hosts, the first of which is the mirror. It counts the
-// uploads and warnings, and calls meanwhile when a host has a file.
+// mirrored transfers two files to several hosts. The first host is the mirror. mirrored counts the
+// uploads and warnings, and calls meanwhile when a host has received a file.
 func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int32) {
 	t.Helper()
 	var names []string

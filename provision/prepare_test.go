@@ -160,7 +160,7 @@ func (c interruptedReleases) Fetch(ctx context.Context, _, _ string, progress fu
 	return "", ctx.Err()
 }
 
-// If the lock file is stale, no host is changed.
+// If the lock file changed after the plan was made, no host is changed.
 func TestNoChangesWithoutTheLockFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)

@@ -18,7 +18,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// The rehearsed scripts are the scripts that hosts run.
+// A Rehearsal previews the scripts of a plan. The previewed scripts must be the scripts that hosts
+// run.
 func TestRehearsedScriptsMatchTheRealOnes(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	var mu sync.Mutex
@@ -64,7 +65,7 @@ func TestRehearsedScriptsMatchTheRealOnes(t *testing.T) {
 	}
 }
 
-// Every step of a first installation has a rehearsal, and none shows a secret.
+// Every step of a first installation has a script preview, and no preview shows a secret.
 func TestRehearseAllSteps(t *testing.T) {
 	inv, _, diags := inventory.Load(filepath.Join("..", "inventories", "lab.hcl"), inventory.Options{HomeDir: "/home/user", ReadFile: func(p string) ([]byte, error) {
 		if strings.HasSuffix(p, ".lock.hcl") {
@@ -108,7 +109,8 @@ func TestRehearseAllSteps(t *testing.T) {
 	}
 }
 
-// The digest of a short secret could reveal it.
+// A preview hides even the digest of a secret, because the digest of a short secret could reveal
+// it.
 func TestRehearsedKeepsSecrets(t *testing.T) {
 	const secret = "open sesame\n"
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
@@ -142,7 +144,7 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 	}
 }
 
-// A rehearsal says so when the next script depends on a host's answer.
+// If the next script depends on a host's response, the preview reports that.
 func TestRehearsedUpToAnAnswer(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Joined{File: "/etc/kubernetes/bootstrap.conf"})

@@ -85,8 +85,8 @@ func eventually(ctx context.Context, holds func() bool) bool {
 	return true
 }
 
-// cutOff refuses new connections from the start of a script that contains text until the host has
-// rolled back.
+// cutOff makes the host refuse new connections, from the moment a script that contains text starts
+// until the host has rolled back.
 func (h *testHost) cutOff(t *testing.T, text string) {
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, text) && !strings.Contains(script, "systemd-run") {
@@ -263,13 +263,14 @@ func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
-	// The step ends after the second postponement, which is past the original deadline.
+	// The step ends after the timeout has been extended twice, which is later than the original
+	// deadline.
 	puts := 0
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, "until.$$") {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if puts++; puts == 5 { // the step's own guard comes first
+			if puts++; puts == 5 { // the step's own Session.Guard is counted first
 				go func() { _ = os.WriteFile(h.path("/enough"), nil, 0o644) }()
 			}
 		}
@@ -362,8 +363,8 @@ func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
 	}
 }
 
-// A run that fails to get one lock confirms nothing. The other run may be alive, and may have lost
-// only the lock of the host that it cut off.
+// A run that fails to get one of the locks confirms nothing. The other run may still be alive, and
+// may have lost only the lock of the host that it cut off.
 func TestRefusedRunConfirmsNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
@@ -384,8 +385,8 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 	}
 }
 
-// Confirming a unit discards the copies that an interrupted run saved, even if the files needed no
-// change. A later rollback must not restore these copies.
+// Confirming a unit's change discards the file copies that an interrupted run saved, even if the
+// files needed no change. A later rollback must not restore these copies.
 func TestConfirmedUnitSettlesFilesOfAnEarlierRun(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -17,7 +17,7 @@ func TestSnapshotOfTheLatestMember(t *testing.T) {
 	needRoot(t)
 	revisions := map[string]int{"shaolin": 70, "wudang": 71, "emei": 0} // 0: unreadable
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
-	f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // each host has its own, see testHost.serve
+	f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // remapped for each host, see testHost.serve
 	for i := range f.inventory.Hosts {
 		host := &f.inventory.Hosts[i]
 		h := f.hosts[host.Name]

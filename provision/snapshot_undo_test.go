@@ -92,7 +92,7 @@ func TestSnapshotBeforeARestore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
-			f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // each host has its own, see testHost.serve
+			f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // remapped for each host, see testHost.serve
 			for i := range f.inventory.Hosts {
 				host := &f.inventory.Hosts[i]
 				h := f.hosts[host.Name]

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// failingReleases fetches each location successfully once, before the apply. Later fetches of
-// missing fail.
+// failingReleases fetches each location successfully once, before the apply. Later fetches of the
+// location in the field missing fail.
 type failingReleases struct {
 	localReleases
 	missing string

@@ -24,10 +24,10 @@ type fakeChecks struct {
 	mu    sync.Mutex
 	asked []string
 	runs  map[resource.Process]string                  // the running processes
-	ill   error                                        // result of before
-	works func(r plan.Rollout, before processes) error // result of after
-	opens func(g resource.Gate) error                  // result of gate
-	reads func(digest string) error                    // result of hasRead
+	ill   error                                        // result of the method before
+	works func(r plan.Rollout, before processes) error // result of the method after
+	opens func(g resource.Gate) error                  // result of the method gate
+	reads func(digest string) error                    // result of the method hasRead
 }
 
 func (c *fakeChecks) note(what string) {
@@ -182,7 +182,8 @@ func TestTurnsInterrupted(t *testing.T) {
 	}
 }
 
-// A member that is restarted with unchanged files has none to restore, and its error mentions none.
+// If a member is restarted with unchanged files, a rollback has no files to restore, and the error
+// mentions no files.
 func TestRollBackWithoutFiles(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
@@ -592,8 +593,8 @@ func TestKeepsProcess(t *testing.T) {
 	}
 }
 
-// A member that fails verification may have a backup of an older version. Its current file is the
-// last known good one, and is kept.
+// A member that fails its health check may have a backup of an older version. The member's current
+// file is the last one known to work, so the rollback keeps it.
 func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

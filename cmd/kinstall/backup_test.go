@@ -28,7 +28,8 @@ func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, e
 	return &fleet.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
 }
 
-// Before implements fleet. It returns the same data, as moved aside by a restore an hour ago.
+// Before implements fleet. It returns the same data as Snapshot, as if a restore had moved that
+// data aside an hour ago.
 func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {
 	s, err := f.Snapshot(ctx, "before")
 	if err == nil {

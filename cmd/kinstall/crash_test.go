@@ -132,7 +132,7 @@ func TestPanicInTheBackground(t *testing.T) {
 	}
 }
 
-// One signal ends the program while it loads the inventory, because nothing can be left half done.
+// While the program loads the inventory, one signal ends it, because no change has started yet.
 func TestSignalWhileLoading(t *testing.T) {
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "lab.hcl", "-yes"}, {"kubeconfig", "lab.hcl"}} {
 		for _, sig := range []os.Signal{os.Interrupt, syscall.SIGTERM} {

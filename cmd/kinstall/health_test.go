@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// A plan without changes says "No changes" only if the cluster is known to be healthy.
-// Neither a finding nor a check that could not run blocks an apply.
+// A plan without changes prints "No changes" only if the health checks confirm that the cluster is
+// healthy. An apply is not blocked by a health problem, or by a check that could not run.
 func TestPlanShowsHealth(t *testing.T) {
 	for _, tt := range []struct {
 		name           string

@@ -196,7 +196,7 @@ type fakeFleet struct {
 	apply       func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error)
 	snapshotErr error
 	pki         plan.Observed        // the result of ObservePKI
-	copies      map[string][2][]byte // content and key, by host
+	copies      map[string][2][]byte // the encrypted copy of pki/ and its key, by host
 
 	calls []string
 }

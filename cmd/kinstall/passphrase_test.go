@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// TestPassphrase covers the sources of a passphrase, when it is prompted for, and the errors if
-// there is none.
+// TestPassphrase covers the sources of a passphrase, the cases in which kinstall prompts for it,
+// and the errors for a missing passphrase.
 func TestPassphrase(t *testing.T) {
 	t.Chdir(t.TempDir())
 	file := func(name, content string, mode os.FileMode) {

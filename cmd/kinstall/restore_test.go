@@ -133,7 +133,7 @@ func TestRestoreRefuses(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"mistake.hcl", "-from", "emei"}, "colour"}, // reported before the missing passphrase
+		{[]string{"mistake.hcl", "-from", "emei"}, "colour"}, // the inventory error is reported before the missing passphrase
 		{[]string{"lab.hcl"}, "which inventory, and which backup?"},
 		{[]string{"lab.hcl", "lab.backup", "-from", "emei"}, "which inventory, and which backup?"},
 		{[]string{"lab.hcl", "lab.backup", "-undo"}, "which inventory, and which backup?"},

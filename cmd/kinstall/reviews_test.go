@@ -44,7 +44,7 @@ func TestReviews(t *testing.T) {
 				for _, command := range commands {
 					command, _, _ = strings.Cut(command, " >")
 					want := exitOK
-					if strings.Contains(command, "-detailed-exitcode") { // the fake fleet lacks a file
+					if strings.Contains(command, "-detailed-exitcode") { // a missing file gives the plan a change to report
 						want = exitChanges
 					}
 					if code := th.run(strings.Fields(command)...); code != want {

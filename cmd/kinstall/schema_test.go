@@ -101,7 +101,7 @@ func TestSchemas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, explained, _ = bytes.Cut(explained, []byte("\n")) // the command line
+	_, explained, _ = bytes.Cut(explained, []byte("\n")) // skip the line with the command
 	explained, _, _ = bytes.Cut(explained, []byte("--- stderr"))
 	fits(t, strict[explainSchema], "saved-explain-json.txt", explained)
 	seen := map[string]bool{}

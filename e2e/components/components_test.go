@@ -218,7 +218,7 @@ func TestFailureStartsNoMore(t *testing.T) {
 	}
 }
 
-// The next builder removes the leftovers of a killed one.
+// A new builder removes the leftovers of a builder that was killed.
 func TestDeadBuildIsCleared(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "components", "tmp", "fake-123", "work")

@@ -65,8 +65,8 @@ func TestFlags(t *testing.T) {
 
 	inHelp := regexp.MustCompile(`(?m)^ *(?:-., |etcd )?--([a-z0-9-]+)`)
 	write("etcd", v.Etcd, all(inHelp, help("etcd")))
-	// The help omits some deprecated flags that still work, and older feature gates. Find those in
-	// the source.
+	// The help omits older feature gates, and some deprecated flags that still work. Find both in
+	// the source code.
 	source := kubernetesSource(t, v.Kubernetes)
 	hidden := all(regexp.MustCompile(`Mark(?:Deprecated|Hidden)\("([a-z0-9-]+)"`), source)
 	gates := append(all(regexp.MustCompile(`\bFeature += "([A-Z][A-Za-z0-9]+)"`), source), "AllAlpha", "AllBeta")

@@ -97,7 +97,7 @@ func TestCheckMachines(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		machines []Machine
-		want     string // empty: fine
+		want     string // the expected error; "" for none
 	}{
 		{"fine", machinesAt("10.27.53.32", "10.24.138.208"), ""},
 		{"bad name", []Machine{{Name: "a/b", Address: at("10.0.0.1")}}, `machine name "a/b"`},

@@ -132,8 +132,8 @@ func TestLab(t *testing.T) {
 
 const bootIDCommand = "systemctl show -p UserspaceTimestampMonotonic --value"
 
-// bootID returns a value that changes at each boot. The kernel's boot ID does not, because the
-// kernel is the host's.
+// bootID returns a value that changes at each boot. The kernel's boot ID would not change, because
+// lab machines share the host's kernel.
 func bootID(t *testing.T, l *Lab, host string) string {
 	t.Helper()
 	return remote(t, l, host, bootIDCommand)

@@ -11,7 +11,7 @@ func TestKernelName(t *testing.T) {
 		{"kinstall", "emei", "emei-5b4db6"},
 		{"kinstall", "a-rather-long.host.example", "a-rather-7a52e0"},
 		{"trial", "emei", "emei-2ababb"},
-		{"trial", "a.b", "a-b-ca9fcd"}, // a dot would read like a VLAN
+		{"trial", "a.b", "a-b-ca9fcd"}, // a name with a dot would look like a VLAN interface
 	} {
 		got := kernelName(tc.lab, tc.machine)
 		if got != tc.want {

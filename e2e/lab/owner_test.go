@@ -39,7 +39,7 @@ func TestOwnerOf(t *testing.T) {
 	}
 }
 
-// Another checkout cannot take over a lab. The error names the owner, the lab's age and what to do.
+// Another checkout cannot take over a lab. The error gives the owner, the lab's age and a hint.
 func TestUpOfAnotherCheckout(t *testing.T) {
 	l, err := Open(NameFor("lab-ownertest", "."))
 	must(t, err)

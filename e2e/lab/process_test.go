@@ -51,7 +51,7 @@ func TestProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The pid now belongs to another process: it must be left alone.
+	// The PID now belongs to another process, which must not be stopped.
 	before := process{p.PID, p.Start - 1}
 	if before.alive() {
 		t.Error("a process that has the pid of an earlier one is taken for it")

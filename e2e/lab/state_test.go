@@ -22,8 +22,8 @@ func TestLockFile(t *testing.T) {
 		t.Fatalf("second lock: error %v, want that the time is up", err)
 	}
 
-	// The holder removes the file, as Down does. The waiter must lock the new file, or a third
-	// process could hold the lock at the same time.
+	// The lock's holder removes the lock file, as Down does. A waiting process must then lock the
+	// new file. Otherwise a third process could hold the lock at the same time.
 	waiting := make(chan struct{})
 	got := make(chan error)
 	var unlockSecond func()

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// ca describes a CA whose first key signs.
+// ca returns the Key of a CA that signs with the first of the trusted keys.
 func ca(next string, trusted ...string) Key {
 	return Key{Digest: strings.Join(trusted, "+"), Signer: trusted[0], Trusted: trusted, Next: next}
 }
@@ -31,7 +31,7 @@ func TestCompareDuringRotation(t *testing.T) {
 			case have == at+1:
 				want = Newer
 			case have > at:
-				want = Unrelated // it skips a stage
+				want = Unrelated // the local key is more than one stage ahead
 			}
 			if got := record.Compare("etcd", local); got != want {
 				t.Errorf("cluster at stage %d, directory at stage %d: got relation %d, want %d", at, have, got, want)

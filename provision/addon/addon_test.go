@@ -76,7 +76,8 @@ func TestFoldersAndKustomizations(t *testing.T) {
 	}
 }
 
-// A remote source has the same content online and, after its server is gone, from a bundle.
+// A remote source has the same content whether it is downloaded or read from a bundle. The bundle
+// works after the server is gone.
 func TestRemote(t *testing.T) {
 	packed := must(os.ReadFile(must(chartutil.Save(must(loader.Load("../chart/testdata/shop")), t.TempDir()))))
 	mux := http.NewServeMux()

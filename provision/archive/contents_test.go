@@ -188,7 +188,8 @@ func TestContents(t *testing.T) {
 	}
 }
 
-// `restore -from` computes a valid checksum for whatever a member has on its disk.
+// A damaged database can have a valid checksum, because `restore -from` computes the checksum from
+// the data on a member's disk.
 func TestContentsOfDamagedDatabase(t *testing.T) {
 	file := snapshotWith(t, stored(t, "secrets/a/b", &corev1.Secret{}, resource.InTheClear(), nil))
 	for at := range file { // must not panic

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// A batch waits for its slowest step, but not for a step that has left.
+// A batch waits for its slowest step, but not for a step that has called Leave.
 func TestTogether(t *testing.T) {
 	const steps = 4
 	all := New(steps)

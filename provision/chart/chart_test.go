@@ -21,7 +21,7 @@ import (
 
 const kubernetes = "1.36.3"
 
-// rendered are the objects of an add-on's chart, by kind and name.
+// rendered returns the objects of an add-on's chart, by kind and name.
 func rendered(t *testing.T, a *inventory.Addon) (names []string, objects map[string]string) {
 	t.Helper()
 	manifest, err := Render(a, a.Chart, kubernetes)
@@ -73,7 +73,8 @@ func TestRender(t *testing.T) {
 	}
 }
 
-// The inventory's values win over those of files, and later files over others.
+// The inventory's values override those of values files, and a later file overrides an earlier
+// file.
 func TestValues(t *testing.T) {
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "first.yaml"), filepath.Join(dir, "second.yaml")
@@ -85,10 +86,10 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// What is wrong with a chart is said with the add-on's place, and a way out.
+// The error for an unusable chart gives the add-on's position in the inventory, and a hint.
 func TestUnusable(t *testing.T) {
 	for _, tt := range []struct {
-		name, file, content string // in the chart's folder
+		name, file, content string // file is relative to the chart's directory
 		values              map[string]any
 		want, hint          string
 	}{
@@ -107,7 +108,7 @@ func TestUnusable(t *testing.T) {
 			if err := os.CopyFS(dir, os.DirFS("testdata/shop")); err != nil {
 				t.Fatal(err)
 			}
-			write(t, filepath.Join(dir, "templates/web.yaml"), "") // which calls lookup
+			write(t, filepath.Join(dir, "templates/web.yaml"), "") // empty this template, because it calls lookup
 			if tt.file != "" {
 				write(t, filepath.Join(dir, tt.file), tt.content)
 			}
@@ -139,7 +140,7 @@ func write(t *testing.T, path, content string) {
 	}
 }
 
-// A chart is rendered without any connection, even if it asks for one.
+// Rendering opens no connection, even if the chart tries to.
 func TestRenderIsOffline(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("request for %s", r.URL) }))
 	defer server.Close()

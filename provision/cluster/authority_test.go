@@ -59,7 +59,7 @@ func (a *authority) write(t *testing.T, name string, data []byte) {
 	}
 }
 
-// issue returns a certificate and key in PEM, for names and addresses.
+// issue returns a PEM certificate and key for the given DNS names and IP addresses.
 func (a *authority) issue(t *testing.T, subject pkix.Name, sans ...string) (certPEM, keyPEM []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

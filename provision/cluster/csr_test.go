@@ -97,7 +97,8 @@ func TestRequests(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, done, err)
 		}
 	}
-	// A new CSR with the name of the checked one is not decided.
+	// If a CSR was replaced by another with the same name after the check, the new CSR is neither
+	// approved nor denied.
 	if found := server.requests["replaced"].Status.Conditions; len(found) > 0 {
 		t.Errorf("another request of that name: %+v", found)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Deprecated APIs are extracted from among an API server's other metrics.
+// The deprecated APIs are read from an API server's metrics. Other metrics are ignored.
 func TestDeprecatedAPIs(t *testing.T) {
 	const metrics = `# HELP apiserver_requested_deprecated_apis [STABLE] Gauge of deprecated APIs that have been requested
 # TYPE apiserver_requested_deprecated_apis gauge

@@ -143,7 +143,7 @@ func TestDrain(t *testing.T) {
 	api := &podServer{pods: []corev1.Pod{
 		pod("web-1", "ReplicaSet"),
 		pod("store-0", "StatefulSet", func(p *corev1.Pod) { p.Namespace = "data" }),
-		pod("agent", "ReplicaSet", tolerant), // is recreated under another name
+		pod("agent", "ReplicaSet", tolerant), // its controller recreates it under another name
 		pod("flannel", "DaemonSet"),
 		pod("kube-apiserver-emei", "Node", func(p *corev1.Pod) { p.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "x"} }),
 		pod("job", "Job", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
@@ -151,7 +151,7 @@ func TestDrain(t *testing.T) {
 	}}
 	lists := 0
 	api.onList = func(s *podServer) {
-		if lists++; lists == 2 { // add a pod that was bound before the cordon, and one that tolerates it
+		if lists++; lists == 2 { // add a pod that was bound before the cordon, and a pod that tolerates the cordon
 			s.pods = append(s.pods, pod("late", "ReplicaSet"), pod("agent-2", "ReplicaSet", tolerant))
 		}
 	}
@@ -248,7 +248,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 	}
 }
 
-// A drain that is canceled during a request reports the previous result.
+// A drain that is canceled during a request reports the result of the previous request.
 func TestDrainCanceledDuringARequest(t *testing.T) {
 	for asked, want := range map[int]string{
 		1: "node emei was not drained: given up",
@@ -328,7 +328,7 @@ func TestObserveEvictedPods(t *testing.T) {
 	}
 }
 
-// kinstall removes only its own cordons, and only for the reason that it set them.
+// kinstall removes only its own cordons, and only when the operation that set the cordon ends.
 func TestCordon(t *testing.T) {
 	by := func(manager string) []metav1.ManagedFieldsEntry {
 		return []metav1.ManagedFieldsEntry{{Manager: manager, FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:unschedulable":{}}}`)}}
@@ -413,7 +413,7 @@ func TestApplyNodeSchedules(t *testing.T) {
 		{resource.Drained, func() {}, true, "state"},
 		{resource.Active, func() {}, false, ""},
 		{resource.Active, func() { api.node.Spec.Unschedulable = true }, true, ""},                             // cordoned by someone else
-		{resource.Drained, func() {}, true, ""},                                                                // the cordon stays theirs
+		{resource.Drained, func() {}, true, ""},                                                                // kinstall does not take over that cordon
 		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "turn" }, false, ""},      // left by a run that died
 		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "departure" }, false, ""}, // someone has removed the cordon
 	}

@@ -35,7 +35,8 @@ func TestStoredPrefix(t *testing.T) {
 	}
 }
 
-// An API server reports the digest that it has loaded. Before 1.34, it reports only the time.
+// An API server reports the digest of the encryption configuration that it has loaded. Before 1.34,
+// it reports only the load time.
 func TestHasRead(t *testing.T) {
 	const (
 		reloads = `apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds{apiserver_id_hash="sha256:1",status="%s"} %d` + "\n"

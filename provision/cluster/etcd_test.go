@@ -204,7 +204,7 @@ func freePorts(t *testing.T, n int) []int {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer listener.Close() // all stay open until all are known
+		defer listener.Close() // keep each port open until all ports are chosen
 		ports = append(ports, listener.Addr().(*net.TCPAddr).Port)
 	}
 	return ports
@@ -269,7 +269,7 @@ func TestRealEtcd(t *testing.T) {
 		t.Errorf("two members of three: %v, %v", health.Problems(), err)
 	}
 
-	// A member that raised an alarm.
+	// Raise an alarm on a member.
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{members[0].ClientURL}, TLS: tlsConfig, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
@@ -306,7 +306,7 @@ func TestRealEtcd(t *testing.T) {
 	t.Log(health, health.Problems())
 }
 
-// keysOfNetwork writes, changes and deletes keys, more than fit on one page.
+// keysOfNetwork writes, changes and deletes more keys than fit in one page of results.
 func keysOfNetwork(ctx context.Context, t *testing.T, members []Member, tlsConfig *tls.Config) {
 	t.Helper()
 	const prefix = "/coreos.com/network/"

@@ -140,7 +140,7 @@ func TestRealEtcdAccess(t *testing.T) {
 	}
 }
 
-// opens checks the access of each certificate.
+// opens checks the etcd permissions of each certificate.
 func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Client) {
 	t.Helper()
 	get := func(key string, options ...clientv3.OpOption) func(*clientv3.Client) error {

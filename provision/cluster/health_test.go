@@ -19,9 +19,11 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// healthAPI is an API server whose clock is years behind the test's. It maps the last
-// element of a path, optionally followed by "?" and a field selector, to YAML: the items
-// of a list, an object, or "CODE message" for an error. "@30s" stands for 30 seconds ago.
+// healthAPI is a fake API server whose clock is years behind the test's clock.
+//
+// A key is the last element of a path, optionally followed by "?" and a field selector. A value is
+// the items of a list or an object, in YAML, or "CODE message" for an error. "@30s" stands for 30
+// seconds ago.
 type healthAPI map[string]string
 
 var (

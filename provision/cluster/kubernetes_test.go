@@ -46,7 +46,7 @@ func serve(t *testing.T, ca *authority, handler http.Handler, sans ...string) Se
 // gone returns a Server that refuses connections.
 func gone(name string) Server {
 	return Server{Name: name, Address: "10.0.0.1:6443", Dial: func(context.Context, string, string) (net.Conn, error) {
-		return nil, errors.New(name + ": open tunnel to 10.0.0.1:6443: connection failed: Connection refused") // the wording of package ssh
+		return nil, errors.New(name + ": open tunnel to 10.0.0.1:6443: connection failed: Connection refused") // the same text as the error of package ssh
 	}}
 }
 
@@ -129,7 +129,7 @@ func TestNoAPI(t *testing.T) {
 // nodeServer is a fake API server for one node.
 type nodeServer struct {
 	mu        sync.Mutex
-	node      *corev1.Node // nil until it registers
+	node      *corev1.Node // nil until the node registers
 	gets      int
 	conflicts int // number of patches to reject
 	patches   []string

@@ -23,8 +23,8 @@ func TestEtcdMembersWithoutEtcd(t *testing.T) {
 	}
 }
 
-// Checks etcd's member list during and after bootstrap. The plan uses it to distinguish members
-// that never started from members that lost their data.
+// TestRealEtcdMembers checks etcd's member list during and after bootstrap. The plan uses the list
+// to distinguish members that never started from members that lost their data.
 func TestRealEtcdMembers(t *testing.T) {
 	etcd := binary(t, "KINSTALL_ETCD")
 	dir := t.TempDir()

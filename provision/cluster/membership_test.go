@@ -161,8 +161,8 @@ func entries(names ...string) resource.EtcdList {
 	return list
 }
 
-// A change is made once, and only if the list is the one that the plan saw. A change that an
-// interrupted run made counts as done.
+// A membership change is made only once, and only if the member list has not changed since the
+// plan. A change that an interrupted run already made counts as done.
 func TestMembershipChanges(t *testing.T) {
 	names := []string{"shaolin", "wudang", "emei"}
 	entry := func(id uint64, name string) resource.EtcdEntry {
@@ -171,7 +171,7 @@ func TestMembershipChanges(t *testing.T) {
 	fresh := resource.EtcdEntry{Name: "emei", PeerURLs: []string{peerOf(3)}}
 	add := resource.EtcdLearner{Entry: fresh, List: entries("shaolin", "wudang")}
 	withLearner := entries("shaolin", "wudang", "*emei")
-	withLearner[2].ID = 0 // as planned
+	withLearner[2].ID = 0 // the plan does not know a new member's ID
 	promote := resource.EtcdVoter{Entry: resource.EtcdEntry{Name: "emei", PeerURLs: fresh.PeerURLs, Learner: true}, List: withLearner}
 	remove := resource.EtcdRemoval{Entry: entry(1, "shaolin"), List: entries(names...)}
 	for _, tt := range []struct {

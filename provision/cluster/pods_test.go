@@ -13,7 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// A pod's problem is taken from its events and its log. Neither is requested for healthy pods.
+// The cause of a pod's failure is read from its events and its log. For healthy pods, neither is
+// requested.
 func TestPods(t *testing.T) {
 	pod := func(name, node string, change func(*corev1.Pod)) corev1.Pod {
 		p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "kube-system"}, Spec: corev1.PodSpec{NodeName: node}}

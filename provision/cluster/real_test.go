@@ -46,7 +46,7 @@ func object(t *testing.T, text string) resource.Object {
 	return resource.Object{APIVersion: head.APIVersion, Kind: head.Kind, Namespace: head.Namespace, Name: head.Name, Manifest: manifest, YAML: text}
 }
 
-// movedObjects changes an object between the plan and its execution.
+// movedObjects changes an object between plan and apply.
 func movedObjects(ctx context.Context, t *testing.T, c *Client) {
 	t.Helper()
 	manifest := func(a, b string) resource.Object {
@@ -99,7 +99,7 @@ func movedObjects(ctx context.Context, t *testing.T, c *Client) {
 	if err := c.ApplyObject(ctx, first, &absent); err != nil {
 		t.Fatal(err)
 	}
-	// As after an answer that was lost.
+	// Repeat the request, as a client does after a lost response.
 	if err := c.ApplyObject(ctx, first, &absent); err != nil {
 		t.Errorf("created twice: %v", err)
 	}
@@ -200,7 +200,7 @@ spec:
 		t.Fatalf("before the start: error %v", err)
 	}
 
-	// Everything is applied while the API server starts, as in a first bring-up.
+	// Apply everything while the API server starts, as in a first installation.
 	start(t, etcd, "--data-dir", ca.path("etcd"), "--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer, "--log-level", "warn")
 	ca.issueFiles(t, "apiserver", "127.0.0.1", "kubernetes.default.svc")
@@ -266,7 +266,7 @@ spec:
 		t.Errorf("after applying (-want +got):\n%s", diff)
 	}
 
-	// The kubelet registers while the node is waited for.
+	// The kubelet registers while ApplyNode waits for the node.
 	applied := make(chan error, 1)
 	go func() { applied <- c.ApplyNode(ctx, node) }()
 	if _, err := c.nodes.Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "emei", Labels: map[string]string{"kubernetes.io/hostname": "emei"}},
@@ -297,7 +297,8 @@ spec:
 		t.Errorf("node (-want +got):\n%s", diff)
 	}
 
-	// Labels and taints that leave the inventory go; those of others stay.
+	// Labels and taints that were removed from the inventory are deleted. Labels and taints that
+	// kinstall did not set stay.
 	node.Labels, node.Taints = map[string]string{"zone": "south"}, nil
 	if diff := cmp.Diff(map[string]resource.Action{"Node": resource.Update}, actions(observe())); diff != "" {
 		t.Errorf("changed node (-want +got):\n%s", diff)
@@ -316,7 +317,7 @@ spec:
 		t.Errorf("taints (-want +got):\n%s", diff)
 	}
 
-	// Drift: fields kinstall wants, changed by hand.
+	// Drift: fields that kinstall manages were changed by hand.
 	objects[1] = object(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: lab}\ndata: {a: changed by hand}\n")
 	if err := c.ApplyObject(ctx, objects[1], nil); err != nil {
 		t.Fatal(err)
@@ -334,7 +335,7 @@ spec:
 
 	movedObjects(ctx, t, c)
 
-	// A kind that is defined later.
+	// A custom resource whose CRD does not exist yet.
 	custom := object(t, "apiVersion: example.org/v1\nkind: Sword\nmetadata: {name: dragon}\nspec: {length: 3}\n")
 	if set, err = c.Observe(ctx, custom.Queries()); err != nil {
 		t.Fatal(err)
@@ -375,14 +376,14 @@ spec:
 
 	tokensAndRequests(ctx, t, c)
 
-	// The machine goes away under a client with an open connection.
+	// The API server stops while the client has an open connection.
 	stop()
 	if _, err := c.Observe(ctx, queries); err == nil || !strings.Contains(err.Error(), ErrNoAPI.Error()) {
 		t.Errorf("after the end: error %v", err)
 	}
 }
 
-// eventually tries until it goes well.
+// eventually calls try until it succeeds.
 func eventually(ctx context.Context, t *testing.T, try func() error) {
 	t.Helper()
 	for {
@@ -396,8 +397,7 @@ func eventually(ctx context.Context, t *testing.T, try func() error) {
 	}
 }
 
-// tokensAndRequests are of an API server that knows what a bootstrap token is, and
-// who may ask for a certificate.
+// tokensAndRequests tests bootstrap tokens and CSRs against a real API server.
 func tokensAndRequests(ctx context.Context, t *testing.T, c *Client) {
 	t.Helper()
 	token, err := c.CreateToken(ctx, 15*time.Minute)
@@ -446,7 +446,7 @@ func tokensAndRequests(ctx context.Context, t *testing.T, c *Client) {
 		t.Fatalf("%v, %v", found, err)
 	}
 	for _, r := range found {
-		// An administrator asked.
+		// The CSR came from an administrator, not from the node.
 		if misfits := wanted.Misfits(r); len(misfits) != 2 || !strings.Contains(misfits[0], "it was made by") {
 			t.Errorf("%s: %q", r.Name, misfits)
 		}

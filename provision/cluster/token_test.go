@@ -52,7 +52,7 @@ func (s *secretServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		body, _ := io.ReadAll(r.Body)
-		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(body, nil, &sent) // protobuf
+		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(body, nil, &sent) // the body is protobuf
 		if err != nil {
 			respondStatus(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, err.Error())
 			return
@@ -81,8 +81,8 @@ func (s *secretServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, http.StatusOK, s.secret)
 }
 
-// A token is disabled until it has an expiry, which is based on the API server's clock and not the
-// local one. Its secret is never shown.
+// A token is disabled until it has an expiry. The expiry is based on the API server's clock, not
+// the local clock. The token's secret is never shown.
 func TestToken(t *testing.T) {
 	for name, lose := range map[string]int{"at once": 0, "with an answer lost": 1} {
 		t.Run(name, func(t *testing.T) {

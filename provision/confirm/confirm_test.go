@@ -229,7 +229,7 @@ func TestRollbackRestoresEverything(t *testing.T) {
 	breakIt(h)
 	h.fire(session, "now")
 
-	h.write("units/bird.service", strings.Replace(h.read("units/bird.service"), "a2+", "a1", 1)) // it was restarted
+	h.write("units/bird.service", strings.Replace(h.read("units/bird.service"), "a2+", "a1", 1)) // the unit was restarted
 	want := map[string]string{
 		"etc/new.conf":           "(absent)",
 		"units/flanneld.service": "ActiveState=inactive\nUnitFileState=disabled\nInvocationID=f1\n",
@@ -277,7 +277,7 @@ func TestRollbackRestoresEverything(t *testing.T) {
 		t.Errorf("the host says:\n%s", said)
 	}
 
-	// Run it again, as after a power loss during the rollback.
+	// Run the rollback again, as after a power loss during the first attempt.
 	dir := filepath.Join(h.dir, session.directory())
 	if err := os.Rename(filepath.Join(dir, "reverted"), filepath.Join(dir, "reverting")); err != nil {
 		t.Fatal(err)
@@ -350,7 +350,8 @@ func TestTimerCanBeExtended(t *testing.T) {
 	}
 }
 
-// A late step extends the timeout, or is refused.
+// A step that starts late in a session extends the timeout. A step that starts outside a session is
+// refused.
 func TestGuard(t *testing.T) {
 	h := newHost(t)
 	s := Session{Token: "d5", Timeout: time.Hour}
@@ -405,7 +406,7 @@ func TestBackupsHoldThePreviousFiles(t *testing.T) {
 		h.must(Keep(files))
 		h.write("etc/bird.conf", "router id 10.0.0.9;\n")
 		h.write("etc/new.conf", "new\n")
-		h.must(Keep(files)) // a run that follows a crash
+		h.must(Keep(files)) // simulates the run after a crash
 		h.must(session.Begin(all))
 		wantBird, wantNew := before["etc/bird.conf"], "(absent)"
 		if confirmed {
@@ -470,7 +471,7 @@ func TestBootRestoresOnlyFiles(t *testing.T) {
 	}
 }
 
-// Uses a real network namespace, with routes as the kernel and iproute2 report them.
+// This test uses a real network namespace, with routes as the kernel and iproute2 report them.
 func TestNetworkRollbackInARealKernel(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root has network namespaces")

@@ -18,7 +18,7 @@ import (
 // heldRequests is a fake API with pending CSRs.
 type heldRequests struct {
 	held    []resource.CertificateRequest
-	decided map[string][]string // misfits by name
+	decided map[string][]string // the reasons for denial, by CSR name
 	fails   string
 	gone    string
 }
@@ -38,8 +38,8 @@ func (h *heldRequests) Decide(_ context.Context, r resource.CertificateRequest, 
 	return true, nil
 }
 
-// Only CSRs of the inventory's nodes are decided, and one failure does not block the others. CSRs
-// that were decided elsewhere are not reported.
+// Only CSRs of the inventory's nodes are approved or denied, and one failure does not block the
+// other CSRs. CSRs that someone else already approved or denied are not reported.
 func TestDecide(t *testing.T) {
 	api := &heldRequests{decided: map[string][]string{}, fails: "csr-b", gone: "csr-e", held: []resource.CertificateRequest{
 		{Name: "csr-a", Username: "system:node:emei"}, {Name: "csr-b", Username: "system:node:emei"}, {Name: "csr-c", Username: "system:node:mallory"}, {Name: "csr-d", Username: "system:node:emei"},

@@ -235,8 +235,9 @@ func TestBadChains(t *testing.T) {
 	}
 }
 
-// A parent CA is never trusted for clients, whatever its paths and copies in the file. Its other
-// intermediates could otherwise issue client certificates.
+// A parent CA is never trusted to verify clients, even if the file has several copies of it or
+// several chains to it. Otherwise the parent's other intermediate CAs could issue client
+// certificates.
 func TestParentCAsAreNotTrustedForClients(t *testing.T) {
 	var none *node
 	root, other := none.below(t, "Root", nil), none.below(t, "Other Root", nil)

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// copyOf returns what a node's copy of a directory contains.
+// copyOf returns the content of a node's copy of a pki directory.
 func copyOf(t *testing.T, dir string, latest keyset.Record) (keyset.Record, map[string][]byte) {
 	t.Helper()
 	content, key, err := open(t, dir).Copy(resource.PKICopy{Latest: latest, Lock: []byte("lock")}, nil)
@@ -82,7 +82,7 @@ func TestRecoverInTheMiddleOfARotation(t *testing.T) {
 	}
 	mustRecover(t, colleague, withPassphrase(), record, files)
 
-	// Every secret is encrypted, so a clone opens whatever its modes are.
+	// Every secret is encrypted, so a clone can be opened regardless of its file modes.
 	recovered, err := Open(cloneOf(t, colleague), withPassphrase())
 	if err != nil {
 		t.Fatal(err)

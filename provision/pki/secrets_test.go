@@ -43,7 +43,7 @@ func TestShared(t *testing.T) {
 	if again.SHA256(other.Name, resource.PartShared) == again.SHA256(registry.Name, resource.PartShared) {
 		t.Error("two steps have one secret")
 	}
-	// It is encrypted if the CA keys are, and can be read back.
+	// The secret is encrypted if the CA keys are encrypted, and can be read back.
 	options := Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(bool) (string, error) { return "correct horse", nil }}}
 	encrypting, err := Open(dir, options)
 	if err != nil {

@@ -255,7 +255,7 @@ func TestNeverOverwritesWhatAppearedSince(t *testing.T) {
 		t.Errorf("files changed (-before +after):\n%s", diff)
 	}
 
-	// Half a pair, even a dangling symlink, also prevents creation.
+	// A lone key or certificate also prevents creation, even if it is a dangling symlink.
 	for _, file := range []string{"etcd-ca.key", "etcd-ca.crt"} {
 		path := filepath.Join(dir, file)
 		if err := os.Symlink("/nonexistent", path); err != nil {
@@ -355,8 +355,8 @@ func TestOpenRefuses(t *testing.T) {
 	const secret = "c2VjcmV0IGJ5dGVz"
 	for name, c := range map[string]struct {
 		damage func(t *testing.T, dir string)
-		want   []string // in the error
-		hint   string   // in the hint
+		want   []string // expected in the error
+		hint   string   // expected in the hint
 	}{
 		"directory open to others": {
 			func(t *testing.T, dir string) { chmod(t, dir, 0o755) },

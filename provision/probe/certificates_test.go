@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// From a file with a certificate and its key, only the certificate is sent.
+// For a file with a certificate and its key, the host sends only the certificate.
 func TestCertificates(t *testing.T) {
 	const (
 		cert  = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"

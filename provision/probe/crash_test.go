@@ -6,7 +6,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// The reason for a crash is found above a stack trace that is longer than the log's end.
+// The reason for a crash is found even if the stack trace after it is longer than the log tail that
+// is shown.
 func TestCrashLineAboveAStackTrace(t *testing.T) {
 	for name, shell := range shells(t) {
 		t.Run(name, func(t *testing.T) {

@@ -113,7 +113,7 @@ func TestFileAnswers(t *testing.T) {
 			t.Errorf("%q: got error %v, want %q", tt.text, err, tt.want)
 		}
 	}
-	// If a file changed between hashing and reading, the content that was read counts.
+	// If a file changed between hashing and reading, the content that was read is used.
 	got, err := parseFile([]byte("content "+digest("old")+" 3 81a4 0 root 0 root"+times+"\neA=="), fact.Query{Content: true})
 	if f, ok := got.(fact.File); err != nil || !ok || f.SHA256 != d || f.Size != 1 || string(f.Content) != "x" || f.CTime.Sub(f.MTime) != time.Second/2 {
 		t.Errorf("got %+v, %v", got, err)

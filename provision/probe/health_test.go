@@ -262,12 +262,12 @@ func testStaticPods(t *testing.T, m *podMachine) {
 		`{"log":"begin\n","stream":"stderr","time":"2026-11-21T15:04:25Z"}`+"\n"+`{"log":"it \u003cwas\u003e me\n","stream":"stderr","time":"2026-11-21T15:04:45.5Z"}`+"\n", time.Minute)
 	m.log(t, "kube-system_kube-controller-manager-emei_"+uid("d")+"/kube-controller-manager/3.log", `{"log":"now\n","stream":"stderr"}`+"\n", time.Second)
 	m.process(t, 103, "kube-controller", "S", "12:cpu:/kubepods/burstable/pod"+uid("d")+"/0123\n0::/kubepods/burstable/pod"+uid("d")+"/0123", now-500)
-	// Also restarted, but the previous container ran for a long time. The end of its log does not
-	// show that.
+	// This pod also restarted, but its previous container ran for a long time. The last lines of
+	// the log do not show how long.
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/1.log", "2026-11-21T10:00:00.5Z stdout F hello\n"+line("and goodbye"), time.Minute)
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/2.log", line("now"), time.Second)
 	m.process(t, 104, "etcd", "S", slice(uid("9"), "01"), now-500)
-	// Pods that belong to another node, to the API or to another name.
+	// Pods to ignore: one belongs to another node, and the other is not a static pod.
 	m.log(t, "kube-system_proxy-other_"+uid("e")+"/proxy/0.log", line("x"), 0)
 	m.log(t, "kube-system_proxy-emei_01234567-0123-0123-0123-0123456789ab/proxy/0.log", line("x"), 0)
 	// A pod with a sandbox and no container. The previous pod no longer counts.

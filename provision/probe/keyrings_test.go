@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// From a file with keys, only the line that identifies them is sent.
+// For a file with keys, the host sends only the line that identifies the keys.
 func TestKeyrings(t *testing.T) {
 	const line = `# keys: {"secrets":[{"provider":"secretbox","name":"it's"}]}`
 	for name, tt := range map[string]struct {

@@ -156,7 +156,7 @@ func newMachine(t testing.TB, shell []string) *machine {
 		write(t, filepath.Join(bin, name), "#!/bin/sh\n"+text+"\n", 0o755)
 	}
 	m.path = bin
-	if strings.HasSuffix(shell[0], "busybox") { // its own stat, grep, df … throughout
+	if strings.HasSuffix(shell[0], "busybox") { // use BusyBox's own stat, grep, df and other applets
 		applets := t.TempDir()
 		if out, err := exec.Command(shell[0], "--install", "-s", applets).CombinedOutput(); err != nil {
 			t.Fatalf("install applets: %v: %s", err, out)
@@ -167,7 +167,7 @@ func newMachine(t testing.TB, shell []string) *machine {
 	return m
 }
 
-// script is Script for this machine.
+// script returns the result of Script, adapted to this machine's paths.
 func (m *machine) script(t testing.TB, queries []fact.Query) string {
 	t.Helper()
 	text, err := script(queries, "10.88.0.11", filepath.Join(m.root, "state.json"), filepath.Join(m.root, "digests"))
@@ -180,7 +180,7 @@ func (m *machine) script(t testing.TB, queries []fact.Query) string {
 		t.Fatal("the script does not set PATH")
 	}
 	text = strings.Replace(text, path, "PATH="+m.path+"\n", 1)
-	if strings.HasSuffix(m.shell[0], "busybox") { // may prefer its own ip to any in PATH
+	if strings.HasSuffix(m.shell[0], "busybox") { // BusyBox may prefer its own ip to the fake in PATH
 		bin, _, _ := strings.Cut(m.path, ":")
 		text = strings.NewReplacer(" ip addr show", " "+bin+"/ip addr show", " ip -o", " "+bin+"/ip -o", "\tip -o", "\t"+bin+"/ip -o",
 			"$(ip -o", "$("+bin+"/ip -o", "\tping ", "\t"+bin+"/ping ", "$(arping ", "$("+bin+"/arping ").Replace(text)
@@ -188,8 +188,8 @@ func (m *machine) script(t testing.TB, queries []fact.Query) string {
 	return text
 }
 
-// run gives the script to the shell on standard input, as the transport does.
-// A limit of zero on the size of files makes any write to one fatal.
+// run passes the script to the shell on standard input, as the SSH transport does. The file size
+// limit is zero, so any write to a file kills the script.
 func (m *machine) run(t testing.TB, script string) []byte {
 	t.Helper()
 	words := append([]string{"-c", `ulimit -f 0; exec "$@"`, "sh"}, m.shell...)
@@ -223,7 +223,7 @@ func (m *machine) probe(t testing.TB, queries []fact.Query) (fact.Set, error) {
 	return Parse(out, queries)
 }
 
-// listing describes a tree, with everything but access times.
+// listing describes a directory tree, with all metadata except access times.
 func listing(t testing.TB, root string) []string {
 	t.Helper()
 	var entries []string
@@ -534,7 +534,7 @@ func TestTrustedDigests(t *testing.T) {
 				g, _ := set.File(other)
 				return f.SHA256, g.SHA256
 			}
-			forge := func(from, to string) { // shows where a digest comes from
+			forge := func(from, to string) { // a forged record shows whether a digest was cached or computed
 				t.Helper()
 				path := filepath.Join(m.root, "digests")
 				data, err := os.ReadFile(path)
@@ -694,7 +694,7 @@ func testOtherKinds(t *testing.T, m *machine) {
 	}
 }
 
-// TestParseImages covers a running containerd. Its absence is covered above.
+// TestParseImages covers a running containerd. An earlier test covers a host without containerd.
 func TestParseImages(t *testing.T) {
 	const ref = "registry.k8s.io/pause:3.10.1"
 	table := "REF TYPE DIGEST SIZE PLATFORMS LABELS\n" +
@@ -848,7 +848,8 @@ func TestRealTools(t *testing.T) {
 	}
 }
 
-// Covers the read order of systemd-sysctl (sysctl.d(5)), and files that override others.
+// TestSysctlFiles covers the order in which systemd-sysctl reads files (sysctl.d(5)), and files
+// that override other files.
 func TestSysctlFiles(t *testing.T) {
 	got := parseSysctlFiles(strings.Join([]string{
 		"/etc/sysctl.d/50-empty.conf:",

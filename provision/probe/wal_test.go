@@ -17,7 +17,8 @@ const (
 	walCluster = 13455796455940752355
 )
 
-// The newest log segment identifies the member. A missing log differs from a damaged one.
+// The newest log segment identifies the member. A missing log and a damaged log give different
+// results.
 func TestEtcdData(t *testing.T) {
 	beginning, err := os.ReadFile(filepath.Join("testdata", "beginning.wal"))
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A directory that Copy filled works as a source, also after a second copy and after a file was
-// altered in between.
+// A directory that Copy filled works as a source. It still works after a file is altered and Copy
+// runs again.
 func TestCopy(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	files := map[string]string{"example.org/v1/program": "one", "example.org/v1/other": "two", "example.org/image/1.tar": "three"}

@@ -227,7 +227,7 @@ func TestDigestWithoutChecksumFile(t *testing.T) {
 		"example.com/broken/kubelet.sha256": "<html>Please log in</html>",
 	})
 	mirror := web.mirrored(t, func(c *Config) {
-		c.Images = map[string]Image{"example.com/images/x.tar": {"registry.example.com/x:1", "amd64"}} // the mirror has it
+		c.Images = map[string]Image{"example.com/images/x.tar": {"registry.example.com/x:1", "amd64"}} // the mirror has this image
 	})
 	official := web.official(t)
 	directory := newStore(t, func(c *Config) {
@@ -240,7 +240,7 @@ func TestDigestWithoutChecksumFile(t *testing.T) {
 		store  *Store
 		wanted Wanted
 		want   string
-		err    string // or the expected error
+		err    string // the expected error, in place of want
 		hint   string
 	}{
 		"directory without a checksum file":  {directory, kubeletWanted, digestOf(kubelet), "", ""},
@@ -386,7 +386,7 @@ func TestFetchRefuses(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		handle http.HandlerFunc
-		want   []string // in the error
+		want   []string // expected in the error
 		asked  int
 	}{
 		"truncated in transit": {truncated, []string{fmt.Sprintf("broke off after %d of 1000 bytes", len(kubelet)), "tried 3 times"}, 3},
@@ -441,7 +441,7 @@ func TestFetchRefuses(t *testing.T) {
 
 func TestFetchVerifiesServer(t *testing.T) {
 	web := newServer(t, official())
-	s := newStore(t, func(c *Config) { c.Source = web.URL + "/mirror" }) // without its CA
+	s := newStore(t, func(c *Config) { c.Source = web.URL + "/mirror" }) // this store does not trust the server's CA
 	if _, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil); err == nil || !strings.Contains(err.Error(), "certificate") || strings.Contains(err.Error(), "tried") {
 		t.Errorf("got error %v, want one about the certificate, at once", err)
 	}
@@ -540,7 +540,7 @@ func TestFetchCaches(t *testing.T) {
 	}
 	again, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil)
 	fetched(t, again, err)
-	// Another process with the same cache, and even another source.
+	// Simulate another process with the same cache and a different source.
 	other := newStore(t, func(c *Config) { c.CacheDir = s.cacheDir; c.Transport = &http.Transport{DialContext: noNetwork(t)} })
 	third, err := other.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil)
 	fetched(t, third, err)
@@ -655,7 +655,8 @@ func TestFetchCancelled(t *testing.T) {
 	if _, err := s.Fetch(ctx, kubeletAt, digestOf(kubelet), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got error %v, want context.Canceled", err)
 	}
-	// A canceled download blocks no later one, not even for a caller that shares it.
+	// A canceled download does not block a later download, even for a caller that shared the
+	// canceled one.
 	web.handle(kubeletAt, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, kubelet) })
 	path, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil)
 	fetched(t, path, err)

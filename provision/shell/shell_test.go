@@ -55,7 +55,7 @@ func FuzzQuote(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		want := strings.ReplaceAll(s, "\x00", "")
-		// The word stands alone, joined to other text, and after a newline.
+		// Use the quoted word by itself, joined to other text, and after a newline.
 		q := shell.Quote(s)
 		got := sh(t, "printf '%s|' "+q+" a"+q+"b\nprintf %s "+q+"\n")
 		if w := want + "|a" + want + "b|" + want; got != w {

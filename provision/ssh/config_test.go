@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// writeConfig makes a home directory with an ssh configuration; "DIR" in files is its .ssh.
+// writeConfig creates a home directory with an SSH configuration. "DIR" in the files is replaced
+// with the path of the .ssh directory.
 func writeConfig(t *testing.T, files map[string]string) (dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), ".ssh")

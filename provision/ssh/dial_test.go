@@ -86,7 +86,7 @@ func TestHostKey(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		server     *sshtest.Server
-		knownHosts string // content
+		knownHosts string // content of the file
 		target     ssh.Target
 		want       ssh.HostKeyProblem // "" is success
 		message    string             // part of the error
@@ -565,7 +565,7 @@ func TestCounts(t *testing.T) {
 	}
 }
 
-// sshd ends a login after MaxAuthTries keys, before the right one is offered.
+// sshd ends a login after MaxAuthTries keys, before the right key is offered.
 func TestTooManyKeys(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{MaxAuthTries: 3})
 	target := s.Target("emei")

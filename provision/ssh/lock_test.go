@@ -312,7 +312,7 @@ func TestOutcome(t *testing.T) {
 	}
 }
 
-// A fenced script reads exactly the bytes that were sent.
+// A script that Fence has wrapped reads exactly the bytes that were sent.
 func TestFenceWithInput(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	c := dial(t, s.Target("emei"))
@@ -335,7 +335,7 @@ func TestFenceWithInput(t *testing.T) {
 func second(_ ssh.Result, err error) error { return err }
 
 // No one can take the lock while a script of the previous holder runs, even if that holder is gone.
-// Its background processes don't count.
+// The script's background processes don't block the lock.
 func TestFenceKeepsTheNextHolderOut(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path, pipe, daemon := filepath.Join(s.Dir, "lock"), filepath.Join(s.Dir, "pipe"), filepath.Join(s.Dir, "daemon")

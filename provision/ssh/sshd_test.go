@@ -38,8 +38,8 @@ func (b *syncBuffer) String() string {
 	return b.b.String()
 }
 
-// startSSHD runs OpenSSH's sshd as the test's own user on a loopback port, with
-// the defaults of its configuration where they matter.
+// startSSHD runs OpenSSH's sshd as the test's own user on a loopback port. The settings that affect
+// the tests keep their defaults.
 func startSSHD(t *testing.T) (ssh.Target, *syncBuffer) {
 	t.Helper()
 	sshd, err := exec.LookPath("sshd")
@@ -117,7 +117,8 @@ LogLevel VERBOSE
 	}, log
 }
 
-// TestOpenSSH checks against real OpenSSH what the other tests check against sshtest.
+// TestOpenSSH repeats the checks of the other tests against a real OpenSSH server instead of
+// sshtest.
 func TestOpenSSH(t *testing.T) {
 	target, log := startSSHD(t)
 	c := dial(t, target)

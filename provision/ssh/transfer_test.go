@@ -22,7 +22,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// dialRaw connects without this package's help.
+// dialRaw connects directly with the SSH library, bypassing this package.
 func dialRaw(t *testing.T, s *sshtest.Server) *gossh.Client {
 	t.Helper()
 	pem, err := os.ReadFile(s.ClientKey)
@@ -47,7 +47,7 @@ func upload(ctx context.Context, c *ssh.Client, r io.Reader, size int64, path st
 	return c.Upload(ctx, ssh.File{Path: path, Content: r, Size: size, Progress: progress})
 }
 
-// One command uploads several files: all or none.
+// One command uploads several files. Either all of them are stored, or none.
 func TestUploadSeveral(t *testing.T) {
 	c := dial(t, sshtest.New(t, sshtest.Options{}).Target("emei"))
 	sizes := []int{3<<20 + 1, 0, 1 << 20, 1, 2<<20 - 1}

@@ -136,7 +136,7 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 		t.Errorf("three hosts (-want +got):\n%s", diff)
 	}
 
-	// The boot script sets the same routes, regardless of the existing ones.
+	// The boot script sets the same routes, regardless of the existing routes.
 	set := templates.New()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "routes")
