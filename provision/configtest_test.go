@@ -115,7 +115,7 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 
 // If a member's only file is rejected, there is nothing to roll back. The member is not restarted,
 // and the rest of its group is not changed.
-func TestTurnLeavesARefusedFileAlone(t *testing.T) {
+func TestRollingUpdateStopsAtARejectedFile(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
 	f := newFleet(t, fleet.Options{}, hosts...)

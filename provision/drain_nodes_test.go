@@ -63,7 +63,7 @@ func fleetToDrain(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.
 
 // A node is drained before its member is changed. It is uncordoned when the member is healthy, or
 // if the member was left unchanged.
-func TestTurnDrainsItsNode(t *testing.T) {
+func TestRollingUpdateDrainsTheNode(t *testing.T) {
 	broken, forbidden := errors.New("no answer"), errors.New("the disruption budget web needs 2 healthy pods")
 	for _, c := range []struct {
 		name    string
@@ -132,7 +132,7 @@ func TestTurnDrainsItsNode(t *testing.T) {
 }
 
 // A node that is down is not drained, because its kubelet could not stop its pods.
-func TestTurnDoesNotDrainANodeThatIsDown(t *testing.T) {
+func TestRollingUpdateDoesNotDrainANodeThatIsDown(t *testing.T) {
 	f, _, delta := fleetToDrain(t, "huashan")
 	delta.Turns[0].Down = true
 	checks := &fakeChecks{}

@@ -354,7 +354,7 @@ func TestStepHasADeadline(t *testing.T) {
 }
 
 // Calls to daemons also have a timeout on the host.
-func TestScriptsBoundDaemons(t *testing.T) {
+func TestDaemonCallsHaveATimeout(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "timeout", `echo "$*" >>"$HOST/timeouts"; [ "$1" = --foreground ] || exec /usr/bin/timeout "$@"; exit 124`)

@@ -145,7 +145,7 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 }
 
 // If the next script depends on a host's response, the preview reports that.
-func TestRehearsedUpToAnAnswer(t *testing.T) {
+func TestRehearsalStopsAtAHostResponse(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Joined{File: "/etc/kubernetes/bootstrap.conf"})
 	item := plan.Item{Step: &f.steps[0], Change: &resource.Change{Action: resource.Create}}

@@ -387,7 +387,7 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 
 // Confirming a unit's change discards the file copies that an interrupted run saved, even if the
 // files needed no change. A later rollback must not restore these copies.
-func TestConfirmedUnitSettlesFilesOfAnEarlierRun(t *testing.T) {
+func TestConfirmedUnitDiscardsFileCopiesOfAnEarlierRun(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

@@ -60,7 +60,7 @@ func TestSELinuxStaysEnforcing(t *testing.T) {
 }
 
 // Binaries that were installed before the container policy are relabeled when it is installed.
-func TestPolicyComesWithPackages(t *testing.T) {
+func TestPolicyInstallationRelabelsBinaries(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	f.step("emei", resource.Package{Name: "kmod"})
 	delta := f.everything(t)

@@ -108,7 +108,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 
 // If an earlier run left a member drained from a load balancer, the configuration is fixed first.
 // The member is then drained as usual.
-func TestTurnDrainsARepairedBalancer(t *testing.T) {
+func TestRollingUpdateDrainsARepairedBalancer(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "emei")
 	balancer, h := f.hosts["emei"], f.hosts["shaolin"]

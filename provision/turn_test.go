@@ -74,7 +74,7 @@ func turnOf(delta *plan.Delta, i int) *plan.Turn {
 	return &delta.Turns[len(delta.Turns)-1]
 }
 
-func TestTurnsAreSequentialInARunningCluster(t *testing.T) {
+func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 	for name, living := range map[string]bool{"first bring-up": false, "living cluster": true} {
 		t.Run(name, func(t *testing.T) {
 			hosts := []string{"shaolin", "wudang", "emei"}
@@ -124,7 +124,7 @@ func TestTurnsAreSequentialInARunningCluster(t *testing.T) {
 }
 
 // If the cluster can't tolerate a member's downtime, no member of its group is changed.
-func TestTurnLeavesAnUnhealthyClusterAlone(t *testing.T) {
+func TestRollingUpdateDoesNotChangeAnUnhealthyCluster(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	first := f.add(plan.Step{Host: "shaolin", Resource: named("a"), Rollout: &plan.Rollout{Group: "etcd"}})
@@ -149,7 +149,7 @@ func TestTurnLeavesAnUnhealthyClusterAlone(t *testing.T) {
 }
 
 // After an interrupt, the running update finishes and the next member is not changed.
-func TestTurnsInterrupted(t *testing.T) {
+func TestRollingUpdateInterrupted(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	began, release := s.block("a")
@@ -255,7 +255,7 @@ func (f *testFleet) member(t *testing.T, host, content string) (config resource.
 
 // A member's file is written during its rolling update. If the health check fails, the file is
 // restored and nothing is recorded.
-func TestFailedTurnRollsBackAUnitsFiles(t *testing.T) {
+func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
 	f := newFleet(t, fleet.Options{}, hosts...)
@@ -443,7 +443,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 	}
 }
 
-func TestFailedTurnRollsBackAManifest(t *testing.T) {
+func TestFailedUpdateRollsBackAManifest(t *testing.T) {
 	needRoot(t)
 	for _, c := range []struct {
 		name    string
@@ -493,7 +493,7 @@ func TestFailedTurnRollsBackAManifest(t *testing.T) {
 }
 
 // A file that someone else changed is neither overwritten nor restored.
-func TestTurnLeavesAStaleFileAlone(t *testing.T) {
+func TestRollingUpdateKeepsAFileChangedSincePlan(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -522,7 +522,7 @@ func TestTurnLeavesAStaleFileAlone(t *testing.T) {
 
 // A member is drained from the load balancer during its change, and is added again whatever the
 // result.
-func TestTurnDrainsTheBalancers(t *testing.T) {
+func TestRollingUpdateDrainsTheBalancers(t *testing.T) {
 	needRoot(t)
 	for name, works := range map[string]error{"it works": nil, "it does not": errors.New("no answer")} {
 		t.Run(name, func(t *testing.T) {

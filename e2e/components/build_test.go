@@ -115,7 +115,7 @@ func (o onOutput) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestRunTellsTheWholeGroupToEnd(t *testing.T) {
+func TestRunKillsTheProcessGroup(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w := &workshop{log: onOutput{text: "started\n", then: cancel}}

@@ -432,7 +432,7 @@ func TestBackupsHoldThePreviousFiles(t *testing.T) {
 }
 
 // The connection broke after the confirmation and before the cleanup.
-func TestConfirmedAgainSettlesFiles(t *testing.T) {
+func TestSecondConfirmationDiscardsFileCopies(t *testing.T) {
 	h := newHost(t)
 	h.must(Keep([]string{"/etc/bird.conf"}))
 	h.must(session.Begin(all))
