@@ -69,7 +69,7 @@ func (s confirmStory) moveOperator(t *testing.T) {
 func (s confirmStory) fromBare(t *testing.T) {
 	r := s.apply(t, "-verbose")
 	printed := strings.Join(strings.Fields(r.stdout), " ")
-	for _, want := range []string{"~ sysctl net.ipv4.ip_forward (reverts)", "+ staticroutes pods (reverts)", "rolls back the changes marked (reverts) unless"} {
+	for _, want := range []string{"~ sysctl net.ipv4.ip_forward (auto-rollback)", "+ staticroutes pods (auto-rollback)", "rolls back the changes marked (auto-rollback) unless"} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("the plan lacks %q: %s", want, r)
 		}
@@ -110,7 +110,7 @@ func (s confirmStory) route(t *testing.T) {
 	if found := s.ssh(t, "taishan", "cat /usr/local/lib/kinstall/network.sh /etc/kinstall/routes"); found != script {
 		t.Errorf("at boot, taishan would cut itself off:\n%s", found)
 	}
-	if r := s.run(t, "plan", s.inventory); !strings.Contains(r.stdout, "~ staticroutes pods (reverts)") || !strings.Contains(r.stdout, "10.77.5.0/24 via") {
+	if r := s.run(t, "plan", s.inventory); !strings.Contains(r.stdout, "~ staticroutes pods (auto-rollback)") || !strings.Contains(r.stdout, "10.77.5.0/24 via") {
 		t.Errorf("a plan takes the route for set: %s", r)
 	}
 	s.edit(t, badSubnet, goodSubnet)

@@ -42,7 +42,7 @@ code 3.
 
 Some changes can make a host unreachable: routes, firewall rules, kernel
 parameters, the hostname and the pod network's daemons. The plan marks them with
-"(reverts)". The host rolls back such a change automatically unless kinstall can
+"(auto-rollback)". The host rolls back such a change automatically unless kinstall can
 open a new connection to it.`,
 		UsageText: `
   kinstall apply lab.hcl
@@ -297,7 +297,7 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 func applyFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
-		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "the `DURATION` that a host waits for a new connection before it rolls back a change marked (reverts) (default 1m0s)"},
+		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "the `DURATION` that a host waits for a new connection before it rolls back a change marked (auto-rollback) (default 1m0s)"},
 		stepTimeoutFlag(),
 		&cli.BoolFlag{Name: "json", Usage: "print the plan and the progress as one JSON object per line (docs/reference/plan-json.md); requires -yes"},
 		&cli.DurationFlag{Name: "lock-timeout", Usage: "the `DURATION` to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},

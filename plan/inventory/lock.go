@@ -31,10 +31,12 @@ type Lock struct {
 	Steps map[string][]string
 }
 
+// lockHeader must not change: hosts record the lock file's digest, so every checkout with the
+// previous text would count as outdated.
 const lockHeader = `# Written by kinstall apply; commit it.
 #
-# This file keeps each node's pod subnet and the digests of the artifacts in
-# use stable when hosts are added or removed.
+# What has been decided and shall stay so when hosts come and go: each node's
+# part of the pod network, and the digests of the artifacts in use.
 `
 
 // LockPath returns the path of an inventory's lock file: lab.lock.hcl for lab.hcl.

@@ -49,7 +49,7 @@ const notShown = "(sensitive, not shown)"
 func head(change Change) string {
 	mark := ""
 	if change.RevertsItself {
-		mark = " (reverts)"
+		mark = " (auto-rollback)"
 	}
 	return "  " + Sign(change.Action) + " " + Clean(change.Kind+" "+change.Name) + mark
 }

@@ -17,7 +17,7 @@ func (doc *Document) FirstInstallation() bool {
 // A change that is identical on several hosts is printed once.
 func (t *text) existing(sections []section) {
 	var keys []string
-	entries, hosts, created := map[string]entry{}, map[string][]string{}, 0
+	entries, hosts, created := map[string]entry{}, map[string][]string{}, false
 	for _, s := range sections {
 		if s.host == plan.Cluster && t.doc.Cluster.Error != "" {
 			t.section(section{host: plan.Cluster})
@@ -27,7 +27,7 @@ func (t *text) existing(sections []section) {
 				continue
 			}
 			if t.folds(e.Change) {
-				created++
+				created = true
 				continue
 			}
 			key := fmt.Sprint(e.ID, e.Action, e.Fields, e.Text, e.Binary, e.Reasons)
@@ -53,7 +53,7 @@ func (t *text) existing(sections []section) {
 		}
 		t.line()
 	}
-	if created > 0 {
-		t.line(span{dim, fmt.Sprintf("To list the %s, run `kinstall plan` or add -verbose.", count(created, "new resource"))})
+	if created {
+		t.line(span{dim, "To list the new resources, run `kinstall plan` or add -verbose."})
 	}
 }

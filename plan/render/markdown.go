@@ -72,7 +72,7 @@ func (m *markdown) render(limit int) []byte {
 		fmt.Fprintf(b, "%s more.\n\n", count(left, "place"))
 	}
 	if cut {
-		b.WriteString("_Some details are omitted to fit the size limit of a comment._ For the full plan, run `kinstall show FILE`, or add `-format markdown -verbose`.\n")
+		b.WriteString("_Some details are omitted to fit the size limit of a comment._ For the full plan, run `kinstall show FILE` or `kinstall show FILE -format markdown -verbose`.\n")
 	}
 	return b.Bytes()
 }
@@ -180,7 +180,7 @@ func (m *markdown) section(s section, d detail) []byte {
 func (m *markdown) entry(b *bytes.Buffer, e entry, d detail) {
 	fmt.Fprintf(b, "- `%s` %s %s", Sign(e.Action), inline(e.Kind), code(e.Name))
 	if e.RevertsItself {
-		b.WriteString(" **(reverts)**")
+		b.WriteString(" **(auto-rollback)**")
 	}
 	var notes []string
 	if e.gate != nil {

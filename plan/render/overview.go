@@ -28,7 +28,7 @@ type Risk struct {
 	Hint        string   `json:"hint,omitempty"`  // how to avoid a destructive change or prepare for it
 }
 
-const cutOffRisk = "may interrupt SSH: a host rolls back the changes marked (reverts) unless kinstall can reconnect"
+const cutOffRisk = "may interrupt SSH: a host rolls back the changes marked (auto-rollback) unless kinstall can reconnect"
 
 // risksOf returns the risks of a delta, destructive ones first.
 func risksOf(d *plan.Delta) []Risk {

@@ -61,7 +61,7 @@ func (j *judge) ends() {
 	j.due(due[byApply], apply+" renews the certificates that are due")
 	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
-		text, _, _ := strings.Cut(p.Summary, "; this affects") // the plan lists the affected certificates
+		text, _, _ := strings.Cut(p.Summary, ", and with it") // the plan lists the affected certificates
 		j.find(Warning, "", text, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")
 	}
 }
