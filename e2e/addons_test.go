@@ -44,7 +44,7 @@ addon "shop" {
 	w.edit(t, routesBlock, routesBlock+"\n"+addon)
 	w.edit(t, `images = { "kinstall.example/toolbox:1" = "toolbox.tar" }`, "") // the bundle has it
 	tell(t, []chapter{
-		{"everything is brought to a site without internet", func(t *testing.T) {
+		{"a bundle has everything for an air-gapped site", func(t *testing.T) {
 			w.mustRun(t, "bundle", w.inventory, "-out", "site")
 			w.edit(t, "source = var.mirror", `source = "site"`)
 			if r := w.mustRun(t, "bundle", w.inventory, "-out", "again"); !strings.Contains(r.stdout, " new.") {
@@ -52,7 +52,7 @@ addon "shop" {
 			}
 		}},
 		{"they come with the cluster, and their pods are seen", func(t *testing.T) {
-			r := w.apply(t)
+			r := w.apply(t, "-verbose") // a first apply shows its steps only with -verbose
 			if strings.Contains(r.stdout, "correct-horse") {
 				t.Error("the plan shows what the Secret holds")
 			}
@@ -97,7 +97,7 @@ addon "shop" {
 		}},
 		{"metrics-server tells what nodes use", func(t *testing.T) { metricsServer(t, w) }},
 		{"volumes are made on the node that a pod runs on", func(t *testing.T) { localStorage(t, w) }},
-		{"a service of one's own runs on the host, and one that does not is taken back", func(t *testing.T) {
+		{"a service of one's own runs on the host, and one that does not is rolled back", func(t *testing.T) {
 			const unit = "[Service]\nExecStart=/usr/bin/socat OPENSSL-LISTEN:8081,fork,reuseaddr,verify=0,cert=/etc/greeting.crt,key=/etc/greeting.key SYSTEM:'cat /etc/greeting'\n[Install]\nWantedBy=multi-user.target\n"
 			w.put(t, "greeting.service", []byte(unit), 0o600)
 			w.put(t, "greeting", []byte("hello\n"), 0o600)
@@ -127,7 +127,7 @@ step "greeting" {
 				t.Errorf("%s", r)
 			}
 			if said := greets(); said != "hello" {
-				t.Errorf("after a change that was taken back it says %q", said)
+				t.Errorf("after a change that was rolled back it says %q", said)
 			}
 			w.edit(t, step, "")
 			w.apply(t)

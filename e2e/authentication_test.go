@@ -211,18 +211,18 @@ func TestAuthentication(t *testing.T) {
 	const host = "taishan"
 	said := func(r result) string { return strings.Join(strings.Fields(r.stdout+r.stderr), " ") }
 	var nobody *office
-	authority := nobody.appoint(t, pkix.Name{CommonName: "Wuxia Identity"}, true)
-	corp := newIssuer(t, w, authority)
+	ca := nobody.appoint(t, pkix.Name{CommonName: "Wuxia Identity"}, true)
+	corp := newIssuer(t, w, ca)
 	door := &guard{}
-	doorURL, endDoor := authority.listen(t, w, door)
-	w.put(t, "id-ca.pem", authority.certPEM(), 0o644)
+	doorURL, endDoor := ca.listen(t, w, door)
+	w.put(t, "id-ca.pem", ca.certPEM(), 0o644)
 	w.put(t, "guard.kubeconfig", fmt.Appendf(nil, `apiVersion: v1
 kind: Config
 clusters: [{name: guard, cluster: {server: %q, certificate-authority-data: %s}}]
 users: [{name: apiserver, user: {token: %s}}]
 contexts: [{name: guard, context: {cluster: guard, user: apiserver}}]
 current-context: guard
-`, doorURL, base64.StdEncoding.EncodeToString(authority.certPEM()), guardsSecret), 0o600)
+`, doorURL, base64.StdEncoding.EncodeToString(ca.certPEM()), guardsSecret), 0o600)
 	ask := func(t *testing.T, somebody client.Interface, namespace string) error {
 		t.Helper()
 		_, err := somebody.CoreV1().ConfigMaps(namespace).List(t.Context(), metav1.ListOptions{})
@@ -237,7 +237,7 @@ current-context: guard
 				}
 			}
 			w.edit(t, strings.Replace(corp.url, "https:", "http:", 1), corp.url)
-			w.put(t, "id-ca.pem", authority.keyPEM(t), 0o600)
+			w.put(t, "id-ca.pem", ca.keyPEM(t), 0o600)
 			for _, command := range [][]string{{"validate", w.inventory}, {"apply", "-yes", w.inventory}} {
 				if r := w.run(t, command...); r.code != 1 || !strings.Contains(said(r), "id-ca.pem:1,1") || !strings.Contains(said(r), "private key") {
 					t.Errorf("%s: %s", command, r)
@@ -246,7 +246,7 @@ current-context: guard
 			if left := w.ssh(t, host, "ls -d /etc/kubernetes /etc/systemd/system/etcd.service 2>/dev/null || true"); left != "" {
 				t.Errorf("something was changed: %s", left)
 			}
-			w.put(t, "id-ca.pem", authority.certPEM(), 0o644)
+			w.put(t, "id-ca.pem", ca.certPEM(), 0o644)
 			w.mustRun(t, "validate", w.inventory)
 		}},
 		{"an installation", func(t *testing.T) {
@@ -387,7 +387,7 @@ current-context: guard
 			if r.code != 1 || !strings.Contains(said(r), "was rolled back") || !strings.Contains(said(r), "egress") {
 				t.Errorf("%s", r)
 			}
-			t.Logf("taken back after %s", r.elapsed.Round(100*time.Millisecond))
+			t.Logf("rolled back after %s", r.elapsed.Round(100*time.Millisecond))
 			if after := w.ssh(t, host, "sha256sum /etc/kubernetes/apiserver/* /etc/kubernetes/manifests/kube-apiserver.yaml"); after != before {
 				t.Errorf("on the host: %s, then %s", before, after)
 			}
@@ -398,7 +398,7 @@ current-context: guard
 		}},
 		{"a configuration of the user's own", func(t *testing.T) {
 			w.put(t, "authentication.yaml", fmt.Appendf(nil, "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\njwt:\n- issuer:\n    url: %q\n    audiences: [kubernetes]\n    certificateAuthority: |\n      %s\n  claimMappings: {username: {expression: '\"number-\" + claims.sub'}}\n",
-				corp.url, strings.ReplaceAll(strings.TrimSpace(string(authority.certPEM())), "\n", "\n      ")), 0o644)
+				corp.url, strings.ReplaceAll(strings.TrimSpace(string(ca.certPEM())), "\n", "\n      ")), 0o644)
 			w.edit(t, w.block(t, "authentication"), "authentication {\n  config_file = \"authentication.yaml\"\n}\n")
 			t.Logf("applied in %s", w.apply(t).elapsed.Round(100*time.Millisecond))
 			if user, _, err := whoami(t.Context(), w.bearer(t, corp.token(t, corp.key, nil))); err != nil || user != "number-1234" {

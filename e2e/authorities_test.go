@@ -22,17 +22,17 @@ type office struct {
 	key  *ecdsa.PrivateKey
 }
 
-// appoint issues an intermediate CA from o, or a root CA if o is nil. If authority is false, it
+// appoint issues an intermediate CA from o, or a root CA if o is nil. If isCA is false, it
 // issues a client certificate instead.
-func (o *office) appoint(t *testing.T, subject pkix.Name, authority bool) *office {
+func (o *office) appoint(t *testing.T, subject pkix.Name, isCA bool) *office {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: subject, BasicConstraintsValid: true, IsCA: authority,
+	template := &x509.Certificate{SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: subject, BasicConstraintsValid: true, IsCA: isCA,
 		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(5, 0, 0)}
-	if authority {
+	if isCA {
 		template.KeyUsage |= x509.KeyUsageCertSign
 	} else {
 		template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -187,13 +187,13 @@ host "taishan" {
 				return r.String()
 			})
 			if files := w.ssh(t, host, "find /etc/kubernetes /var/lib/kinstall -name 'ca.key'"); files != "" {
-				t.Errorf("a key of an authority: %s", files)
+				t.Errorf("a CA key is on the host: %s", files)
 			}
 			if manifest := w.ssh(t, host, "cat /etc/kubernetes/manifests/kube-controller-manager.yaml"); strings.Contains(manifest, "cluster-signing") {
 				t.Errorf("the controller manager is to sign without a key:\n%s", manifest)
 			}
 		}},
-		{"somebody of another authority below the root", func(t *testing.T) {
+		{"a client of another CA below the same root", func(t *testing.T) {
 			evil := policy.appoint(t, pkix.Name{CommonName: "Wuxia Web"}, true).appoint(t, pkix.Name{CommonName: "evil", Organization: []string{"system:masters"}}, false)
 			w.upload(t, host, "/root/evil.crt", chain(evil, policy))
 			w.upload(t, host, "/root/evil.key", evil.keyPEM(t))
@@ -201,12 +201,12 @@ host "taishan" {
 				t.Errorf("the API answers somebody else's administrator with %s", code)
 			}
 		}},
-		{"other keys, on the living cluster", func(t *testing.T) {
+		{"another key algorithm on the running cluster", func(t *testing.T) {
 			w.edit(t, `"ecdsa-p256"`, `"rsa-2048"`)
 			r := w.apply(t)
 			t.Logf("all certificates renewed in %s", r.elapsed.Round(100*time.Millisecond))
-			if !strings.Contains(said(r), `authority "etcd" exists, with a key of ecdsa-p256, and keeps it`) {
-				t.Errorf("it is not said that authorities keep their keys: %s", r)
+			if !strings.Contains(said(r), `the existing CA "etcd" keeps its ecdsa-p256 key`) {
+				t.Errorf("the output does not say that CAs keep their keys: %s", r)
 			}
 			w.unchanged(t)
 			for _, file := range []string{"apiserver.crt", "etcd/server.crt", "scheduler.crt", "front-proxy-client.crt"} {
@@ -224,7 +224,7 @@ host "taishan" {
 			w.edit(t, "  signer \"cfssl\" {", "  encryption {}\n\n  signer \"cfssl\" {")
 			w.put(t, "passphrase", []byte("correct horse\n"), 0o600)
 			w.put(t, "wrong", []byte("wrong horse\n"), 0o600)
-			if r := w.run(t, "plan", w.inventory); !strings.Contains(said(r), "~ authority etcd its private key lies in the clear") || !strings.Contains(said(r), "~ authority service-account") {
+			if r := w.run(t, "plan", w.inventory); !strings.Contains(said(r), "~ authority etcd its private key is stored unencrypted") || !strings.Contains(said(r), "~ authority service-account") {
 				t.Errorf("the plan: %s", r)
 			}
 			before := w.ssh(t, host, "sha256sum /etc/kubernetes/pki/sa.key; pidof kube-apiserver kubelet etcd")
@@ -279,7 +279,7 @@ host "taishan" {
 		}},
 		{"a signer that is gone", func(t *testing.T) {
 			w.ssh(t, host, "systemctl stop cfssl")
-			if r := w.run(t, "plan", "-passphrase-file", "passphrase", w.inventory); !strings.Contains(said(r), "the API was not observed") || !strings.Contains(said(r), "cfssl http://10.89.0.11:8888") {
+			if r := w.run(t, "plan", "-passphrase-file", "passphrase", w.inventory); !strings.Contains(said(r), "unknown: cannot query the API") || !strings.Contains(said(r), "cfssl http://10.89.0.11:8888") {
 				t.Errorf("%s", r)
 			}
 			w.edit(t, "kubelet {\n", "kubelet {\n  args = { \"v\" = \"1\" }\n")

@@ -29,11 +29,11 @@ func TestAvailabilityExternal(t *testing.T) {
 		{"one API server is left out", func(t *testing.T) {
 			w.leads(t, "shaolin", "wudang")
 			r := w.run(t, "apply", "-yes", w.inventory)
-			if r.code != 1 || !strings.Contains(r.stderr, porterAddress+":6443 leads to no API server of emei: ") || !strings.Contains(r.stderr, "and none reached it") {
+			if r.code != 1 || !strings.Contains(r.stderr, porterAddress+":6443 does not forward to the API server on emei: none of ") || !strings.Contains(r.stderr, " hosts reached it") {
 				t.Errorf("%s", r)
 			}
 			for _, led := range []string{"shaolin", "wudang"} {
-				if strings.Contains(r.stderr, "no API server of "+led) {
+				if strings.Contains(r.stderr, "does not forward to the API server on "+led) {
 					t.Errorf("%s is said to be left out", led)
 				}
 			}
@@ -55,7 +55,7 @@ func TestAvailabilityExternal(t *testing.T) {
 			w.ssh(t, porter, "systemctl stop haproxy")
 			w.edit(t, `v = "1"`, `v = "2"`)
 			r := w.run(t, "apply", "-yes", w.inventory)
-			if r.code != 1 || !strings.Contains(r.stderr, "leads to no API server of emei, shaolin, wudang") || !strings.Contains(r.stderr, "Connection refused") {
+			if r.code != 1 || !strings.Contains(r.stderr, "does not forward to the API server on emei, shaolin, wudang") || !strings.Contains(r.stderr, "Connection refused") {
 				t.Errorf("%s", r)
 			}
 		}},

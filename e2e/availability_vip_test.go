@@ -106,7 +106,7 @@ func TestAvailabilityVirtualAddress(t *testing.T) {
 			}
 			w.edit(t, "10.88.0.41", "10.89.0.41")
 			r = w.run(t, "apply", "-yes", w.inventory)
-			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code == 0 || !strings.Contains(said, "which is of none of its networks") {
+			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code == 0 || !strings.Contains(said, "which is outside the host's networks") {
 				t.Errorf("%s", r)
 			}
 			w.edit(t, "10.89.0.41", sharedAddress)
@@ -295,7 +295,7 @@ func (w *world) refuses(t *testing.T) {
 	if p := ended(); len(p.Lost) > 0 {
 		t.Errorf("%s: %v", p, p.Lost)
 	}
-	if said := r.stdout + r.stderr; r.code != 1 || !strings.Contains(said, "nginx -t -q") || !strings.Contains(said, "no_such_directive") || !strings.Contains(said, config+" is as it was") {
+	if said := r.stdout + r.stderr; r.code != 1 || !strings.Contains(said, "nginx -t -q") || !strings.Contains(said, "no_such_directive") || !strings.Contains(said, config+" and the running services are unchanged") {
 		t.Errorf("%s", r)
 	}
 	if after := w.ssh(t, on, state); after != before {

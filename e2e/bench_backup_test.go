@@ -37,7 +37,7 @@ done`
 		w.ssh(t, "taishan", fmt.Sprintf(put, last+1, size))
 		last = size
 		file := filepath.Join(w.dir, fmt.Sprintf("%d.backup", size))
-		measured(fmt.Sprintf("backup of %d MiB", size), "backup", w.inventory, "-clear", "-out", file)
-		measured(fmt.Sprintf("restoration of %d MiB", size), "restore", w.inventory, file, "-yes")
+		measured(fmt.Sprintf("backup of %d MiB", size), "backup", w.inventory, "-no-encryption", "-out", file)
+		measured(fmt.Sprintf("restore of %d MiB", size), "restore", w.inventory, file, "-yes")
 	}
 }

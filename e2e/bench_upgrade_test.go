@@ -86,7 +86,7 @@ func TestBenchmarkUpgrade(t *testing.T) {
 	}
 	ready(k.version)
 	theirs := time.Since(begin)
-	t.Logf("kinstall: %s to %s on three masters and two workers, binaries and images uploaded on the way, seen to work: %.1f s",
+	t.Logf("kinstall: %s to %s on three control-plane nodes and two workers, binaries and images uploaded on the way, health checks passed: %.1f s",
 		components.PreviousKubernetes, components.Default().Kubernetes, ours.Seconds())
 	t.Logf("kubeadm: the same, with all of that there before, kubeadm + drain, kubelet, uncordon: %.1f s (%s)", theirs.Seconds(), strings.Join(parts, ", "))
 	t.Logf("ratio kinstall/kubeadm: %.2f", ours.Seconds()/theirs.Seconds())

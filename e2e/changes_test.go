@@ -41,7 +41,7 @@ func TestChanges(t *testing.T) {
 		name string
 		test func(*testing.T, *world)
 	}{
-		{"what does not work is taken back", func(t *testing.T, w *world) { takenBack(t, w, brokenChanges()...) }},
+		{"a failed change is rolled back", func(t *testing.T, w *world) { rollsBack(t, w, brokenChanges()...) }},
 		{"a balancer that can't be reloaded", brokenBalancer},
 		{"kubelets are changed one after the other", goodKubelets},
 		{"API servers are changed one after the other", goodAPIServers},
@@ -49,7 +49,7 @@ func TestChanges(t *testing.T) {
 		{"a cable is pulled in the middle of a change", pulledCable},
 		{"two applies with other hosts", twoApplies},
 		{"certificates are renewed in place", renewal},
-		{"what was broken by hand is seen and mended", brokenByHand},
+		{"manual damage is detected and repaired", brokenByHand},
 	} {
 		t.Run(story.name, func(t *testing.T) {
 			w.write(t, string(good))
@@ -271,7 +271,7 @@ type brokenChange struct {
 
 func brokenChanges() []brokenChange {
 	// Use a bad value, because validation rejects an unknown flag before anything changes.
-	const bad, says, hint = `v = "loud"`, "strconv.ParseUint: parsing", "the value of --v is not one that it takes: look for it in args in the inventory"
+	const bad, says, hint = `v = "loud"`, "strconv.ParseUint: parsing", "the value of --v is invalid: check args in the inventory"
 	block := func(name string) string { return name + " {\n  args = { " + bad + " }\n}\n\ndns {" }
 	return []brokenChange{
 		{"kubelet", "\nkubelet {", "\nkubelet {\n  args = { " + bad + " }", says, hint},
@@ -285,9 +285,9 @@ func brokenChanges() []brokenChange {
 	}
 }
 
-// takenBack applies broken changes one after the other. Each change must affect only one machine,
+// rollsBack applies broken changes one after the other. Each change must affect only one machine,
 // and must be rolled back on that machine.
-func takenBack(t *testing.T, w *world, changes ...brokenChange) {
+func rollsBack(t *testing.T, w *world, changes ...brokenChange) {
 	good, err := os.ReadFile(w.inventory)
 	if err != nil {
 		t.Fatal(err)
@@ -309,7 +309,7 @@ func takenBack(t *testing.T, w *world, changes ...brokenChange) {
 func refusal(t *testing.T, w *world, r result, before, remembered map[string]string, program, says, hint string) {
 	t.Helper()
 	shown := strings.Join(strings.Fields(r.stderr+r.stdout), " ")
-	for _, want := range []string{says, hint, "not begun"} {
+	for _, want := range []string{says, hint, "not started"} {
 		if !strings.Contains(shown, want) {
 			t.Errorf("%q is not said", want)
 		}
@@ -343,7 +343,7 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 		t.Errorf("what the hosts remember (-before +after):\n%s", diff)
 	}
 	soundCluster(t, w)
-	t.Logf("%s: refused and taken back in %s, touched %v; a plan says so after %s", program, r.elapsed.Round(100*time.Millisecond), touched, took.Round(100*time.Millisecond))
+	t.Logf("%s: refused and rolled back in %s, touched %v; a plan says so after %s", program, r.elapsed.Round(100*time.Millisecond), touched, took.Round(100*time.Millisecond))
 }
 
 // brokenBalancer changes a load balancer's port, and makes the change fail in three ways:
@@ -361,8 +361,8 @@ func brokenBalancer(t *testing.T, w *world) {
 		moves                     bool // nginx listens on the new port until the rollback
 	}{
 		{"a file that can't be read", "echo 'no_such_directive on;' > " + broken, "rm " + broken, `unknown directive "no_such_directive"`, false},
-		{"a port that a firewall closes", "iptables -I INPUT -p tcp --dport 8444 -j DROP", "iptables -D INPUT -p tcp --dport 8444 -j DROP", "a firewall stands before it", false},
-		{"a firewall that no plan can see", "iptables -I INPUT -p tcp --dport 8444 ! --syn -j DROP", "iptables -D INPUT -p tcp --dport 8444 ! --syn -j DROP", "it was rolled back", true},
+		{"a port that a firewall closes", "iptables -I INPUT -p tcp --dport 8444 -j DROP", "iptables -D INPUT -p tcp --dport 8444 -j DROP", "is behind a firewall", false},
+		{"a firewall that no plan can see", "iptables -I INPUT -p tcp --dport 8444 ! --syn -j DROP", "iptables -D INPUT -p tcp --dport 8444 ! --syn -j DROP", "the change was rolled back", true},
 		{"a port that is taken", "systemd-run --quiet --unit=taken socat TCP-LISTEN:8444,reuseaddr,fork /dev/null", "systemctl stop taken.service",
 			"port 8444, which the load balancer needs, is taken by socat", false},
 	} {
@@ -387,7 +387,7 @@ func brokenBalancer(t *testing.T, w *world) {
 			// A reload replaces nginx's workers, but not its master process.
 			for _, one := range restarted(before, processes(t, w)) {
 				if one != "emei nginx" {
-					t.Errorf("started anew: %s", one)
+					t.Errorf("restarted: %s", one)
 				}
 			}
 			if diff := cmp.Diff(remembered, states(t, w)); diff != "" {
@@ -468,9 +468,9 @@ func starts(t *testing.T, w *world, machines []string, program string) map[strin
 	return all
 }
 
-// inTurns checks that the processes were restarted one at a time, each after the previous one had
+// startedOneAtATime checks that the processes were restarted one at a time, each after the previous one had
 // run long enough to count as healthy. It returns the start times as text.
-func inTurns(t *testing.T, program string, began map[string]time.Time, since time.Time) string {
+func startedOneAtATime(t *testing.T, program string, began map[string]time.Time, since time.Time) string {
 	t.Helper()
 	var order []string
 	for host := range began {
@@ -481,7 +481,7 @@ func inTurns(t *testing.T, program string, began map[string]time.Time, since tim
 	for i, host := range order {
 		said = append(said, fmt.Sprintf("%s %.1f s", host, began[host].Sub(since).Seconds()))
 		if began[host].Before(since.Add(-time.Second)) {
-			t.Errorf("%s on %s was not started anew", program, host)
+			t.Errorf("%s on %s was not restarted", program, host)
 		}
 		if i > 0 && began[host].Sub(began[order[i-1]]) < 3*time.Second {
 			t.Errorf("%s on %s was started %s after that on %s", program, host, began[host].Sub(began[order[i-1]]), order[i-1])
@@ -496,7 +496,7 @@ func goodKubelets(t *testing.T, w *world) {
 	begin := time.Now()
 	r := w.apply(t)
 	seen := client()
-	t.Log(inTurns(t, "kubelet", starts(t, w, masters, "kubelet"), begin))
+	t.Log(startedOneAtATime(t, "kubelet", starts(t, w, masters, "kubelet"), begin))
 	first := starts(t, w, nodes, "kubelet")
 	for _, host := range nodes {
 		if args := w.ssh(t, host, "tr '\\0' ' ' </proc/$(pidof kubelet)/cmdline"); !strings.Contains(args, "--v=1") {
@@ -530,7 +530,7 @@ func goodAPIServers(t *testing.T, w *world) {
 	begin := time.Now()
 	r := w.apply(t)
 	seen := client()
-	t.Log(inTurns(t, "kube-apiserver", starts(t, w, masters, "kube-apiserver"), begin))
+	t.Log(startedOneAtATime(t, "kube-apiserver", starts(t, w, masters, "kube-apiserver"), begin))
 	var away []pulse.Span
 	for _, stop := range servers {
 		p := stop()
@@ -641,7 +641,7 @@ func pulledCable(t *testing.T, w *world) {
 	}
 	for _, one := range restarted(before, processes(t, w)) {
 		if !strings.HasSuffix(one, " kubelet") {
-			t.Logf("started anew meanwhile: %s", one)
+			t.Logf("restarted meanwhile: %s", one)
 		}
 	}
 	soundCluster(t, w)
@@ -721,8 +721,8 @@ func renewal(t *testing.T, w *world) {
 			t.Errorf("%s still serves the certificate it did", address)
 		}
 	}
-	t.Log(inTurns(t, "etcd", starts(t, w, masters, "etcd"), begin))
-	t.Log(inTurns(t, "kubelet", starts(t, w, masters, "kubelet"), begin))
+	t.Log(startedOneAtATime(t, "etcd", starts(t, w, masters, "etcd"), begin))
+	t.Log(startedOneAtATime(t, "kubelet", starts(t, w, masters, "kubelet"), begin))
 	t.Logf("renewing %d certificates took %s; %s", strings.Count(r.stdout, "± cert "), r.elapsed.Round(100*time.Millisecond), seen)
 	if len(seen.Lost) > 0 {
 		t.Errorf("lost: %v", seen.Lost)
@@ -776,6 +776,6 @@ func brokenByHand(t *testing.T, w *world) {
 		t.Errorf("drift is not told apart from intent: %s", r.stdout)
 	}
 	r = w.apply(t)
-	t.Logf("mended in %s", r.elapsed.Round(100*time.Millisecond))
+	t.Logf("repaired in %s", r.elapsed.Round(100*time.Millisecond))
 	soundCluster(t, w)
 }

@@ -34,7 +34,7 @@ func TestCluster(t *testing.T) {
 	}
 	tell(t, []chapter{
 		{"a plan changes nothing", told(planChangesNothing)},
-		{"what machines have from before is named, with the way out", told(earlierLife)},
+		{"preflight checks report leftovers and how to remove them", told(earlierLife)},
 		{"bare machines become a cluster", told(fromBare)},
 		{"masters run with leader election", told(controlPlane)},
 		{"pods run where they belong and reach each other", told(workload)},
@@ -45,9 +45,9 @@ func TestCluster(t *testing.T) {
 		{"requests without credentials reach health endpoints only", told(anonymousRequests)},
 		{"who read a secret is written down, and nothing of it", told(auditLog)},
 		{"drift is named and repaired, and only drift", told(drift)},
-		{"a flag that a program refuses is taken back", told(func(t *testing.T, w *world) { takenBack(t, w, brokenChanges()[:2]...) })},
+		{"a flag that a component rejects is rolled back", told(func(t *testing.T, w *world) { rollsBack(t, w, brokenChanges()[:2]...) })},
 		{"what leaves the inventory is removed", told(orphans)},
-		{"the load balancer moves on the living cluster", told(moveBalancer)},
+		{"the load balancer moves on the running cluster", told(moveBalancer)},
 		{"a member of etcd that lost its disk is replaced", told(replacedMember)},
 		{"a power cut of any one master", told(powerCut)},
 	})

@@ -26,7 +26,7 @@ func TestChangesConfirm(t *testing.T) {
 	tell(t, []chapter{
 		{"a bare install is confirmed and leaves nothing behind", s.fromBare},
 		{"a route that leads packets to the operator elsewhere", s.route},
-		{"the operator's machine dies before it can confirm", s.crash},
+		{"the workstation crashes before it can confirm", s.crash},
 		{"a rule that drops port 22", s.rule},
 		{"a reboot before the confirmation", s.reboot},
 		{"nothing of it is left", s.clean},
@@ -88,7 +88,7 @@ func (s confirmStory) fromBare(t *testing.T) {
 func (s confirmStory) undone(t *testing.T, r result, want ...string) {
 	t.Helper()
 	said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
-	for _, want := range append(want, "could not be reached over a new connection within 10s of the change", "the host undid it by itself") {
+	for _, want := range append(want, "could not be reached over a new connection within 10s of the change", "the host rolled the change back automatically") {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said: %s", want, r)
 		}
@@ -102,7 +102,7 @@ func (s confirmStory) route(t *testing.T) {
 	script := s.ssh(t, "taishan", "cat /usr/local/lib/kinstall/network.sh /etc/kinstall/routes")
 	s.edit(t, goodSubnet, badSubnet)
 	r := s.run(t, "apply", "-yes", "-confirm-timeout", "10s", s.inventory)
-	s.undone(t, r, "deleted the route 10.77.5.0/24 via 10.95.0.12", "give it longer with -confirm-timeout")
+	s.undone(t, r, "deleted the route 10.77.5.0/24 via 10.95.0.12", "increase -confirm-timeout")
 	t.Logf("undone and reported after %s", r.elapsed)
 	if found := s.ssh(t, "taishan", "ip route show 10.77.5.0/24; ip route show 10.77.20.0/24"); found != "10.77.20.0/24 via 10.95.0.12 dev eth0 metric 64" {
 		t.Errorf("taishan's routes: %s", found)
@@ -191,11 +191,11 @@ func TestDropPort22(t *testing.T) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
-	authorities, err := pki.Open(inv.PKI.Dir, pki.Options{})
+	store, err := pki.Open(inv.PKI.Dir, pki.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	hosts := fleet.New(inv, authorities, fleet.Options{ConfirmTimeout: 10 * time.Second})
+	hosts := fleet.New(inv, store, fleet.Options{ConfirmTimeout: 10 * time.Second})
 	defer hosts.Close()
 	rule := resource.FirewallRule{Table: "filter", Chain: "INPUT", Rule: []string{"-p", "tcp", "--dport", "22", "-j", "DROP"}}
 	p := &plan.Plan{Inventory: inv, Steps: []plan.Step{{Host: "taishan", Resource: rule}}}

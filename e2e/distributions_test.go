@@ -139,7 +139,7 @@ func TestDistributions(t *testing.T) {
 				t.Errorf("ufw: %s", state)
 			}
 		}},
-		{"a machine of each family is given back, and the others go on", func(t *testing.T) {
+		{"a machine of each family is reset, and the others keep running", func(t *testing.T) {
 			w.edit(t, `["emei", "wudang"]`, `["shaolin", "wudang"]`) // the hosts of the virtual IP
 			w.apply(t)
 			w.mustRun(t, "reset", w.inventory, "-host", "emei,hengshan", "-packages", "-yes")

@@ -74,7 +74,7 @@ func TestDockerOpenVSwitch(t *testing.T) {
 		{"bare machines get Docker on the planned subnets", s.fromBare},
 		{"containers reach each other by address", s.reachEachOther},
 		{"a second apply changes nothing", s.secondApply},
-		{"docker0 is made anew", s.bridgeAnew},
+		{"docker0 is recreated", s.recreatedBridge},
 		{"a host comes back from a reboot", s.reboot},
 		{"a host less takes its flows away", s.hostRemoved},
 		{"routes take over and leave nothing of the switches", s.backToRoutes},
@@ -101,7 +101,7 @@ func TestDockerFlannel(t *testing.T) {
 		{"a host less takes its routes away", s.hostRemoved},
 		{"leases in etcd are still the plan's", s.leases},
 		{"routes take over and leave nothing of flannel and etcd", s.withoutEtcd},
-		{"flannel and its etcd follow routes on living hosts", s.withEtcdAgain},
+		{"flannel and its etcd follow routes on running hosts", s.withEtcdAgain},
 	})
 }
 
@@ -393,9 +393,9 @@ func (s *dockerStory) reload(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// bridgeAnew restarts Docker twice, the second time after deleting docker0. When Docker recreates
+// recreatedBridge restarts Docker twice, the second time after deleting docker0. When Docker recreates
 // the bridge, its link to the switch must be restored too.
-func (s *dockerStory) bridgeAnew(t *testing.T) {
+func (s *dockerStory) recreatedBridge(t *testing.T) {
 	for _, restart := range []string{
 		"systemctl restart docker.service",
 		"docker stop server && systemctl stop docker.service docker.socket && ip link del docker0 && systemctl start docker.service && docker start server",
@@ -450,7 +450,7 @@ func (s *dockerStory) otherSubnet(t *testing.T) {
 		t.Errorf("a setting Docker refuses: %d hosts intact, %s", intact, r)
 	}
 	said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
-	for _, want := range []string{"no-such-setting", "failed and was rolled back", "put back 1 step: taishan file /etc/docker/daemon.json", "4 not begun"} {
+	for _, want := range []string{"no-such-setting", "failed and was rolled back", "rolled back 1 step: taishan file /etc/docker/daemon.json", "4 not started"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said: %s", want, r)
 		}
@@ -548,11 +548,11 @@ func (s *dockerStory) hostRemoved(t *testing.T) {
 	s.nothingToDo(t)
 	s.bridges(t)
 	s.reach(t, false)
-	authorities := "pki"
+	caFiles := "pki"
 	if s.unit == "flanneld.service" {
-		authorities = "pki/[^e]*" // all files except those of the etcd CA
+		caFiles = "pki/[^e]*" // all files except those of the etcd CA
 	}
-	if entries, err := filepath.Glob(filepath.Join(s.dir, authorities)); err != nil || len(entries) > 0 {
-		t.Errorf("authorities without Kubernetes: %v %v", entries, err)
+	if entries, err := filepath.Glob(filepath.Join(s.dir, caFiles)); err != nil || len(entries) > 0 {
+		t.Errorf("CAs without Kubernetes: %v %v", entries, err)
 	}
 }

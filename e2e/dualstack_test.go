@@ -92,7 +92,7 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 		r := w.run(t, args...)
 		// Ignore line wrapping.
 		said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
-		if r.code != 1 || !strings.Contains(said, "a node keeps its pod network for life") {
+		if r.code != 1 || !strings.Contains(said, "a node's pod network is immutable") {
 			t.Errorf("%s: %s", command, r)
 		}
 	}
@@ -236,7 +236,7 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 		}
 	}
 	for _, server := range strings.Fields(w.mustKubectl(t, "get", "service", "-n", "kube-system", "kube-dns", "-o", "jsonpath={.spec.clusterIPs[*]}")) {
-		eventually(t, time.Minute, "the name service at "+server, func() string {
+		eventually(t, time.Minute, "cluster DNS at "+server, func() string {
 			if r := w.kubectl(t, "exec", pods["putuo"], "--", "nslookup", "noise.default.svc.cluster.local", server); r.code != 0 || !strings.Contains(r.stdout, services[1]) {
 				return r.String()
 			}

@@ -150,7 +150,7 @@ func TestEncryption(t *testing.T) {
 	const rotated = "encryption {\n  provider = \"aescbc\"\n  key      = \"2026-12\"\n}\n\n"
 
 	tell(t, []chapter{
-		{"in the clear", func(t *testing.T) {
+		{"unencrypted", func(t *testing.T) {
 			applied(t, "installed")
 			w.mustKubectl(t, "create", "serviceaccount", "reader")
 			w.mustKubectl(t, "create", "clusterrolebinding", "reader", "--clusterrole=admin", "--serviceaccount=default:reader")
@@ -203,13 +203,13 @@ func TestEncryption(t *testing.T) {
 					hide(t, 5)
 				}
 				if under, others := lie(t, ""); under > 0 {
-					t.Errorf("%d secrets lie in the clear, %d do not", under, others)
+					t.Errorf("%d secrets are unencrypted, %d are encrypted", under, others)
 				}
 				r := w.run(t, "plan", w.inventory)
 				if said := strings.Join(strings.Fields(r.stdout), " "); !strings.Contains(said, "rewrite secrets") || !strings.Contains(said, "under secretbox key 2026-11") {
 					t.Errorf("the plan of what is left: %s", r)
 				}
-				applied(t, "gone on with")
+				applied(t, "resumed")
 			})
 			all(t, twelve)
 			w.unchanged(t)
@@ -219,7 +219,7 @@ func TestEncryption(t *testing.T) {
 				}
 			}
 			if now := started(t); now != since {
-				t.Errorf("API servers were started anew: %s, then %s", since, now)
+				t.Errorf("API servers were restarted: %s, then %s", since, now)
 			}
 		}},
 		{"a key that is lost", func(t *testing.T) {

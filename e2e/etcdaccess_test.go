@@ -70,10 +70,10 @@ func rolesOnLivingCluster(t *testing.T, w *world) {
 	before, traffic := units(), w.apiTraffic(t)
 	r := w.apply(t)
 	if !strings.Contains(r.stdout, "~ etcd-access clients") || !strings.Contains(r.stderr+r.stdout, "Every node can read all secrets") {
-		t.Errorf("taken back: %s", r)
+		t.Errorf("rolled back: %s", r)
 	}
 	if !strings.Contains(open(), "/registry/namespaces/") {
-		t.Errorf("it was not taken back: %s", open())
+		t.Errorf("it was not rolled back: %s", open())
 	}
 	w.unchanged(t)
 	w.edit(t, "etcd {\n  access = \"certificates\"\n}\n\n", "")
@@ -83,7 +83,7 @@ func rolesOnLivingCluster(t *testing.T, w *world) {
 	t.Logf("moved over in %s; %s", r.elapsed.Round(100*time.Millisecond), traffic())
 	w.unchanged(t)
 	if after := units(); after != before {
-		t.Errorf("something was started anew:\n%s\n%s", before, after)
+		t.Errorf("something was restarted:\n%s\n%s", before, after)
 	}
 
 	// Grant flannel the root role manually. The next plan reports the drift, and apply fixes it.

@@ -147,7 +147,7 @@ func workerComes(t *testing.T, s *hostsStory) {
 	r := s.apply(t)
 	t.Logf("a worker added: %s", r.elapsed.Round(100*time.Millisecond))
 	if diff := cmp.Diff(before, map[string]string{"shaolin": s.starts(t, "shaolin"), "huashan": s.starts(t, "huashan")}); diff != "" {
-		t.Errorf("programs of other hosts were started anew (-before +after):\n%s", diff)
+		t.Errorf("components of other hosts were restarted (-before +after):\n%s", diff)
 	}
 	s.settled(t, "shaolin", "huashan", "hengshan")
 	s.create(t, webManifest)
@@ -340,7 +340,7 @@ func workerIsGone(t *testing.T, s *hostsStory) {
 	}
 	s.remove(t, "hengshan")
 	r := s.run(t, "apply", "-yes", s.inventory)
-	if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "left the inventory, and can't be reached") || !strings.Contains(said, "-forget hengshan") {
+	if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "was removed from the inventory, but can't be reached") || !strings.Contains(said, "-forget hengshan") {
 		t.Errorf("a host that can't be reached: %s", r)
 	}
 	r = s.apply(t, "-forget", "hengshan")

@@ -120,7 +120,7 @@ func TestJoining(t *testing.T) {
 				t.Errorf("on the host: %s", left)
 			}
 			if is := w.ssh(t, "hengshan", "readlink "+servingCertificate); strings.HasSuffix(is, "first.pem") {
-				t.Errorf("the first certificate to serve with came from kinstall: %s", is)
+				t.Errorf("the first serving certificate came from kinstall: %s", is)
 			}
 			running(t, 3)
 			answers(t, "hengshan")
@@ -145,7 +145,7 @@ curl -sS --cacert /etc/kubernetes/pki/ca.crt --cert `+currentCertificate+` --key
 				}
 				r := w.run(t, "approve", w.inventory)
 				t.Log(r.stdout)
-				if r.code != 1 || !strings.Contains(r.stdout, "foreign-"+c.name+" of system:node:hengshan is refused") || !strings.Contains(r.stdout, c.says) {
+				if r.code != 1 || !strings.Contains(r.stdout, "foreign-"+c.name+" from system:node:hengshan is denied") || !strings.Contains(r.stdout, c.says) {
 					t.Errorf("a foreign %s: %s", c.name, r)
 				}
 				if is := w.mustKubectl(t, "get", "csr", "foreign-"+c.name, "-o", "jsonpath={.status.conditions[*].type} {.status.certificate}"); is != "Denied" {
@@ -164,10 +164,10 @@ curl -sS --cacert /etc/kubernetes/pki/ca.crt --cert `+currentCertificate+` --key
 			t.Logf("the client's is renewed after %s", took.Round(time.Second))
 			serving := func() string { return w.ssh(t, "hengshan", "readlink "+servingCertificate) }
 			was, approved := serving(), ""
-			took = eventually(t, 4*time.Minute, "another certificate to serve with", func() string {
+			took = eventually(t, 4*time.Minute, "another serving certificate", func() string {
 				if r := w.run(t, "approve", w.inventory); r.code != 0 {
 					return r.String()
-				} else if !strings.HasPrefix(r.stdout, "No request") {
+				} else if !strings.HasPrefix(r.stdout, "There are no pending CSRs") {
 					approved = r.stdout
 				}
 				if serving() != was {
@@ -175,7 +175,7 @@ curl -sS --cacert /etc/kubernetes/pki/ca.crt --cert `+currentCertificate+` --key
 				}
 				return "still " + was
 			})
-			t.Logf("the one to serve with after %s: %s", took.Round(time.Second), approved)
+			t.Logf("the serving certificate is renewed after %s: %s", took.Round(time.Second), approved)
 			answers(t, "hengshan")
 			if now := ready(t); now != since {
 				t.Errorf("nodes were not Ready for a while: %s, then %s", since, now)

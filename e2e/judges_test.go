@@ -226,11 +226,11 @@ const judgesMachine = "taishan"
 func TestJudges(t *testing.T) {
 	w := newWorld(t, "e2e-judges", kubernetes("single")...)
 	var nobody *office
-	authority := nobody.appoint(t, pkix.Name{CommonName: "kinstall"}, true)
-	hosts := renderedHosts(t, authority)
+	ca := nobody.appoint(t, pkix.Name{CommonName: "kinstall"}, true)
+	hosts := renderedHosts(t, ca)
 	w.installPackages(t)
 	w.installReleases(t)
-	w.send(t, "tar -x -C /", tarOf(t, credentials(t, authority, hosts)))
+	w.send(t, "tar -x -C /", tarOf(t, credentials(t, ca, hosts)))
 
 	t.Run("every file has one", func(t *testing.T) { everyFileHasJudge(t, hosts) })
 	for _, j := range judges() {
@@ -413,13 +413,13 @@ func tarOf(t *testing.T, files map[string][]byte) io.Reader {
 
 // credentials returns a certificate or key for every path that the files reference. Programs read
 // these credentials before they validate the rest of their configuration.
-func credentials(t *testing.T, authority *office, hosts []rendered) map[string][]byte {
+func credentials(t *testing.T, ca *office, hosts []rendered) map[string][]byte {
 	t.Helper()
-	public, err := x509.MarshalPKIXPublicKey(authority.key.Public())
+	public, err := x509.MarshalPKIXPublicKey(ca.key.Public())
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, key := authority.certPEM(), authority.keyPEM(t)
+	cert, key := ca.certPEM(), ca.keyPEM(t)
 	contents := map[string][]byte{
 		".crt": cert, ".key": key, ".pem": slices.Concat(cert, key),
 		".pub": pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}),

@@ -53,11 +53,11 @@ func TestHostsAndVersions(t *testing.T) {
 			pids := w.ssh(t, "taishan", "pidof etcd kube-apiserver kubelet containerd")
 			applied(t, "added")
 			if now := w.ssh(t, "taishan", "pidof etcd kube-apiserver kubelet containerd"); now != pids {
-				t.Errorf("programs of the other host were started anew: %s, then %s", pids, now)
+				t.Errorf("components of the other host were restarted: %s, then %s", pids, now)
 			}
 			nodes(t, previous, "songshan", "taishan")
 		}},
-		{"a worker has no power, and is left for later", func(t *testing.T) {
+		{"a worker has no power, and is skipped", func(t *testing.T) {
 			if err := w.lab.Stop(t.Context(), "songshan"); err != nil {
 				t.Fatal(err)
 			}
@@ -79,13 +79,13 @@ func TestHostsAndVersions(t *testing.T) {
 			capacity("taishan", "110")
 			r = w.run(t, "apply", "-yes", "-skip-unreachable", w.inventory)
 			t.Logf("without the worker: %s", r.elapsed.Round(100*time.Millisecond))
-			if r.code != 0 || !strings.Contains(r.stdout, "songshan") || !strings.Contains(r.stdout, "later") {
+			if r.code != 0 || !strings.Contains(r.stdout, "songshan") || !strings.Contains(r.stdout, "# skipped: these hosts are unreachable") {
 				t.Errorf("%s", r)
 			}
 			capacity("taishan", "42")
 			capacity("songshan", "110")
 			if r := w.run(t, "plan", "-detailed-exitcode", w.inventory); r.code != 4 {
-				t.Errorf("a plan forgets who was left for later: %s", r)
+				t.Errorf("a plan forgets the skipped host: %s", r)
 			}
 
 			if err := w.lab.Start(t.Context(), "songshan"); err != nil {
@@ -109,7 +109,7 @@ func TestHostsAndVersions(t *testing.T) {
 		{"and none less", func(t *testing.T) {
 			w.edit(t, fmt.Sprintf("%q", next), fmt.Sprintf("%q", previous))
 			r := w.run(t, "apply", "-yes", w.inventory)
-			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "does not go back a minor version") {
+			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "Kubernetes can't be downgraded to an earlier minor version") {
 				t.Errorf("%s", r)
 			}
 			w.edit(t, fmt.Sprintf("%q", previous), fmt.Sprintf("%q", next))

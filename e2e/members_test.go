@@ -224,7 +224,7 @@ func (m *members) killedWhileTheyLeave(t *testing.T) {
 func (m *members) wiped(t *testing.T) {
 	m.ssh(t, "emei", "systemctl stop etcd.service; rm -rf /var/lib/etcd/member")
 	plan := m.run(t, "plan", m.inventory).stdout
-	for _, want := range []string{"- etcd-member emei/", "its data is gone", "+ etcd-learner emei"} {
+	for _, want := range []string{"- etcd-member emei/", "its data is lost", "+ etcd-learner emei"} {
 		if !strings.Contains(plan, want) {
 			t.Errorf("the plan lacks %q:\n%s", want, plan)
 		}
@@ -241,7 +241,7 @@ func (m *members) returns(t *testing.T) {
 	}
 	m.become(t, "shaolin", "wudang", "huashan")
 	plan := m.run(t, "plan", m.inventory).stdout
-	if said := strings.Join(strings.Fields(plan), " "); !strings.Contains(said, "~ etcd-data /var/lib/etcd/member") || !strings.Contains(said, "which is not on etcd's list") {
+	if said := strings.Join(strings.Fields(plan), " "); !strings.Contains(said, "~ etcd-data /var/lib/etcd/member") || !strings.Contains(said, "which is not in etcd's member list") {
 		t.Errorf("the plan does not say that data is moved aside:\n%s", plan)
 	}
 	m.apply(t)
@@ -255,7 +255,7 @@ func (m *members) quorum(t *testing.T) {
 		m.ssh(t, host, "mv /var/lib/etcd/member /var/lib/etcd/kept")
 	}
 	r := m.run(t, "apply", "-yes", m.inventory)
-	if r.code != 1 || !strings.Contains(r.stdout+r.stderr, "1 of 3 members of etcd serve; 2 are needed") {
+	if r.code != 1 || !strings.Contains(strings.Join(strings.Fields(r.stdout+r.stderr), " "), "1 of 3 etcd members are healthy; 2 are needed") {
 		t.Errorf("two of three without data: %s", r)
 	}
 	for _, host := range []string{"wudang", "huashan"} {
