@@ -14,7 +14,7 @@ import (
 // It also checks that CoreDNS runs on several nodes.
 func namesForPods(t *testing.T, w *world) {
 	t.Helper()
-	server := w.nameServer(t, map[string]string{"intranet.corp.example.": "10.91.0.11"})
+	server := w.dnsServer(t, map[string]string{"intranet.corp.example.": "10.91.0.11"})
 	const before = "dns {\n  upstreams = [\"none\"]\n}"
 	w.edit(t, before, fmt.Sprintf("dns {\n  upstreams = [\"none\"]\n  nodes     = true\n  replicas  = 3\n  spread    = [\"topology.kubernetes.io/zone\"]\n\n  stub \"corp.example\" {\n    servers = [%q]\n  }\n}", server))
 	w.apply(t)
@@ -46,8 +46,8 @@ func namesForPods(t *testing.T, w *world) {
 	})
 }
 
-// nameServer starts a DNS server for some names on the simulated workstation.
-func (w *world) nameServer(t *testing.T, names map[string]string) (address string) {
+// dnsServer starts a DNS server for some names on the simulated workstation.
+func (w *world) dnsServer(t *testing.T, names map[string]string) (address string) {
 	t.Helper()
 	conn, err := w.lab.ListenPacket("udp4", outside+":0")
 	if err != nil {

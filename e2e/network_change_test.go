@@ -73,8 +73,8 @@ func changeGoesWrong(t *testing.T, w *world) string {
 	w.edit(t, routesBlock, block)
 	pods := podsByNode(t, w, "noise")
 	r := w.run(t, "apply", "-yes", w.inventory)
-	if r.code == 0 || !strings.Contains(r.stderr+r.stdout, "pods on lushan don't reach those on hengshan") {
-		t.Fatalf("a network that does not work was taken: %s", r)
+	if r.code == 0 || !strings.Contains(r.stderr+r.stdout, "pods on lushan can't reach pods on hengshan") {
+		t.Fatalf("apply accepted a broken network: %s", r)
 	}
 	if found := w.ssh(t, "yandang", "ls /etc/systemd/system/flanneld.service; systemctl is-active flanneld.service; true"); strings.Contains(found, "\nactive") {
 		t.Errorf("yandang was changed as well: %s", found)

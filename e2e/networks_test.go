@@ -140,7 +140,7 @@ func proveNetwork(t *testing.T, network networkCase) {
 	three, two := w.without(t, "lushan")
 	w.write(t, two)
 	if network.name == "flannel-vxlan-etcd" {
-		inTheWay(t, w)
+		networkPreflightProblems(t, w)
 	}
 	r := w.apply(t)
 	t.Logf("applied in %s", r.elapsed.Round(100*time.Millisecond))
@@ -235,9 +235,9 @@ func (w *world) without(t *testing.T, host string) (all, rest string) {
 	return string(content), before + after
 }
 
-// inTheWay creates one conflict of each kind that network preflight checks detect. The plan must
+// networkPreflightProblems creates one conflict of each kind that network preflight checks detect. The plan must
 // report them all and change nothing. It then removes the conflicts.
-func inTheWay(t *testing.T, w *world) {
+func networkPreflightProblems(t *testing.T, w *world) {
 	t.Helper()
 	const cables = `for cable in $(ip -o link show master br0 | cut -d : -f 2 | cut -d @ -f 1); do ip link set $cable mtu %d; done`
 	taker := w.lab.SSH(t.Context(), "yandang", "exec socat UDP-LISTEN:8472 STDOUT")
@@ -266,20 +266,20 @@ func inTheWay(t *testing.T, w *world) {
 	r := w.run(t, "apply", "-yes", w.inventory)
 	said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
 	if r.code != 1 {
-		t.Errorf("things are in the way, and the exit code is %d", r.code)
+		t.Errorf("preflight checks must fail, but the exit code is %d", r.code)
 	}
 	problems, _, _ := strings.Cut(r.stdout, "\n# risks") // problems are listed before the risks
 	for _, want := range []string{
 		"UDP port 8472, which flannel needs, is taken by socat",
-		"virbr7 has the address 10.244.9.1/24, which is of the pod network 10.244.0.0/16",
-		"has a route to 10.96.128.0/24 (via 10.91.0.254 dev eth0), which is of the service network 10.96.0.0/12",
+		"virbr7 has the address 10.244.9.1/24, which is inside the pod network 10.244.0.0/16",
+		"has a route to 10.96.128.0/24 (via 10.91.0.254 dev eth0), which is inside the service network 10.96.0.0/12",
 		"at boot, /etc/sysctl.d/99-zzz.conf sets net.ipv4.ip_forward = 0",
 		"answers for 10.91.0.11",
-		"packets of 1500 bytes to hengshan (10.91.0.11) are lost on the way; 1400 pass",
+		"packets of 1500 bytes to hengshan (10.91.0.11) are dropped; the path MTU is 1400",
 		"set `mtu = 1350` in the network block",
 	} {
 		if !strings.Contains(said, want) {
-			t.Errorf("%q is not said: %s\n%s", want, problems, r.stderr)
+			t.Errorf("the output lacks %q: %s\n%s", want, problems, r.stderr)
 		}
 	}
 	w.ssh(t, "lushan", "ip address delete 10.91.0.11/32 dev eth0")

@@ -30,7 +30,7 @@ func TestOffline(t *testing.T) {
 		for line := range strings.SplitSeq(strings.TrimSpace(w.example(t, "guides/air-gapped.md", words)), "\n") {
 			if strings.HasPrefix(line, "kinstall apply") {
 				for _, line := range []string{line + " -yes", strings.Replace(line, "apply", "plan -detailed-exitcode", 1)} {
-					if r := atSite(t, line); r.code != 0 || strings.Contains(r.stderr, "without the mirror host") {
+					if r := atSite(t, line); r.code != 0 || strings.Contains(r.stderr, "can't download from the mirror host") {
 						t.Fatalf("%s: %s", line, r)
 					}
 				}
@@ -91,7 +91,7 @@ func TestOfflineDNF(t *testing.T) {
 		t.Errorf("the same packages gave another file: %s", r)
 	}
 	w.ssh(t, "host-0", "rm -r /var/cache/kinstall-rpms && ! rpm -q haproxy")
-	if r := w.apply(t, "-bundle", "site"); strings.Contains(r.stderr, "without the mirror host") {
+	if r := w.apply(t, "-bundle", "site"); strings.Contains(r.stderr, "can't download from the mirror host") {
 		t.Errorf("%s", r)
 	}
 	w.ssh(t, "host-0", "haproxy -v && ! ls -d /var/tmp/kinstall*")
@@ -119,7 +119,7 @@ func TestLargeSite(t *testing.T) {
 	}
 	r := w.apply(t)
 	sent, err := strconv.ParseInt(strings.TrimSpace(w.exec(t, "awk", `$1 == "br0:" { print $10 }`, "/proc/net/dev").stdout), 10, 64)
-	figures := fmt.Sprintf("one host's files have %d MB; the operator sent %d MB (%.2f ×) in %s", oneHost/1e6, sent/1e6, float64(sent)/float64(oneHost), r.elapsed.Round(time.Second))
+	figures := fmt.Sprintf("one host's files have %d MB; the workstation sent %d MB (%.2f ×) in %s", oneHost/1e6, sent/1e6, float64(sent)/float64(oneHost), r.elapsed.Round(time.Second))
 	if t.Log(figures); err != nil || sent < oneHost || sent > 2*oneHost {
 		t.Errorf("%v: %s", err, r.stderr)
 	}

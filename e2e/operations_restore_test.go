@@ -225,9 +225,9 @@ func TestOperationsRestoreEncryptionKey(t *testing.T) {
 func TestOperationsRestoreRotation(t *testing.T) {
 	partOf(t, "operations")
 	w := newRecoveryWorld(t, "e2e-restore-rotation", "single")
-	restoreAfter := func(t *testing.T, authority, risk string) {
+	restoreAfter := func(t *testing.T, ca, risk string) {
 		t.Helper()
-		t.Logf("rotated in %s", w.mustRun(t, "rotate", "-yes", w.inventory, authority).elapsed.Round(time.Second))
+		t.Logf("rotated in %s", w.mustRun(t, "rotate", "-yes", w.inventory, ca).elapsed.Round(time.Second))
 		w.kubeconfig = ""
 		const digests = "cd /etc/kubernetes/pki && sha256sum ca.crt ca.key sa.pub sa.key"
 		current := w.ssh(t, "taishan", digests)

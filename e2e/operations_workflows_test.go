@@ -58,7 +58,7 @@ func TestOperationsWorkflows(t *testing.T) {
 				}
 				runner := w.gitClone(t)
 				r := runner.shell(t, "gh() { test -s review.md; }; curl() { test -s review.md; }; GITHUB_STEP_SUMMARY=summary.md\n"+artifacts+"\n"+jobs[name].script())
-				if text := strings.ToLower(r.stdout + r.stderr); strings.Contains(text, "would undo") || strings.Contains(text, "warning") {
+				if text := strings.ToLower(r.stdout + r.stderr); strings.Contains(text, "this plan undoes") || strings.Contains(text, "warning") {
 					t.Errorf("job %s raises an alarm: %s", name, r)
 				}
 				return runner

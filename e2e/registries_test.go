@@ -41,16 +41,16 @@ func TestRegistries(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-pull", kubernetes("single")...)
 	operator := operatorAddress(t, w)
-	certificate, authority := registryCertificate(t, operator)
+	certificate, ca := registryCertificate(t, operator)
 
 	hub := serveRegistry(t, w.lab, operator, "", tls.Certificate{})
 	private := serveRegistry(t, w.lab, operator, registryPassword, certificate)
 	proxy := serveProxy(t, w.lab, operator)
 	hub.push(t, w, "library/toolbox:1", nil)
 	pushed := len(hub.calls())
-	private.push(t, w, "team/toolbox:1", authority)
+	private.push(t, w, "team/toolbox:1", ca)
 
-	for file, content := range map[string][]byte{"ca.pem": authority, "password": []byte(registryPassword + "\n")} {
+	for file, content := range map[string][]byte{"ca.pem": ca, "password": []byte(registryPassword + "\n")} {
 		if err := os.WriteFile(filepath.Join(w.dir, file), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -91,13 +91,13 @@ func TestRegistries(t *testing.T) {
 		})
 	}
 	if !slices.Contains(proxy.calls(), "CONNECT "+private.address) {
-		t.Errorf("the private registry was not asked through the proxy: %v", proxy.calls())
+		t.Errorf("the private registry was not queried through the proxy: %v", proxy.calls())
 	}
 	// Check only the manifest. Both images have the same blobs, which may already be cached.
 	if !slices.ContainsFunc(hub.calls()[pushed:], func(call string) bool {
 		return strings.Contains(call, " /v2/library/toolbox/manifests/")
 	}) {
-		t.Errorf("the mirror was not asked: %v", hub.calls())
+		t.Errorf("the mirror was not queried: %v", hub.calls())
 	}
 	if r := w.apply(t); !strings.Contains(r.stdout, "No changes") {
 		t.Errorf("a second apply: %s", r)
@@ -185,7 +185,7 @@ func serveRegistry(t *testing.T, l *lab.Lab, operator, password string, certific
 }
 
 // push puts the toolbox into a registry.
-func (s *witness) push(t *testing.T, w *world, repository string, authority []byte) {
+func (s *witness) push(t *testing.T, w *world, repository string, ca []byte) {
 	t.Helper()
 	tag, err := name.NewTag(components.Toolbox)
 	if err != nil {
@@ -197,9 +197,9 @@ func (s *witness) push(t *testing.T, w *world, repository string, authority []by
 	}
 	transport := &http.Transport{DialContext: w.lab.DialContext}
 	options := []name.Option{name.Insecure}
-	if authority != nil {
+	if ca != nil {
 		pool := x509.NewCertPool()
-		pool.AppendCertsFromPEM(authority)
+		pool.AppendCertsFromPEM(ca)
 		transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 		options = nil
 	}

@@ -31,7 +31,7 @@ type rendered struct {
 
 // renderedHosts compiles every example, the golden cases of package plan, the inventories of this
 // package's tests, and each pod network.
-func renderedHosts(t *testing.T, authority *office) []rendered {
+func renderedHosts(t *testing.T, ca *office) []rendered {
 	t.Helper()
 	var hosts []rendered
 	inventories := everyInventory(t)
@@ -43,9 +43,9 @@ func renderedHosts(t *testing.T, authority *office) []rendered {
 		}
 		files := map[string][]byte{}
 		for _, path := range plan.OperatorFiles(inv) {
-			files[path] = operatorContent(authority, path)
+			files[path] = operatorContent(ca, path)
 		}
-		p, diags := plan.Compile(inv, plan.ProposeLock(inv, inventory.Lock{}, digests), nil, noAuthorities{}, files)
+		p, diags := plan.Compile(inv, plan.ProposeLock(inv, inventory.Lock{}, digests), nil, noCAs{}, files)
 		if diags.HasErrors() {
 			t.Fatalf("%s: %v", name, diags)
 		}
@@ -147,22 +147,22 @@ func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 	return all
 }
 
-// noAuthorities is an empty pki directory, as it is before the first apply.
-type noAuthorities struct{}
+// noCAs is an empty pki directory, as it is before the first apply.
+type noCAs struct{}
 
-func (noAuthorities) Certificate(string) []byte                             { return nil }
-func (noAuthorities) SHA256(string, resource.Part) string                   { return "" }
-func (noAuthorities) Chain(string) []byte                                   { return nil }
-func (noAuthorities) Encrypted(string) bool                                 { return false }
-func (noAuthorities) Stage(string) resource.Stage                           { return "" }
-func (noAuthorities) Exists(string) bool                                    { return false }
-func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
+func (noCAs) Certificate(string) []byte                             { return nil }
+func (noCAs) SHA256(string, resource.Part) string                   { return "" }
+func (noCAs) Chain(string) []byte                                   { return nil }
+func (noCAs) Encrypted(string) bool                                 { return false }
+func (noCAs) Stage(string) resource.Stage                           { return "" }
+func (noCAs) Exists(string) bool                                    { return false }
+func (noCAs) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
 // operatorContent returns sample content for a local file that an inventory references.
-func operatorContent(authority *office, path string) []byte {
+func operatorContent(ca *office, path string) []byte {
 	switch filepath.Ext(path) {
 	case ".pem", ".crt":
-		return authority.certPEM()
+		return ca.certPEM()
 	case ".kubeconfig":
 		return []byte(`apiVersion: v1
 kind: Config

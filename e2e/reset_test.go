@@ -74,19 +74,19 @@ func TestReset(t *testing.T) {
 			w.apply(t)
 			w.unchanged(t)
 		}},
-		{"the last masters are not given away", func(t *testing.T) {
+		{"a reset of the last control-plane nodes is refused", func(t *testing.T) {
 			if r := w.run(t, "reset", w.inventory, "-yes", "-host", "shaolin,wudang,emei"); r.code != 1 || !strings.Contains(r.stderr, "would be left") {
 				t.Errorf("%s", r)
 			}
 		}},
-		{"a worker is given back", func(t *testing.T) {
+		{"a worker is reset", func(t *testing.T) {
 			reset(t, "-host", "hengshan", "-yes")
 			asBefore(t, "hengshan")
 			_, rest := w.without(t, "hengshan")
 			w.write(t, rest)
 			w.unchanged(t)
 		}},
-		{"a master of three is given back", func(t *testing.T) {
+		{"one of three control-plane nodes is reset", func(t *testing.T) {
 			reset(t, "-host", "emei", "-yes")
 			asBefore(t, "emei")
 			_, rest := w.without(t, "emei")
@@ -96,12 +96,12 @@ func TestReset(t *testing.T) {
 				t.Errorf("nodes: %s", nodes)
 			}
 		}},
-		{"both come again", func(t *testing.T) {
+		{"both nodes join again", func(t *testing.T) {
 			w.write(t, string(everybody))
 			w.apply(t)
 			w.unchanged(t)
 		}},
-		{"the cluster is given back, though its API is dead", func(t *testing.T) {
+		{"the cluster is reset although its API is down", func(t *testing.T) {
 			for _, host := range []string{"wudang", "emei"} {
 				w.ssh(t, host, "systemctl stop etcd")
 			}
@@ -110,11 +110,11 @@ func TestReset(t *testing.T) {
 			}
 			reset(t, "-confirm", "wuxia")
 			asBefore(t, all...)
-			if r := w.mustRun(t, "reset", w.inventory, "-confirm", "wuxia"); !strings.Contains(r.stdout, "Nothing of kinstall's is left") {
+			if r := w.mustRun(t, "reset", w.inventory, "-confirm", "wuxia"); !strings.Contains(r.stdout, "Nothing to reset: kinstall has nothing left") {
 				t.Errorf("once more: %s", r)
 			}
 		}},
-		{"and comes again", func(t *testing.T) {
+		{"the cluster is reinstalled", func(t *testing.T) {
 			w.apply(t)
 			w.unchanged(t)
 		}},

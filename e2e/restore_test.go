@@ -60,7 +60,7 @@ func TestRestore(t *testing.T) {
 				t.Errorf("snapshots: %s", kept)
 			}
 		}},
-		{"a backup brings back what was", func(t *testing.T) {
+		{"a backup is restored", func(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall backup lab.hcl -out wuxia.backup`)
 			create(t, "later")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup -out restore.plan`)
@@ -68,16 +68,16 @@ func TestRestore(t *testing.T) {
 			has(t, "configmap/before\nconfigmap/later")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup`)
 			has(t, "configmap/before")
-			w.settles(t, time.Minute, "after the restoration")
+			w.settles(t, time.Minute, "after the restore")
 			says(t, 0, "healthy: ")
 		}},
-		{"the restoration is undone", func(t *testing.T) {
+		{"the restore is undone", func(t *testing.T) {
 			create(t, "meanwhile")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
 			// A component that restarts twice within fact.Settling is reported as crashing until
 			// that period has passed.
-			w.settles(t, 2*fact.Settling, "after going back")
+			w.settles(t, 2*fact.Settling, "after the undo")
 			says(t, 0, "healthy: ")
 			follows(t)
 		}},
@@ -87,11 +87,11 @@ func TestRestore(t *testing.T) {
 			}
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/meanwhile")
-			w.settles(t, 2*fact.Settling, "after going forth")
+			w.settles(t, 2*fact.Settling, "after the second undo")
 			says(t, 0, "healthy: ")
 			follows(t)
 		}},
-		{"one master of three is left", func(t *testing.T) {
+		{"one of three control-plane nodes is left", func(t *testing.T) {
 			create(t, "written-last")
 			for _, host := range []string{"wudang", "emei"} {
 				if err := w.lab.Stop(t.Context(), host); err != nil {
@@ -106,7 +106,7 @@ func TestRestore(t *testing.T) {
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -from shaolin`)
 			has(t, "configmap/before\nconfigmap/meanwhile\nconfigmap/written-last")
 			w.recoveryStep(t, 0, `kinstall apply lab.hcl -forget wudang,emei`)
-			w.settles(t, 2*fact.Settling, "without the lost masters")
+			w.settles(t, 2*fact.Settling, "without the lost control-plane nodes")
 			says(t, 0, "healthy: ")
 		}},
 		{"all machines are gone", func(t *testing.T) {

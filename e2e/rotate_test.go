@@ -33,13 +33,13 @@ func TestRotate(t *testing.T) {
 	// interrupted kills kinstall in each stage, as soon as the first control-plane node has that
 	// stage's file: the bundle with both CAs, a certificate from the new CA, and the bundle with
 	// only the new CA.
-	interrupted := func(t *testing.T, authority string, files ...string) {
+	interrupted := func(t *testing.T, ca string, files ...string) {
 		t.Helper()
 		for _, file := range files {
 			for _, host := range masters {
 				w.ssh(t, host, "touch /run/rotate-begun")
 			}
-			b := w.begin(t, "rotate", "-yes", "-lock-timeout", "2m", w.inventory, authority)
+			b := w.begin(t, "rotate", "-yes", "-lock-timeout", "2m", w.inventory, ca)
 			on := holds(t, w, b, 5*time.Minute, masters, "[ /etc/kubernetes/pki/"+file+" -nt /run/rotate-begun ]")
 			b.kill(t)
 			t.Logf("killed after %s, when %s had %s", time.Since(b.begin).Round(100*time.Millisecond), on, file)
@@ -68,24 +68,24 @@ func TestRotate(t *testing.T) {
 			w.create(t, onEachNode("tool", `["sleep", "1000000"]`))
 			w.mustKubectl(t, "rollout", "status", "daemonset/tool", "--timeout=60s")
 		}},
-		{"that of etcd", func(t *testing.T) {
+		{"the etcd CA", func(t *testing.T) {
 			watched(t, func() {
 				interrupted(t, "etcd", "etcd/ca.crt", "etcd/server.crt", "etcd/ca.crt")
-				if r := rotate(t, "etcd"); r.code != 0 || !strings.Contains(r.stdout, `The authority "etcd" is replaced.`) {
+				if r := rotate(t, "etcd"); r.code != 0 || !strings.Contains(r.stdout, "The etcd CA has been rotated.") {
 					t.Fatal(r)
 				}
 			})
 			sound(t)
 		}},
-		{"that of the API up to where pods must be started anew", func(t *testing.T) {
+		{"the kubernetes CA, until pods must be restarted", func(t *testing.T) {
 			watched(t, func() {
-				if r := rotate(t, "kubernetes", "-keep-pods"); r.code != 1 || !strings.Contains(r.stdout, "Deployment kube-system/coredns") || !strings.Contains(r.stderr, "would lose the API") {
+				if r := rotate(t, "kubernetes", "-keep-pods"); r.code != 1 || !strings.Contains(r.stdout, "Deployment kube-system/coredns") || !strings.Contains(r.stderr, "would lose access to the API") {
 					t.Fatal(r)
 				}
 			})
 			w.settles(t, time.Minute, "between two stages")
 		}},
-		{"and on from there", func(t *testing.T) {
+		{"the rotation resumes", func(t *testing.T) {
 			watched(t, func() {
 				interrupted(t, "kubernetes", "apiserver.crt", "ca.crt")
 				if r := rotate(t, "kubernetes"); r.code != 0 {
@@ -97,7 +97,7 @@ func TestRotate(t *testing.T) {
 				t.Errorf("left over: %v (%v)", files, err)
 			}
 		}},
-		{"the key that signs tokens", func(t *testing.T) {
+		{"the service account signing key", func(t *testing.T) {
 			watched(t, func() {
 				interrupted(t, "service-account", "sa.pub", "sa.key", "sa.pub")
 				if r := rotate(t, "service-account"); r.code != 0 {
@@ -106,7 +106,7 @@ func TestRotate(t *testing.T) {
 			})
 			sound(t)
 		}},
-		{"that of the front proxy", func(t *testing.T) {
+		{"the front-proxy CA", func(t *testing.T) {
 			watched(t, func() {
 				interrupted(t, "front-proxy", "front-proxy-ca.crt", "front-proxy-client.crt", "front-proxy-ca.crt")
 				if r := rotate(t, "front-proxy"); r.code != 0 {

@@ -182,10 +182,10 @@ func TestSecrets(t *testing.T) {
 		}
 		collect(content)
 	}
-	ofAuthorities := len(secrets)
+	caLines := len(secrets)
 	collect([]byte(w.ssh(t, host, `find /etc/kubernetes /etc/etcd /var/lib/kubelet -xdev -type f -name '*.key' -exec cat {} +`)))
-	if ofAuthorities == 0 || len(secrets) == ofAuthorities {
-		t.Fatalf("%d lines of keys on the operator's side, %d on the host", ofAuthorities, len(secrets)-ofAuthorities)
+	if caLines == 0 || len(secrets) == caLines {
+		t.Fatalf("%d lines of keys on the workstation, %d on the host", caLines, len(secrets)-caLines)
 	}
 	// The last line of a key may be short enough to match by chance.
 	secrets = slices.DeleteFunc(secrets, func(line string) bool { return len(line) < 16 })

@@ -27,7 +27,7 @@ func newYearsLater(t *testing.T, pki string) *yearsLater {
 	y := &yearsLater{issuers: map[string]*x509.Certificate{}, keys: map[string]crypto.Signer{}}
 	certs, err := filepath.Glob(filepath.Join(pki, "*.crt"))
 	if err != nil || len(certs) == 0 {
-		t.Fatalf("no authorities in %s: %v", pki, err)
+		t.Fatalf("no CAs in %s: %v", pki, err)
 	}
 	for _, path := range certs {
 		cert, err := x509.ParseCertificate(decodePEM(t, path))

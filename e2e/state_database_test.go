@@ -25,11 +25,11 @@ func TestStateDatabaseFull(t *testing.T) {
 			break
 		}
 		if i == 100 {
-			t.Fatalf("100 objects of 1 MB find room in 16 MiB: %s", r)
+			t.Fatalf("100 objects of 1 MB fit into 16 MiB: %s", r)
 		}
 	}
 	if plan := w.run(t, "plan", w.inventory); !strings.Contains(plan.stdout, "NOSPACE") {
-		t.Errorf("the plan does not say it: %s", plan)
+		t.Errorf("the plan does not report NOSPACE: %s", plan)
 	}
 	w.edit(t, small, large)
 	w.apply(t)

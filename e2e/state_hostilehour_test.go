@@ -167,7 +167,7 @@ func passes(t *testing.T, w *world) {
 			t.Fatal(err)
 		}
 	})
-	h.befalls(t, "the only master is rebooted", func(t *testing.T) {
+	h.befalls(t, "the only control-plane node is rebooted", func(t *testing.T) {
 		if err := w.lab.Reboot(t.Context(), "shaolin"); err != nil {
 			t.Fatal(err)
 		}

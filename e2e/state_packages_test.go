@@ -51,7 +51,8 @@ systemctl enable --quiet var-missing.swap`)
 	// emei lacks are fetched.
 	w.ssh(t, "emei", `systemd-run --quiet --unit=own-update apt-get update -o 'APT::Update::Pre-Invoke::=sleep 90'
 until [ -e /var/lib/apt/lists/lock ]; do sleep 0.1; done`)
-	if r := w.apply(t); !strings.Contains(r.stdout+r.stderr, "waiting for apt-get (PID ") {
+	// Without -verbose, a first installation reports only the step that has been running longest.
+	if r := w.apply(t, "-verbose"); !strings.Contains(r.stdout+r.stderr, "waiting for apt-get (PID ") {
 		t.Errorf("nobody is told who has the lock: %s", r)
 	}
 	nodesReady(t, w)

@@ -29,7 +29,7 @@ func TestStateSSH(t *testing.T) {
 		{"no forwarding, few sessions", s.hardened},
 		{"another address, two hops, a password for sudo, another name", s.install},
 		{"the address in the inventory", s.address},
-		{"no forwarding on a living cluster", s.hardenedLater},
+		{"no forwarding on a running cluster", s.hardenedLater},
 	} {
 		if !t.Run(part.name, part.test) {
 			return // each part depends on the previous one
@@ -61,13 +61,13 @@ func (s *sshState) root(t *testing.T, command string) string {
 	return strings.TrimSpace(r.stdout)
 }
 
-var mendingCommand = regexp.MustCompile(`(?m)^ *(sed -i .* && systemctl reload ssh)$`)
+var fixCommand = regexp.MustCompile(`(?m)^ *(sed -i .* && systemctl reload ssh)$`)
 
 func (s *sshState) hardened(t *testing.T) {
 	s.ssh(t, "taishan", "printf 'AllowTcpForwarding no\nMaxSessions 2\n' >/etc/ssh/sshd_config.d/hardening.conf; systemctl reload ssh")
 	r := s.run(t, "plan", "-no-pager", s.inventory)
 	fails(t, r, 1, "AllowTcpForwarding no", "MaxSessions 2", "/etc/ssh/sshd_config.d/hardening.conf:2")
-	for _, command := range mendingCommand.FindAllStringSubmatch(r.stdout, -1) {
+	for _, command := range fixCommand.FindAllStringSubmatch(r.stdout, -1) {
 		s.ssh(t, "taishan", command[1])
 	}
 	s.mustRun(t, "plan", "-no-pager", s.inventory)
@@ -129,7 +129,7 @@ hostname K8SMST1
 printf 'ListenAddress 10.89.0.111\nPort 2222\n' >/etc/ssh/sshd_config.d/management.conf
 systemctl restart ssh`)
 
-	fails(t, s.as(t, "plan", "-no-pager", s.inventory), 4, "sudo wants a password", "-ask-become-password")
+	fails(t, s.as(t, "plan", "-no-pager", s.inventory), 4, "sudo requires a password", "-ask-become-password")
 	r := s.as(t, "apply", "-yes", "-become-password-file", password, s.inventory)
 	fails(t, r, 0, "Apply complete")
 	if strings.Contains(r.stdout+r.stderr, sudoPassword) {
@@ -137,7 +137,7 @@ systemctl restart ssh`)
 	}
 	fails(t, s.as(t, "plan", "-detailed-exitcode", "-become-password-file", password, s.inventory), 0)
 	if found := s.root(t, "grep -rlsF '"+sudoPassword+"' /etc /run /tmp /var/tmp /var/log /var/lib/kinstall /root /home || true"); found != "" {
-		t.Errorf("the password lies on the host: %s", found)
+		t.Errorf("the password is stored on the host: %s", found)
 	}
 	if subject := s.root(t, "openssl x509 -noout -subject -in /var/lib/kubelet/pki/kubelet-client-current.pem"); !strings.Contains(subject, "system:node:taishan") {
 		t.Errorf("the kubelet's certificate is for %s", subject)

@@ -114,7 +114,7 @@ systemctl restart systemd-networkd.service
 mv /root/kinstall.conf /etc/systemd/networkd.conf.d/`, routes},
 		{"NetworkManager takes the interface", networkManager, routes},
 		{"a script flushes the firewall", "iptables -F; iptables -t nat -F", rules},
-		{"the firewall is started anew", firewall, rules},
+		{"the firewall is restarted", firewall, rules},
 	}
 }
 

@@ -15,11 +15,11 @@ func TestStateUsable(t *testing.T) {
 		return func(t *testing.T) { chapter(t, w) }
 	}
 	tell(t, []chapter{
-		{"another network's configuration and a name server at 127.0.0.1", told(unusableFromBare)},
+		{"another network's configuration and a DNS server at 127.0.0.1", told(unusableFromBare)},
 		{"without a default route", told(noDefaultRoute)},
 		{"a node that was deleted comes back", told(deletedNode)},
 		{"packets with pods' addresses are dropped", told(droppedPackets)},
-		{"a disk without room", told(diskPressure)},
+		{"a full disk", told(diskPressure)},
 	})
 }
 
@@ -49,7 +49,7 @@ mount -t tmpfs -o size=100m,mode=750 tmpfs /var/lib/kubelet`)
 		w.ssh(t, host, "echo 'nameserver 127.0.0.1' >/etc/resolv.conf")
 	}
 	// Preflight checks report the CNI file and the DNS server before anything is changed.
-	saysSo(t, w, "pods would get the network of /etc/cni/net.d/10-calico.conflist", "asks a name server at 127.0.0.1", "upstreams = [")
+	saysSo(t, w, "pods would use the CNI configuration /etc/cni/net.d/10-calico.conflist", "uses a DNS server at the loopback address 127.0.0.1", "upstreams = [")
 	w.ssh(t, "huashan", "mv /etc/cni/net.d/10-calico.conflist /root/")
 	w.edit(t, "dns {\n", "dns {\n  upstreams = [\"none\"]\n")
 	w.apply(t)
@@ -59,7 +59,7 @@ mount -t tmpfs -o size=100m,mode=750 tmpfs /var/lib/kubelet`)
 func noDefaultRoute(t *testing.T, w *world) {
 	route := w.ssh(t, "huashan", "ip route show default")
 	w.ssh(t, "huashan", "ip route delete default")
-	saysSo(t, w, "knows no way to the service network 10.96.0.0/12", "ip route add 10.96.0.0/12 dev eth0")
+	saysSo(t, w, "has no route to the service network 10.96.0.0/12", "ip route add 10.96.0.0/12 dev eth0")
 	w.ssh(t, "huashan", "ip route add 10.96.0.0/12 dev eth0")
 	w.unchanged(t)
 	w.ssh(t, "huashan", "ip route delete 10.96.0.0/12; ip route add "+route)

@@ -40,7 +40,7 @@ func TestStatus(t *testing.T) {
 	}
 	says(t, "")
 	for _, trouble := range []struct{ name, host, begin, end, says string }{
-		{"a member of etcd is down", "emei", "systemctl stop etcd", "systemctl start etcd", "its member of etcd is down"},
+		{"an etcd member is down", "emei", "systemctl stop etcd", "systemctl start etcd", "its etcd member is down"},
 		{
 			"a disk is nearly full", "shaolin", "mount -t tmpfs -o size=20m tmpfs /var/tmp && head -c 19M /dev/zero >/var/tmp/ballast", "umount /var/tmp",
 			"/var/tmp is 95 % full",
@@ -55,7 +55,7 @@ func TestStatus(t *testing.T) {
 			`systemctl start kinstall-backup && systemctl stop kinstall-backup.timer && cd /var/lib/etcd-backups && for old in etcd-*; do [ ! -e "$old" ] || mv "$old" "etcd-20260102T030405Z-r${old##*-r}"; done`,
 			"systemctl start kinstall-backup.timer kinstall-backup", "the newest backup of etcd is",
 		},
-		{"nobody has the virtual address", "", "systemctl stop keepalived 2>/dev/null || true", "if [ -e /etc/keepalived ]; then systemctl start keepalived; fi", "no host has the virtual address " + sharedAddress},
+		{"no host has the virtual IP", "", "systemctl stop keepalived 2>/dev/null || true", "if [ -e /etc/keepalived ]; then systemctl start keepalived; fi", "no host has the virtual IP " + sharedAddress},
 	} {
 		t.Run(trouble.name, func(t *testing.T) {
 			hosts := []string{trouble.host}
@@ -72,7 +72,7 @@ func TestStatus(t *testing.T) {
 			says(t, "")
 		})
 	}
-	t.Run("certificates end soon", func(t *testing.T) {
+	t.Run("certificates expire soon", func(t *testing.T) {
 		w.edit(t, renewed, `cert_renew_before = "29h59m"`)
 		says(t, "its certificate ")
 		w.edit(t, `cert_renew_before = "29h59m"`, renewed)
@@ -86,7 +86,7 @@ func TestStatus(t *testing.T) {
 				break
 			}
 			if i == 100 {
-				t.Fatalf("100 objects of 1 MB find room in 16 MiB: %s", r)
+				t.Fatalf("100 objects of 1 MB fit into 16 MiB: %s", r)
 			}
 		}
 		says(t, "etcd has raised the alarm NOSPACE")

@@ -94,7 +94,7 @@ func TestUpgrade(t *testing.T) {
 			w.edit(t, fmt.Sprintf("%q", components.PreviousKubernetes), fmt.Sprintf("%q", components.Default().Kubernetes))
 			r := w.run(t, "plan", w.inventory)
 			if want := "# Upgrade of Kubernetes " + strings.TrimPrefix(before, "v") + " → " + strings.TrimPrefix(after, "v"); r.code != 0 || !strings.Contains(r.stdout, want) {
-				t.Fatalf("%q is not said: %s", want, r)
+				t.Fatalf("the plan lacks %q: %s", want, r)
 			}
 			api := w.poll(t, "the API through the balancer", addresses["emei"]+":8443", "/version")
 			service := w.pollURL(t, "the service", "http://"+addresses["emei"]+":30080/")
@@ -109,7 +109,7 @@ func TestUpgrade(t *testing.T) {
 				command  string
 			}{
 				{"an API server's manifest", masters, hasText("/etc/kubernetes/manifests/kube-apiserver.yaml", after)},
-				{"a master's kubelet", masters, "[ /usr/local/bin/kubelet -nt " + begun + " ]"},
+				{"a control-plane node's kubelet", masters, "[ /usr/local/bin/kubelet -nt " + begun + " ]"},
 				{"a worker's kubelet", workers, "[ /usr/local/bin/kubelet -nt " + begun + " ]"},
 			} {
 				b := w.begin(t, "apply", "-yes", "-lock-timeout", "2m", w.inventory)
@@ -130,10 +130,10 @@ func TestUpgrade(t *testing.T) {
 			upgradedTo(t, w, all, after)
 			w.unchanged(t)
 		}},
-		{"no way back", func(t *testing.T) {
+		{"a downgrade is refused", func(t *testing.T) {
 			w.write(t, string(good))
 			r := w.run(t, "apply", "-yes", w.inventory)
-			if shown := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(shown, "Kubernetes does not go back a minor version") {
+			if shown := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(shown, "Kubernetes can't be downgraded to an earlier minor version") {
 				t.Errorf("%s", r)
 			}
 			upgradedTo(t, w, all, after)
@@ -219,8 +219,8 @@ func badVersion(t *testing.T, w *world, mirror, good string) {
 	r := w.run(t, "apply", "-yes", w.inventory)
 	seen := api()
 	t.Logf("refused in %s; %s", r.elapsed.Round(100*time.Millisecond), seen)
-	if shown := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(shown, "was rolled back") || !strings.Contains(shown, "not begun") {
-		t.Errorf("taken back on one host, and not begun on the others: %s", r)
+	if shown := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(shown, "was rolled back") || !strings.Contains(shown, "not started") {
+		t.Errorf("want a rollback on one host, and steps not started on the others: %s", r)
 	}
 	if len(seen.Lost) > 0 {
 		t.Errorf("lost: %v", seen.Lost)

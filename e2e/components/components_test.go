@@ -163,7 +163,7 @@ func TestFailedBuildLeavesNothing(t *testing.T) {
 		},
 		"a file missing": {
 			build: func(w *workshop) error { return os.WriteFile(w.file("host/1/f"), []byte("f"), 0o644) },
-			want:  "built, but without host/1/g",
+			want:  "the build did not create host/1/g",
 		},
 		"a file empty": {
 			build: func(w *workshop) error { return os.WriteFile(w.file("host/1/f"), nil, 0o644) },
@@ -319,7 +319,7 @@ func TestCheckNamesEveryBadFile(t *testing.T) {
 		"components: check altered: sha-256 is " + digest(t, "altered") + ", want " + digest(t, "as built") + " as in SUMS",
 		"components: check missing: open DIR/missing: no such file or directory",
 		"components: check unlisted: SUMS does not list unlisted",
-		`components: check garbled: "<html>not found</html>" is no sha-256`,
+		`components: check garbled: "<html>not found</html>" is not a sha-256 digest`,
 		"components: check good: open DIR/absent: no such file or directory",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {

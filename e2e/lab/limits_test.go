@@ -24,7 +24,7 @@ func TestRaiseLimits(t *testing.T) {
 	for range 2 {
 		raiseLimits(sysctls, limits, say)
 	}
-	if diff := cmp.Diff([]string{"raising limits of this machine that all machines of labs share, until it is booted again: fs.inotify.low 128 → 8192"}, said); diff != "" {
+	if diff := cmp.Diff([]string{"raising kernel limits that all lab machines share, until this machine reboots: fs.inotify.low 128 → 8192"}, said); diff != "" {
 		t.Errorf("said (-want +got):\n%s", diff)
 	}
 	got := map[string]string{}

@@ -66,7 +66,7 @@ func TestUpOfAnotherCheckout(t *testing.T) {
 		"0 running, 1 stopped", "This is /theirs.", "KINSTALL_LAB=NAME make lab", "lab -name " + l.Name() + " down",
 	} {
 		if !strings.Contains(taken.Error(), want) {
-			t.Errorf("not said: %q\n%s", want, taken)
+			t.Errorf("the error lacks %q\n%s", want, taken)
 		}
 	}
 	if _, err := os.Stat(filepath.Join(l.dir(), "machines", "emei")); err != nil {
@@ -88,7 +88,7 @@ func TestUpOfAnotherCheckout(t *testing.T) {
 
 func TestTakenByACheckoutThatIsGone(t *testing.T) {
 	err := &TakenError{Lab: "kinstall", Owner: Owner{Checkout: "/no/such/checkout"}}
-	if !strings.Contains(err.Error(), "/no/such/checkout, which is no longer there") {
+	if !strings.Contains(err.Error(), "/no/such/checkout, which no longer exists") {
 		t.Error(err)
 	}
 }
