@@ -38,7 +38,7 @@ func TestAddingAWorkerBarelyChangesOtherHosts(t *testing.T) {
 			if id := s.Resource.ID(); s.Host != "yandang" && s.Host != Operator && before[s.ID()] != nil && !reflect.DeepEqual(before[s.ID()], s.Resource) {
 				touched[id] = true
 				if id.Kind() == resource.KindStaticPod || id.Kind() == resource.KindUnit && !model.CarriesPods(id) && id != layout.UnitID(layout.NetworkUnit) {
-					t.Errorf("%s: %s is started anew", name, s.ID())
+					t.Errorf("%s: %s is restarted", name, s.ID())
 				}
 			}
 		}

@@ -22,15 +22,15 @@ func TestManifestProblems(t *testing.T) {
 		name, manifest string
 		want           []component.FileProblem
 	}{
-		{"nothing in it", "# later\n---\n", []component.FileProblem{{Text: "there is no object in it"}}},
+		{"nothing in it", "# later\n---\n", []component.FileProblem{{Text: "it contains no object"}}},
 		{"no name", "apiVersion: v1\nkind: ConfigMap\n---\n\nkind: Secret\nmetadata: {name: a}\n", []component.FileProblem{
 			{Line: 1, Text: "it has no metadata.name"}, {Line: 5, Text: "it has no apiVersion"}}},
 		{"another name each time", "apiVersion: batch/v1\nkind: Job\nmetadata:\n  generateName: x-\n", []component.FileProblem{
-			{Line: 1, Text: "metadata.generateName would make another object each time: give it a name"}}},
+			{Line: 1, Text: "metadata.generateName would create another object on each apply: set metadata.name instead"}}},
 		{"a key twice, in the second document", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n---\napiVersion: v1\nkind: ConfigMap\nkind: Secret\n", []component.FileProblem{
 			{Line: 7, Text: `key "kind" already set in map`}}},
 		{"no YAML", "apiVersion: v1\n  kind: x\n", []component.FileProblem{{Line: 2, Text: "mapping values are not allowed in this context"}}},
-		{"a text", "hello\n", []component.FileProblem{{Line: 1, Text: "it is no object"}}},
+		{"a text", "hello\n", []component.FileProblem{{Line: 1, Text: "it is not an object"}}},
 		{"a list with a nameless object", `{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"v1","kind":"ConfigMap"}]}`, []component.FileProblem{{Line: 1, Text: "items[0]: it has no metadata.name"}}},
 		{"Windows' line ends", "apiVersion: v1\r\nkind: ConfigMap\r\nmetadata: {name: a}\r\n---\r\napiVersion: v1\r\nkind: ConfigMap\r\nmetadata: {name: b}\r\n", nil},
 	} {
@@ -134,7 +134,7 @@ func TestAddonImages(t *testing.T) {
 // An object must not be defined twice.
 func TestDuplicateAddonObject(t *testing.T) {
 	_, problems := withAddons(t, laterManifest+"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: coredns, namespace: kube-system}\n---\n"+"apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {a: b}}\n")
-	for _, want := range []string{`/later.yaml:9, a manifest of the add-on "later", has Deployment coredns, which`, "/later.yaml:13"} {
+	for _, want := range []string{`/later.yaml:9, a manifest of the add-on "later", contains Deployment coredns, which`, "/later.yaml:13"} {
 		if !strings.Contains(problems, want) {
 			t.Errorf("no word of %s in %s", want, problems)
 		}

@@ -47,10 +47,10 @@ anything: goes
 		got = append(got, fmt.Sprint(p.Line, " ", p.Text))
 	}
 	want := []string{
-		"7 ResourceQuota team: spec.hard[requests.memory] is no quantity: write it like 500m, 2 or 16Gi",
+		"7 ResourceQuota team: spec.hard[requests.memory] is not a quantity such as 500m, 2 or 16Gi",
 		"18 Pod web: spec.containers[0].args must be of type []string",
 		"20 Pod web: spec.containers[1].env[0].value must be of type string",
-		"26 Deployment web: spec.replica is no field of that kind",
+		"26 Deployment web: spec.replica is not a field of that kind",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

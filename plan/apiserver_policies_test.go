@@ -49,7 +49,7 @@ func TestPolicyFiles(t *testing.T) {
 		{"a policy", policy, goodPolicy, ""},
 		{"another version", policy, strings.Replace(goodPolicy, "/v1", "/v1beta1", 1), `found apiVersion "audit.k8s.io/v1beta1"`},
 		{"another kind", policy, strings.Replace(goodPolicy, "Policy", "Police", 1), `kind "Police"`},
-		{"a misspelt field", policy, strings.Replace(goodPolicy, "level", "leval", 1), `yaml:4,1-18: Audit policy not usable; /inventories/audit.yaml, the policy_file of the block audit: unknown field "rules[0].leval"`},
+		{"a misspelt field", policy, strings.Replace(goodPolicy, "level", "leval", 1), `yaml:4,1-18: Audit policy not usable; /inventories/audit.yaml, the policy_file of the audit block: unknown field "rules[0].leval"`},
 		{"a level that there is none of", policy, strings.Replace(goodPolicy, "Metadata", "Metadatum", 1), `Unsupported value: "Metadatum"`},
 		{"no rules", policy, "apiVersion: audit.k8s.io/v1\nkind: Policy\n", "no rules"},
 		{"two documents", policy, goodPolicy + "---\n" + goodPolicy, "a second YAML document"},
@@ -65,10 +65,10 @@ func TestPolicyFiles(t *testing.T) {
 		{"no kubeconfig", webhook, "hello", "hook.yaml"},
 
 		{"an admission configuration", admission, configured("- {name: EventRateLimit, configuration: {kind: Configuration, apiVersion: eventratelimit.admission.k8s.io/v1alpha1}}\n"), ""},
-		{"a path", admission, configured("- {name: EventRateLimit, path: limits.yaml}\n"), "has its configuration in limits.yaml"},
+		{"a path", admission, configured("- {name: EventRateLimit, path: limits.yaml}\n"), "refers to the file limits.yaml"},
 		{"twice", admission, configured("- name: A\n- name: A\n"), "configured twice"},
 		{"of another kind", admission, goodPolicy, `: unknown field "rules"`},
-		{"Pod Security twice", security, configured("- name: PodSecurity\n"), "leave one of them out"},
+		{"Pod Security twice", security, configured("- name: PodSecurity\n"), "remove one of them"},
 		{"Pod Security beside another", security, configured("- {name: EventRateLimit, configuration: {kind: Configuration}}\n"), ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -207,7 +207,7 @@ func withPoliciesOf(t *testing.T, version, blocks string, files map[string]strin
 func TestAuthenticationAndAuthorizationFileErrors(t *testing.T) {
 	ca, key := somebody(t)
 	const config = "authentication {\n  config_file = \"f\"\n}\n"
-	const authorities = "authentication {\n  oidc \"a\" {\n    issuer_url = \"https://a.example.com\"\n    client_id = \"a\"\n    ca_file = \"f\"\n  }\n}\n"
+	const oidcWithCA = "authentication {\n  oidc \"a\" {\n    issuer_url = \"https://a.example.com\"\n    client_id = \"a\"\n    ca_file = \"f\"\n  }\n}\n"
 	const tokens = "authentication {\n  token_file = \"f\"\n  allow_static_tokens = true\n}\n"
 	const policies = "authorization {\n  abac_policy_file = \"f\"\n  allow_abac = true\n}\n"
 	const webhook = "authorization {\n  webhook \"a\" {\n    kubeconfig_file = \"f\"\n  }\n}\n"
@@ -231,19 +231,19 @@ func TestAuthenticationAndAuthorizationFileErrors(t *testing.T) {
 		{"no YAML", config, hints + "jwt: [\n", []string{"did not find"}},
 		{"twice", config, hints + "kind: AuthenticationConfiguration\n", []string{"3: "}},
 		{"two documents", config, hints + "---\n" + hints, []string{"3: a second YAML document"}},
-		{"nobody without credentials", config, hints + "anonymous: {enabled: false}\n", []string{"3: requests without credentials are refused everywhere"}},
-		{"too few paths", config, hints + "anonymous:\n  enabled: true\n  conditions: [{path: /livez}]\n", []string{"3: requests without credentials don't get to /healthz"}},
-		{"a flag beside it", config + "api_server {\n  args = { anonymous-auth = true }\n}\n", hints + "anonymous: {enabled: true}\n", []string{"3: api_server.args has anonymous-auth"}},
+		{"nobody without credentials", config, hints + "anonymous: {enabled: false}\n", []string{"3: anonymous requests are disabled"}},
+		{"too few paths", config, hints + "anonymous:\n  enabled: true\n  conditions: [{path: /livez}]\n", []string{"3: anonymous requests can't reach /healthz"}},
+		{"a flag beside it", config + "api_server {\n  args = { anonymous-auth = true }\n}\n", hints + "anonymous: {enabled: true}\n", []string{"3: API servers reject `anonymous` together with anonymous-auth in api_server.args"}},
 
-		{"CAs", authorities, string(ca) + string(ca), nil},
-		{"a private key among CAs", authorities, string(ca) + "\n" + string(key), []string{"it holds a private key"}},
-		{"no CAs", authorities, "hush", []string{"1: it has no certificate in PEM"}},
-		{"a broken certificate", authorities, "-----BEGIN CERTIFICATE-----\naHVzaA==\n-----END CERTIFICATE-----\n", []string{"1: a certificate can't be read"}},
+		{"CAs", oidcWithCA, string(ca) + string(ca), nil},
+		{"a private key among CAs", oidcWithCA, string(ca) + "\n" + string(key), []string{"it contains a private key"}},
+		{"no CAs", oidcWithCA, "hush", []string{"1: it contains no PEM certificate"}},
+		{"a broken certificate", oidcWithCA, "-----BEGIN CERTIFICATE-----\naHVzaA==\n-----END CERTIFICATE-----\n", []string{"1: a certificate can't be read"}},
 
 		{"tokens", tokens, "hush,jane,1\nhush2,joe,2,\"a,b\"\n", nil},
 		{"too few columns", tokens, "hush,jane,1\nhush2,joe\n", []string{"2: found 2 columns"}},
-		{"groups without quotes", tokens, "hush,jane,1,a,b\n", []string{"1: found 5 columns; several groups stand in quotes"}},
-		{"one token twice", tokens, "hush,jane,1\n\nhush,joe,2\n,joe,3\nhush3,,3\n", []string{"3: the token is that of line 1", "4: the token is empty", "5: the user has no name"}},
+		{"groups without quotes", tokens, "hush,jane,1,a,b\n", []string{"1: found 5 columns; put several groups in quotes"}},
+		{"one token twice", tokens, "hush,jane,1\n\nhush,joe,2\n,joe,3\nhush3,,3\n", []string{"3: the token is the same as on line 1", "4: the token is empty", "5: the user has no name"}},
 		{"a stray quote", tokens, "hush,jane,1\nhu\"sh,joe,2\n", []string{"2: bare \" in non-quoted-field"}},
 		{"no tokens", tokens, "", []string{"1: it has no tokens"}},
 
@@ -258,7 +258,7 @@ func TestAuthenticationAndAuthorizationFileErrors(t *testing.T) {
 
 		{"a webhook", webhook, goodWebhook, nil},
 		{"a context that there is none of", webhook, strings.Replace(goodWebhook, "current-context: a", "current-context: b", 1), []string{`5: there is no context "b"`}},
-		{"a context without its cluster", webhook, strings.Replace(goodWebhook, "cluster: a,", "cluster: c,", 1), []string{`4: context "a" is of cluster "c"`}},
+		{"a context without its cluster", webhook, strings.Replace(goodWebhook, "cluster: a,", "cluster: c,", 1), []string{`4: context "a" refers to cluster "c"`}},
 		{"files that are not there", webhook, strings.NewReplacer("token: hush", "token: hush, client-key: /k, tokenFile: /t", "server:", "certificate-authority: /ca, server:").Replace(goodWebhook),
 			[]string{"3: /ca is not on the hosts", "6: /k is not on the hosts", "6: /t is not on the hosts"}},
 	} {

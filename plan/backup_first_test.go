@@ -56,7 +56,7 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 			if tt.inventory != nil {
 				tt.inventory(inv)
 			}
-			p := compileWith(t, inv, modelAuthority()).Limit(tt.limit)
+			p := compileWith(t, inv, modelCA()).Limit(tt.limit)
 			c := newEtcdCase(w, p)
 			if tt.observed != nil {
 				tt.observed(c)
@@ -80,7 +80,7 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 }
 
 func TestBackupBeforeEncryptionKeyChange(t *testing.T) {
-	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
+	a := casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
 	prefix := old.keyring["secrets"][0].Prefix()
 	d := next.Diff(encryptedBy(t, a, old, next, fact.Stored{Count: 1, First: prefix, Last: prefix}))

@@ -87,31 +87,31 @@ func large(t testing.TB, workers int, network string) *inventory.Inventory {
 	return inv
 }
 
-// authority is a test CA that signs all certificates of a cluster.
-type authority struct {
+// testCA is a test CA that signs all certificates of a cluster.
+type testCA struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
 	text        []byte
 }
 
-func (a authority) Certificate(string) []byte { return a.text }
+func (a testCA) Certificate(string) []byte { return a.text }
 
-func (a authority) SHA256(string, resource.Part) string { return resource.SHA256(a.text) }
+func (a testCA) SHA256(string, resource.Part) string { return resource.SHA256(a.text) }
 
-func (a authority) Chain(string) []byte { return nil }
+func (a testCA) Chain(string) []byte { return nil }
 
-func (a authority) Encrypted(string) bool { return false }
+func (a testCA) Encrypted(string) bool { return false }
 
-func (authority) Stage(string) resource.Stage { return "" }
+func (testCA) Stage(string) resource.Stage { return "" }
 
-func (a authority) Exists(string) bool { return true }
+func (a testCA) Exists(string) bool { return true }
 
-func (authority) EncryptionKeys() map[string]resource.EncryptionKeyFile {
+func (testCA) EncryptionKeys() map[string]resource.EncryptionKeyFile {
 	// The simulated hosts use the same key as the golden case with encryption.
 	return map[string]resource.EncryptionKeyFile{"2026-11": {Length: 32, Fingerprint: resource.Fingerprint(make([]byte, 32))}}
 }
 
-func newAuthority(t testing.TB) authority {
+func newTestCA(t testing.TB) testCA {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -128,13 +128,13 @@ func newAuthority(t testing.TB) authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return authority{certificate, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
+	return testCA{certificate, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
 }
 
 var benchTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // issue signs a certificate with the given specification.
-func (a authority) issue(t testing.TB, c resource.Certificate) []byte {
+func (a testCA) issue(t testing.TB, c resource.Certificate) []byte {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: c.CommonName, Organization: c.Organization},
 		NotBefore: benchTime.Add(-time.Hour), NotAfter: benchTime.Add(c.Validity),
@@ -158,7 +158,7 @@ func (a authority) issue(t testing.TB, c resource.Certificate) []byte {
 
 // installed returns the observed state of hosts that match the plan. It omits all facts that the
 // plan does not query.
-func installed(t testing.TB, p *Plan, a authority) Observed {
+func installed(t testing.TB, p *Plan, a testCA) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	steps := map[string][]Step{}
 	for _, s := range p.Steps {
@@ -189,7 +189,7 @@ func installed(t testing.TB, p *Plan, a authority) Observed {
 }
 
 // settle adds the facts that a host reports when a resource is in its desired state.
-func settle(t testing.TB, facts fact.Set, r resource.Resource, a authority) {
+func settle(t testing.TB, facts fact.Set, r resource.Resource, a testCA) {
 	t.Helper()
 	put := func(kind fact.Kind, name string, value any) { facts.Put(fact.Key{Kind: kind, Name: name}, value) }
 	file := func(path string, own resource.Ownership, sum string) fact.File {
@@ -354,7 +354,7 @@ func scripts(b testing.TB, p *Plan, from, nth int) (size int) {
 
 func BenchmarkDiff(b *testing.B) {
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
-		a := newAuthority(b)
+		a := newTestCA(b)
 		p := compileWith(b, inv, a)
 		observed := installed(b, p, a)
 		b.ResetTimer()
@@ -371,7 +371,7 @@ func BenchmarkDiff(b *testing.B) {
 func BenchmarkPlan(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(GCPercent))
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
-		a := newAuthority(b)
+		a := newTestCA(b)
 		before := liveHeap()
 		observed := installed(b, compileWith(b, inv, a), a)
 		facts := liveHeap() - before

@@ -14,9 +14,9 @@ import (
 )
 
 // warnings compiles and returns the details of all warnings.
-func warnings(t *testing.T, inv *inventory.Inventory, authorities Authorities) []string {
+func warnings(t *testing.T, inv *inventory.Inventory, cas Authorities) []string {
 	t.Helper()
-	_, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, authorities, operatorFiles(inv))
+	_, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, cas, operatorFiles(inv))
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
@@ -33,23 +33,23 @@ func warnings(t *testing.T, inv *inventory.Inventory, authorities Authorities) [
 // get new keys.
 func TestCAKeepsKeyWhenAlgorithmChanges(t *testing.T) {
 	inv := load(t, "lab")
-	authorities := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
-	if got := warnings(t, inv, authorities); len(got) > 0 {
+	cas := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
+	if got := warnings(t, inv, cas); len(got) > 0 {
 		t.Errorf("warned without reason: %q", got)
 	}
 	inv.PKI.KeyAlgorithm = string(resource.KeyRSA4096)
-	got := warnings(t, inv, authorities)
-	if len(got) != 3 || !strings.Contains(got[0], `authority "kubernetes" exists, with a key of ecdsa-p256, and keeps it`) {
+	got := warnings(t, inv, cas)
+	if len(got) != 3 || !strings.Contains(got[0], `the existing CA "kubernetes" keeps its ecdsa-p256 key`) {
 		t.Errorf("got %q", got)
 	}
-	p := compileWith(t, inv, authorities)
+	p := compileWith(t, inv, cas)
 	for _, s := range p.Steps {
 		if c, ok := s.Resource.(resource.Certificate); ok && c.Key != resource.KeyRSA4096 {
 			t.Errorf("%s has a key of %q", s.ID(), c.Key)
 		}
 	}
 	if got := warnings(t, inv, noAuthorities{}); len(got) > 0 {
-		t.Errorf("warned of authorities that are yet to be created: %q", got)
+		t.Errorf("got warnings about CAs that do not exist yet: %q", got)
 	}
 }
 
@@ -123,11 +123,11 @@ func hasFlags(t *testing.T, p *Plan, pod string, must, mustNot []string) {
 func TestExternalSignerCAs(t *testing.T) {
 	inv := load(t, "lab")
 	inv.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{AuthorityKubernetes, AuthorityEtcd}, Place: "lab.hcl:7"}}
-	authorities := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
-	if got := warnings(t, inv, authorities); len(got) != 1 || !strings.Contains(got[0], "signer at lab.hcl:7") || !strings.Contains(got[0], "CertificateSigningRequests") {
+	cas := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
+	if got := warnings(t, inv, cas); len(got) != 1 || !strings.Contains(got[0], "signer at lab.hcl:7") || !strings.Contains(got[0], "CertificateSigningRequests") {
 		t.Errorf("warned of %q", got)
 	}
-	p := compileWith(t, inv, authorities)
+	p := compileWith(t, inv, cas)
 	for _, s := range p.Steps {
 		switch r := s.Resource.(type) {
 		case resource.AuthorityFile:

@@ -491,8 +491,8 @@ func TestCompileReportsAllErrors(t *testing.T) {
 		summaries = append(summaries, d.Summary+": "+d.Detail)
 	}
 	want := []string{
-		`Unknown digest: Nothing says what SHA-256 kubelet 1.36.3 (dl.k8s.io/release/v1.36.3/bin/linux/amd64/kubelet) must have; pin it in artifacts.sha256 as "kubelet".`,
-		`Unknown digest: Nothing says what SHA-256 registry.example/app:1 (/images/app.tar) must have; pin it in artifacts.sha256 as "image/registry.example/app:1".`,
+		`Unknown digest: The SHA-256 of kubelet 1.36.3 (dl.k8s.io/release/v1.36.3/bin/linux/amd64/kubelet) is unknown; pin it in artifacts.sha256 as "kubelet".`,
+		`Unknown digest: The SHA-256 of registry.example/app:1 (/images/app.tar) is unknown; pin it in artifacts.sha256 as "image/registry.example/app:1".`,
 		`Image named twice: artifacts.images has an archive for "registry.k8s.io/pause:3.10.1", which kinstall imports itself; put that archive into a mirror (artifacts.source) at registry.k8s.io/pause/3.10.1.tar.`,
 		`Pod subnets can't be allocated: pod_subnet 10.96.0.0/12 of host "shaolin" is not part of cluster.pod_cidr 10.244.0.0/16.`,
 	}

@@ -83,7 +83,7 @@ func TestControllersAreCheckedAfterAPIOutage(t *testing.T) {
 		w := living(t, loadDraft(t, first))
 		next := first
 		next.args = map[string]string{tt.program: "2"}
-		p := compileWith(t, loadDraft(t, next), modelAuthority())
+		p := compileWith(t, loadDraft(t, next), modelCA())
 		got := map[string]resource.Action{}
 		for _, item := range p.Diff(w.observe(p)).Items {
 			if pod, ok := item.Step.Resource.(resource.StaticPod); ok && item.Step.Host == "master-0" {

@@ -24,8 +24,8 @@ func labWith(t *testing.T, a Authorities, edits ...func(*inventory.Inventory)) *
 }
 
 func TestDestructiveChanges(t *testing.T) {
-	a := newAuthority(t)
-	keys := keyAuthorities{a, map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "1", Length: 32}, "two": {Fingerprint: "2", Length: 32}}}
+	a := newTestCA(t)
+	keys := casWithKeys{a, map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "1", Length: 32}, "two": {Fingerprint: "2", Length: 32}}}
 	type edit = func(*inventory.Inventory)
 	unchanged := func(*inventory.Inventory) {}
 	single := func(inv *inventory.Inventory) { inv.Hosts = without(inv, "shaolin", "wudang").Hosts }

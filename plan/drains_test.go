@@ -22,7 +22,7 @@ func TestCheckDrains(t *testing.T) {
 		{resource.Drained, []fact.NodePod{{Namespace: "default", Name: "web"}}, nil},
 		{resource.Cordoned, []fact.NodePod{{Namespace: "default", Name: "by-hand", Bare: true}}, nil},
 		{resource.Drained, []fact.NodePod{{Namespace: "default", Name: "by-hand", Bare: true}, {Namespace: "x", Name: "y", Bare: true}, {Namespace: "x", Name: "z"}},
-			[]string{"can't be drained: no controller would make these pods again elsewhere: default/by-hand, x/y",
+			[]string{"can't be drained: no controller would recreate these pods on another node: default/by-hand, x/y",
 				"kubectl delete pod -n default by-hand", "kubectl delete pod -n x y"}},
 	} {
 		p := &Plan{Inventory: &inventory.Inventory{}, Steps: []Step{{Host: Cluster, Resource: resource.Node{Name: "huashan", Schedule: c.schedule}}}}
@@ -46,7 +46,7 @@ func TestUpgradeWithoutDrain(t *testing.T) {
 	for _, drain := range []bool{true, false} {
 		inv := loadDraft(t, upgradable(36, 3))
 		inv.Rollout.Drain = drain
-		p := compileWith(t, inv, modelAuthority())
+		p := compileWith(t, inv, modelCA())
 		observed := w.observe(p)
 		node, _ := observed.Cluster.Node("worker-0")
 		node.Pods = []fact.NodePod{{Namespace: "storage", Name: "osd-0", Budget: "osd"}}
@@ -61,7 +61,7 @@ func TestUpgradeWithoutDrain(t *testing.T) {
 				drained = append(drained, r.Evacuate)
 			}
 		}
-		if all := strings.Join(told, "\n"); strings.Contains(all, "osd forbids to evict storage/osd-0") != drain {
+		if all := strings.Join(told, "\n"); strings.Contains(all, "osd currently forbids evicting storage/osd-0") != drain {
 			t.Errorf("drain = %t: the risks are %q", drain, told)
 		}
 		if want := map[bool]int{true: 5}[drain]; len(drained) != want {

@@ -30,10 +30,10 @@ func TestEncryptionKeyFiles(t *testing.T) {
 		{"16 bytes of AES", cbc, key(16), nil, nil},
 		{"16 bytes", box, key(16), nil, []string{"/inventories/k:1", "x.hcl:", "holds a key of 16 bytes", "32 bytes"}},
 		{"20 bytes of AES", cbc, key(20), nil, []string{"/inventories/k:1", "x.hcl:", "holds a key of 20 bytes", "16, 24 or 32"}},
-		{"no base64", box, "hush, it is secret", nil, []string{"/inventories/k:1", "holds no base64"}},
+		{"no base64", box, "hush, it is secret", nil, []string{"/inventories/k:1", "is not valid base64"}},
 		{"nothing", box, "", nil, []string{"holds a key of 0 bytes"}},
 		{"the one that is in use", box, key(32), in(32, same), nil},
-		{"another than the one in use", box, key(32), in(32, "other"), []string{"is another key than /inventories/pki/encryption-key1.key", "a name of its own"}},
+		{"another than the one in use", box, key(32), in(32, "other"), []string{"differs from /inventories/pki/encryption-key1.key", "a new name for the new key"}},
 		{"one in pki that is too short", "encryption {}\n", "", in(16, "x"), []string{"/inventories/pki/encryption-key1.key: holds a key of 16 bytes"}},
 		{"one in pki that AES takes", "encryption {\n  provider = \"aescbc\"\n}\n", "", in(16, "x"), nil},
 	} {
@@ -43,8 +43,8 @@ func TestEncryptionKeyFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			inv := loadText(t, string(text)+tt.block)
-			a := keyAuthorities{keys: tt.keys}
-			a.authority = newAuthority(t)
+			a := casWithKeys{keys: tt.keys}
+			a.testCA = newTestCA(t)
 			_, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, a, map[string][]byte{"/inventories/k": []byte(tt.file)})
 			if diags.HasErrors() != (tt.want != nil) {
 				t.Fatalf("%v", diags)
@@ -64,7 +64,7 @@ func TestEncryptionKeyFiles(t *testing.T) {
 // A plan contains no encryption key. The API server mounts the directory of the encryption
 // configuration and reloads the file, so a change needs no restart.
 func TestEncryptionConfigIsMountedAndReloaded(t *testing.T) {
-	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}}}
+	a := casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}}}
 	p := encrypting(t, a, "new")
 	made := map[string]bool{}
 	for _, s := range p.Steps {

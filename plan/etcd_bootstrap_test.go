@@ -15,7 +15,7 @@ import (
 )
 
 // withMembers compiles the lab with the role `etcd` on the named hosts.
-func withMembers(t *testing.T, a authority, names ...string) *Plan {
+func withMembers(t *testing.T, a testCA, names ...string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
 	for i, h := range inv.Hosts {
@@ -29,7 +29,7 @@ func withMembers(t *testing.T, a authority, names ...string) *Plan {
 
 // becomes returns the observed state of a healthy cluster that was installed with the plan old. The
 // result is meant to be diffed against the plan next.
-func becomes(t *testing.T, a authority, old, next *Plan) Observed {
+func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 	t.Helper()
 	observed := installed(t, old, a)
 	found := fact.EtcdMembers{Quorum: true, ClusterID: storyCluster}
@@ -96,7 +96,7 @@ func ordered(t *testing.T, d *Delta) []StepID {
 // During a membership change, etcd keeps its quorum, and its clients always have the address of a
 // working member.
 func TestEtcdMembershipChangeOrder(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	const (
 		shaolin = "shaolin/unit:etcd.service"
 		wudang  = "wudang/unit:etcd.service"
@@ -150,7 +150,7 @@ func TestEtcdMembershipChangeOrder(t *testing.T) {
 
 // Adding or removing a member restarts no other member and writes none of its files.
 func TestEtcdMembershipChangeRestartsNoOtherMember(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	three := []string{"shaolin", "wudang", "emei"}
 	for _, tt := range []struct{ old, new []string }{{[]string{"shaolin"}, three}, {three, []string{"shaolin"}}} {
 		old, next := withMembers(t, a, tt.old...), withMembers(t, a, tt.new...)
@@ -165,7 +165,7 @@ func TestEtcdMembershipChangeRestartsNoOtherMember(t *testing.T) {
 
 // A joining member starts with the member list that is current when it joins.
 func TestBootstrapOfJoiningEtcdMember(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	old, next := withMembers(t, a, "shaolin"), withMembers(t, a, "shaolin", "wudang", "emei")
 	got := map[string]string{}
 	for _, item := range next.Diff(becomes(t, a, old, next)).Items {
@@ -198,7 +198,7 @@ func TestEtcdMemberMovesWhileWorkerIsDown(t *testing.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("worker-0")
 		d.members = []string{"master-0", "master-1", "worker-1"}
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 		skipping := p.SkipUnreachable()
 		delta := w.diff(rt, skipping)
 		if r := newSimRun(rt, w, delta); r.execute() || len(r.failed) > 0 {

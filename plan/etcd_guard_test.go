@@ -98,7 +98,7 @@ func problemsText(problems []Problem) (text string) {
 
 func TestEtcdDataIsProtected(t *testing.T) {
 	inv := loadDraft(t, upgradable(36, 3))
-	w, p := living(t, inv), compileWith(t, inv, modelAuthority())
+	w, p := living(t, inv), compileWith(t, inv, modelCA())
 	all := []string{"master-0", "master-1", "master-2"}
 	restore := "`kinstall restore /inventories/model.hcl " + testSnapshot + "`"
 	forget := func(c *etcdCase, hosts ...string) {
@@ -169,7 +169,7 @@ func TestEtcdDataIsProtected(t *testing.T) {
 	t.Run("a host that becomes a member again keeps its old snapshots", func(t *testing.T) {
 		next := upgradable(36, 3)
 		next.members = append(slices.Clone(all), "worker-0")
-		p := compileWith(t, loadDraft(t, next), modelAuthority())
+		p := compileWith(t, loadDraft(t, next), modelCA())
 		c := newEtcdCase(w, p)
 		c.condition("worker-0", historyQuery, "snapshot "+testSnapshot, "counter 9 9 9")
 		d := c.diff(p)

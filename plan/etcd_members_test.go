@@ -196,7 +196,7 @@ func TestEtcdMembershipPlan(t *testing.T) {
 			"add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
 		{name: "added by hand with a vote, not started", roles: three, data: "shaolin wudang", list: "?emei shaolin! wudang!", steps: []string{"start emei (emei shaolin wudang)"}},
 		{name: "one to three, one of which can't be reached", roles: three, limit: "shaolin wudang huashan", data: "shaolin", list: "shaolin!", want: []string{
-			"emei: is to become a member of etcd, and -limit leaves the host out"}},
+			"emei: is being added to etcd, but -limit excludes the host"}},
 		{name: "one to three, limited to those", roles: three, limit: three, data: "shaolin", list: "shaolin!", steps: []string{
 			"add wudang (shaolin)", "start wudang (*wudang shaolin)", "promote wudang (*wudang shaolin)",
 			"add emei (shaolin wudang)", "start emei (*emei shaolin wudang)", "promote emei (*emei shaolin wudang)"}},
@@ -238,37 +238,37 @@ func TestEtcdMembershipPlan(t *testing.T) {
 
 		// Changes that would lose the quorum or affect unknown members are refused.
 		{name: "three to one, limited", roles: "shaolin", limit: "huashan", data: three, state: three, list: "emei! shaolin! wudang!", want: []string{
-			"emei: leaves etcd, and -limit leaves the host out", "wudang: leaves etcd, and -limit leaves the host out"}},
+			"emei: is being removed from etcd, but -limit excludes the host", "wudang: is being removed from etcd, but -limit excludes the host"}},
 		{name: "three to one, etcd is down", roles: "shaolin", data: three, state: three, lived: three, begun: three, want: []string{
-			"shaolin: its etcd was begun with the members emei=https://10.88.0.13:2380, shaolin=https://10.88.0.11:2380, wudang=https://10.88.0.12:2380, the inventory says shaolin=",
-			"wudang: has the data of a member of etcd in /var/lib/etcd and not the role", "emei: has the data of a member of etcd in /var/lib/etcd and not the role"}},
+			"shaolin: its etcd was bootstrapped with the members emei=https://10.88.0.13:2380, shaolin=https://10.88.0.11:2380, wudang=https://10.88.0.12:2380, but the inventory specifies shaolin=",
+			"wudang: has etcd member data in /var/lib/etcd but not the role", "emei: has etcd member data in /var/lib/etcd but not the role"}},
 		{name: "one to three, etcd is down", roles: three, data: "shaolin", state: "shaolin", lived: three, begun: "shaolin", want: []string{
-			"shaolin: its etcd was begun with the members shaolin=https://10.88.0.11:2380, the inventory says emei=", "wudang: has no data of etcd (/var/lib/etcd/member is not there), though the cluster has lived",
-			"emei: has no data of etcd (/var/lib/etcd/member is not there), though the cluster has lived"}},
+			"shaolin: its etcd was bootstrapped with the members shaolin=https://10.88.0.11:2380, but the inventory specifies emei=", "wudang: has no etcd data (/var/lib/etcd/member is missing) although the cluster has run before",
+			"emei: has no etcd data (/var/lib/etcd/member is missing) although the cluster has run before"}},
 		{name: "one struck from the inventory", roles: "shaolin wudang", data: "shaolin wudang", state: three, list: "kunlun! shaolin! wudang!", want: []string{
-			"(cluster): kunlun is a member of etcd and not one in the inventory; its members are kunlun, shaolin, wudang"}},
+			"(cluster): kunlun is an etcd member but is not in the inventory; etcd's members are kunlun, shaolin, wudang"}},
 		{name: "somebody else adds a member", roles: "shaolin wudang", data: "shaolin wudang", list: "*?kunlun shaolin! wudang!", want: []string{
-			"(cluster): https://10.88.0.99:2380 is being added to etcd by somebody else"}},
+			"(cluster): https://10.88.0.99:2380 is being added to etcd by someone else"}},
 		{name: "all moved", roles: "huashan", data: "shaolin", state: "shaolin", lived: three, want: []string{
-			"shaolin: has the data of a member of etcd in /var/lib/etcd and not the role", "huashan: has no data of etcd"}},
+			"shaolin: has etcd member data in /var/lib/etcd but not the role", "huashan: has no etcd data"}},
 		{name: "all moved, limited", roles: "huashan", limit: "huashan", elsewhere: three, data: "shaolin", state: "shaolin", lived: "shaolin", want: []string{
-			"shaolin: has the data of a member of etcd in /var/lib/etcd and not the role", "huashan: has no data of etcd"}},
+			"shaolin: has etcd member data in /var/lib/etcd but not the role", "huashan: has no etcd data"}},
 		{name: "two of three reinstalled", roles: three, data: "shaolin", state: "shaolin", lived: "shaolin", begun: three, want: []string{
-			"wudang: has no data of etcd (/var/lib/etcd/member is not there), though the cluster has lived", "emei: has no data of etcd (/var/lib/etcd/member is not there), though the cluster has lived"}},
+			"wudang: has no etcd data (/var/lib/etcd/member is missing) although the cluster has run before", "emei: has no etcd data (/var/lib/etcd/member is missing) although the cluster has run before"}},
 		{name: "two of three lack their data, and etcd answers still", roles: three, data: "shaolin", list: "emei! shaolin! wudang!", runs: three, want: []string{
-			"(cluster): 1 of 3 members of etcd serve; 2 are needed to change its list of members; emei: its data is gone"}},
+			"(cluster): 1 of 3 etcd members are healthy; 2 are needed to change the member list; emei: its data is lost"}},
 		{name: "one of two reinstalled", roles: "shaolin wudang", data: "shaolin", list: "shaolin! wudang!", ill: "wudang", want: []string{
-			"(cluster): 1 of 2 members of etcd serve; 2 are needed to change its list of members; wudang: its data is gone"}},
+			"(cluster): 1 of 2 etcd members are healthy; 2 are needed to change the member list; wudang: its data is lost"}},
 		{name: "an unhealthy member stays, and the two others are removed", roles: "emei", data: three, list: "emei! shaolin! wudang!", ill: "emei", runs: three, want: []string{
-			"(cluster): wudang can't leave etcd: of the 2 members that stay 1 would serve, and 2 are needed"}},
+			"(cluster): wudang can't be removed from etcd: of the 2 remaining members, 1 would be healthy, and 2 are needed"}},
 		{name: "one joins while one does not answer", roles: three + " huashan", data: three, list: "emei! shaolin! wudang!", ill: "emei", runs: three, want: []string{
-			"(cluster): emei does not serve; etcd adds members only while all others do"}},
+			"(cluster): emei is unhealthy; etcd adds a member only while all other members are healthy"}},
 		{name: "another address", roles: three, data: three, list: "emei! shaolin@10.88.0.77! wudang!", want: []string{
-			"shaolin: is known to etcd as https://10.88.0.77:2380, the inventory says https://10.88.0.11:2380"}},
+			"shaolin: has the peer URL https://10.88.0.77:2380 in etcd, but the inventory specifies https://10.88.0.11:2380"}},
 		{name: "the data of another etcd", roles: three, data: three, foreign: "emei", list: "shaolin! wudang!", want: []string{
-			"emei: has the data of another etcd in /var/lib/etcd/member: that of cluster f, and this one is c1"}},
+			"emei: has the data of another etcd cluster in /var/lib/etcd/member: its cluster ID is f, and this cluster's is c1"}},
 		{name: "a member with the data of another etcd", roles: three, data: three, foreign: "emei", list: "emei! shaolin! wudang!", ill: "emei", want: []string{
-			"emei: has the data of another etcd in /var/lib/etcd/member: that of cluster f, and this one is c1"}},
+			"emei: has the data of another etcd cluster in /var/lib/etcd/member: its cluster ID is f, and this cluster's is c1"}},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			p, observed := s.observe(t)

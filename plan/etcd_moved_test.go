@@ -43,7 +43,7 @@ func TestEtcdMemberAddressChanges(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			w := living(t, loadDraft(t, test.cluster))
-			p := compileWith(t, renumbered(t, test.cluster, strings.Split(test.moved, ",")...), modelAuthority())
+			p := compileWith(t, renumbered(t, test.cluster, strings.Split(test.moved, ",")...), modelCA())
 			answering, silent := w.observe(p), w.observe(p)
 			silent.Cluster = fact.NewSet(fact.Host{})
 			for _, observed := range []Observed{answering, silent} {
@@ -67,12 +67,12 @@ func TestEtcdMemberAddressChanges(t *testing.T) {
 func TestAPIServerAddressChanges(t *testing.T) {
 	cluster := draft{masters: 3, workers: 1, runtime: "containerd", network: `"routes" {}`, kubernetes: 2, etcd: 7, balancers: 3, members: []string{"worker-0"}}
 	w := living(t, loadDraft(t, cluster))
-	p := compileWith(t, renumbered(t, cluster, "master-0", "master-1", "master-2"), modelAuthority())
+	p := compileWith(t, renumbered(t, cluster, "master-0", "master-1", "master-2"), modelCA())
 	d := p.Diff(w.observe(p))
 	expectSaid(t, d.Problems, "")
 	expectNoWaitForPeers(t, d)
 
-	p = compileWith(t, renumbered(t, cluster, "master-0"), modelAuthority())
+	p = compileWith(t, renumbered(t, cluster, "master-0"), modelCA())
 	if d := p.Diff(w.observe(p)); !slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == model.GroupBalancers }) {
 		t.Errorf("no rolling update of the load balancers, although two API servers work: %v", d.Turns)
 	}

@@ -15,13 +15,13 @@ import (
 // recordedCluster is the lab cluster with the history files that applies have written.
 type recordedCluster struct {
 	t       *testing.T
-	ca      authority
+	ca      testCA
 	applied *Plan
 	files   map[string][]byte
 }
 
 func newRecordedCluster(t *testing.T, edits ...func(*inventory.Inventory)) *recordedCluster {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	return &recordedCluster{t, ca, labWith(t, ca, edits...), map[string][]byte{}}
 }
 

@@ -244,8 +244,8 @@ func (noAuthorities) Stage(string) resource.Stage                           { re
 func (noAuthorities) Exists(string) bool                                    { return false }
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
-// authority returns the content of a CA file, which is the same on every call.
-var authority = sync.OnceValues(func() ([]byte, error) {
+// caPEM returns the content of a CA file, which is the same on every call.
+var caPEM = sync.OnceValues(func() ([]byte, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -282,7 +282,7 @@ func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 		files[a.ConfigFile] = []byte("apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n")
 		files[a.TokenFile] = []byte("token,user,uid\n")
 		for _, o := range a.OIDC {
-			content, err := authority()
+			content, err := caPEM()
 			if err != nil {
 				t.Fatal(err)
 			}

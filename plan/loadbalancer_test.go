@@ -58,7 +58,7 @@ func TestSwitchToNodeLocalBalancersOrder(t *testing.T) {
 					continue
 				}
 				if waits := awaited(after, id); !waits[NewStepID(Cluster, resource.ID("gate:endpoint/"+h.Name))] {
-					t.Errorf("%s does not wait until the node's balancer was seen to work", id)
+					t.Errorf("%s does not wait until the node's balancer passes its health check", id)
 				}
 			}
 			if waits := awaited(after, NewStepID(Cluster, resource.ID("gate:endpoint/"+h.Name))); !waits[NewStepID(h.Name, layout.UnitID(layout.LocalUnit))] {
@@ -183,7 +183,7 @@ func TestBalancerDrainsWithoutAnonymousHealthChecks(t *testing.T) {
 // Two load balancers move to a new port one at a time. Each is checked at its old port until it is
 // updated. If the other load balancer has already moved, no check uses the old port.
 func TestBalancersAreCheckedAtTheirCurrentPort(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	at := func(kind string, port int) *Plan {
 		inv := load(t, "lab")
 		inv.LoadBalancer = &inventory.LoadBalancer{Kind: kind, Hosts: []string{"emei", "wudang"}, Port: port, Timeout: time.Hour}

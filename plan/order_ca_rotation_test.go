@@ -8,7 +8,7 @@ import (
 )
 
 // forgetting is a pki directory whose etcd CA is in the last stage of a rotation.
-type forgetting struct{ authority }
+type forgetting struct{ testCA }
 
 func (forgetting) Stage(name string) resource.Stage {
 	if name == AuthorityEtcd {
@@ -20,7 +20,7 @@ func (forgetting) Stage(name string) resource.Stage {
 // The old CA is removed from the local machine after it is removed from all hosts, so that an
 // interrupted apply can resume.
 func TestOldCAIsRemovedLocallyLast(t *testing.T) {
-	a, other := newAuthority(t), newAuthority(t)
+	a, other := newTestCA(t), newTestCA(t)
 	inv := load(t, "lab")
 	before, p := compileWith(t, inv, a), compileWith(t, inv, forgetting{other})
 	d := p.Diff(becomes(t, a, before, p))

@@ -12,16 +12,16 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyAuthorities is a pki directory with encryption keys.
-type keyAuthorities struct {
-	authority
+// casWithKeys is a pki directory with encryption keys.
+type casWithKeys struct {
+	testCA
 	keys map[string]resource.EncryptionKeyFile
 }
 
-func (a keyAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return a.keys }
+func (a casWithKeys) EncryptionKeys() map[string]resource.EncryptionKeyFile { return a.keys }
 
 // encrypting compiles the lab with an encryption key, or without encryption if key is "".
-func encrypting(t *testing.T, a keyAuthorities, key string) *Plan {
+func encrypting(t *testing.T, a casWithKeys, key string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
 	if key != "" {
@@ -36,9 +36,9 @@ func encrypting(t *testing.T, a keyAuthorities, key string) *Plan {
 
 // encryptedBy extends the result of becomes with the API servers' manifests and the data stored in
 // etcd.
-func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.Stored) Observed {
+func encryptedBy(t *testing.T, a casWithKeys, old, next *Plan, stored fact.Stored) Observed {
 	t.Helper()
-	observed := becomes(t, a.authority, old, next)
+	observed := becomes(t, a.testCA, old, next)
 	for _, s := range old.Steps {
 		pod, ok := s.Resource.(resource.StaticPod)
 		if !ok {
@@ -62,7 +62,7 @@ func encryptedBy(t *testing.T, a keyAuthorities, old, next *Plan, stored fact.St
 
 // The stages of a key change are ordered so that no API server encounters data that it can't read.
 func TestEncryptionKeyChangeOrder(t *testing.T) {
-	a := keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
+	a := casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	const (
 		file    = "encryption:" + layout.EncryptionFile
 		stage   = "encryption-stage:" + layout.EncryptionFile
@@ -110,7 +110,7 @@ func TestEncryptionKeyChangeOrder(t *testing.T) {
 				}
 			}
 			if restarts := slices.Contains(order, "wudang/"+server); restarts != tt.restarts {
-				t.Errorf("an API server is started anew: %v", restarts)
+				t.Errorf("an API server is restarted: %v", restarts)
 			}
 			if t.Failed() {
 				t.Logf("in order:\n%s", order)
@@ -130,7 +130,7 @@ func TestEncryptionKeyChangeOrder(t *testing.T) {
 // A missing key is reported before anything is changed.
 func TestMissingEncryptionKeys(t *testing.T) {
 	both := map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}
-	a := keyAuthorities{newAuthority(t), both}
+	a := casWithKeys{newTestCA(t), both}
 	under := func(key string) fact.Stored {
 		return fact.Stored{Count: 1, First: "k8s:enc:secretbox:v1:" + key + ":", Last: "k8s:enc:secretbox:v1:" + key + ":"}
 	}
@@ -141,15 +141,15 @@ func TestMissingEncryptionKeys(t *testing.T) {
 		want         string
 	}{
 		{"all are there", "new", both, under("old"), ""},
-		{"the one in use is gone", "old", nil, under("old"), "encryption-old.key is not there, and the API server of shaolin has the secretbox key old"},
-		{"the former one is gone", "new", map[string]resource.EncryptionKeyFile{"new": both["new"]}, under("old"), "encryption-old.key is not there"},
-		{"it is gone, and none is wanted any more", "", nil, under("old"), "encryption-old.key is not there"},
-		{"another one in its place", "old", map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "another", Length: 32}}, under("old"), "encryption-old.key is another key"},
-		{"one that nobody has", "new", both, under("ancient"), "secrets lie in etcd under secretbox key ancient, which no API server has"},
+		{"the one in use is gone", "old", nil, under("old"), "encryption-old.key is missing, but the API server of shaolin uses the secretbox key old"},
+		{"the former one is gone", "new", map[string]resource.EncryptionKeyFile{"new": both["new"]}, under("old"), "encryption-old.key is missing"},
+		{"it is gone, and none is wanted any more", "", nil, under("old"), "encryption-old.key is missing"},
+		{"another one in its place", "old", map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "another", Length: 32}}, under("old"), "encryption-old.key differs from the"},
+		{"one that nobody has", "new", both, under("ancient"), "secrets are stored in etcd under secretbox key ancient, which no API server has"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			old := encrypting(t, a, "old")
-			next := encrypting(t, keyAuthorities{a.authority, tt.keys}, tt.wanted)
+			next := encrypting(t, casWithKeys{a.testCA, tt.keys}, tt.wanted)
 			delta := next.Diff(encryptedBy(t, a, old, next, tt.stored))
 			var said []string
 			for _, p := range delta.Problems {
@@ -166,7 +166,7 @@ func TestMissingEncryptionKeys(t *testing.T) {
 	t.Run("a control-plane node that -limit excludes", func(t *testing.T) {
 		old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
 		delta := next.Limit([]string{"shaolin"}).Diff(encryptedBy(t, a, old, next, under("old")))
-		if len(delta.Problems) == 0 || !strings.Contains(delta.Problems[0].Summary, "-limit leaves the host out") {
+		if len(delta.Problems) == 0 || !strings.Contains(delta.Problems[0].Summary, "-limit excludes this host") {
 			t.Errorf("%+v", delta.Problems)
 		}
 	})

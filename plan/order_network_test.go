@@ -212,7 +212,7 @@ func TestNetworkSwitchWithUnreachableHost(t *testing.T) {
 	observed := follows(old, next)
 	observed.Hosts["huashan"] = Observation{Err: errors.New("no answer")}
 	delta := next.Diff(observed)
-	if len(delta.Problems) != 1 || delta.Problems[0].Host != "huashan" || !strings.Contains(delta.Problems[0].Summary, "cut off") {
+	if len(delta.Problems) != 1 || delta.Problems[0].Host != "huashan" || !strings.Contains(delta.Problems[0].Summary, "would lose their connection") {
 		t.Errorf("problems: %v", delta.Problems)
 	}
 	limited := next.Limit([]string{"shaolin", "wudang"}).Diff(observed)
@@ -236,7 +236,7 @@ func TestFlannelRestartWithUnreachableHost(t *testing.T) {
 	} {
 		second := first
 		c.change(&second)
-		p := compileWith(t, loadDraft(t, second), modelAuthority())
+		p := compileWith(t, loadDraft(t, second), modelCA())
 		delta := p.Diff(w.observe(p))
 		if len(delta.Problems) != c.problems {
 			t.Errorf("%s: problems: %v", c.name, delta.Problems)
@@ -244,7 +244,7 @@ func TestFlannelRestartWithUnreachableHost(t *testing.T) {
 		if !slices.ContainsFunc(delta.Items, func(item Item) bool {
 			return item.Step.Resource.ID() == layout.FlannelDaemonSet && item.Change.Changes()
 		}) {
-			t.Errorf("%s: flannel is not started anew", c.name)
+			t.Errorf("%s: flannel is not restarted", c.name)
 		}
 	}
 }

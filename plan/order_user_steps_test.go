@@ -34,12 +34,12 @@ func TestUserStepsBetweenPhases(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 35, kubernetes: 2, etcd: 7, balancers: 3}
 	w := living(t, loadDraft(t, first))
 	for name, change := range map[string]func(*draft){
-		"flags":            func(*draft) {},
-		"an upgrade":       func(d *draft) { d.minor = 36 },
-		"a shared address": func(d *draft) { d.vip = true },
-		"one worker more":  func(d *draft) { d.workers++ },
-		"one worker less":  func(d *draft) { d.workers-- },
-		"another network":  func(d *draft) { d.network = "\"routes\" {}" },
+		"flags":           func(*draft) {},
+		"an upgrade":      func(d *draft) { d.minor = 36 },
+		"a VIP":           func(d *draft) { d.vip = true },
+		"one worker more": func(d *draft) { d.workers++ },
+		"one worker less": func(d *draft) { d.workers-- },
+		"another network": func(d *draft) { d.network = "\"routes\" {}" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			second := first
@@ -52,7 +52,7 @@ func TestUserStepsBetweenPhases(t *testing.T) {
 					inv.Steps = append(inv.Steps, s)
 				}
 			}
-			p := compileWith(t, inv, modelAuthority())
+			p := compileWith(t, inv, modelCA())
 			waits := precedence(t, p.Diff(w.observe(p)))
 			for _, c := range []struct {
 				later, earlier StepID
@@ -79,7 +79,7 @@ func TestMovedUserStepStartsOnNewHostFirst(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 1, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 35, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
 	inv.Steps = []*inventory.UserStep{{Name: "job", Hosts: []string{"worker-1"}, Unit: "job.timer"}}
-	p := compileWith(t, inv, modelAuthority())
+	p := compileWith(t, inv, modelCA())
 	observed := w.observe(p)
 	observed.Hosts["worker-0"].Facts.Host.State.Resources["unit:job.timer"] = &fact.Record{Digest: "there"}
 	if !precedence(t, p.Diff(observed))("worker-0/unit:job.timer", "worker-1/unit:job.timer") {
@@ -96,7 +96,7 @@ func TestUserStepSysctls(t *testing.T) {
 		t.Errorf("it is not worker-1's alone: %q", problems)
 	}
 	_, problems = withSteps(t, set("one", "1"), set("other", "2"))
-	if want := `[The step "one" at lab.hcl:3 has vm.swappiness on worker-1, which another step or kinstall itself manages.]`; fmt.Sprint(problems) != want {
+	if want := `[The step "one" at lab.hcl:3 manages vm.swappiness on worker-1, which another step or kinstall itself also manages.]`; fmt.Sprint(problems) != want {
 		t.Errorf("two values: %q", problems)
 	}
 }

@@ -65,7 +65,7 @@ func TestPhasesOfChanges(t *testing.T) {
 	shared.vip = true
 	worlds := map[bool]*world{false: living(t, loadDraft(t, first)), true: living(t, loadDraft(t, shared))}
 	for name, change := range map[string]func(*draft){
-		"a shared address, or none":        func(d *draft) { d.vip = !d.vip },
+		"a VIP is added or removed":        func(d *draft) { d.vip = !d.vip },
 		"another port":                     func(d *draft) { d.port = 9443 },
 		"another kind of balancer":         func(d *draft) { d.balancer = inventory.BalancerHAProxy },
 		"one balancer less":                func(d *draft) { d.balancers-- },
@@ -92,7 +92,7 @@ func TestPhasesOfChanges(t *testing.T) {
 					second := first
 					change(&second)
 					also(&second)
-					p := compileWith(t, loadDraft(t, second), modelAuthority())
+					p := compileWith(t, loadDraft(t, second), modelCA())
 					observed := w.observe(p)
 					if first.vip {
 						holder := observed.Hosts["master-0"]

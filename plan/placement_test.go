@@ -37,7 +37,7 @@ func TestUserStepPlacement(t *testing.T) {
 
 func TestImpossibleUserStepPlacement(t *testing.T) {
 	p, said := withSteps(t, &inventory.UserStep{Name: "job", Count: 9, Run: "true", Place: "lab.hcl:3"})
-	if p == nil || len(said) != 1 || !strings.Contains(said[0], "lab.hcl:3 gets 5 of the 9 hosts") {
+	if p == nil || len(said) != 1 || !strings.Contains(said[0], "lab.hcl:3 gets only 5 of its 9 hosts") {
 		t.Errorf("too few hosts: %q", said)
 	}
 	p, said = withSteps(t, &inventory.UserStep{Name: "job", Count: 1, Spread: "zoen", Run: "true"})

@@ -82,13 +82,13 @@ func TestPreflightCAExpiry(t *testing.T) {
 		{name: "long before", left: 31 * day},
 		{name: "at the window", left: 30 * day},
 		{name: "expires soon", left: 12*day + time.Hour, want: []string{
-			`(operator): the authority "etcd" ends on 2026-01-13, in 12 days, and with it what it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expires on 2026-01-13, in 12 days, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 		{name: "for one host", left: 12*day + time.Hour, limit: []string{"huashan"}, want: []string{
-			`(operator): the authority "etcd" ends on 2026-01-13, in 12 days, and with it what it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expires on 2026-01-13, in 12 days, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 		{name: "expired", left: -2 * day, want: []string{
-			`(operator): the authority "etcd" ended on 2025-12-30, 2 days ago, and with it what it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expired on 2025-12-30, 2 days ago, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 		{name: "by a clock that is behind", left: 30*day + time.Second, skew: -2 * time.Second, want: []string{
-			`(operator): the authority "etcd" ends on 2026-01-31, in 29 days, and with it what it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expires on 2026-01-31, in 29 days, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inv := load(t, "lab")
@@ -110,9 +110,9 @@ func TestPreflightCAExpiry(t *testing.T) {
 					continue // the skewed clock is also reported for each host
 				}
 				got = append(got, problem.Host+": "+problem.Summary)
-				want := "`kinstall rotate " + inv.Path + " etcd` replaces it"
+				want := "`kinstall rotate " + inv.Path + " etcd` replaces the CA"
 				if tt.left < 0 {
-					want = "in " + inv.PKI.Dir + ", and keep a copy of the old one: what it signed stays valid, and apply brings the new one to the hosts\nopenssl x509 -in etcd-ca.crt -signkey etcd-ca.key -days 3650"
+					want = "in " + inv.PKI.Dir + ", keep a copy of the old CA certificate and create a new one for the same key: the certificates that the CA signed stay valid, and apply copies the new one to the hosts\nopenssl x509 -in etcd-ca.crt -signkey etcd-ca.key -days 3650"
 				}
 				if !strings.Contains(problem.Hint, want) {
 					t.Errorf("hint %q does not say %q", problem.Hint, want)
@@ -162,10 +162,10 @@ func (succeeded) SHA256(_ string, part resource.Part) string { return string(par
 func TestSigningCertificateDuringCARotation(t *testing.T) {
 	inv := load(t, "lab")
 	for _, tt := range []struct {
-		authorities Authorities
-		want        string
+		cas  Authorities
+		want string
 	}{{noAuthorities{}, layout.CAFile}, {succeeded{}, layout.SigningCAFile}} {
-		p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, tt.authorities, operatorFiles(inv))
+		p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, tt.cas, operatorFiles(inv))
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
@@ -184,8 +184,8 @@ func TestSigningCertificateDuringCARotation(t *testing.T) {
 
 // followed is a new CA whose predecessor is still trusted.
 type followed struct {
-	authority
-	before authority
+	testCA
+	before testCA
 }
 
 func (f followed) Certificate(string) []byte { return slices.Concat(f.text, f.before.text) }
@@ -194,7 +194,7 @@ func (f followed) Certificate(string) []byte { return slices.Concat(f.text, f.be
 func TestControllersGetNewCAKeyBeforeKubeletCSRs(t *testing.T) {
 	inv := loadDraft(t, upgradable(36, 3))
 	w := living(t, inv)
-	p := compileWith(t, inv, followed{newAuthority(t), modelAuthority()})
+	p := compileWith(t, inv, followed{newTestCA(t), modelCA()})
 	asked := 0
 	for _, item := range p.Diff(w.observe(p)).Items {
 		if r, ok := item.Step.Resource.(resource.RotatedCertificate); !ok || r.Join == nil {

@@ -36,56 +36,56 @@ func TestConditionsOfHosts(t *testing.T) {
 		want      []string // SUMMARY: HINT
 	}{
 		{condition: "installers", lines: []string{"/usr/local/bin/k3s-uninstall.sh"}, want: []string{
-			"k3s is installed, whose programs would fight with the cluster's: use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n/usr/local/bin/k3s-uninstall.sh"}},
+			"k3s is installed, and its components would conflict with the cluster's: use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n/usr/local/bin/k3s-uninstall.sh"}},
 		{condition: "static-pods", lines: []string{"etcd.yaml", "kube-apiserver.yaml", "kube-apiserver.yaml.bak"}, want: []string{
-			"the kubelet would start the pod in /etc/kubernetes/manifests/etcd.yaml, which is another one of the control plane's: move it out of that directory:\nmv /etc/kubernetes/manifests/etcd.yaml /root/",
-			"the kubelet would start the pod in /etc/kubernetes/manifests/kube-apiserver.yaml.bak, which is another one of the control plane's: move it out of that directory:\nmv /etc/kubernetes/manifests/kube-apiserver.yaml.bak /root/"}},
+			"the kubelet would start a duplicate control-plane pod from /etc/kubernetes/manifests/etcd.yaml: move it out of that directory:\nmv /etc/kubernetes/manifests/etcd.yaml /root/",
+			"the kubelet would start a duplicate control-plane pod from /etc/kubernetes/manifests/kube-apiserver.yaml.bak: move it out of that directory:\nmv /etc/kubernetes/manifests/kube-apiserver.yaml.bak /root/"}},
 		{condition: "cni", lines: []string{"10-kinstall.conflist", "10-calico.conflist", "87-podman-bridge.conflist", "0 b.conf"}, want: []string{
-			"pods would get the network of /etc/cni/net.d/10-calico.conflist, whose name comes before that of kinstall's own file: if that network is no more, have the runtime forget it:\nmv /etc/cni/net.d/10-calico.conflist /etc/cni/net.d/10-calico.conflist.old",
-			"pods would get the network of /etc/cni/net.d/0 b.conf, whose name comes before that of kinstall's own file: if that network is no more, have the runtime forget it:\nmv '/etc/cni/net.d/0 b.conf' '/etc/cni/net.d/0 b.conf.old'"}},
+			"pods would use the CNI configuration /etc/cni/net.d/10-calico.conflist, whose name sorts before kinstall's file: if that network is no longer used, rename the file so that the runtime ignores it:\nmv /etc/cni/net.d/10-calico.conflist /etc/cni/net.d/10-calico.conflist.old",
+			"pods would use the CNI configuration /etc/cni/net.d/0 b.conf, whose name sorts before kinstall's file: if that network is no longer used, rename the file so that the runtime ignores it:\nmv '/etc/cni/net.d/0 b.conf' '/etc/cni/net.d/0 b.conf.old'"}},
 		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`, `/var/lib/kubelet/memory_manager_state:"policyName":"None"`}, want: []string{
-			`an earlier kubelet had the cpuManagerPolicy "static", with whose checkpoint /var/lib/kubelet/cpu_manager_state the new one ("none") would not start: set cpuManagerPolicy = "static" in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:` + "\nrm /var/lib/kubelet/cpu_manager_state"}},
+			`an earlier kubelet used the cpuManagerPolicy "static"; its checkpoint /var/lib/kubelet/cpu_manager_state would keep the new kubelet ("none") from starting: set cpuManagerPolicy = "static" in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:` + "\nrm /var/lib/kubelet/cpu_manager_state"}},
 		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`}, edit: func(_ *inventory.Inventory, h *inventory.Host) {
 			h.Kubelet.Settings = map[string]any{"cpuManagerPolicy": "static"}
 		}},
-		{condition: "docker", lines: []string{"2"}, want: []string{"Docker runs 2 containers here: they go on running, and Docker will use the containerd that kinstall installs: "}},
+		{condition: "docker", lines: []string{"2"}, want: []string{"Docker runs 2 containers here: containers keep running, and Docker will use the containerd that kinstall installs: "}},
 		{condition: "drop-ins", lines: []string{
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf", "/etc/systemd/system/kubelet.service.d/20-limits.conf",
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf:ExecStart=", "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf:ExecStart=/usr/bin/kubelet",
 		}, want: []string{
-			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf replaces ExecStart of kinstall's own kubelet.service: have systemd leave it out:\n" +
+			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf overrides ExecStart of kinstall's kubelet.service: disable the drop-in:\n" +
 				"mkdir -p /etc/systemd/system/kubelet.service.d && ln -s /dev/null /etc/systemd/system/kubelet.service.d/10-kubeadm.conf && systemctl daemon-reload"}},
 		{condition: "drop-ins", lines: []string{ // the drop-in is masked
 			"/etc/systemd/system/kubelet.service.d/10-kubeadm.conf", "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf:ExecStart=",
 		}},
 		{condition: "drop-ins", lines: []string{"/etc/systemd/system/etcd.service.d/user.conf", "/etc/systemd/system/etcd.service.d/user.conf: User = nobody"}, want: []string{
-			"/etc/systemd/system/etcd.service.d/user.conf replaces User of kinstall's own etcd.service: have systemd leave it out:\nmv /etc/systemd/system/etcd.service.d/user.conf /etc/systemd/system/etcd.service.d/user.conf.disabled && systemctl daemon-reload"}},
+			"/etc/systemd/system/etcd.service.d/user.conf overrides User of kinstall's etcd.service: disable the drop-in:\nmv /etc/systemd/system/etcd.service.d/user.conf /etc/systemd/system/etcd.service.d/user.conf.disabled && systemctl daemon-reload"}},
 		{condition: "modules", lines: []string{"/etc/modprobe.d/cis.conf:install overlay /bin/true"}, want: []string{
-			"/etc/modprobe.d/cis.conf keeps the kernel module overlay, which containers need, from being loaded: install overlay /bin/true: take that line out of the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*overlay[[:blank:]]/d' /etc/modprobe.d/cis.conf"}},
+			"/etc/modprobe.d/cis.conf prevents loading the kernel module overlay, which containers need: install overlay /bin/true: remove that line from the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*overlay[[:blank:]]/d' /etc/modprobe.d/cis.conf"}},
 		{condition: "resolver", lines: []string{"/etc/resolv.conf", "nameserver 10.0.0.2"}},
 		{condition: "resolver", lines: []string{"/etc/resolv.conf", "nameserver 10.0.0.2", "nameserver ::1"}, want: []string{
-			"asks a name server at ::1, which is the host itself and out of its pods' reach: CoreDNS would ask itself, and end: name servers that pods can reach in the inventory, those that this one asks:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}},
+			"uses a DNS server at the loopback address ::1, which pods can't reach: CoreDNS would forward queries to itself and exit: in the inventory, list DNS servers that pods can reach, such as the upstream servers of the local one:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}},
 		{condition: "resolver", lines: []string{"/run/systemd/resolve/resolv.conf"}, want: []string{
-			"has no name server in /run/systemd/resolve/resolv.conf, so that CoreDNS could not answer for names outside of the cluster: name some in the inventory, or \"none\" where there is nothing outside:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}},
+			"has no DNS server in /run/systemd/resolve/resolv.conf, so CoreDNS could not resolve names outside the cluster: list DNS servers in the inventory, or \"none\" if there are no external names to resolve:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}},
 		{condition: "pressure", lines: []string{
 			"/dev/sda1 1000 850 150 85% /", "/dev/sda1 1000 850 150 85% /", "/dev/sda1 100 1 99 1% /", "- 0 0 0 - /"}},
 		{condition: "pressure", lines: []string{
 			"tmpfs 102400 94208 8192 92% /var/lib/kubelet", "/dev/mapper/a b 1000 900 100 90% /", "tmpfs 100 99 1 99% /var/lib/kubelet", "/dev/mapper/a b 100 1 99 1% /"}, want: []string{
-			"the file system /var/lib/kubelet, where /var/lib/kubelet lies, has 8 % of its room free; with less than 10 % the kubelet evicts its pods: free some, or set `evictionHard` in the settings of the kubelet",
-			"the file system /, where /var/lib/containerd lies, has 10 % of its room free; with less than 15 % the kubelet evicts its pods: free some, or set `evictionHard` in the settings of the kubelet"}},
+			"the file system /var/lib/kubelet, which contains /var/lib/kubelet, has 8 % of its space free; below 10 % the kubelet evicts pods: free up disk space or inodes, or set `evictionHard` in the kubelet's settings",
+			"the file system /, which contains /var/lib/containerd, has 10 % of its space free; below 15 % the kubelet evicts pods: free up disk space or inodes, or set `evictionHard` in the kubelet's settings"}},
 		{condition: "mounts", lines: []string{"/usr/local/bin rw,relatime /", "/opt/cni/bin rw /", "/var/lib/containerd rw,nosuid,noexec /var", "/var/lib/kubelet rw,noexec /var", "/var/lib/etcd ro /data"}, want: []string{
-			"/var, where /var/lib/containerd lies, is mounted with noexec, so that no program and no container could run from there: mount it otherwise, in /etc/fstab, too; or give /var/lib/containerd a file system of its own:\nmount -o remount,exec /var",
-			"/data, where /var/lib/etcd lies, is mounted read-only: mount it otherwise, in /etc/fstab, too; or give /var/lib/etcd a file system of its own:\nmount -o remount,rw /data"}},
+			"/var, which contains /var/lib/containerd, is mounted with noexec, so binaries and containers can't run from it: remount it and update /etc/fstab, or give /var/lib/containerd its own file system:\nmount -o remount,exec /var",
+			"/data, which contains /var/lib/etcd, is mounted read-only: remount it and update /etc/fstab, or give /var/lib/etcd its own file system:\nmount -o remount,rw /data"}},
 		{condition: "immutable", lines: []string{"/etc/passwd", "/etc/shadow"}, want: []string{
-			"not even root may change /etc/passwd and /etc/shadow, which chattr protects: take that away, at least until kinstall is done:\nchattr -i -a /etc/passwd /etc/shadow"}},
+			"chattr protects /etc/passwd and /etc/shadow from changes, even by root: remove the protection, at least until the installation is complete:\nchattr -i -a /etc/passwd /etc/shadow"}},
 		{condition: "forwarding", lines: []string{"inet filter forward", "legacy"}, want: []string{
-			"the chain inet filter forward of its nftables drops what is forwarded, pods' packets among it: let the pod network through, also where that firewall is set at boot:\n" +
+			"the chain inet filter forward of its nftables drops forwarded packets, including pod traffic: allow forwarding for the pod network, and add the same rules to the firewall's boot configuration:\n" +
 				"nft insert rule inet filter forward ip saddr 10.244.0.0/16 accept && nft insert rule inet filter forward ip daddr 10.244.0.0/16 accept",
-			"the chain FORWARD of its iptables-legacy drops what is forwarded, pods' packets among it: let the pod network through, also where that firewall is set at boot:\n" +
+			"the chain FORWARD of its iptables-legacy drops forwarded packets, including pod traffic: allow forwarding for the pod network, and add the same rules to the firewall's boot configuration:\n" +
 				"iptables-legacy -I FORWARD -s 10.244.0.0/16 -j ACCEPT && iptables-legacy -I FORWARD -d 10.244.0.0/16 -j ACCEPT"}},
 		{condition: "endpoint", lines: []string{"10.0.0.9"}, want: []string{
-			"its /etc/hosts leads kubernetes.default.svc, the cluster's endpoint, to 10.0.0.9; it is to lead to 10.88.0.13: take the name out of that line:\n" +
+			"its /etc/hosts maps the cluster's endpoint kubernetes.default.svc to 10.0.0.9 instead of 10.88.0.13: remove the name from that line:\n" +
 				`sed -i -E '/^[[:blank:]]*10\.0\.0\.9[[:blank:]]/s/[[:blank:]]kubernetes\.default\.svc([[:blank:]]|$)/\1/' /etc/hosts`}},
 	} {
 		inv := load(t, "lab")
@@ -108,7 +108,7 @@ func TestConditionsOfHosts(t *testing.T) {
 // TestPreflightBlockedPorts checks the reports of blocked ports in a cluster of three control-plane
 // nodes and a worker.
 func TestPreflightBlockedPorts(t *testing.T) {
-	const networks = "let these networks in: 10.88.0.0/24, 10.244.0.0/16."
+	const networks = "allow traffic from these networks: 10.88.0.0/24, 10.244.0.0/16."
 	open := func(string, string, int) bool { return false }
 	for _, tt := range []struct {
 		name   string
@@ -119,18 +119,18 @@ func TestPreflightBlockedPorts(t *testing.T) {
 	}{
 		{name: "all is open", closed: open},
 		{name: "a worker lets in SSH alone", hint: networks, closed: func(_, to string, _ int) bool { return to == "huashan" }, want: []string{
-			"huashan: a firewall stands before it: other hosts don't get through to port 10250 (the kubelet)"}},
+			"huashan: is behind a firewall: other hosts can't connect to port 10250 (the kubelet)"}},
 		{name: "one host can't reach another", hint: networks, closed: func(from, to string, port int) bool { return from == "emei" && to == "shaolin" && port == 2380 }, want: []string{
-			"shaolin: a firewall stands before it: emei can't get through to port 2380 (etcd)"}},
+			"shaolin: is behind a firewall: emei can't connect to port 2380 (etcd)"}},
 		{name: "a worker with ufw", ufw: []string{"in force", "any 10.244.0.0/16"}, closed: func(_, to string, _ int) bool { return to == "huashan" },
-			want: []string{"huashan: a firewall stands before it: other hosts don't get through to port 10250 (the kubelet)"},
-			hint: "let the cluster's networks in:\nfor n in 10.88.0.0/24 10.244.0.0/16; do ufw allow from $n; done"},
+			want: []string{"huashan: is behind a firewall: other hosts can't connect to port 10250 (the kubelet)"},
+			hint: "allow traffic from the cluster's networks:\nfor n in 10.88.0.0/24 10.244.0.0/16; do ufw allow from $n; done"},
 		{name: "the load balancer's host with ufw", ufw: []string{"in force", "any 10.244.0.0/16"}, closed: func(_, to string, port int) bool { return to == "emei" && port == 8443 },
-			want: []string{"emei: a firewall stands before it: other hosts don't get through to port 8443 (the load balancer)"},
-			hint: "let the cluster's networks in, and clients from anywhere to what is for them:\nfor n in 10.88.0.0/24 10.244.0.0/16; do ufw allow from $n; done\nufw allow 8443/tcp"},
+			want: []string{"emei: is behind a firewall: other hosts can't connect to port 8443 (the load balancer)"},
+			hint: "allow traffic from the cluster's networks, and from any client to the public ports:\nfor n in 10.88.0.0/24 10.244.0.0/16; do ufw allow from $n; done\nufw allow 8443/tcp"},
 		{name: "pods may not do what hosts may", ufw: []string{"in force", "any 10.88.0.0/24", "6443 10.244.1.0/24", "80,443 0.0.0.0/0", "any ::/0"}, closed: open,
-			want: []string{"shaolin: ufw keeps pods from port 6443 (the API server)", "wudang: ufw keeps pods from port 6443 (the API server)", "emei: ufw keeps pods from port 6443 (the API server)"},
-			hint: "let the cluster's networks in"},
+			want: []string{"shaolin: ufw blocks pods from port 6443 (the API server)", "wudang: ufw blocks pods from port 6443 (the API server)", "emei: ufw blocks pods from port 6443 (the API server)"},
+			hint: "allow traffic from the cluster's networks"},
 		{name: "pods are let in", ufw: []string{"in force", "any 10.244.0.0/16"}, closed: open},
 		{name: "everybody is, to the API", ufw: []string{"in force", "80,6000:7000 0.0.0.0/0"}, closed: open},
 	} {
@@ -229,7 +229,7 @@ func TestPreflightLeftoverEtcdData(t *testing.T) {
 	}{
 		{"one cluster", memberHosts(7, 7, 7), 7, 1, nil},
 		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // membership.Plan reports this
-		{"the earlier one answers", memberHosts(8, 7, 7), 8, 1, []string{"shaolin: its etcd goes on with the data of an earlier cluster; wudang and emei have begun another one together"}},
+		{"the earlier one answers", memberHosts(8, 7, 7), 8, 1, []string{"shaolin: its etcd still runs with the data of an earlier cluster; wudang and emei have formed a new cluster"}},
 		{"it was restored, and lost machines come back", memberHosts(8, 7, 7), 8, RevisionBump + 5000, nil},
 		{"members that are new", memberHosts(8, 0, 0), 8, 1, nil},
 	} {
@@ -253,7 +253,7 @@ func TestPreflightClockSkew(t *testing.T) {
 		{"healthy", []time.Duration{0, time.Second, 0, -time.Second}, nil},
 		{"a host's", []time.Duration{0, -4512 * time.Millisecond, 0, 0}, []string{"wudang: its clock is off by 4.51s (allowed: 2s)"}},
 		{"the operator's", []time.Duration{time.Hour, time.Hour + time.Second, time.Hour, time.Hour}, []string{
-			"(operator): the clock of this machine is off by 1h0m1s: those of all 4 hosts agree on another time"}},
+			"(operator): the clock of this machine is off by 1h0m1s: the clocks of all 4 hosts agree with each other"}},
 		{"each another one", []time.Duration{time.Hour, -time.Hour, time.Minute, time.Hour}, []string{
 			"shaolin: its clock is off by 1h0m0s (allowed: 2s)", "wudang: its clock is off by 1h0m0s (allowed: 2s)",
 			"emei: its clock is off by 1m0s (allowed: 2s)", "huashan: its clock is off by 1h0m0s (allowed: 2s)"}},

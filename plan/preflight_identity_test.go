@@ -36,14 +36,14 @@ func TestPreflightHostIdentities(t *testing.T) {
 		{name: "clones", machines: map[string]machine{"shaolin": {id: one, key: "SHA256:a"}, "wudang": {id: one, key: "SHA256:b"}, "emei": {id: one, key: "SHA256:c"}}, want: []string{
 			"shaolin: has the same machine-id as wudang and emei: 11111111111111111111111111111111"}},
 		{name: "clones, keys and all", machines: map[string]machine{"shaolin": {id: one, key: "SHA256:a"}, "wudang": {id: one, key: "SHA256:a"}}, want: []string{
-			"shaolin: has the same machine-id as wudang: 11111111111111111111111111111111", "shaolin: shows the same SSH host key as wudang: SHA256:a"}},
+			"shaolin: has the same machine-id as wudang: 11111111111111111111111111111111", "shaolin: has the same SSH host key as wudang: SHA256:a"}},
 		{name: "keys that came with an image", machines: map[string]machine{"shaolin": {id: one, key: "SHA256:a"}, "wudang": {id: two, key: "SHA256:a"}}, want: []string{
-			"shaolin: shows the same SSH host key as wudang: SHA256:a"}},
+			"shaolin: has the same SSH host key as wudang: SHA256:a"}},
 		{name: "limited to one of them", machines: map[string]machine{"shaolin": {id: one}, "wudang": {id: one}}, limit: []string{"wudang"}, elsewhere: []string{"shaolin"}, want: []string{
 			"shaolin: has the same machine-id as wudang: 11111111111111111111111111111111"}},
 		{name: "limited, and not known", machines: map[string]machine{"shaolin": {id: one}, "wudang": {id: one}}, limit: []string{"wudang"}},
 		{name: "limited, pinned", machines: map[string]machine{"wudang": {id: one, key: "SHA256:a"}}, pinned: map[string]string{"emei": "SHA256:a="}, limit: []string{"wudang"}, want: []string{
-			"wudang: shows the same SSH host key as emei: SHA256:a"}},
+			"wudang: has the same SSH host key as emei: SHA256:a"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inv := load(t, "lab")

@@ -42,17 +42,17 @@ func TestPreflightHostNetworking(t *testing.T) {
 		{name: "VXLAN's port", network: vxlan, host: fact.Host{ListeningUDP: map[int]string{8472: "flanneld", 53: "dnsmasq"}}, want: []string{
 			"UDP port 8472, which flannel needs, is taken by flanneld", "stop that program, or set backend = \"host-gw\""}},
 		{name: "VXLAN's port, without a program", network: vxlan, host: fact.Host{ListeningUDP: map[int]string{8472: ""}}, want: []string{
-			"UDP port 8472, which flannel needs, is taken by the kernel, for a tunnel of somebody else's",
-			"`ip -d link show type vxlan` shows it: remove that interface with the network it belongs to, or set backend = \"host-gw\""}},
+			"UDP port 8472, which flannel needs, is taken by the kernel, for a tunnel that kinstall does not manage",
+			"find the interface with `ip -d link show type vxlan` and remove it together with its network, or set backend = \"host-gw\""}},
 		{name: "VXLAN's port is its own", network: vxlan, host: fact.Host{ListeningUDP: map[int]string{8472: ""}, State: ours}},
 		{name: "nobody wants the port", network: routes, host: fact.Host{ListeningUDP: map[int]string{8472: "x"}}},
 
 		{name: "large packets are lost", network: vxlan, host: fact.Host{MTU: 1500, Interface: "ens4"}, paths: map[string]fact.Path{
 			"10.88.0.11": {Answers: true, Largest: 1400}, "10.88.0.12": {Answers: true, Fits: true}}, want: []string{
-			"packets of 1500 bytes to shaolin (10.88.0.11) are lost on the way; 1400 pass", "set `mtu = 1350` in the network block, or mend the way"}},
+			"packets of 1500 bytes to shaolin (10.88.0.11) are dropped; the path MTU is 1400", "set `mtu = 1350` in the network block, or raise the path MTU"}},
 		{name: "how large is not known", network: routes, paths: map[string]fact.Path{"10.88.0.11": {Answers: true}}, want: []string{
-			"packets of 1500 bytes to shaolin (10.88.0.11) are lost on the way",
-			"find out what on the way has a smaller MTU (tracepath), and set `mtu` in the network block to what passes"}},
+			"packets of 1500 bytes to shaolin (10.88.0.11) are dropped",
+			"find the path MTU with tracepath, and set `mtu` in the network block to that value"}},
 		{name: "no ping is answered", network: routes, paths: map[string]fact.Path{"10.88.0.11": {}}},
 		{name: "the own interface is the reason", network: routes, host: fact.Host{MTU: 1400, Interface: "ens4"}, paths: map[string]fact.Path{
 			"10.88.0.11": {Answers: true, Largest: 1400}}, want: []string{"ens4 has an MTU of 1400, pods have 1500", "set `mtu = 1400` in the network block"}},
@@ -60,20 +60,20 @@ func TestPreflightHostNetworking(t *testing.T) {
 		{name: "a foreign bridge", network: routes, host: fact.Host{
 			Interfaces: map[string][]string{"ens4": {"10.88.0.14/24"}, "virbr1": {"10.244.9.1/24"}},
 			Routes:     via("10.244.9.0/24", "", "virbr1"),
-		}, want: []string{"virbr1 has the address 10.244.9.1/24, which is of the pod network 10.244.0.0/16",
+		}, want: []string{"virbr1 has the address 10.244.9.1/24, which is inside the pod network 10.244.0.0/16",
 			"choose another cluster.pod_cidr. Or, if an older cluster left it behind, run `ip link delete virbr1`; whatever uses the interface loses its connection"}},
 		{name: "Docker's bridge, where Docker is not the runtime", network: routes, host: fact.Host{Interfaces: map[string][]string{"docker0": {"10.97.0.1/16"}}}, want: []string{
-			"docker0 has the address 10.97.0.1/16, which is of the service network 10.96.0.0/12",
+			"docker0 has the address 10.97.0.1/16, which is inside the service network 10.96.0.0/12",
 			"choose another cluster.service_cidr. Or, if an older cluster left it behind, run `ip link delete docker0`; whatever uses the interface loses its connection"}},
 		{name: "a bridge with another host's subnet", network: routes, host: fact.Host{Interfaces: map[string][]string{"cni0": {"10.244.0.1/24"}}}, want: []string{
-			"cni0 has the address 10.244.0.1/24, which is of the pod network 10.244.0.0/16",
+			"cni0 has the address 10.244.0.1/24, which is inside the pod network 10.244.0.0/16",
 			"choose another cluster.pod_cidr. Or, if an older cluster left it behind, run `ip link delete cni0`; whatever uses the interface loses its connection"}},
 		{name: "the planned bridge", network: routes, host: fact.Host{Interfaces: map[string][]string{"cni0": {"10.244.1.1/24"}}, Routes: via("10.244.1.0/24", "", "cni0")}},
 		{name: "a VPN", network: routes, host: fact.Host{Routes: via("10.244.128.0/17", "", "tun0")}, want: []string{
-			"has a route to 10.244.128.0/17 (dev tun0), which is of the pod network 10.244.0.0/16",
+			"has a route to 10.244.128.0/17 (dev tun0), which is inside the pod network 10.244.0.0/16",
 			"choose another cluster.pod_cidr. Or run `ip route delete 10.244.128.0/17`; the host then loses its route to that network"}},
 		{name: "a route to the wrong host", network: routes, host: fact.Host{Routes: via("10.244.0.0/24", "10.88.0.99", "ens4")}, want: []string{
-			"has a route to 10.244.0.0/24 (via 10.88.0.99 dev ens4), which is of the pod network 10.244.0.0/16",
+			"has a route to 10.244.0.0/24 (via 10.88.0.99 dev ens4), which is inside the pod network 10.244.0.0/16",
 			"choose another cluster.pod_cidr. Or run `ip route delete 10.244.0.0/24`; the host then loses its route to that network"}},
 		{name: "a route that is to be", network: routes, host: fact.Host{Routes: via("10.244.0.0/24", "10.88.0.13", "ens4")}},
 		{name: "a way to services, without a default route", network: routes, host: fact.Host{Routes: via("10.96.0.0/12", "", "ens4")}},
@@ -82,15 +82,15 @@ func TestPreflightHostNetworking(t *testing.T) {
 
 		{name: "two machines with one address", network: routes, host: fact.Host{Duplicate: "02:42:0a:58:00:99"}, want: []string{
 			"another machine, with the MAC address 02:42:0a:58:00:99, answers for 10.88.0.14",
-			"give one of the two another address; `ip neigh` on a third one, and the switches, say where it is"}},
+			"change the address of one of the two machines; to find the other machine, use `ip neigh` on a third one, and the switches' MAC tables"}},
 
 		{name: "no forwarding after a boot", network: routes, host: fact.Host{Sysctls: sysctls("/etc/sysctl.d/99-sysctl.conf", "net.ipv4.ip_forward", "0")}, want: []string{
-			"at boot, /etc/sysctl.d/99-sysctl.conf sets net.ipv4.ip_forward = 0, later than kinstall's own /etc/sysctl.d/99-kinstall.conf sets 1",
-			"remove that line; what is to be otherwise belongs into `sysctls` of the preparation block"}},
+			"at boot, /etc/sysctl.d/99-sysctl.conf sets net.ipv4.ip_forward = 0, which overrides kinstall's /etc/sysctl.d/99-kinstall.conf (1)",
+			"remove that line; to use another value, set it in `sysctls` in the preparation block"}},
 		{name: "the same once more", network: routes, host: fact.Host{Sysctls: sysctls("/etc/sysctl.d/99-sysctl.conf", "net.ipv4.ip_forward", "1")}},
 		{name: "fewer inotify instances after a boot", network: routes, host: fact.Host{Sysctls: sysctls("/etc/sysctl.d/60-kind.conf", "fs.inotify.max_user_instances", "512")}, want: []string{
-			"at boot, /etc/sysctl.d/60-kind.conf sets fs.inotify.max_user_instances = 512, later than kinstall's own /etc/sysctl.d/05-kinstall.conf sets at least 8192",
-			"remove that line; what is to be otherwise belongs into `sysctls` of the preparation block"}},
+			"at boot, /etc/sysctl.d/60-kind.conf sets fs.inotify.max_user_instances = 512, which overrides kinstall's /etc/sysctl.d/05-kinstall.conf (at least 8192)",
+			"remove that line; to use another value, set it in `sysctls` in the preparation block"}},
 		{name: "more of them", network: routes, host: fact.Host{Sysctls: sysctls("/etc/sysctl.d/60-kind.conf", "fs.inotify.max_user_instances", "16384")}},
 		{name: "fewer of them, undone by the file read after it", network: routes, host: fact.Host{Sysctls: append(
 			sysctls("/etc/sysctl.d/60-kind.conf", "fs.inotify.max_user_instances", "512"), fact.SysctlLine{File: "/etc/sysctl.d/70-more.conf", Key: "fs.inotify.max_user_instances", Value: "9000"})}},
@@ -139,7 +139,7 @@ func TestPreflightKernelModules(t *testing.T) {
 		{name: "nftables", network: routes, mode: component.ProxyNFTables, modules: map[string]fact.Value{"nf_tables": {}}, want: []string{
 			`the kernel 6.1.0 has no module nf_tables, which kube_proxy.mode = "nftables" needs`}},
 		{name: "policies", network: inventory.Network{Kind: inventory.NetworkRoutes, Policies: true}, modules: map[string]fact.Value{"ip_set": {}}, want: []string{
-			"the kernel 6.1.0 has no module ip_set, which policies = true in the block network needs"}},
+			"the kernel 6.1.0 has no module ip_set, which policies = true in the network block needs"}},
 		{name: "overlay", network: routes, modules: map[string]fact.Value{"overlay": {}}, want: []string{
 			"the kernel 6.1.0 has no module overlay, which the container runtime needs"}},
 	} {

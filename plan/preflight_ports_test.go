@@ -16,7 +16,7 @@ func TestPortUsedByExistingBalancer(t *testing.T) {
 	for _, tt := range []struct{ process, kind, hint string }{
 		{"haproxy", inventory.BalancerHAProxy, "grep -rnw 8443 /etc/haproxy"},
 		{"nginx", inventory.BalancerNginx, "grep -rnw 8443 /etc/nginx"},
-		{"apache2", inventory.BalancerNginx, "stop that program, or choose another `port` in the block load_balancer"},
+		{"apache2", inventory.BalancerNginx, "stop that program, or choose another `port` in the load_balancer block"},
 	} {
 		inv := load(t, "lab")
 		inv.LoadBalancer.Kind = tt.kind
@@ -53,11 +53,11 @@ func TestConflictingNginxDefaultSite(t *testing.T) {
 		want      string
 	}{
 		{"no problem", true, true, true, "inactive", nil, ""},
-		{"IPv6 is off", false, true, true, "failed", nil, "listens at [::]:80, and IPv6 is switched off"},
+		{"IPv6 is off", false, true, true, "failed", nil, "listens on [::]:80, and IPv6 is disabled"},
 		{"IPv6 is off, and nginx runs", false, true, true, "active", nil, ""},
 		{"IPv6 is off, no site", false, true, false, "failed", nil, ""},
 		{"IPv6 is off, no nginx", false, false, false, "inactive", nil, ""},
-		{"the port is taken", true, true, true, "inactive", map[int]string{80: "apache2"}, "listens at port 80, which is taken by apache2"},
+		{"the port is taken", true, true, true, "inactive", map[int]string{80: "apache2"}, "listens on port 80, which is taken by apache2"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inv := load(t, "lab")

@@ -11,7 +11,7 @@ import (
 
 func TestCheckSSH(t *testing.T) {
 	closed := []string{"10.0.0.1:2379", "10.0.0.1:6443"}
-	const what = "its sshd forwards no TCP connections, by which kinstall reaches etcd and the API"
+	const what = "its sshd does not allow TCP forwarding, which kinstall needs to reach etcd and the API server"
 	for _, tt := range []struct {
 		name  string
 		login SSHLogin

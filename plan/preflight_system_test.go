@@ -22,20 +22,20 @@ func TestPreflightDistributions(t *testing.T) {
 		want        []string
 	}{
 		{name: "tried", os: "debian", version: "12"},
-		{name: "not known", os: "alpine", version: "3.22", want: []string{`runs "alpine 3.22", which kinstall does not know`}},
-		{name: "untested", os: "ubuntu", version: "24.04", want: []string{`runs "ubuntu 24.04", which kinstall accepts and has not been tried on`}},
+		{name: "not known", os: "alpine", version: "3.22", want: []string{`runs "alpine 3.22", which kinstall does not support`}},
+		{name: "untested", os: "ubuntu", version: "24.04", want: []string{`runs "ubuntu 24.04", which kinstall accepts but has not been tested on`}},
 		{name: "untested and installed", os: "ubuntu", version: "24.04", edit: func(_ *inventory.Inventory, h *fact.Host) {
 			h.State.Resources = map[string]*fact.Record{"package:socat": {Digest: "installed"}}
 		}},
-		{name: "too old for containerd", os: "ubuntu", version: "20.04", want: []string{glibc, `runs "ubuntu 20.04", which kinstall accepts and has not been tried on`}},
+		{name: "too old for containerd", os: "ubuntu", version: "20.04", want: []string{glibc, `runs "ubuntu 20.04", which kinstall accepts but has not been tested on`}},
 		{name: "a static containerd", os: "debian", version: "11", edit: func(inv *inventory.Inventory, _ *fact.Host) {
 			inv.Artifacts.SHA256 = map[string]string{"containerd": strings.Repeat("a", 64)}
-		}, want: []string{`runs "debian 11", which kinstall accepts and has not been tried on`}},
+		}, want: []string{`runs "debian 11", which kinstall accepts but has not been tested on`}},
 		{name: "the same containerd runs there", os: "debian", version: "11", edit: func(_ *inventory.Inventory, h *fact.Host) {
 			h.State.Resources = map[string]*fact.Record{"artifact:containerd": {Version: "2.4.2"}}
 		}},
 		{name: "an older containerd", os: "debian", version: "11", edit: func(inv *inventory.Inventory, _ *fact.Host) { inv.Runtime.Version = "2.0.7" },
-			want: []string{`runs "debian 11", which kinstall accepts and has not been tried on`}},
+			want: []string{`runs "debian 11", which kinstall accepts but has not been tested on`}},
 	} {
 		inv := load(t, "lab")
 		inv.Runtime = inventory.Runtime{Kind: inventory.RuntimeContainerd, Version: "2.4.2"}

@@ -28,10 +28,10 @@ func TestPreflightPodNetworks(t *testing.T) {
 		{"routes, larger frames", inventory.Network{Kind: inventory.NetworkRoutes}, []string{"10.88.0.0/24"}, 9000, nil},
 		{"routes, nothing learnt", inventory.Network{Kind: inventory.NetworkRoutes}, nil, 0, nil},
 		{"routes through a router", inventory.Network{Kind: inventory.NetworkRoutes}, []string{"192.168.7.0/24", "10.88.0.14/31"}, 1500, []string{
-			"reaches shaolin (10.88.0.11), wudang (10.88.0.12), emei (10.88.0.13) through a router only; its own networks are 192.168.7.0/24, 10.88.0.14/31"}},
+			"reaches shaolin (10.88.0.11), wudang (10.88.0.12), emei (10.88.0.13) only through a router; its own networks are 192.168.7.0/24, 10.88.0.14/31"}},
 		{"VXLAN through a router", inventory.Network{Kind: inventory.NetworkFlannel, Backend: inventory.FlannelVXLAN, MTU: 1450}, []string{"10.88.0.14/31"}, 1500, nil},
 		{"host-gw through a router", inventory.Network{Kind: inventory.NetworkFlannel, Backend: inventory.FlannelHostGW}, []string{"10.88.0.12/30"}, 1500, []string{
-			"reaches shaolin (10.88.0.11) through a router only; its own networks are 10.88.0.12/30"}},
+			"reaches shaolin (10.88.0.11) only through a router; its own networks are 10.88.0.12/30"}},
 		{"OSPF through routers that speak it, too", inventory.Network{Kind: inventory.NetworkBird, Mode: inventory.BirdOSPF}, []string{"10.88.0.14/31"}, 1500, nil},
 		{"VXLAN in a smaller network", inventory.Network{Kind: inventory.NetworkFlannel, Backend: inventory.FlannelVXLAN, MTU: 1450}, []string{"10.88.0.0/24"}, 1460, []string{
 			"ens4 has an MTU of 1460, pods have 1450 and the network adds 50 bytes"}},
@@ -80,7 +80,7 @@ func TestPreflightOpenVSwitch(t *testing.T) {
 			`the kernel 6.1 has no module ip_gre, which network "openvswitch" with datapath = "kernel" and tunnel = "gre" needs: set ` + "`datapath = \"userspace\"`" + ` in the network block and give each host a tunnel_address, or boot a kernel that has the module`,
 			`the kernel 6.1 has no module openvswitch, which network "openvswitch" with datapath = "kernel" and tunnel = "gre" needs: set ` + "`datapath = \"userspace\"`" + ` in the network block and give each host a tunnel_address, or boot a kernel that has the module`}},
 		{name: "somebody else's bridge", network: kernel, modules: map[string]fact.Value{"openvswitch": there, "ip_gre": there}, br0: true, want: []string{
-			`has a bridge br0 already, which network "openvswitch" makes for itself: rename it; kinstall takes over nobody else's`}},
+			`already has a bridge br0, which network "openvswitch" needs to create: rename the bridge; kinstall does not take over bridges that it did not create`}},
 		{name: "somebody else's address", network: kernel, modules: map[string]fact.Value{"openvswitch": there, "ip_gre": there}, tunnel: "10.92.0.14/24", want: []string{
 			"does not have the tunnel_address 10.92.0.14: set it on the host, or correct the inventory"}},
 		{name: "userspace", network: userspace, modules: map[string]fact.Value{"tun": there}, tun: true, tunnel: "10.92.0.14/24"},
@@ -88,10 +88,10 @@ func TestPreflightOpenVSwitch(t *testing.T) {
 		{name: "no tunnels in userspace", network: userspace, modules: map[string]fact.Value{"tun": {}}, tunnel: "10.92.0.14/24", want: []string{
 			`the kernel 6.1 has no module tun, which network "openvswitch" with datapath = "userspace" and tunnel = "gre" needs: boot a kernel that has the module`}},
 		{name: "nothing there", network: userspace, modules: map[string]fact.Value{"tun": there}, tunnel: "10.92.0.14/24", without: true, want: []string{
-			`has no /dev/net/tun, which datapath = "userspace" needs: load the module tun; in a container, bind the device`,
-			`has no interface eth1, which datapath = "userspace" needs for its tunnels: set ` + "`interface`" + ` in the network block to one that carries nothing else`}},
+			`has no /dev/net/tun, which datapath = "userspace" needs: load the tun module; in a container, bind-mount the device`,
+			`has no interface eth1, which datapath = "userspace" needs for its tunnels: set ` + "`interface`" + ` in the network block to a dedicated interface`}},
 		{name: "an interface in use", network: userspace, modules: map[string]fact.Value{"tun": there}, tun: true, tunnel: "10.92.0.14/24", eth1: []string{"10.92.0.14/24"}, want: []string{
-			"eth1 has the address 10.92.0.14/24 and would be taken into a switch: choose an interface without an address, or take the address out of the host's own configuration; kinstall gives tunnel_address to the switch"}},
+			"eth1 has the address 10.92.0.14/24, but would be added to an Open vSwitch bridge: choose an interface without an address, or remove the address from the host's network configuration; kinstall assigns tunnel_address to the bridge"}},
 	} {
 		inv := load(t, "lab")
 		inv.Network = tt.network
@@ -137,7 +137,7 @@ func TestPreflightDualStack(t *testing.T) {
 		{"no second address", inventory.Network{Kind: inventory.NetworkRoutes}, []string{"10.88.0.14"}, []string{"10.88.0.0/24"}, []string{
 			"does not have the address fd00:27::14 (it has 10.88.0.14)"}},
 		{"a router for IPv6", inventory.Network{Kind: inventory.NetworkRoutes}, []string{"10.88.0.14", "fd00:27::14"}, []string{"10.88.0.0/24", "fd00:27::14/127"}, []string{
-			"reaches shaolin (fd00:27::11), wudang (fd00:27::12), emei (fd00:27::13) through a router only; its own networks are 10.88.0.0/24, fd00:27::14/127"}},
+			"reaches shaolin (fd00:27::11), wudang (fd00:27::12), emei (fd00:27::13) only through a router; its own networks are 10.88.0.0/24, fd00:27::14/127"}},
 		{"flannel on two interfaces", inventory.Network{Kind: inventory.NetworkFlannel, Backend: inventory.FlannelHostGW}, []string{"10.88.0.14 ens4", "fd00:27::14 ens5"}, nil, []string{
 			"has 10.88.0.14 on ens4 and fd00:27::14 on ens5"}},
 		{"routes on two interfaces", inventory.Network{Kind: inventory.NetworkRoutes}, []string{"10.88.0.14 ens4", "fd00:27::14 ens5"}, nil, nil},

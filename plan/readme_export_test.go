@@ -16,7 +16,7 @@ var Update = update
 // It is exported for package plan_test, which can import package render without a cycle.
 func SimulateChange(t *testing.T, installed, edited string) *Delta {
 	t.Helper()
-	ca := modelAuthority()
+	ca := modelCA()
 	compile := func(text string) *Plan {
 		inv, _, diags := inventory.Load("/inventories/inventory.hcl", inventory.Options{HomeDir: "/home/user", ReadFile: func(path string) ([]byte, error) {
 			if strings.HasSuffix(path, ".lock.hcl") {

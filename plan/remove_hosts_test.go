@@ -253,7 +253,7 @@ func TestHostRemovalChecks(t *testing.T) {
 		{name: "can't be reached", next: without(lab, "huashan"), edit: func(o *Observed) {
 			o.Leaving["huashan"] = Observation{Err: errors.New("huashan: connect: no route to host")}
 		},
-			want: []string{"huashan: left the inventory, and can't be reached at 10.88.0.14:22: connect: no route to host"}},
+			want: []string{"huashan: was removed from the inventory, but can't be reached at 10.88.0.14:22: connect: no route to host"}},
 		{name: "gone for good", next: without(lab, "huashan"), forget: []string{"huashan"}, edit: func(o *Observed) { o.Leaving = nil }},
 		{name: "renamed", next: func() *inventory.Inventory {
 			inv := without(lab, "huashan")
@@ -261,7 +261,7 @@ func TestHostRemovalChecks(t *testing.T) {
 			h.Name = "hengshan"
 			inv.Hosts = append(inv.Hosts, h)
 			return inv
-		}(), want: []string{"huashan: left the inventory, and hengshan is at its address 10.88.0.14: a host can't be renamed"}},
+		}(), want: []string{"huashan: was removed from the inventory, but hengshan has its address 10.88.0.14: a host can't be renamed"}},
 		{name: "one comes as one goes", next: func() *inventory.Inventory {
 			inv := without(lab, "huashan")
 			h, _ := lab.Host("huashan")
@@ -269,20 +269,20 @@ func TestHostRemovalChecks(t *testing.T) {
 			inv.Hosts = append(inv.Hosts, h)
 			return inv
 		}(), edit: func(o *Observed) { o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "hengshan"}, fact.Node{}) },
-			want: []string{"huashan: left the inventory, while hengshan would come: where pods are would change on all hosts before its own have gone"}},
+			want: []string{"huashan: was removed from the inventory, but the same apply adds hengshan: pod routes would change on all hosts before this node is drained"}},
 		{name: "the API is down", next: without(lab, "huashan"), edit: func(o *Observed) { o.Cluster = fact.NewSet(fact.Host{}) },
-			want: []string{"huashan: left the inventory, and its node can't be drained: the API server does not answer"}},
+			want: []string{"huashan: was removed from the inventory, but its node can't be drained: the API server does not answer"}},
 		{name: "bare pods", next: without(lab, "huashan"), edit: func(o *Observed) {
 			o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "huashan"}, fact.Node{Exists: true, Pods: []fact.NodePod{{Namespace: "default", Name: "by-hand", Bare: true}}})
-		}, want: []string{"huashan: can't be drained: no controller would make these pods again elsewhere: default/by-hand"}},
+		}, want: []string{"huashan: can't be drained: no controller would recreate these pods on another node: default/by-hand"}},
 		{name: "of another cluster by now", next: without(lab, "huashan"), edit: func(o *Observed) {
 			o.Leaving["huashan"] = Observation{Facts: fact.NewSet(fact.Host{State: fact.State{Cluster: "other"}})}
-		}, want: []string{`huashan: left the inventory, and belongs to the cluster "other" by now`}},
+		}, want: []string{`huashan: was removed from the inventory, but now belongs to the cluster "other"`}},
 		{name: "the endpoint's own host", next: func() *inventory.Inventory {
 			inv := without(lab, "huashan")
 			inv.Cluster.Endpoint.Host = "10.88.0.14"
 			return inv
-		}(), want: []string{"huashan: left the inventory, and cluster.endpoint leads to it (10.88.0.14:8443): all clients of the API would be cut off"}},
+		}(), want: []string{"huashan: was removed from the inventory, but cluster.endpoint points to it (10.88.0.14:8443): all API clients would lose access"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			next := compile(t, c.next).Forget(c.forget)
@@ -293,7 +293,7 @@ func TestHostRemovalChecks(t *testing.T) {
 			var got []string
 			for _, problem := range checkDepartures(next, observed, next.Departures(observed)) {
 				if problem.Hint == "" {
-					t.Errorf("no way out of: %s", problem.Summary)
+					t.Errorf("problem without a hint: %s", problem.Summary)
 				}
 				got = append(got, problem.Host+": "+problem.Summary)
 			}
@@ -352,7 +352,7 @@ func TestHostRemovalDuringUpgrade(t *testing.T) {
 		d.network = network
 		w := living(t, loadDraft(t, d))
 		d.minor, d.kubernetes, d.workers = 36, 3, 1
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 		delta := p.Diff(w.observe(p))
 		for _, problem := range delta.Problems {
 			t.Errorf("problem on %s: %s", problem.Host, problem.Summary)

@@ -90,7 +90,7 @@ func TestResetKeepsTheQuorum(t *testing.T) {
 		o.Hosts["emei"] = Observation{Err: errors.New("no route to host")}
 	}, "wudang")
 	for _, problem := range delta.Problems {
-		if strings.Contains(problem.Summary, "can't leave etcd") {
+		if strings.Contains(problem.Summary, "can't be removed from etcd") {
 			return
 		}
 	}

@@ -15,12 +15,12 @@ func secretboxKey(name string) resource.StorageKey {
 }
 
 // withTwoKeys is a pki directory with the encryption keys "one" and "two".
-func withTwoKeys(t *testing.T) keyAuthorities {
-	return keyAuthorities{newAuthority(t), map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "of one", Length: 32}, "two": {Fingerprint: "of two", Length: 32}}}
+func withTwoKeys(t *testing.T) casWithKeys {
+	return casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "of one", Length: 32}, "two": {Fingerprint: "of two", Length: 32}}}
 }
 
 // backupOf returns a backup of a plan's cluster, with its contents modified by edit.
-func backupOf(p *Plan, a authority, edit func(*resource.SnapshotContents)) resource.Snapshot {
+func backupOf(p *Plan, a testCA, edit func(*resource.SnapshotContents)) resource.Snapshot {
 	s := backup
 	s.Path = "old.backup"
 	s.Contents = &resource.SnapshotContents{
@@ -102,7 +102,7 @@ func TestRestoreChecksEncryptionKeys(t *testing.T) {
 			if test.hosts != "new" {
 				observed = encryptedBy(t, a, encrypting(t, a, test.hosts), p, fact.Stored{})
 			}
-			d := p.Restore(backupOf(p, a.authority, func(c *resource.SnapshotContents) { c.Keys = resource.Keyring{"secrets": {test.backup}} })).Diff(observed)
+			d := p.Restore(backupOf(p, a.testCA, func(c *resource.SnapshotContents) { c.Keys = resource.Keyring{"secrets": {test.backup}} })).Diff(observed)
 			expectSaid(t, d.Problems, test.refusal)
 			expectSaid(t, d.Problems, test.advice)
 			if rewrites := slices.Contains(ordered(t, d), rewriteStep); rewrites != test.rewrites {
@@ -165,7 +165,7 @@ func TestPlanFindsUnreadableObjects(t *testing.T) {
 
 func TestRestoreChecksCAsAndVersions(t *testing.T) {
 	type contents = resource.SnapshotContents
-	a, retired := modelAuthority(), newAuthority(t)
+	a, retired := modelCA(), newTestCA(t)
 	inv := loadDraft(t, draft{masters: 1, workers: 1, runtime: "containerd", network: `"routes" {}`, minor: 35, kubernetes: 2, etcd: 7})
 	p := compileWith(t, inv, a)
 	w := living(t, inv)

@@ -49,7 +49,7 @@ func tellRevision(t *testing.T, observed Observed) {
 // No etcd member stops until all members have the restored data ready. No member starts until all
 // have stopped. An interrupted restore resumes.
 func TestRestoreRunningCluster(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
 	p := old.Restore(backup)
 	observed := becomes(t, a, old, old)
@@ -63,7 +63,7 @@ func TestRestoreRunningCluster(t *testing.T) {
 		t.Errorf("members take turns: %v", d.Turns)
 	}
 	for _, item := range d.Items { // the API's current answers don't apply after the restore
-		if item.Change.Action == resource.Deferred && item.Change.Reasons[0].Text != "the cluster will have what the backup has" {
+		if item.Change.Action == resource.Deferred && item.Change.Reasons[0].Text != "the cluster's objects will be those of the backup" {
 			t.Errorf("%s is known after apply: %v", item.Step.ID(), item.Change.Reasons)
 		}
 	}
@@ -115,7 +115,7 @@ func TestRestoreRunningCluster(t *testing.T) {
 
 // All members get the same revision bump, which exceeds any revision that a client may have seen.
 func TestRestoredRevisions(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
 	bumps := func(s resource.Snapshot, observed Observed) map[string]int64 {
 		all := map[string]int64{}
@@ -169,7 +169,7 @@ func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	w := living(t, inv)
 	w.hosts["master-2"].processes[layout.SchedulerPod].running = false
 	w.hosts["master-1"].processes[layout.SchedulerPod].unhealthy = true
-	p := compileWith(t, inv, modelAuthority()).Restore(backup)
+	p := compileWith(t, inv, modelCA()).Restore(backup)
 	observed := w.observe(p)
 	tellRevision(t, observed)
 	d := p.Diff(observed)
@@ -184,7 +184,7 @@ func TestRestoreRestartsTheControlPlane(t *testing.T) {
 			}
 			name := strings.TrimSuffix(path.Base(item.Step.Resource.ID().Name()), ".yaml")
 			restarted[name] = append(restarted[name], item.Step.Host)
-			if want := "restart: it has newer versions of objects in memory than etcd will have, and would go by them"; len(item.Change.Reasons) != 1 || item.Change.Reasons[0].Text != want {
+			if want := "restart: its cache has newer object versions than the restored etcd, and it would keep using them"; len(item.Change.Reasons) != 1 || item.Change.Reasons[0].Text != want {
 				t.Errorf("%s: %v, want %s", item.Step.ID(), item.Change.Reasons, want)
 			}
 		}
@@ -208,7 +208,7 @@ func TestRestoreRestartsTheControlPlane(t *testing.T) {
 
 // A restore works when no member answers, and on fresh machines.
 func TestRestoreWithoutAnyMember(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
 	p := old.Restore(backup)
 	lost := becomes(t, a, old, old)
@@ -258,7 +258,7 @@ func TestRestoreKeepsThePhases(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			next := first
 			change(&next)
-			p := compileWith(t, loadDraft(t, next), modelAuthority())
+			p := compileWith(t, loadDraft(t, next), modelCA())
 			d := p.Restore(backup).Diff(w.observe(p))
 			if len(d.Problems) > 0 {
 				t.Fatalf("problems: %v", d.Problems)
@@ -266,7 +266,7 @@ func TestRestoreKeepsThePhases(t *testing.T) {
 			ordered(t, d)
 			keepsPhases(t, d, d.Graph())
 			if got := len(restored(d, resource.KindEtcdRestore)); got != len(p.Inventory.With(inventory.RoleEtcd)) {
-				t.Errorf("%d members begin anew", got)
+				t.Errorf("%d members are restored", got)
 			}
 		})
 	}
@@ -282,7 +282,7 @@ func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	}
 	next := first
 	next.masters = 1
-	p := compileWith(t, loadDraft(t, next), modelAuthority())
+	p := compileWith(t, loadDraft(t, next), modelCA())
 	if d := p.Forget(lost).Diff(w.observe(p)); len(d.Problems) == 0 {
 		t.Error("an apply would do without a quorum")
 	}

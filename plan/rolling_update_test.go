@@ -86,7 +86,7 @@ func TestRollingUpdateOfServingCertificate(t *testing.T) {
 // left to write. The file is recorded if the health check passes, and rolled back if the check
 // fails.
 func TestRollingUpdateIncludesFilesOfInterruptedApply(t *testing.T) {
-	inv, a := load(t, "lab"), newAuthority(t)
+	inv, a := load(t, "lab"), newTestCA(t)
 	p := compileWith(t, inv, a)
 	observed := installed(t, p, a)
 	config := resource.File{Path: layout.KubeletConfig}
@@ -125,7 +125,7 @@ func TestRollingUpdateOfCrashedStaticPod(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
 	w.hosts["master-2"].processes[layout.SchedulerPod].running = false
-	p := compileWith(t, inv, modelAuthority())
+	p := compileWith(t, inv, modelCA())
 	pod := resource.StaticPod{Path: "/etc/kubernetes/manifests/kube-scheduler.yaml"}.ID()
 	for served, kept := range map[string]int{"": 0, "the one before": 1} {
 		observed := w.observe(p)

@@ -79,7 +79,7 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 // Nodes are not Ready until the user installs a CNI plugin.
 func TestExternalNetworkInstallationWaitsForNoNode(t *testing.T) {
 	p := settingsPlan(t, edits{`"routes"`, `"external"`})
-	for _, item := range p.Diff(newWorld(t, modelAuthority()).observe(p)).Items {
+	for _, item := range p.Diff(newWorld(t, modelCA()).observe(p)).Items {
 		if r := item.Step.Rollout; r != nil && slices.Contains(r.After, component.NodeReady(item.Step.Host)) {
 			t.Errorf("%s waits for its node", item.Step.ID())
 		}

@@ -82,7 +82,7 @@ func TestPreflightIPVS(t *testing.T) {
 func TestPreflightRuntime(t *testing.T) {
 	inv := load(t, "docker")
 	for unit, want := range map[string][]string{
-		"unit:containerd.service": {`its containers run in containerd, and the inventory says runtime "docker"`},
+		"unit:containerd.service": {`its containers run in containerd, but the inventory specifies runtime "docker"`},
 		"unit:docker.service":     nil,
 		"unit:etcd.service":       nil,
 	} {
@@ -102,10 +102,10 @@ func TestPreflightDockerSource(t *testing.T) {
 		want          []string
 	}{
 		{name: "a package beside the release", version: "28.5.1", packages: []string{"docker.io"}, want: []string{
-			"has the package docker.io, and the inventory says Docker 28.5.1 from its release"}},
+			"has the package docker.io, but the inventory specifies the Docker release 28.5.1"}},
 		{name: "the release", version: "28.5.1", state: "artifact:docker"},
 		{name: "the release, no more wanted", state: "artifact:docker", want: []string{
-			`its Docker comes from a release, and the inventory says package "docker.io"`}},
+			`its Docker was installed from a release, but the inventory specifies package "docker.io"`}},
 		{name: "the package", packages: []string{"docker.io"}},
 	} {
 		inv := load(t, "docker")

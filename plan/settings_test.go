@@ -63,7 +63,7 @@ func settingsPlan(t *testing.T, e edits) *Plan {
 	if tokens := component.StaticTokens(inv); tokens != "" {
 		files[tokens] = []byte("0123456789abcdef0123456789abcdef,anna,1\n")
 	}
-	p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, modelAuthority(), files)
+	p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, modelCA(), files)
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
@@ -83,7 +83,7 @@ type settingCase struct {
 }
 
 func (c settingCase) delta(t *testing.T) *Delta {
-	w := newWorld(t, modelAuthority())
+	w := newWorld(t, modelCA())
 	w.install(settingsPlan(t, c.before))
 	if c.hosts != nil {
 		c.hosts(w)
@@ -341,7 +341,7 @@ func TestEveryChangeRuleIsEnforced(t *testing.T) {
 func TestUnchangedSettings(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {
-			w, p := living(t, inv), compileWith(t, inv, modelAuthority())
+			w, p := living(t, inv), compileWith(t, inv, modelCA())
 			if d := p.Diff(w.observe(p)); len(d.Disruptions) > 0 || slices.ContainsFunc(d.Problems, func(p Problem) bool { return strings.Contains(p.Summary, "can't change") }) {
 				t.Errorf("problems %v, disruptions %v", d.Problems, d.Disruptions)
 			}

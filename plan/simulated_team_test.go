@@ -32,7 +32,7 @@ func TestSimulatedTeam(t *testing.T) {
 	unlessSaid(t, "rapid.checks", "15")
 	outcomes := map[string]int{}
 	rapid.Check(t, func(rt *rapid.T) {
-		m := &team{t: rt, tb: t, w: newWorld(t, authority{}), masters: rapid.SampledFrom([]int{1, 3}).Draw(rt, "control-plane nodes"), retired: map[string]bool{}, outcomes: outcomes}
+		m := &team{t: rt, tb: t, w: newWorld(t, testCA{}), masters: rapid.SampledFrom([]int{1, 3}).Draw(rt, "control-plane nodes"), retired: map[string]bool{}, outcomes: outcomes}
 		m.w.clock, m.w.intercept = time.Now(), m.carryOut
 		m.dirs = [2]*workstation{{pki: filepath.Join(t.TempDir(), "pki")}, {pki: filepath.Join(t.TempDir(), "pki")}}
 		if !m.run("apply", m.dirs[0], m.compile(m.dirs[0], ""), false) {

@@ -27,11 +27,11 @@ const badLevel = "no-such-level"
 // files that they loaded at startup, and the hosts' state files. It knows nothing about the
 // invariants that the tests check.
 type world struct {
-	tb        testing.TB
-	authority authority
-	clock     time.Time
-	hosts     map[string]*simHost
-	nodes     map[string]fact.Node
+	tb     testing.TB
+	testCA testCA
+	clock  time.Time
+	hosts  map[string]*simHost
+	nodes  map[string]fact.Node
 	// registered are the nodes that have registered with the API.
 	registered map[string]bool
 	objects    map[string]string // manifests by key
@@ -93,9 +93,9 @@ func (p *simProcess) identity() string {
 	return fmt.Sprint("start ", p.starts)
 }
 
-func newWorld(tb testing.TB, a authority) *world {
+func newWorld(tb testing.TB, a testCA) *world {
 	return &world{
-		tb: tb, authority: a, clock: benchTime, hosts: map[string]*simHost{}, nodes: map[string]fact.Node{}, registered: map[string]bool{}, objects: map[string]string{}, keys: map[string]string{},
+		tb: tb, testCA: a, clock: benchTime, hosts: map[string]*simHost{}, nodes: map[string]fact.Node{}, registered: map[string]bool{}, objects: map[string]string{}, keys: map[string]string{},
 	}
 }
 
@@ -564,21 +564,21 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 	case resource.Block:
 		w.write(host, r.Path, []byte(change.Text.After), resource.Ownership{Mode: 0o644})
 	case resource.AuthorityFile:
-		return fact.Record{Digest: fmt.Sprintf("%04o root:root", r.Own().Mode), Files: map[string]string{r.Path: w.write(host, r.Path, w.authority.text, r.Own())}}
+		return fact.Record{Digest: fmt.Sprintf("%04o root:root", r.Own().Mode), Files: map[string]string{r.Path: w.write(host, r.Path, w.testCA.text, r.Own())}}
 	case resource.Certificate:
-		content := w.authority.issue(w.tb, r)
+		content := w.testCA.issue(w.tb, r)
 		key := w.write(host, r.KeyPath, append([]byte("key of "), content...), r.KeyOwn())
 		return fact.Record{Digest: fmt.Sprintf("%04o root:root", r.KeyOwn().Mode), Files: map[string]string{r.Path: w.write(host, r.Path, content, r.Own()), r.KeyPath: key}}
 	case resource.ServingCertificate:
 		c := r.Certificate.Wanted
-		return know(fact.KindCertificates, c.Path, fact.Certificates{Exists: true, Link: true, PEM: w.authority.issue(w.tb, c)})
+		return know(fact.KindCertificates, c.Path, fact.Certificates{Exists: true, Link: true, PEM: w.testCA.issue(w.tb, c)})
 	case resource.RotatedCertificate:
 		if r.Requested && change.Evidence == "" {
 			return change.Record
 		}
 		content := h.files[r.Takes.Path].Content
 		if change.Evidence == "" { // the kubelet obtains the certificate at startup
-			content = w.authority.issue(w.tb, r.Wanted)
+			content = w.testCA.issue(w.tb, r.Wanted)
 		}
 		return know(fact.KindCertificates, r.Wanted.Path, fact.Certificates{Exists: true, Link: true, PEM: content})
 	case resource.Artifact:

@@ -147,7 +147,7 @@ func drawDraft(t *rapid.T) draft {
 func (d *draft) drawBalancer(t *rapid.T) {
 	d.balancers = rapid.IntRange(0, min(3, d.masters)).Draw(t, "balancers")
 	if d.balancers > 0 {
-		d.vip = rapid.Bool().Draw(t, "a shared address")
+		d.vip = rapid.Bool().Draw(t, "a VIP")
 		d.balancer = rapid.SampledFrom([]string{inventory.BalancerHAProxy, inventory.BalancerNginx}).Draw(t, "kind of balancer")
 	}
 }
@@ -214,7 +214,7 @@ func loadDraft(tb testing.TB, d draft) *inventory.Inventory {
 	return inv
 }
 
-var modelAuthority = sync.OnceValue(func() authority { return newAuthority(&testing.T{}) })
+var modelCA = sync.OnceValue(func() testCA { return newTestCA(&testing.T{}) })
 
 // changes lists a delta's changes, except those on the local machine.
 func changes(d *Delta) []string {
@@ -231,7 +231,8 @@ func changes(d *Delta) []string {
 func (w *world) diff(t *rapid.T, p *Plan) *Delta {
 	delta := p.Diff(w.observe(p))
 	for _, problem := range delta.Problems {
-		if !strings.HasPrefix(problem.Summary, "left the inventory, and") || w.whole(p.Inventory) {
+		blocked := strings.HasPrefix(problem.Summary, "was removed from the inventory, but") && !strings.Contains(problem.Summary, "the same apply adds")
+		if !blocked || w.whole(p.Inventory) {
 			t.Fatalf("problems: %v", delta.Problems)
 		}
 	}
@@ -289,7 +290,7 @@ func unlessSaid(t *testing.T, name, value string) {
 func TestSimulation(t *testing.T) {
 	seeded(t)
 	rapid.Check(t, func(rt *rapid.T) {
-		a := modelAuthority()
+		a := modelCA()
 		first := drawDraft(rt)
 		w := newWorld(t, a)
 		p := compileWith(t, loadDraft(t, first), a)
@@ -344,7 +345,7 @@ func TestSimulatedExamples(t *testing.T) {
 	// Each rapid check tests one step order on many hosts, so a few checks are enough for routine
 	// runs.
 	unlessSaid(t, "rapid.checks", "5")
-	a := modelAuthority()
+	a := modelCA()
 	for _, pattern := range []string{"../inventories/*.hcl", "../inventories/*/*.hcl"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
@@ -373,7 +374,7 @@ func TestSimulatedExamples(t *testing.T) {
 // The next run finishes an installation that was interrupted at any point.
 func TestSimulatedInterruptions(t *testing.T) {
 	seeded(t)
-	a := modelAuthority()
+	a := modelCA()
 	for _, engine := range []string{"containerd", "docker"} {
 		d := draft{masters: 1, workers: 1, runtime: engine, network: "\"routes\" {}", balancers: 1}
 		p := compileWith(t, loadDraft(t, d), a)
@@ -585,7 +586,7 @@ func (r *simRun) promises() {
 			id := item.Step.Resource.ID()
 			now, _ := r.w.host(n.host()).state.Record(string(id))
 			if !now.Equal(r.begin[item.Step.ID()]) && !r.seen[n.item().Step.ID()] {
-				r.fatalf("%s is recorded, and %s was not seen to work with it", item.Step.ID(), n.name())
+				r.fatalf("%s is recorded, and %s has not passed its health check with it", item.Step.ID(), n.name())
 			}
 		}
 		name := processName(n.item())
@@ -602,11 +603,11 @@ func (r *simRun) promises() {
 		if program := programOf(g); !r.proven[program] {
 			most = 1
 			if unproven[program] += away[g.Name]; unproven[program] > 1 && len(r.broken) == 0 {
-				r.fatalf("%d members of %s are away, and none was seen to work", unproven[program], program)
+				r.fatalf("%d members of %s are down, and none has passed its health check", unproven[program], program)
 			}
 		}
 		if away[g.Name] > most && len(r.broken) == 0 {
-			r.fatalf("%d members of %s are away, %d may be", away[g.Name], g.Name, most)
+			r.fatalf("%d members of %s are down, %d may be", away[g.Name], g.Name, most)
 		}
 	}
 }
@@ -666,7 +667,7 @@ func TestProxyIsRolledBack(t *testing.T) {
 	seeded(t)
 	unlessSaid(t, "rapid.checks", "2")
 	for _, runtime := range []string{"containerd", "docker"} {
-		a, d := modelAuthority(), draft{masters: 1, runtime: runtime, network: `"routes" {}`}
+		a, d := modelCA(), draft{masters: 1, runtime: runtime, network: `"routes" {}`}
 		before := compileWith(t, loadDraft(t, d), a)
 		d.proxy = "http://proxy.example.com:3128"
 		after := compileWith(t, loadDraft(t, d), a)

@@ -20,8 +20,8 @@ import (
 // simulatedCluster returns an installed cluster with three control-plane nodes and two workers.
 func simulatedCluster(t *testing.T, rt *rapid.T) (*world, draft) {
 	d := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1, args: map[string]string{}, labels: map[int]string{}}
-	w := newWorld(t, modelAuthority())
-	p := compileWith(t, loadDraft(t, d), modelAuthority())
+	w := newWorld(t, modelCA())
+	p := compileWith(t, loadDraft(t, d), modelCA())
 	r := newSimRun(rt, w, w.diff(rt, p))
 	r.sorted = true
 	r.execute()
@@ -64,10 +64,10 @@ func TestSkipUnreachableWorker(t *testing.T) {
 		w.powerCut("worker-0")
 		d.args, d.labels = map[string]string{"etcd": "2", "api_server": "3", "kubelet": "2"}, map[int]string{0: "north", 1: "south"}
 		d.kubernetes++
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 
 		if plain := p.Diff(w.observe(p)); !plain.Blocked() {
-			rt.Fatal("without being asked to, the plan goes on without a host that can't be reached")
+			rt.Fatal("the plan skips an unreachable host without -skip-unreachable")
 		} else if !slices.ContainsFunc(plain.Graph(), func(n Node) bool { return n.Blocked }) {
 			rt.Fatal("nothing waits for worker-0: the story shows nothing")
 		}
@@ -120,7 +120,7 @@ func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("master-1")
 		d.args, d.labels = map[string]string{"etcd": "2", "api_server": "3"}, map[int]string{1: "south"}
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		if len(delta.Problems) > 0 {
 			rt.Fatalf("problems: %v", delta.Problems)
@@ -131,7 +131,7 @@ func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 		}
 		for _, host := range []string{"master-0", "master-2"} {
 			for _, id := range []string{"/unit:etcd.service", "/staticpod:/etc/kubernetes/manifests/kube-apiserver.yaml"} {
-				if reason := later[StepID(host+id)]; reason != "the others might not do without it: master-1 can't be asked" {
+				if reason := later[StepID(host+id)]; reason != "the other members may be unable to take over: master-1 can't be reached" {
 					rt.Errorf("%s%s: left for later because of %q", host, id, reason)
 				}
 			}
@@ -163,7 +163,7 @@ func TestSkipDoesNotRecordPostponedMembers(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.args = map[string]string{"etcd": "2"}
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 		for _, s := range p.Steps {
 			// Simulate an apply that was killed between writing the file and starting etcd.
 			if f, ok := s.Resource.(resource.File); ok && s.ID() == "master-0/file:/etc/etcd/etcd.env" {
@@ -173,7 +173,7 @@ func TestSkipDoesNotRecordPostponedMembers(t *testing.T) {
 		if turns := p.Diff(w.observe(p)).Turns; !slices.ContainsFunc(turns, func(turn Turn) bool {
 			return turn.Step == "master-0/unit:etcd.service" && slices.Contains(turn.Parts, "master-0/file:/etc/etcd/etcd.env")
 		}) {
-			rt.Fatal("the file is no part of a turn: the story shows nothing")
+			rt.Fatal("the file is not part of a rolling update, so the test proves nothing")
 		}
 		w.powerCut("master-1")
 		delta := p.SkipUnreachable().Diff(w.observe(p))
@@ -195,7 +195,7 @@ func TestSkipControlPlaneNodeDuringUpgrade(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		d.kubernetes++
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 		// Only the workers and one control-plane node remain to be upgraded.
 		limited := p.Limit([]string{"master-0", "master-2"})
 		for range 3 {
@@ -222,7 +222,7 @@ func TestSkipPostponesDeletions(t *testing.T) {
 		w, d := simulatedCluster(t, rt)
 		d.balancers = 0
 		w.powerCut("worker-0")
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		for _, item := range delta.Items {
 			if item.Change.Action == resource.Delete {
@@ -232,7 +232,7 @@ func TestSkipPostponesDeletions(t *testing.T) {
 		if !slices.ContainsFunc(delta.Later, func(l Postponed) bool {
 			return l.Item.Step.ID() == "master-0/unit:nginx.service" && l.Reason == "worker-0 may still use it"
 		}) {
-			rt.Errorf("the load balancer is not among what is left for later: %v", delta.Later)
+			rt.Errorf("the load balancer is not among the deferred steps: %v", delta.Later)
 		}
 	})
 }
@@ -243,7 +243,7 @@ func TestSkipPostponesCAChanges(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
 		w.powerCut("worker-0")
-		p := compileWith(t, loadDraft(t, d), newAuthority(t))
+		p := compileWith(t, loadDraft(t, d), newTestCA(t))
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		for _, item := range delta.Items {
 			switch item.Step.Resource.(type) {
@@ -254,12 +254,12 @@ func TestSkipPostponesCAChanges(t *testing.T) {
 			}
 		}
 		if !slices.ContainsFunc(delta.Later, func(l Postponed) bool {
-			return l.Item.Step.ID() == "worker-1/authorityfile:"+layout.CAFile && l.Reason == "another authority would cut off worker-0"
+			return l.Item.Step.ID() == "worker-1/authorityfile:"+layout.CAFile && l.Reason == "replacing the CA would disconnect worker-0"
 		}) {
-			rt.Errorf("the authority's certificate is not among what is left for later: %v", delta.Later)
+			rt.Errorf("the CA certificate is not among the deferred steps: %v", delta.Later)
 		}
 
-		same := compileWith(t, loadDraft(t, d), modelAuthority())
+		same := compileWith(t, loadDraft(t, d), modelCA())
 		delete(w.host("worker-1").files, layout.CAFile)
 		if got := changedHosts(same.SkipUnreachable().Diff(w.observe(same))); !slices.Equal(got, []string{"worker-1"}) {
 			rt.Errorf("changed where a host lost its copy: %v", got)
@@ -272,13 +272,13 @@ func TestSkipPostponesCAChanges(t *testing.T) {
 func TestSkipSimulation(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		first := drawDraft(rt)
-		w := newWorld(t, modelAuthority())
-		p := compileWith(t, loadDraft(t, first), modelAuthority())
+		w := newWorld(t, modelCA())
+		p := compileWith(t, loadDraft(t, first), modelCA())
 		r := newSimRun(rt, w, w.diff(rt, p))
 		r.sorted = true
 		r.execute()
 		second := first.mutate(rt)
-		p = compileWith(t, loadDraft(t, second), modelAuthority())
+		p = compileWith(t, loadDraft(t, second), modelCA())
 		down := rapid.SampledFrom(p.Hosts()).Draw(rt, "down")
 		w.host(down) // a new host may be down too
 		w.powerCut(down)
@@ -307,12 +307,12 @@ func TestSkipSimulation(t *testing.T) {
 func TestSkipBootstrapsNoSecondEtcd(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 1, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7}
-		w := newWorld(t, modelAuthority())
-		w.converge(rt, compileWith(t, loadDraft(t, d), modelAuthority()), "")
+		w := newWorld(t, modelCA())
+		w.converge(rt, compileWith(t, loadDraft(t, d), modelCA()), "")
 		w.powerCut("master-0")
 		d.members = []string{"worker-0", "master-0", "worker-1"}
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
-		const want = "etcd does not answer, and master-0 can't be asked: if its data is there, worker-0 and worker-1 would found another etcd beside it"
+		p := compileWith(t, loadDraft(t, d), modelCA())
+		const want = "etcd does not answer, and master-0 can't be reached: if etcd's data is there, worker-0 and worker-1 would create a second etcd cluster"
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		if !slices.ContainsFunc(delta.Problems, func(p Problem) bool { return p.Summary == want }) {
 			rt.Errorf("problems: %v", delta.Problems)
@@ -325,8 +325,8 @@ func TestSkipBootstrapsNoSecondEtcd(t *testing.T) {
 func TestSkipDuringFirstInstallation(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1}
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
-		w := newWorld(t, modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
+		w := newWorld(t, modelCA())
 		w.powerCut("master-2")
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		if len(delta.Problems) > 0 {
@@ -368,8 +368,8 @@ func TestSkipDuringFirstInstallation(t *testing.T) {
 func TestSkipUnreachableLoadBalancer(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		d := draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", kubernetes: 2, etcd: 7, balancers: 1}
-		p := compileWith(t, loadDraft(t, d), modelAuthority())
-		w := newWorld(t, modelAuthority())
+		p := compileWith(t, loadDraft(t, d), modelCA())
+		w := newWorld(t, modelCA())
 		w.powerCut("master-0")
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		later := map[StepID]string{}
@@ -392,7 +392,7 @@ func TestSkipRequiresMajority(t *testing.T) {
 		{"", ""},
 		{"wudang", ""},
 		{"huashan", ""},
-		{"wudang emei", "1 of 3 members of etcd can be reached, 2 are needed for a quorum; bring back wudang or emei first; -skip-unreachable does not go on without them"},
+		{"wudang emei", "1 of 3 etcd members can be reached, 2 are needed for a quorum; make wudang or emei reachable first; -skip-unreachable can't continue without them"},
 	} {
 		p := compile(t, load(t, "lab"))
 		observed := Observed{Hosts: map[string]Observation{}}
@@ -424,7 +424,7 @@ func TestSkipRequiresControlPlaneWithSeparateEtcd(t *testing.T) {
 		}
 	}
 	problems := p.SkipUnreachable().Diff(observed).Problems
-	if len(problems) != 1 || !strings.HasPrefix(problems[0].Summary, "0 of 2 masters can be reached, 1 are needed") {
+	if len(problems) != 1 || !strings.HasPrefix(problems[0].Summary, "0 of 2 control-plane nodes can be reached, 1 are needed") {
 		t.Errorf("problems: %v", problems)
 	}
 }

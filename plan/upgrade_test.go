@@ -35,8 +35,8 @@ func (w *world) install(p *Plan) {
 // living returns a running simulated cluster that was installed from an inventory.
 func living(t *testing.T, inv *inventory.Inventory) *world {
 	t.Helper()
-	w := newWorld(t, modelAuthority())
-	w.install(compileWith(t, inv, modelAuthority()))
+	w := newWorld(t, modelCA())
+	w.install(compileWith(t, inv, modelCA()))
 	return w
 }
 
@@ -66,7 +66,7 @@ func TestUpgradeOrder(t *testing.T) {
 		}
 		before[host+" "+name] = p.version
 	}
-	next := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
+	next := compileWith(t, loadDraft(t, upgradable(36, 3)), modelCA())
 	w.install(next)
 	golden(t, "testdata/upgrade/order.txt", []byte(got.String()))
 	if left := changes(next.Diff(w.observe(next))); len(left) > 0 {
@@ -87,7 +87,7 @@ func TestUpgradeEdges(t *testing.T) {
 			inv.Cluster.Version = "1.35.4"
 			w := living(t, inv)
 			inv.Cluster.Version = target
-			p := compileWith(t, inv, modelAuthority())
+			p := compileWith(t, inv, modelCA())
 			delta := p.Diff(w.observe(p))
 			for _, problem := range delta.Problems {
 				t.Errorf("problem on %s: %s", problem.Host, problem.Summary)
@@ -288,7 +288,7 @@ func TestUpgradeProblems(t *testing.T) {
 		if c.found != nil {
 			c.found(w)
 		}
-		p := compileWith(t, loadDraft(t, c.to), modelAuthority()).Limit(c.limit)
+		p := compileWith(t, loadDraft(t, c.to), modelCA()).Limit(c.limit)
 		delta := p.Diff(w.observe(p))
 		fmt.Fprintf(&got, "# %s\n", c.name)
 		if delta.Upgrade == nil {
@@ -337,7 +337,7 @@ func TestFailedUpgradeIsRolledBack(t *testing.T) {
 			first := w.host("master-0")
 			file := first.files[c.file].SHA256
 			first.processes[c.process].only = first.processes[c.process].loaded
-			p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
+			p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelCA())
 			r := newSimRun(nil, w, p.Diff(w.observe(p)))
 			r.sorted = true
 			r.execute()
@@ -371,10 +371,10 @@ func TestFailedUpgradeIsRolledBack(t *testing.T) {
 func TestUpgradeInterrupted(t *testing.T) {
 	seeded(t)
 	from, to := upgradable(35, 4), upgradable(36, 3)
-	p := compileWith(t, loadDraft(t, to), modelAuthority())
-	first := compileWith(t, loadDraft(t, from), modelAuthority())
+	p := compileWith(t, loadDraft(t, to), modelCA())
+	first := compileWith(t, loadDraft(t, from), modelCA())
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newWorld(t, modelAuthority())
+		w := newWorld(t, modelCA())
 		w.install(first)
 		for range rapid.IntRange(1, 3).Draw(rt, "kills") {
 			r := newSimRun(rt, w, w.diff(rt, p))
@@ -429,7 +429,7 @@ func TestUpgradeOfKubelets(t *testing.T) {
 	var got strings.Builder
 	for _, from := range []draft{upgradable(35, 4), upgradable(36, 1)} {
 		w := living(t, loadDraft(t, from))
-		p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
+		p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelCA())
 		delta := p.Diff(w.observe(p))
 		fmt.Fprintf(&got, "# %s\n", delta.Upgrade.Title())
 		for _, item := range delta.Items {
@@ -454,7 +454,7 @@ func TestUpgradeOfKubelets(t *testing.T) {
 // drained and updated.
 func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
-	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelAuthority())
+	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelCA())
 	unit, pod := NewStepID("master-0", layout.UnitID(layout.NginxUnit)), resource.StaticPod{Path: layout.ManifestPath(layout.APIServerPod)}.ID()
 	var upstream resource.File
 	for _, s := range p.Steps {

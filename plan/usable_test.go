@@ -77,32 +77,32 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		{name: "another network's configuration", found: pod(func(p *fact.ClusterPod) {
 			p.Address, p.Trouble = "", `plugin type="calico" failed (add): failed to find plugin "calico" in path [/opt/cni/bin]`
 		}), want: "node " + first + `: pods don't start there: plugin type="calico" failed (add): failed to find plugin "calico" in path [/opt/cni/bin]`, hint: "/etc/cni/net.d"},
-		{name: "no pod", found: pod(func(p *fact.ClusterPod) { p.Node = "" }), want: "node " + first + ": no pod is started there: kube-system/network-check has none on it"},
+		{name: "no pod", found: pod(func(p *fact.ClusterPod) { p.Node = "" }), want: "node " + first + ": no pod starts there: kube-system/network-check has no pod on this node"},
 		{name: "pressure", found: node(fact.Node{Exists: true, Ready: true, Pressure: []string{"DiskPressure: kubelet has disk pressure"}}),
 			want: "node " + first + ": DiskPressure: kubelet has disk pressure", hint: "df"},
 		{name: "not ready", found: node(fact.Node{Exists: true, Message: "x"}), want: "node " + first + ": NotReady: x"},
 		{name: "not ready without a network", inventory: external, found: all(node(fact.Node{Exists: true, Message: "x"}), dns())},
 		{name: "pods of another node", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent, Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent, "10.244.0.77": fact.Silent}}),
-			want: "node " + first + ": pods there don't reach those on " + second, hint: "docs/guides/networks.md"},
+			want: "node " + first + ": pods there can't reach pods on " + second, hint: "docs/guides/networks.md"},
 		{name: "pods of a node that is down", found: func(o Observed) {
 			view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent}})(o)
 			o.Hosts[second] = Observation{Err: errors.New("no route to host")}
 		}},
 		{name: "who refuses is reached", found: view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Refuses}})},
-		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there don't reach the API at its service address", hint: "drops their packets"},
+		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "the pods' packets are dropped"},
 		{name: "no service addresses yet", inventory: own, found: func(o Observed) {
 			for _, h := range nodes {
 				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{API: fact.Silent, DNS: fact.Silent})
 			}
 			dns()(o)
 		}},
-		{name: "service addresses of the user's own", inventory: own, found: view(fact.PodView{API: fact.Silent}), want: "node " + first + ": pods there don't reach the API at its service address"},
+		{name: "service addresses of the user's own", inventory: own, found: view(fact.PodView{API: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address"},
 		{name: "no default route", found: view(fact.PodView{API: fact.Answers, Host: fact.Silent, DNS: fact.Answers}),
-			want: "node " + first + ": the host's own programs don't reach the API at its service address, its pods do", hint: "`ip route add 10.96.0.0/12 dev INTERFACE`"},
-		{name: "cluster DNS is down", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent}), want: "node " + first + ": pods there get no answer from the name service"},
+			want: "node " + first + ": processes on the host can't reach the API at its service address, although its pods can", hint: "`ip route add 10.96.0.0/12 dev INTERFACE`"},
+		{name: "cluster DNS is down", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent}), want: "node " + first + ": pods there get no answer from cluster DNS"},
 		{name: "CoreDNS forwards to itself", found: all(view(fact.PodView{API: fact.Answers, DNS: fact.Refuses}),
 			dns(fact.ClusterPod{Name: "a"}, fact.ClusterPod{Name: "b", Trouble: "crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\""})),
-			want: "the name service: none of its pods is ready: crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\"", hint: "upstreams"},
+			want: "cluster DNS: none of its pods is ready: crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\"", hint: "upstreams"},
 		{name: "one ready CoreDNS pod is enough", found: dns(fact.ClusterPod{Name: "a", Trouble: "x"}, fact.ClusterPod{Name: "b", Ready: true})},
 		{name: "a host that was not asked", found: all(node(fact.Node{Exists: true}), func(o Observed) { delete(o.Hosts, first) })},
 	} {

@@ -46,7 +46,7 @@ func TestUserSteps(t *testing.T) {
 		}
 		line := string(s.ID())
 		if s.Rollout != nil {
-			line += " in turns of " + GroupTitle(s.Rollout.Group)
+			line += " in the rolling update of " + GroupTitle(s.Rollout.Group)
 		}
 		for _, before := range s.After {
 			if strings.HasPrefix(string(before), s.Host+"/package:exporter") || strings.HasPrefix(string(before), s.Host+"/file:") {
@@ -68,7 +68,7 @@ func TestUserSteps(t *testing.T) {
 	}
 	for _, host := range []string{"worker-1", "worker-2"} {
 		want = append(want, host+"/file:/etc/exporter/key after "+host+"/package:exporter, secret, in place of that of exporter", host+"/package:exporter",
-			host+"/unit:exporter.service in turns of step exporter after "+host+"/file:/etc/exporter/key after "+host+"/package:exporter")
+			host+"/unit:exporter.service in the rolling update of step exporter after "+host+"/file:/etc/exporter/key after "+host+"/package:exporter")
 	}
 	if diff := cmp.Diff(want, found); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -83,7 +83,7 @@ func TestUserStepsCannotManageKinstallResources(t *testing.T) {
 		}},
 		&inventory.UserStep{Name: "other", Mode: 0o644, Hosts: []string{"master-1"}, Files: map[string]string{"/etc/motd": "/motd"}})
 	for _, want := range []string{"/etc/hosts", "/etc/kubernetes/pki/ca.crt", "/usr/local/bin/kubelet", "/etc/motd", KubeletUnit} {
-		if !slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, " has "+want+" on master-1") }) {
+		if !slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, " manages "+want+" on master-1") }) {
 			t.Errorf("%s may be written: %q", want, problems)
 		}
 	}
@@ -138,8 +138,8 @@ func TestUserStepSecretPathConflict(t *testing.T) {
 		&inventory.UserStep{Name: "other", Mode: 0o644, Hosts: []string{"master-1"}, Secret: "/etc/secret", Place: "lab.hcl:16"},
 		&inventory.UserStep{Name: "third", Mode: 0o644, Hosts: []string{"master-1"}, Secret: "/etc/kubernetes/pki/sa.key", Place: "lab.hcl:20"})
 	want := []string{
-		`The step "other" at lab.hcl:16 has /etc/secret on master-1, which another step or kinstall itself manages.`,
-		`The step "third" at lab.hcl:20 has /etc/kubernetes/pki/sa.key on master-1, which another step or kinstall itself manages.`,
+		`The step "other" at lab.hcl:16 manages /etc/secret on master-1, which another step or kinstall itself also manages.`,
+		`The step "third" at lab.hcl:20 manages /etc/kubernetes/pki/sa.key on master-1, which another step or kinstall itself also manages.`,
 	}
 	if diff := cmp.Diff(want, problems); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -112,8 +112,8 @@ func TestPreflightVirtualIP(t *testing.T) {
 		{name: "a host that shared it until now has it", networks: []string{"192.168.10.0/24"}, mac: mac, holder: "master-1", shared: true},
 		{name: "a host that never shared it has it", networks: []string{"192.168.10.0/24"}, mac: mac, holder: "master-1", want: mac},
 		{name: "the other host may have it", networks: []string{"192.168.10.0/24"}, mac: mac, unreachable: "balancer-2"},
-		{name: "of another network", networks: []string{"192.168.11.0/24"}, want: "none of its networks (192.168.11.0/24)"},
-		{name: "of another network, and there", networks: []string{"192.168.11.0/24", vip + "/32"}, holder: "balancer-1", want: "none of its networks"},
+		{name: "of another network", networks: []string{"192.168.11.0/24"}, want: "outside the host's networks (192.168.11.0/24)"},
+		{name: "of another network, and there", networks: []string{"192.168.11.0/24", vip + "/32"}, holder: "balancer-1", want: "outside the host's networks"},
 		{name: "networks not known"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

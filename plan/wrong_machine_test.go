@@ -9,7 +9,7 @@ import (
 )
 
 func TestSwappedAddressesAreRefused(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	old := labWith(t, a)
 	// Each kind of evidence must be enough by itself.
 	evidence := map[string]func(observed Observed, name string, o *Observation){
@@ -49,7 +49,7 @@ func TestSwappedAddressesAreRefused(t *testing.T) {
 }
 
 func TestRemovedMachineMayBeReused(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	p := labWith(t, a)
 	observed := becomes(t, a, p, p)
 	o := bare(p, p.Inventory.Hosts[3])
