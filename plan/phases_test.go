@@ -115,7 +115,7 @@ func TestPhasesAreDocumented(t *testing.T) {
 		}
 		return ""
 	}
-	table := "| phase | install, change | upgrade | what is changed | what is seen of it |\n|---|---|---|---|---|\n"
+	table := "| phase | install, change | upgrade | changes | health check |\n|---|---|---|---|---|\n"
 	rest := order.UpgradePhases
 	add := func(p *order.Phase) {
 		table += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", p.Title, number(order.ChangePhases, p), number(order.UpgradePhases, p), p.Changes, p.Check)

@@ -20,7 +20,7 @@ import (
 )
 
 func TestConditionsAreDocumented(t *testing.T) {
-	table := "| state | what becomes of it |\n|---|---|\n"
+	table := "| condition | remedy |\n|---|---|\n"
 	for _, c := range preflight.HostConditions() {
 		table += "| " + strings.ToUpper(c.State[:1]) + c.State[1:] + ". | " + strings.ToUpper(c.Remedy[:1]) + c.Remedy[1:] + ". |\n"
 	}

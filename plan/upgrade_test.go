@@ -62,7 +62,7 @@ func TestUpgradeOrder(t *testing.T) {
 		if was := before[host+" "+name]; was != p.version {
 			fmt.Fprintf(&got, "%s %s %s → %s\n", host, name, was, p.version)
 		} else {
-			fmt.Fprintf(&got, "%s %s begun anew\n", host, name)
+			fmt.Fprintf(&got, "%s %s restarted\n", host, name)
 		}
 		before[host+" "+name] = p.version
 	}
