@@ -63,7 +63,7 @@ func TestBackup(t *testing.T) {
 		t.Errorf("%+v, %v", a, err)
 	}
 
-	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", name); code != exitFailure || !strings.Contains(th.err.String(), "is already there and was left as it is") {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", name); code != exitFailure || !strings.Contains(th.err.String(), "already exists and was not overwritten") {
 		t.Errorf("exit code %d over a file that is there: %s", code, th.err.String())
 	}
 	th.fleet.snapshotErr = errors.New("emei: connection refused")
@@ -81,9 +81,9 @@ func TestBackupUsageErrors(t *testing.T) {
 		args []string
 		says string
 	}{
-		{nil, "there is no terminal to ask for it on"},
-		{[]string{"-no-encryption", "-from", "huashan"}, `-from: no member of etcd is called "huashan"`},
-		{[]string{"-no-encryption", "-archive-passphrase-file", "x"}, "are both given"},
+		{nil, "there is no terminal for the prompt"},
+		{[]string{"-no-encryption", "-from", "huashan"}, `-from: there is no etcd member named "huashan"`},
+		{[]string{"-no-encryption", "-archive-passphrase-file", "x"}, "can't be used together"},
 	} {
 		if code := th.run(append([]string{"backup", "lab.hcl"}, test.args...)...); code != exitFailure || !strings.Contains(th.err.String(), test.says) {
 			t.Errorf("%v: exit code %d, %s", test.args, code, th.err.String())

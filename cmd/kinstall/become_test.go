@@ -32,10 +32,10 @@ func TestBecomePassword(t *testing.T) {
 		{name: "nothing typed", args: []string{"-ask-become-password"}, typed: typing(""), err: "no password was given"},
 		{name: "no terminal", args: []string{"-ask-become-password"}, err: "no terminal"},
 		{name: "file", args: []string{"-become-password-file", good}, want: "from file"},
-		{name: "open file", args: []string{"-become-password-file", open}, err: "-become-password-file " + open + " is open to others"},
+		{name: "open file", args: []string{"-become-password-file", open}, err: "-become-password-file " + open + " is accessible to other users"},
 		{name: "environment", args: []string{"-become-password-env", "SUDO_WORD"}, want: "from environment"},
-		{name: "empty environment", args: []string{"-become-password-env", "OTHER"}, err: "no such variable"},
-		{name: "two", args: []string{"-become-password-env", "SUDO_WORD", "-ask-become-password"}, err: "give one of"},
+		{name: "empty environment", args: []string{"-become-password-env", "OTHER"}, err: "the environment variable is not set"},
+		{name: "two", args: []string{"-become-password-env", "SUDO_WORD", "-ask-become-password"}, err: "use only one of"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("SUDO_WORD", "from environment")

@@ -28,13 +28,13 @@ func wantTrace(t *testing.T, th *testHarness, code int) string {
 	said := strings.TrimSuffix(th.err.String(), "\n")
 	lines := strings.Split(said, "\n")
 	last := lines[len(lines)-1]
-	if n := strings.Count(said, "a fault of kinstall"); n != 1 {
+	if n := strings.Count(said, "internal error in kinstall"); n != 1 {
 		t.Errorf("told %d times:\n%s", n, said)
 	}
 	if strings.Contains(said, "goroutine") {
 		t.Errorf("a stack is on the screen:\n%s", said)
 	}
-	found := regexp.MustCompile(`; its trace is in (/\S+)$`).FindStringSubmatch(last)
+	found := regexp.MustCompile(`; the stack trace is in (/\S+)$`).FindStringSubmatch(last)
 	if found == nil {
 		t.Fatalf("no file is named: %s", last)
 	}
@@ -127,7 +127,7 @@ func TestPanicInTheBackground(t *testing.T) {
 	}
 	code := th.run("apply", "lab.hcl", "-yes")
 	trace := wantTrace(t, th, code)
-	if !strings.Contains(trace, "panic: keeping a lock") || !strings.Contains(th.err.String(), "may be half done") {
+	if !strings.Contains(trace, "panic: keeping a lock") || !strings.Contains(th.err.String(), "may be incomplete") {
 		t.Errorf("trace: %s\nstderr: %s", trace, th.err.String())
 	}
 }
@@ -167,7 +167,7 @@ func TestSecondSignalWhileObserving(t *testing.T) {
 	if code := th.run("plan", "lab.hcl"); code != exitInterrupted {
 		t.Errorf("exit code %d", code)
 	}
-	if got := th.err.String(); strings.Contains(got, "half done") || !strings.Contains(got, "Aborted") {
+	if got := th.err.String(); strings.Contains(got, "incomplete") || !strings.Contains(got, "Aborted") {
 		t.Errorf("stderr: %q", got)
 	}
 }

@@ -23,7 +23,7 @@ func TestPlanShowsHealth(t *testing.T) {
 			o.Cluster.Put(fact.Key{Kind: fact.KindHealth}, fact.Health{Webhooks: []fact.BrokenWebhook{{Resource: "pods", Name: "guard.example"}}})
 		}, "guard.example", exitOK, exitChanges},
 		{"etcd rejects the certificate", func(o *plan.Observed) { o.Cluster.Put(fact.EtcdErrorKey, "bad certificate") }, "unknown: could not check etcd", exitFailure, exitFailure},
-		{"the API times out", func(o *plan.Observed) { o.ClusterErr = errors.New("timeout") }, "unknown: the API was not observed", exitFailure, exitFailure},
+		{"the API times out", func(o *plan.Observed) { o.ClusterErr = errors.New("timeout") }, "unknown: cannot query the API", exitFailure, exitFailure},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			th := newTestHarness(t)

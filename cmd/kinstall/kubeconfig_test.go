@@ -34,12 +34,12 @@ func TestUserKubeconfig(t *testing.T) {
 	}
 	for args, want := range map[string]string{
 		"-group developers":                "-user is missing",
-		"-user system:admin":               "a name of Kubernetes' own",
-		"-user anna -group system:masters": "a name of Kubernetes' own",
+		"-user system:admin":               "is reserved: Kubernetes uses",
+		"-user anna -group system:masters": "is reserved: Kubernetes uses",
 		"-user anna -valid 0s":             "-valid 0s is not between",
 		"-user anna -valid 9000h":          "-valid 9000h0m0s is not between",
-		"-user anna -namespace Shop":       "not the name of a namespace",
-		"-user an\x1bna":                   `"an\x1bna" is no name`,
+		"-user anna -namespace Shop":       "not a valid namespace name",
+		"-user an\x1bna":                   `"an\x1bna" is not a valid name`,
 	} {
 		th := newTestHarness(t)
 		if code := th.run(append([]string{"kubeconfig", "lab.hcl"}, strings.Fields(args)...)...); code != exitFailure || !strings.Contains(th.err.String(), want) || th.out.String() != "" {
@@ -79,6 +79,6 @@ func TestKubeconfigHasTheUsersCertificate(t *testing.T) {
 		t.Errorf("the certificate is for %s", got)
 	}
 	if left := time.Until(issued.NotAfter); left > time.Hour || left < 55*time.Minute {
-		t.Errorf("it ends in %s", left)
+		t.Errorf("it expires in %s", left)
 	}
 }

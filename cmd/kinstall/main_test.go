@@ -331,7 +331,7 @@ func TestCommandOutput(t *testing.T) {
 		{name: "approve-none", setup: withCSRs(), args: []string{"approve", "lab.hcl"}, calls: []string{"approve", "close"}},
 		{name: "approve-refused", setup: withCSRs(
 			fleet.Decision{Request: "csr-a", User: "system:node:emei"},
-			fleet.Decision{Request: "csr-b", User: "system:node:huashan", Misfits: []string{"the address 10.27.52.71 is not its own", "the address 10.27.52.80 is missing"}},
+			fleet.Decision{Request: "csr-b", User: "system:node:huashan", Misfits: []string{"the address 10.27.52.71 does not belong to the node", "the address 10.27.52.80 is missing"}},
 			fleet.Decision{Request: "csr-c", User: "system:node:\x1b[2Jmallory", Unknown: true},
 			fleet.Decision{Request: "\x1b[2Jcsr-d\ncsr-e", User: "system:node:emei"},
 		), args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
@@ -402,7 +402,7 @@ func TestCommandOutput(t *testing.T) {
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitStale},
 		{name: "apply-crash", setup: func(th *testHarness) { th.fleet.apply = failFirst(crash("emei")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
 		{name: "apply-crash-elsewhere", setup: func(th *testHarness) {
-			th.fleet.apply = failFirst(fmt.Errorf("not touched, because the others can't do without it: wudang: connection refused: on wudang, %w", crash("wudang")))
+			th.fleet.apply = failFirst(fmt.Errorf("not changed, because the other members can't tolerate its downtime: wudang: connection refused: on wudang, %w", crash("wudang")))
 		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
 		{name: "apply-color", setup: func(th *testHarness) { th.console.outTerminal = true }, args: []string{"apply", "lab.hcl", "-yes"}},
 		{name: "apply-no-color-variable", setup: func(th *testHarness) {

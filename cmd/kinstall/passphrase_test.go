@@ -46,15 +46,15 @@ func TestPassphrase(t *testing.T) {
 		{name: "new, typed twice", command: "apply", typed: typing("correct horse", "correct horse"), isNew: true, want: "correct horse"},
 		{name: "new, typed otherwise", command: "apply", typed: typing("correct horse", "correct hose"), isNew: true, err: "the two passphrases differ, nothing was changed"},
 		{name: "new, nothing", command: "apply", typed: typing(""), isNew: true, err: "no passphrase was given, nothing was changed"},
-		{name: "no terminal", command: "kubeconfig", err: "there is no terminal to ask for it on"},
+		{name: "no terminal", command: "kubeconfig", err: "there is no terminal for the prompt"},
 		{name: "file", command: "apply", args: []string{"-passphrase-file", "good"}, isNew: true, want: "correct horse"},
-		{name: "file open to others", command: "apply", args: []string{"-passphrase-file", "open"}, err: "is open to others (mode 0644)"},
+		{name: "file accessible to other users", command: "apply", args: []string{"-passphrase-file", "open"}, err: "is accessible to other users (mode 0644)"},
 		{name: "empty file", command: "apply", args: []string{"-passphrase-file", "empty"}, err: "begins with an empty line"},
 		{name: "no file", command: "apply", args: []string{"-passphrase-file", "none"}, err: "no such file"},
 		{name: "environment", command: "plan", args: []string{"-passphrase-env", "PHRASE"}, want: "correct horse"},
-		{name: "empty environment", command: "plan", args: []string{"-passphrase-env", "OTHER"}, err: "the environment has no such variable"},
+		{name: "empty environment", command: "plan", args: []string{"-passphrase-env", "OTHER"}, err: "the environment variable is not set"},
 		{name: "new, for a plan, environment", command: "plan", args: []string{"-passphrase-env", "PHRASE"}},
-		{name: "both", command: "plan", args: []string{"-passphrase-env", "PHRASE", "-passphrase-file", "good"}, err: "are both given"},
+		{name: "both", command: "plan", args: []string{"-passphrase-env", "PHRASE", "-passphrase-file", "good"}, err: "can't be used together"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("PHRASE", "correct horse")

@@ -56,7 +56,7 @@ func TestCharts(t *testing.T) {
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "-yes", "lab.hcl"}} {
 		code := th.run(command...)
 		said := strings.Join(strings.Fields(th.err.String()), " ") // line breaks depend on the length of the directory name
-		for _, want := range []string{"Chart not usable", "addon \"web\" {", "no such file", "Hint: Name the .tgz that `helm pull` downloads"} {
+		for _, want := range []string{"Chart not usable", "addon \"web\" {", "no such file", "Hint: Specify the .tgz that `helm pull` downloads"} {
 			if code != exitFailure || !strings.Contains(said, want) || len(th.fleet.calls) > 0 {
 				t.Errorf("%s: %d, without %q:\n%s", command[0], code, want, said)
 			}

@@ -66,7 +66,7 @@ func TestNoControlPlaneNodeAnswers(t *testing.T) {
 	if code := th.run("recover", "lab.hcl"); code != exitUnreachable {
 		t.Errorf("recover: exit code %d\n%s", code, th.err.String())
 	}
-	if code := th.run("kubeconfig", "lab.hcl"); code != exitOK || !strings.Contains(th.err.String(), "it is unknown whether") {
+	if code := th.run("kubeconfig", "lab.hcl"); code != exitOK || !strings.Contains(th.err.String(), "could not check whether") {
 		t.Errorf("kubeconfig: exit code %d\n%s", code, th.err.String())
 	}
 }

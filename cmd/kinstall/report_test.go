@@ -16,7 +16,7 @@ func TestSummarizeSteps(t *testing.T) {
 		want   string
 	}{
 		{nil, "0 created, 0 changed, 0 deleted, 0 restarted on 0 hosts in 2.0 s"},
-		{[]string{plan.Operator}, "0 created, 1 changed, 0 deleted, 0 restarted on the operator's machine in 2.0 s"},
+		{[]string{plan.Operator}, "0 created, 1 changed, 0 deleted, 0 restarted on your workstation in 2.0 s"},
 		{[]string{plan.Operator, plan.Cluster}, "0 created, 2 changed, 0 deleted, 0 restarted in the cluster in 2.0 s"},
 		{[]string{plan.Cluster, "shaolin", "wudang"}, "0 created, 3 changed, 0 deleted, 0 restarted on 2 hosts in 2.0 s"},
 	} {

@@ -52,7 +52,7 @@ func TestRestoreAsksForTheName(t *testing.T) {
 	if code := th.run("restore", "lab.hcl", "lab.backup"); code != exitOK || applied != 1 {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
-	for _, want := range []string{"All that the cluster wuxia stores is replaced by lab.backup. It was taken 0 seconds ago.", "etcd stops on shaolin, wudang, emei"} {
+	for _, want := range []string{"All data of the cluster wuxia will be replaced with lab.backup. It was taken 0 seconds ago.", "etcd will stop on shaolin, wudang, emei"} {
 		if !strings.Contains(th.out.String(), want) {
 			t.Errorf("it does not say %q: %s", want, th.out.String())
 		}
@@ -62,7 +62,7 @@ func TestRestoreAsksForTheName(t *testing.T) {
 // -undo saves the data that the last restore moved aside as a backup file, and restores that file.
 func TestRestoreUndo(t *testing.T) {
 	th := backedUpLab(t)
-	const made, resumeCommand = "wuxia-20260314T092653Z.backup", "go on with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"
+	const made, resumeCommand = "wuxia-20260314T092653Z.backup", "resume it with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"
 	th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 		return &provision.Report{Interrupted: true}, provision.ErrInterrupted
 	}
@@ -73,23 +73,23 @@ func TestRestoreUndo(t *testing.T) {
 	if diff := cmp.Diff([]string{"snapshot before", "close"}, th.fleet.calls[:2]); diff != "" {
 		t.Errorf("calls (-want +got):\n%s", diff)
 	}
-	if want := "All that the cluster wuxia stores is replaced by " + made + ". It was taken 60 minutes ago."; !strings.Contains(th.out.String(), want) {
+	if want := "All data of the cluster wuxia will be replaced with " + made + ". It was taken 60 minutes ago."; !strings.Contains(th.out.String(), want) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
 	// Repeating the same command would revert the undo.
 	if said := th.err.String(); !strings.Contains(said, resumeCommand) || strings.Contains(said, "Run the same command again") {
-		t.Errorf("it does not say how to go on: %s", said)
+		t.Errorf("it does not say how to resume: %s", said)
 	}
 	a, err := archive.Open(made, nil)
 	if err != nil || a.Seen != 4141 {
 		t.Errorf("%+v, %v", a, err)
 	}
 
-	th.fleet.snapshotErr = errors.New("no member of etcd has data of before a restoration")
+	th.fleet.snapshotErr = errors.New("no etcd member has data from before a restore")
 	if err := os.Remove(made); err != nil {
 		t.Fatal(err)
 	}
-	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption", "-yes"); code != exitFailure || !strings.Contains(th.err.String(), "has data of before a restoration") {
+	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption", "-yes"); code != exitFailure || !strings.Contains(th.err.String(), "has data from before a restore") {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
 }
@@ -104,17 +104,17 @@ func TestRestorePlan(t *testing.T) {
 	if diff := cmp.Diff([]string{"observe shaolin,wudang,emei,huashan", "close"}, th.fleet.calls); diff != "" {
 		t.Errorf("calls (-want +got):\n%s", diff)
 	}
-	if want := "All that the cluster wuxia stores is replaced by lab.backup."; !strings.Contains(th.out.String(), want) {
+	if want := "All data of the cluster wuxia will be replaced with lab.backup."; !strings.Contains(th.out.String(), want) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
 	if code := th.run("explain", "restore.plan", "emei/unit:kinstall.service"); code != exitOK || !strings.Contains(th.out.String(), "systemctl") {
 		t.Errorf("exit code %d: %s%s", code, th.out.String(), th.err.String())
 	}
 	th.fleet.calls = nil
-	if code := th.run("apply", "restore.plan"); code != exitFailure || len(th.fleet.calls) > 0 || !strings.Contains(th.err.String(), "restore.plan is the plan of a restoration") {
+	if code := th.run("apply", "restore.plan"); code != exitFailure || len(th.fleet.calls) > 0 || !strings.Contains(th.err.String(), "restore.plan is a restore plan") {
 		t.Errorf("exit code %d after %v: %s", code, th.fleet.calls, th.err.String())
 	}
-	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "lab.hcl"); code != exitFailure || !strings.Contains(th.err.String(), "it was left as it is") {
+	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "lab.hcl"); code != exitFailure || !strings.Contains(th.err.String(), "so it was not overwritten") {
 		t.Errorf("exit code %d over the inventory: %s", code, th.err.String())
 	}
 }
@@ -134,12 +134,12 @@ func TestRestoreRefuses(t *testing.T) {
 		says string
 	}{
 		{[]string{"mistake.hcl", "-from", "emei"}, "colour"}, // the inventory error is reported before the missing passphrase
-		{[]string{"lab.hcl"}, "which inventory, and which backup?"},
-		{[]string{"lab.hcl", "lab.backup", "-from", "emei"}, "which inventory, and which backup?"},
-		{[]string{"lab.hcl", "lab.backup", "-undo"}, "which inventory, and which backup?"},
-		{[]string{"lab.hcl", "-undo", "-from", "emei"}, "-undo and -from are both given"},
-		{[]string{"lab.hcl", "half.backup"}, "half.backup is not whole: it ends too early"},
-		{[]string{"lab.hcl", "lab.hcl"}, "lab.hcl is neither a backup nor a snapshot of etcd"},
+		{[]string{"lab.hcl"}, "expected an inventory and a backup"},
+		{[]string{"lab.hcl", "lab.backup", "-from", "emei"}, "expected an inventory and a backup"},
+		{[]string{"lab.hcl", "lab.backup", "-undo"}, "expected an inventory and a backup"},
+		{[]string{"lab.hcl", "-undo", "-from", "emei"}, "-undo and -from can't be used together"},
+		{[]string{"lab.hcl", "half.backup"}, "half.backup is truncated\n"},
+		{[]string{"lab.hcl", "lab.hcl"}, "lab.hcl is neither a backup nor an etcd snapshot"},
 		{[]string{"other.hcl", "lab.backup"}, `lab.backup is a backup of the cluster "wuxia", and other.hcl describes "other"`},
 	} {
 		if code := th.run(append([]string{"restore", "-yes"}, test.args...)...); code != exitFailure || !strings.Contains(th.err.String(), test.says) {

@@ -44,8 +44,8 @@ func TestRotate(t *testing.T) {
 	}
 	at := 0
 	for _, text := range []string{
-		"Before the next stage, hosts get what they lack.", "/etc/kinstall.conf", "Stage 1 of 3", "trusted the old one → the old and the new one",
-		"Stage 2 of 3", "Deployment kube-system/coredns", "then recreate them", "shop/import", "Stage 3 of 3", `The authority "kubernetes" is replaced. Hand out new kubeconfigs`,
+		"The hosts need the following changes before the next stage.", "/etc/kinstall.conf", "Stage 1 of 3", "trusted the old one → the old and the new one",
+		"Stage 2 of 3", "Deployment kube-system/coredns", "then recreate them", "shop/import", "Stage 3 of 3", "The kubernetes CA has been rotated. Create and distribute new kubeconfigs",
 	} {
 		i := strings.Index(th.out.String()[at:], text)
 		if i < 0 {
@@ -63,13 +63,13 @@ func TestRotateStops(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"no authority", nil, []string{"lab.hcl"}, exitFailure, "which authority?"},
-		{"another word", nil, []string{"lab.hcl", "kubernets", "-yes"}, exitFailure, "did you mean kubernetes?"},
+		{"no CA", nil, []string{"lab.hcl"}, exitFailure, "expected an inventory and the name of a CA"},
+		{"a misspelled CA", nil, []string{"lab.hcl", "kubernets", "-yes"}, exitFailure, "did you mean kubernetes?"},
 		{"no terminal", nil, []string{"lab.hcl", "etcd"}, exitFailure, "add -yes"},
 		{"a dry run", noChanges, []string{"lab.hcl", "etcd", "-dry-run"}, exitOK, "Stage 1 of 3"},
 		{"not confirmed", func(th *testHarness) { noChanges(th); answer("no\n")(th) }, []string{"lab.hcl", "etcd"}, exitFailure, "nothing was changed"},
 		{"a host that is down", emeiIsDown, []string{"lab.hcl", "etcd", "-yes"}, exitUnreachable, "a host that misses a stage"},
-		{"pods are to stay", func(th *testHarness) { noChanges(th); th.stage = resource.StageSign }, []string{"lab.hcl", "kubernetes", "-yes", "-keep-pods"}, exitFailure, "start them anew, then run this again"},
+		{"with -keep-pods", func(th *testHarness) { noChanges(th); th.stage = resource.StageSign }, []string{"lab.hcl", "kubernetes", "-yes", "-keep-pods"}, exitFailure, "restart them, then run this command again"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			th := newTestHarness(t)
