@@ -31,7 +31,7 @@ func chromium(t *testing.T) context.Context {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil {
 		if os.Getenv("KINSTALL_E2E") != "required" {
-			t.Skip("the page is not tried in a browser: there is no chromium (Debian's package will do)")
+			t.Skip("the page is not tested in a browser: there is no chromium (Debian's package will do)")
 		}
 		if os.Geteuid() != 0 {
 			t.Fatal("there is no chromium, and only root can install it")
@@ -250,7 +250,7 @@ func firstSight(t *testing.T, browser context.Context) {
 	b.wants("problems stand within the first screen", `document.querySelector(".notice.bad").getBoundingClientRect().top < 400`)
 	b = open(t, browser, kept(t, skipped(t)))
 	b.picture("skipped")
-	b.wants("what is left for later is told", `document.querySelector(".notice").innerText.includes("wudang") && document.querySelector(".tile.lost").innerText.includes("left for later")`)
+	b.wants("skipped hosts are listed", `document.querySelector(".notice").innerText.includes("wudang") && document.querySelector(".tile.lost").innerText.includes("skipped")`)
 	b = open(t, browser, kept(t, rollOut(t)))
 	b.picture("rollout")
 	b.wants("risks come before changes", `document.querySelector("#risks li").innerText.startsWith("restarts: kubelet.service") && document.querySelector("#risks").getBoundingClientRect().top < document.querySelector("#changes").getBoundingClientRect().top`)
@@ -317,23 +317,23 @@ func order(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, upgrade(t)))
 	b.picture("upgrade")
 	lanes := js[[]string](b, `[...document.querySelectorAll(".lanes tbody tr")].map(r => r.cells[0].firstChild.textContent + ": " + [...r.cells].slice(1).map(c => [...c.querySelectorAll(".turn")].map(t => t.innerText).join(" + ")).join(" | "))`)
-	for _, want := range []string{"API servers:  | shaolin | wudang | emei | ", "kubelets of masters: "} {
+	for _, want := range []string{"API servers:  | shaolin | wudang | emei | ", "control-plane kubelets: "} {
 		if !slices.ContainsFunc(lanes, func(l string) bool { return strings.HasPrefix(l, want) }) {
 			t.Errorf("no lane %q in\n%s", want, strings.Join(lanes, "\n"))
 		}
 	}
 	for _, lane := range lanes {
-		if strings.HasPrefix(lane, "Without turns") && strings.Count(lane, "change") != 3 {
-			t.Errorf("images are imported on three masters, and all else has its turn: %s", lane)
+		if strings.HasPrefix(lane, "Other changes") && strings.Count(lane, "change") != 3 {
+			t.Errorf("want only the image imports on three control-plane nodes outside the rolling updates: %s", lane)
 		}
 	}
-	want := []string{"runtimes and images: ", "API servers: ", "controllers: ", "kubelets of masters: ", "workers and kube-proxies: "}
+	want := []string{"runtimes and images: ", "API servers: ", "controllers: ", "control-plane kubelets: ", "workers and kube-proxies: "}
 	if diff := cmp.Diff(want, js[[]string](b, `[...document.querySelectorAll(".phases li")].map(li => li.firstChild.textContent)`)); diff != "" {
 		t.Errorf("phases (-want +got):\n%s", diff)
 	}
-	b.wants("the checks are told", `document.querySelector(".lanes").innerText.includes("its node has reported Ready since")`)
+	b.wants("the checks are listed", `document.querySelector(".lanes").innerText.includes("its node has reported Ready since the restart")`)
 	b.click(".lanes .turn")
-	b.wants("a turn leads to its host", `document.querySelector("#filter-host").selectedOptions[0].innerText === "shaolin" && document.querySelectorAll(".group").length === 1`)
+	b.wants("a member of a rolling update links to its host", `document.querySelector("#filter-host").selectedOptions[0].innerText === "shaolin" && document.querySelectorAll(".group").length === 1`)
 }
 
 // The diagram shows each host once, with its changes.

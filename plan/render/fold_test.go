@@ -149,7 +149,7 @@ func TestProblemsComeFirst(t *testing.T) {
 	if lines[0] != "# problems" {
 		t.Errorf("the plan begins with %s", lines[0])
 	}
-	if last := lines[len(lines)-1]; !strings.Contains(last, "1 problem must be solved") {
+	if last := lines[len(lines)-1]; !strings.Contains(last, "1 problem must be fixed") {
 		t.Errorf("the plan ends with %s", last)
 	}
 }

@@ -96,9 +96,9 @@ func upstream(server string) string {
 	return fmt.Sprintf("upstream apiserver {\n    server %s:6443 max_fails=3 fail_timeout=30s;\n}\n", server)
 }
 
-// authority creates a CA. Plans show neither keys nor signatures, so the golden files do not depend
+// newCA creates a CA. Plans show neither keys nor signatures, so the golden files do not depend
 // on them.
-func authority(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateKey, pemBytes []byte) {
+func newCA(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateKey, pemBytes []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -120,7 +120,7 @@ func authority(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateK
 // apiServerCertificate adds a certificate on emei. The observed one lacks a SAN and expires soon.
 func (s *scene) apiServerCertificate(t *testing.T, notAfter time.Time) {
 	t.Helper()
-	ca, caKey, caPEM := authority(t)
+	ca, caKey, caPEM := newCA(t)
 	spec := resource.Certificate{
 		Path: "/etc/kubernetes/pki/apiserver.crt", KeyPath: "/etc/kubernetes/pki/apiserver.key",
 		Authority: "kubernetes", Issuer: caPEM, CommonName: "kube-apiserver", Server: true,
@@ -637,7 +637,7 @@ func TestMarkdownFitsAComment(t *testing.T) {
 		}
 	}
 	whole := rendered(t, func(w io.Writer) error { return render.Markdown(w, doc, render.Options{Verbose: true}) })
-	if n := strings.Count(whole, "+ more"); n != 900 || strings.Contains(whole, "left out") {
+	if n := strings.Count(whole, "+ more"); n != 900 || strings.Contains(whole, "omitted") {
 		t.Errorf("%d of 900 diffs where all are asked for", n)
 	}
 }

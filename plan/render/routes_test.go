@@ -15,7 +15,7 @@ import (
 
 // All route changes are one step, and a long list is truncated.
 func TestStaticRoutes(t *testing.T) {
-	const begin = "# risks\n  connection: changes on emei may cut kinstall off: what is marked (auto-rollback) is undone by the\n      host itself unless kinstall reaches it again over a new connection\n\n# host emei\n"
+	const begin = "# risks\n  connection: changes on emei may interrupt SSH: a host rolls back the changes marked\n      (auto-rollback) unless kinstall can reconnect\n\n# host emei\n"
 	const end = "\nPlan: 1 to create, 0 to change, 0 to delete, 0 to restart on 1 of 1 host; 0 hosts unchanged.\n"
 	for n, want := range map[int]string{
 		2:   "  + staticroutes pods (auto-rollback)  10.244.0.0/24 via 10.0.0.0; 10.244.1.0/24 via 10.0.0.1\n",

@@ -86,7 +86,7 @@ func TestKeyringRenders(t *testing.T) {
 	}
 	other := boxKey
 	other.Fingerprint = "another"
-	if _, err := (resource.Keyring{"secrets": {other}}).Render(secretOf); err == nil || !strings.Contains(err.Error(), "another one") {
+	if _, err := (resource.Keyring{"secrets": {other}}).Render(secretOf); err == nil || !strings.Contains(err.Error(), "has changed since the plan was made") {
 		t.Errorf("with another secret: %v", err)
 	}
 }
@@ -145,9 +145,9 @@ func TestEncryptionConfigDiff(t *testing.T) {
 		{"nothing there", fact.File{}, "", fact.Record{}, resource.Create, ""},
 		{"deleted", fact.File{}, "", proven, resource.Create, "deleted on the host"},
 		{"as it is to be", good, line, proven, resource.NoOp, ""},
-		{"not verified as loaded", good, line, unproven, resource.Update, "not seen to have read it"},
-		{"of an apply that died", good, line, fact.Record{}, resource.Update, "not seen to have read it"},
-		{"changed on the host", good, line, fact.Record{Files: map[string]string{"/e": "other"}}, resource.Update, "not seen to have read it"},
+		{"not verified as loaded", good, line, unproven, resource.Update, "no apply has verified that the API server loaded"},
+		{"of an apply that died", good, line, fact.Record{}, resource.Update, "no apply has verified that the API server loaded"},
+		{"changed on the host", good, line, fact.Record{Files: map[string]string{"/e": "other"}}, resource.Update, "no apply has verified that the API server loaded"},
 		{"other keys", good, strings.Replace(line, "2026-11", "2025", 1), proven, resource.Update, "changed in the inventory"},
 		{"another secret", good, strings.Replace(line, `"f"`, `"g"`, 1), proven, resource.Update, "changed in the inventory"},
 		{"open to all", open, line, proven, resource.Update, "changed on the host"},
@@ -171,7 +171,7 @@ func TestEncryptionConfigDiff(t *testing.T) {
 	facts := fact.NewSet(fact.Host{})
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: "/e"}, good)
 	facts.Put(fact.Key{Kind: fact.KindKeyring, Name: "/e"}, fact.Value{Exists: true})
-	if _, err := config.Diff(facts); err == nil || !strings.Contains(err.Error(), "/e: it does not say whose keys") {
+	if _, err := config.Diff(facts); err == nil || !strings.Contains(err.Error(), "/e: the file does not list its keys") {
 		t.Errorf("somebody else's file: %v", err)
 	}
 }

@@ -25,13 +25,13 @@ const day = 24 * time.Hour
 // now is the host's clock in these tests.
 func now() time.Time { return time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC) }
 
-type authority struct {
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	pem  []byte
 }
 
-func newAuthority(t *testing.T) authority {
+func newTestCA(t *testing.T) testCA {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -49,11 +49,11 @@ func newAuthority(t *testing.T) authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return authority{cert, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
+	return testCA{cert, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
 }
 
 // renew reissues the CA certificate with the same key and a different expiry time.
-func (a *authority) renew(t *testing.T, end time.Time) {
+func (a *testCA) renew(t *testing.T, end time.Time) {
 	t.Helper()
 	template := *a.cert
 	template.NotBefore, template.NotAfter = now().Add(-10*day), end
@@ -68,7 +68,7 @@ func (a *authority) renew(t *testing.T, end time.Time) {
 }
 
 // issue signs a certificate that matches the specification, after applying edit.
-func (a authority) issue(t *testing.T, edit func(*x509.Certificate)) string {
+func (a testCA) issue(t *testing.T, edit func(*x509.Certificate)) string {
 	t.Helper()
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "kube-apiserver", Organization: []string{"b", "a"}},
@@ -90,7 +90,7 @@ func (a authority) issue(t *testing.T, edit func(*x509.Certificate)) string {
 }
 
 func TestCertificateDiff(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
+	ca, other := newTestCA(t), newTestCA(t)
 	spec := resource.Certificate{
 		Path: "/a.crt", KeyPath: "/a.key", Authority: "kubernetes", Issuer: ca.pem,
 		CommonName: "kube-apiserver", Organization: []string{"a", "b"}, DNSNames: []string{"kubernetes", "emei"}, Addresses: []string{"fd00::1", "10.0.0.1"},
@@ -100,11 +100,11 @@ func TestCertificateDiff(t *testing.T) {
 	noAuthority.Issuer = nil
 	good := ca.issue(t, nil)
 	const key = "the private key"
-	ending := newAuthority(t)
+	ending := newTestCA(t)
 	ending.renew(t, now().Add(12*day+time.Hour))
 	ends := spec
 	ends.Issuer = ending.pem
-	ended := newAuthority(t)
+	ended := newTestCA(t)
 	ended.renew(t, now().Add(-day))
 	over := spec
 	over.Issuer = ended.pem
@@ -135,7 +135,7 @@ func TestCertificateDiff(t *testing.T) {
 		{name: "issued by somebody else", cert: good, unknown: true, want: resource.Replace,
 			reasons: because(resource.Missing, "exists, but was not issued by kinstall")},
 		{name: "name missing and one too many", cert: ca.issue(t, func(c *x509.Certificate) { c.DNSNames = []string{"kubernetes", "old"} }), want: resource.Replace,
-			reasons: []resource.Reason{{Cause: resource.Intent, Text: "SAN emei missing"}, {Cause: resource.Intent, Text: "SAN old too many"}}},
+			reasons: []resource.Reason{{Cause: resource.Intent, Text: "SAN emei missing"}, {Cause: resource.Intent, Text: "SAN old no longer wanted"}}},
 		{name: "address missing", cert: ca.issue(t, func(c *x509.Certificate) { c.IPAddresses = c.IPAddresses[1:] }), want: resource.Replace,
 			reasons: because(resource.Intent, "SAN 10.0.0.1 missing")},
 		{name: "subject", cert: ca.issue(t, func(c *x509.Certificate) { c.Subject.CommonName = "x" }), want: resource.Replace,
@@ -145,11 +145,11 @@ func TestCertificateDiff(t *testing.T) {
 		{name: "usages", cert: ca.issue(t, func(c *x509.Certificate) { c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageClientAuth) }), want: resource.Replace,
 			reasons: because(resource.Intent, `usages are "server, client"`)},
 		{name: "another CA of the same name", cert: other.issue(t, nil), want: resource.Replace,
-			reasons: because(resource.Drift, "not issued by authority kubernetes")},
+			reasons: because(resource.Drift, "not issued by CA kubernetes")},
 		{name: "the CA has a successor", spec: succeeded, cert: good, want: resource.Replace,
-			reasons: because(resource.Intent, "the authority kubernetes is replaced")},
+			reasons: because(resource.Intent, "the CA kubernetes is replaced")},
 		{name: "CA yet to be created", spec: noAuthority, cert: good, want: resource.Replace,
-			reasons: because(resource.Follows, "authority kubernetes will be created")},
+			reasons: because(resource.Follows, "CA kubernetes will be created")},
 		{name: "in the renewal window", cert: ca.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(12*day + time.Hour) }), want: resource.Replace,
 			reasons: because(resource.Expiry, "expires in 12 days")},
 		{name: "just before the renewal window", cert: ca.issue(t, func(c *x509.Certificate) { c.NotAfter = now().Add(30 * day) }), want: resource.NoOp},
@@ -228,7 +228,7 @@ func TestCertificateText(t *testing.T) {
 		Server: true, Client: true, Validity: 365 * day, RenewBefore: 36 * time.Hour,
 	}.Text()
 	want := strings.Join([]string{
-		"subject       CN=cn, O=o", "issuer        etcd", "usages        server, client", "validity      365 days, renewed 36h0m0s before it ends",
+		"subject       CN=cn, O=o", "issuer        etcd", "usages        server, client", "validity      365 days, renewed 36h0m0s before it expires",
 		"SAN           DNS a", "SAN           DNS b", "SAN           IP 10.0.0.1", "",
 	}, "\n")
 	if diff := cmp.Diff(want, text); diff != "" {

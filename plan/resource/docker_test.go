@@ -91,7 +91,7 @@ func TestDockerImageDiff(t *testing.T) {
 		{name: "there", r: i, records: loaded, answers: map[fact.Key]any{key: fact.Image{Observable: true, Exists: true}}, want: resource.NoOp},
 		{name: "retagged", r: i, records: map[string]*fact.Record{"image:registry.example/app:1": {Digest: "archive", Content: "sha256:aa"}},
 			answers: map[fact.Key]any{key: fact.Image{Observable: true, Exists: true, Digest: "sha256:bb"}}, want: resource.Replace,
-			reasons: because(resource.Drift, "names another image than the one imported"), fields: []resource.Field{{Name: "image", Before: "sha256:bb", After: "sha256:aa"}}},
+			reasons: because(resource.Drift, "the name now refers to a different image than the imported one"), fields: []resource.Field{{Name: "image", Before: "sha256:bb", After: "sha256:aa"}}},
 		{name: "absent", r: i, answers: map[fact.Key]any{key: fact.Image{Observable: true}}, want: resource.Create},
 		{name: "deleted", r: i, records: loaded, answers: map[fact.Key]any{key: fact.Image{Observable: true}}, want: resource.Create,
 			reasons: because(resource.Drift, "deleted on the host")},

@@ -116,7 +116,7 @@ func TestEtcdAccessInterrupted(t *testing.T) {
 	}
 	found := carryOut(asWanted(), (EtcdAccess{}).Steps(asWanted()))
 	if found.Enabled || len(found.Users)+len(found.Roles) != 0 {
-		t.Errorf("taken back: %v", found)
+		t.Errorf("after disabling authentication: %v", found)
 	}
 	if first := (EtcdAccess{}).Steps(asWanted())[0]; first.Action != EtcdAuthDisable {
 		t.Errorf("users are taken away while etcd asks for them: %v", first)

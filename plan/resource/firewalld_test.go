@@ -19,7 +19,7 @@ func TestFirewalldZoneDiff(t *testing.T) {
 		{name: "missing", r: z, answers: says("running"), want: resource.Create},
 		{name: "as wanted", r: z, answers: says("running", "loaded", "source 10.0.0.1", "source 10.0.0.2"), want: resource.NoOp},
 		{name: "not read", r: z, answers: says("running", "source 10.0.0.1", "source 10.0.0.2"), want: resource.Update,
-			reasons: because(resource.Drift, "firewalld has not read it")},
+			reasons: because(resource.Drift, "firewalld has not loaded it")},
 		{name: "all of it in the user's own zones, and empty", r: z, answers: says("running", "loaded", "taken 10.0.0.1", "taken 10.0.0.2"), want: resource.NoOp},
 	})
 }

@@ -135,7 +135,7 @@ func TestDescriptors(t *testing.T) {
 			t.Errorf("%s is taken for a part of a network, and carries no pods", kind)
 		}
 		if d.Scope == resource.ScopeOperator && d.Removable {
-			t.Errorf("%s is removed by nobody: the operator's machine has no state", kind)
+			t.Errorf("%s is removed by nobody: the workstation has no state", kind)
 		}
 		orphan := resource.Orphan{Was: resource.NewID(kind, "x")}
 		if change, err := orphan.Diff(host(nil, nil)); err != nil || orphan.Removable() != d.Removable || change.Changes() != d.Removable {

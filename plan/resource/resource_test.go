@@ -126,7 +126,7 @@ func TestFileDiff(t *testing.T) {
 		{name: "owner", r: f, records: written("wanted\n"),
 			answers: at(fact.File{Exists: true, Type: "file", Mode: 0o644, Owner: "nobody", Group: "nogroup", SHA256: sha("wanted\n")}), want: resource.Update,
 			reasons: because(resource.Drift, "owner nobody:nogroup instead of root:root, changed on the host")},
-		{name: "a directory at the path", r: f, answers: at(fact.File{Exists: true, Type: "directory"}), err: "a directory is in the way"},
+		{name: "a directory at the path", r: f, answers: at(fact.File{Exists: true, Type: "directory"}), err: "expected a file, found a directory"},
 		{name: "not observed is not absent", r: f, err: fact.ErrNotObserved.Error()},
 	})
 }
@@ -201,7 +201,7 @@ func TestDirectoryDiff(t *testing.T) {
 		{name: "a program's, with something of root's in it", r: data, records: map[string]*fact.Record{"directory:/d": {Digest: "0700 etcd:etcd"}},
 			answers: map[fact.Key]any{file("/d"): of("etcd"), file("/d/member"): of("root")}, want: resource.Update,
 			reasons: because(resource.Drift, "/d/member belongs to root")},
-		{name: "a file at the path", r: d, answers: map[fact.Key]any{file("/d"): found("", 0o644)}, err: "a file is in the way"},
+		{name: "a file at the path", r: d, answers: map[fact.Key]any{file("/d"): found("", 0o644)}, err: "expected a directory, found a file"},
 	})
 }
 
@@ -218,9 +218,9 @@ func TestBlockSplice(t *testing.T) {
 		{"other blocks stay", "b\n", "# BEGIN kinstall other\nq\n# END kinstall other\n" + begin + end, "# BEGIN kinstall other\nq\n# END kinstall other\n" + begin + "b\n" + end, ""},
 		{"CRLF markers", "b\n", "x\r\n# BEGIN kinstall hosts\r\na\r\n# END kinstall hosts\r\ny\r\n", "x\r\n" + begin + "b\n" + end + "y\r\n", ""},
 		{"no end", "b\n", "x\n" + begin + "a\n", "", "is missing after"},
-		{"no beginning", "b\n", end, "", "has no beginning"},
-		{"twice", "b\n", begin + end + begin + end, "", "stands there twice"},
-		{"nested", "b\n", begin + begin + end, "", "stands there twice"},
+		{"no beginning", "b\n", end, "", "has no matching BEGIN line"},
+		{"twice", "b\n", begin + end + begin + end, "", "occurs twice"},
+		{"nested", "b\n", begin + begin + end, "", "occurs twice"},
 	} {
 		got, err := resource.Block{Path: "/etc/hosts", Name: "hosts", Content: test.block}.Splice(test.before)
 		if test.err != "" {
@@ -278,7 +278,7 @@ func TestArtifactDiff(t *testing.T) {
 			reasons: because(resource.Drift, "/usr/local/bin/etcdctl deleted on the host")},
 		{name: "mode", r: a, records: record("new"), answers: both(found("e", 0o644), found("c", 0o755)), want: resource.Update,
 			reasons: because(resource.Drift, "/usr/local/bin/etcd has mode 0644")},
-		{name: "a directory at the path", r: a, answers: both(fact.File{Exists: true, Type: "directory"}, fact.File{}), err: "in the way"},
+		{name: "a directory at the path", r: a, answers: both(fact.File{Exists: true, Type: "directory"}, fact.File{}), err: "expected a file, found a directory"},
 	})
 }
 
@@ -303,7 +303,7 @@ func TestImageDiff(t *testing.T) {
 			reasons: because(resource.Intent, "another archive was imported")},
 		{name: "the same content", r: i, records: content, answers: at(fact.Image{Observable: true, Exists: true, Digest: "sha256:aa"}), want: resource.NoOp},
 		{name: "another content under its name", r: i, records: content, answers: at(fact.Image{Observable: true, Exists: true, Digest: "sha256:bb"}), want: resource.Replace,
-			reasons: because(resource.Drift, "names another image than the one imported"), fields: []resource.Field{{Name: "image", Before: "sha256:bb", After: "sha256:aa"}}},
+			reasons: because(resource.Drift, "the name now refers to a different image than the imported one"), fields: []resource.Field{{Name: "image", Before: "sha256:bb", After: "sha256:aa"}}},
 		{name: "pulled by somebody", r: i, answers: at(fact.Image{Observable: true, Exists: true}), want: resource.Replace,
 			reasons: because(resource.Missing, "exists, but was not imported by kinstall")},
 	})
@@ -427,14 +427,14 @@ func TestCADiff(t *testing.T) {
 	run(t, []diffCase{
 		{name: "as wanted", r: f, records: wrote, answers: at(found("ca", 0o644)), want: resource.NoOp},
 		{name: "missing", r: f, answers: at(fact.File{}), want: resource.Create,
-			fields: []resource.Field{{Name: "holds", After: "certificate of authority etcd"}}},
+			fields: []resource.Field{{Name: "holds", After: "certificate of etcd"}}},
 		{name: "of a CA yet to be created", r: later, answers: at(fact.File{}), want: resource.Create},
 		{name: "drift", r: f, records: wrote, answers: at(found("evil", 0o644)), want: resource.Update, reasons: because(resource.Drift, "changed on the host")},
 		{name: "mode", r: f, records: wrote, answers: at(found("ca", 0o666)), want: resource.Update, reasons: because(resource.Drift, "mode 0666 instead of 0644, changed on the host")},
 		{name: "the CA was lost", r: later, answers: at(found("ca", 0o644)), err: "not in the pki directory"},
 		{name: "CA exists", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true}, want: resource.NoOp},
 		{name: "CA missing", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca"}, want: resource.Create},
-		{name: "unencrypted key", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true}, want: resource.Update, reasons: because(resource.Intent, "its private key lies in the clear")},
+		{name: "unencrypted key", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true}, want: resource.Update, reasons: because(resource.Intent, "its private key is stored unencrypted")},
 		{name: "key encrypted", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true, Encrypted: true}, want: resource.NoOp},
 		{name: "key of somebody else", r: resource.Authority{Name: "etcd", CommonName: "etcd-ca", Exists: true, Encrypt: true, Remote: true}, want: resource.NoOp},
 		{name: "secret missing", r: resource.Authority{Name: "step-registry", Shared: true}, want: resource.Create,
@@ -533,9 +533,9 @@ func TestNodeDiff(t *testing.T) {
 		}), want: resource.Update, reasons: because(resource.Drift, "annotation example.com/address changed on the cluster")},
 		// An older kinstall recorded the keys that it set, but not their values.
 		{name: "as wanted, set by an older kinstall", r: n, answers: good(older), want: resource.Update,
-			reasons: because(resource.Intent, "what kinstall sets is not recorded there")},
+			reasons: because(resource.Intent, "kinstall's record of its labels, taints and annotations is out of date")},
 		{name: "changed, set by an older kinstall", r: n, answers: good(func(f *fact.Node) { older(f); f.Labels["zone"] = "south"; f.Taints = f.Taints[1:] }), want: resource.Update,
-			reasons: []resource.Reason{{Cause: resource.Unknown, Text: "label zone differs; what kinstall set before is not recorded"},
+			reasons: []resource.Reason{{Cause: resource.Unknown, Text: "label zone differs; the value that kinstall last set is not recorded"},
 				{Cause: resource.Drift, Text: "taint dedicated=db:NoSchedule removed on the cluster"}}},
 		{name: "left the inventory, set by an older kinstall", r: resource.Node{Name: "huashan"}, answers: good(older), want: resource.Update,
 			reasons: append(because(resource.Intent, "label zone left the inventory"), because(resource.Intent, "taint dedicated:NoSchedule left the inventory")...)},
@@ -546,7 +546,7 @@ func TestNodeDiff(t *testing.T) {
 		{name: "cordon", r: cordoned, answers: good(nil), want: resource.Update, reasons: because(resource.Intent, "cordon: cordoned in the inventory"),
 			fields: []resource.Field{{Name: "unschedulable", After: "true"}}},
 		{name: "drain", r: drained, answers: good(func(f *fact.Node) { f.Pods = []fact.NodePod{{Namespace: "default", Name: "web", EmptyDir: true}} }), want: resource.Update,
-			reasons: []resource.Reason{{Cause: resource.Intent, Text: "cordon: drained in the inventory"}, {Cause: resource.Intent, Text: "drain: 1 pod would be evicted, 1 with data in an emptyDir volume, which ends with it"}},
+			reasons: []resource.Reason{{Cause: resource.Intent, Text: "cordon: drained in the inventory"}, {Cause: resource.Intent, Text: "drain: 1 pod would be evicted, 1 with data in an emptyDir volume, which is lost"}},
 			fields:  []resource.Field{{Name: "unschedulable", After: "true"}, {Name: "pod", Before: "default/web"}}},
 		{name: "cordoned", r: cordoned, answers: good(marked(resource.CordonForState)), want: resource.NoOp},
 		{name: "drained", r: drained, answers: good(marked(resource.CordonForState)), want: resource.NoOp},
@@ -555,18 +555,18 @@ func TestNodeDiff(t *testing.T) {
 		{name: "uncordon", r: n, answers: good(marked(resource.CordonForState)), want: resource.Update,
 			reasons: because(resource.Intent, "uncordon: kinstall cordoned it for its `state` in the inventory"), fields: []resource.Field{{Name: "unschedulable", Before: "true"}}},
 		{name: "left cordoned by a run that died", r: n, answers: good(marked(resource.CordonForTurn)), want: resource.Update,
-			reasons: because(resource.Intent, "uncordon: kinstall cordoned it for a change of its host that did not come to its end")},
+			reasons: because(resource.Intent, "uncordon: kinstall cordoned it for a change of its host that did not complete")},
 		{name: "left cordoned by a run that died, and to stay so", r: cordoned, answers: good(marked(resource.CordonForTurn)), want: resource.Update,
 			reasons: because(resource.Intent, "stays cordoned: cordoned in the inventory")},
 		{name: "uncordoned by hand", r: cordoned, answers: good(func(f *fact.Node) { f.Annotations[resource.CordonAnnotation] = resource.CordonForState }), want: resource.Update,
 			reasons: because(resource.Drift, "cordon: it was uncordoned on the cluster")},
 		{name: "uncordoned by hand, and to be so", r: n, answers: good(func(f *fact.Node) { f.Annotations[resource.CordonAnnotation] = resource.CordonForState }), want: resource.Update,
-			reasons: because(resource.Drift, "what kinstall cordoned was uncordoned on the cluster")},
+			reasons: because(resource.Drift, "kinstall cordoned the node, but it was uncordoned on the cluster")},
 		{name: "no pod network yet", r: n, answers: good(func(f *fact.Node) { f.PodCIDRs = nil }), want: resource.Update,
 			reasons: because(resource.Intent, "pod network not set")},
-		{name: "another pod network", r: n, answers: good(func(f *fact.Node) { f.PodCIDRs = []string{"10.1.0.0/24"} }), err: "keeps its pod network for life"},
-		{name: "a second pod network", r: both, answers: good(nil), err: "has the pod network 10.244.1.0/24, the plan says 10.244.1.0/24,fd00:10:244:1::/64"},
-		{name: "a second pod network too many", r: n, answers: good(func(f *fact.Node) { f.PodCIDRs = both.PodCIDRs }), err: "the plan says 10.244.1.0/24;"},
+		{name: "another pod network", r: n, answers: good(func(f *fact.Node) { f.PodCIDRs = []string{"10.1.0.0/24"} }), err: "a node's pod network is immutable"},
+		{name: "a second pod network", r: both, answers: good(nil), err: "has the pod network 10.244.1.0/24, but the plan specifies 10.244.1.0/24,fd00:10:244:1::/64"},
+		{name: "a second pod network too many", r: n, answers: good(func(f *fact.Node) { f.PodCIDRs = both.PodCIDRs }), err: "the plan specifies 10.244.1.0/24;"},
 		{name: "two pod networks", r: both, answers: good(func(f *fact.Node) { f.PodCIDRs = nil }), want: resource.Update, fields: []resource.Field{
 			{Name: "annotation", After: "example.com/address=fd00::1"}, {Name: "podCIDR", After: "10.244.1.0/24,fd00:10:244:1::/64"}},
 			reasons: append(because(resource.Intent, "annotation example.com/address missing"), because(resource.Intent, "pod network not set")...)},
@@ -591,7 +591,7 @@ func TestObjectDiff(t *testing.T) {
 		{name: "changed on the cluster", r: o, answers: at(fact.Object{Exists: true, Live: "a", Planned: "b", Managed: true, Applied: o.Digest()}), want: resource.Update, reasons: because(resource.Drift, "changed on the cluster")},
 		{name: "changed in the inventory", r: o, answers: at(fact.Object{Exists: true, Live: "a", Planned: "b", Managed: true, Applied: sha("another")}), want: resource.Update, reasons: because(resource.Intent, "changed in the inventory")},
 		{name: "applied by an older kinstall", r: o, answers: at(fact.Object{Exists: true, Live: "a", Planned: "b", Managed: true}), want: resource.Update,
-			reasons: because(resource.Unknown, "differs; what kinstall applied before is not recorded")},
+			reasons: because(resource.Unknown, "differs; the manifest that kinstall last applied is not recorded")},
 		{name: "somebody else's", r: o, answers: at(fact.Object{Exists: true, Live: "a", Planned: "b"}), want: resource.Update, reasons: because(resource.Missing, "exists, but was not applied by kinstall")},
 		{name: "as wanted, by an older kinstall", r: o, answers: at(fact.Object{Exists: true, Live: "a", Planned: "a", Managed: true}), want: resource.NoOp},
 		{name: "no API yet", r: o, want: resource.Deferred, reasons: because(resource.Unknown, "the API server does not answer yet")},

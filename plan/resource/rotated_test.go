@@ -14,7 +14,7 @@ import (
 // A certificate that the kubelet renewed is accepted. If the kubelet failed to renew a certificate,
 // or cannot renew it, the certificate is reissued.
 func TestRotatedCertificateDiff(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
+	ca, other := newTestCA(t), newTestCA(t)
 	planned := resource.Certificate{
 		Path: "/kubelet-client.crt", KeyPath: "/kubelet-client.key", Authority: "kubernetes", Issuer: ca.pem,
 		CommonName: "system:node:emei", Organization: []string{"system:nodes"}, Client: true, Validity: 365 * day, RenewBefore: 30 * day,
@@ -22,7 +22,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 	wanted := planned
 	wanted.Path = "/kubelet-client-current.pem"
 	spec := resource.RotatedCertificate{Wanted: wanted, Takes: resource.Pair{Path: planned.Path, KeyPath: planned.KeyPath}, Unit: "kubelet.service"}
-	issue := func(a authority, edit func(*x509.Certificate)) string {
+	issue := func(a testCA, edit func(*x509.Certificate)) string {
 		return a.issue(t, func(c *x509.Certificate) {
 			c.Subject.CommonName, c.Subject.Organization = "system:node:emei", []string{"system:nodes"}
 			c.DNSNames, c.IPAddresses, c.ExtKeyUsage = nil, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -60,7 +60,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 		{name: "another node's", found: fact.Certificates{Exists: true, Link: true, PEM: []byte(issue(ca, func(c *x509.Certificate) { c.Subject.CommonName = "system:node:other" }))}, want: resource.Replace,
 			reasons: []resource.Reason{{Cause: resource.Intent, Text: "subject is CN=system:node:other"}, restart}},
 		{name: "issued by another CA", found: fact.Certificates{Exists: true, Link: true, PEM: []byte(issue(other, nil))}, want: resource.Replace,
-			reasons: []resource.Reason{{Cause: resource.Drift, Text: "not issued by authority kubernetes"}, restart}},
+			reasons: []resource.Reason{{Cause: resource.Drift, Text: "not issued by CA kubernetes"}, restart}},
 		{name: "no link", found: fact.Certificates{Exists: true, PEM: []byte(issue(ca, nil))}, want: resource.Replace,
 			reasons: []resource.Reason{{Cause: resource.Drift, Text: "a file instead of a link, which the kubelet can't replace"}, restart}},
 		{name: "garbage", found: fact.Certificates{Exists: true, Link: true, PEM: []byte("x")}, want: resource.Replace,

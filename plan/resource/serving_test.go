@@ -25,7 +25,7 @@ import (
 func thousands() []string {
 	var all []string
 	for i := range 10 {
-		all = append(all, fmt.Sprintf("the name \"%04d%s\" is not its own", i, strings.Repeat("x", 96)))
+		all = append(all, fmt.Sprintf("the name \"%04d%s\" does not belong to the node", i, strings.Repeat("x", 96)))
 	}
 	return append(all, "1990 more like these")
 }
@@ -46,18 +46,18 @@ func TestServingCSRValidation(t *testing.T) {
 		{name: "with an RSA key", edit: func(r *resource.CertificateRequest) { r.Usages = append(r.Usages, "key encipherment") }},
 		{name: "in more groups", edit: func(r *resource.CertificateRequest) { r.Groups = append(r.Groups, "others") }},
 		{name: "made by another node", edit: func(r *resource.CertificateRequest) { r.Username = "system:node:huashan" },
-			want: []string{`it was made by "system:node:huashan"`}},
+			want: []string{`it was requested by "system:node:huashan"`}},
 		{name: "made by somebody who calls himself a node", edit: func(r *resource.CertificateRequest) { r.Groups = []string{"system:authenticated"} },
-			want: []string{"who made it is not in the group system:nodes"}},
+			want: []string{"the requester is not in the group system:nodes"}},
 		{name: "another node's name", request: func(r *x509.CertificateRequest) {
 			r.Subject.CommonName, r.DNSNames = "system:node:huashan", []string{"huashan"}
-		}, want: []string{`it is for the name "system:node:huashan"`, `the name "huashan" is not its own`, "the name emei is missing"}},
+		}, want: []string{`it is for the name "system:node:huashan"`, `the name "huashan" does not belong to the node`, "the name emei is missing"}},
 		{name: "one name more", request: func(r *x509.CertificateRequest) { r.DNSNames = append(r.DNSNames, "kubernetes.default.svc") },
-			want: []string{`the name "kubernetes.default.svc" is not its own`}},
+			want: []string{`the name "kubernetes.default.svc" does not belong to the node`}},
 		{name: "what steers a terminal", request: func(r *x509.CertificateRequest) { r.DNSNames = append(r.DNSNames, "\x1b[2J") },
-			want: []string{`the name "\x1b[2J" is not its own`}},
+			want: []string{`the name "\x1b[2J" does not belong to the node`}},
 		{name: "another node's address", request: func(r *x509.CertificateRequest) { r.IPAddresses[0] = net.ParseIP("10.27.52.71") },
-			want: []string{`the address "10.27.52.71" is not its own`, "the address 10.27.52.72 is missing"}},
+			want: []string{`the address "10.27.52.71" does not belong to the node`, "the address 10.27.52.72 is missing"}},
 		{name: "an address less", request: func(r *x509.CertificateRequest) { r.IPAddresses = r.IPAddresses[:1] },
 			want: []string{"the address fd00::1 is missing"}},
 		{name: "administrators", request: func(r *x509.CertificateRequest) { r.Subject.Organization = []string{"system:masters"} },
@@ -66,20 +66,20 @@ func TestServingCSRValidation(t *testing.T) {
 			r.Subject.Organization = []string{"system:nodes", "system:masters"}
 		}, want: []string{`it is for the organizations "system:masters, system:nodes"`}},
 		{name: "a unit", request: func(r *x509.CertificateRequest) { r.Subject.OrganizationalUnit = []string{"x"} },
-			want: []string{`its subject says more than a name and organizations: "CN=system:node:emei,OU=x,O=system:nodes"`}},
+			want: []string{`its subject contains more than a name and organizations: "CN=system:node:emei,OU=x,O=system:nodes"`}},
 		{name: "a URI", request: func(r *x509.CertificateRequest) { r.URIs = []*url.URL{{Scheme: "spiffe", Host: "x"}} },
 			want: []string{"it is for e-mail addresses or URIs"}},
 		{name: "two names for itself", request: func(r *x509.CertificateRequest) {
 			cn := asn1.ObjectIdentifier{2, 5, 4, 3}
 			r.Subject.ExtraNames = []pkix.AttributeTypeAndValue{{Type: cn, Value: "system:node:huashan"}, {Type: cn, Value: "system:node:emei"}}
-		}, want: []string{`its subject says more than a name and organizations: "CN=system:node:emei,O=system:nodes"`}},
+		}, want: []string{`its subject contains more than a name and organizations: "CN=system:node:emei,O=system:nodes"`}},
 		{name: "thousands of names", request: func(r *x509.CertificateRequest) {
 			for i := range 2000 {
 				r.DNSNames = append(r.DNSNames, fmt.Sprintf("%04d%s", i, strings.Repeat("x", 300)))
 			}
 		}, want: thousands()},
 		{name: "to be a client", edit: func(r *resource.CertificateRequest) { r.Usages = append(r.Usages, "client auth") },
-			want: []string{"it is to be used for client auth, digital signature, server auth"}},
+			want: []string{"it requests the usages client auth, digital signature, server auth"}},
 		{name: "of another signer", edit: func(r *resource.CertificateRequest) { r.Signer = "kubernetes.io/kube-apiserver-client" },
 			want: []string{`it is for the signer "kubernetes.io/kube-apiserver-client"`}},
 		{name: "garbage", edit: func(r *resource.CertificateRequest) { r.PEM = []byte("x") }, want: []string{"it holds no PEM request, or more than one"}},
@@ -132,7 +132,7 @@ func TestServingCSRValidation(t *testing.T) {
 
 // The step is deferred until the kubelet has a valid serving certificate.
 func TestServingCertificateDiff(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	wanted := resource.Certificate{Path: "/kubelet-server-current.pem", Authority: "kubernetes", Issuer: ca.pem,
 		CommonName: "kube-apiserver", Organization: []string{"a", "b"}, DNSNames: []string{"kubernetes", "emei"}, Addresses: []string{"fd00::1", "10.0.0.1"}, Server: true, Validity: 365 * day}
 	requested := resource.RotatedCertificate{Wanted: wanted, Takes: resource.Pair{Path: "/kubelet.crt", KeyPath: "/kubelet.key"}, Unit: "kubelet.service", Requested: true}

@@ -31,7 +31,7 @@ func TestSwitchDiff(t *testing.T) {
 		{"a port less", func(s *fact.Switch, _ *fact.Host) { delete(s.Ports, "tunnel0") }, resource.Update, []resource.Field{
 			{Name: "port tunnel0", After: "gre remote_ip=flow"}}},
 		{"a port without its interface", func(s *fact.Switch, _ *fact.Host) { s.Ports["pods0"] = fact.SwitchPort{Error: "no such device"} }, resource.Update, []resource.Field{
-			{Name: "port pods0", Before: "no such device", After: "there"}}},
+			{Name: "port pods0", Before: "no such device", After: "present"}}},
 		{"a port of somebody's", func(s *fact.Switch, _ *fact.Host) { s.Ports["tap7"] = fact.SwitchPort{} }, resource.NoOp, nil},
 		{"flows", func(s *fact.Switch, _ *fact.Host) { s.Flows = []string{"-b", "+a"} }, resource.Update, []resource.Field{
 			{Name: "flow", Before: "b"}, {Name: "flow", After: "a"}}},

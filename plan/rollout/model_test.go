@@ -219,7 +219,7 @@ func (w *world) batches() {
 	}
 	for name, n := range canaries {
 		if n > 1 {
-			w.t.Fatalf("%d members of %s are under way, and none has been seen to work", n, name)
+			w.t.Fatalf("%d members of %s are under way, and none has passed its health check", n, name)
 		}
 	}
 }

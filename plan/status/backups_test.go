@@ -26,7 +26,7 @@ func TestBackups(t *testing.T) {
 		{"the newest of all members", func(w *world) { w.backup("master-3", now.Add(-2*time.Hour)) },
 			"2026-12-21 07:26 UTC on master-3, 46 MiB", nil},
 		{"two days old", func(w *world) { w.backup("master-1", now.Add(-2*day-time.Minute)) }, "2026-12-19 09:25 UTC on master-1, 46 MiB", []string{
-			"the newest backup of etcd is 2 days old → `systemctl start kinstall-backup` on master-1, whose member leads, takes one now"}},
+			"the newest backup of etcd is 2 days old → to take a backup now, run `systemctl start kinstall-backup` on master-1, the etcd leader"}},
 		{"taken seldom", func(w *world) {
 			w.plan.Inventory.Backup.Every = 4 * day
 			w.backup("master-1", now.Add(-12*day+time.Minute))
@@ -36,14 +36,14 @@ func TestBackups(t *testing.T) {
 			w.backup("master-1", now.Add(-12*day-time.Minute))
 			w.members.Leader = 0
 		}, "2026-12-09 09:25 UTC on master-1, 46 MiB", []string{"the newest backup of etcd is 12 days old → "}},
-		{"none", none, "none that is known", []string{
-			"there is no backup of etcd → `systemctl start kinstall-backup` on master-1, whose member leads, takes one now"}},
+		{"none", none, "none found", []string{
+			"there is no backup of etcd → to take a backup now, run `systemctl start kinstall-backup` on master-1, the etcd leader"}},
 		{"none of a young cluster", func(w *world) {
 			none(w)
 			for _, host := range []string{"master-1", "master-2", "master-3"} {
 				w.began(host, now.Add(-2*day+time.Minute))
 			}
-		}, "none that is known", nil},
+		}, "none found", nil},
 		{"a host that can't be reached may have newer ones", func(w *world) {
 			w.backup("master-1", now.Add(-5*day))
 			w.host("master-2", unreachable)
@@ -52,12 +52,12 @@ func TestBackups(t *testing.T) {
 		{"one failed", func(w *world) {
 			w.unit("master-1", "kinstall-backup.service", fact.Unit{LoadState: "loaded", ActiveState: "failed", UnitFileState: "static", Result: "exit-code", ExecMainCode: 1, ExecMainStatus: 1})
 		}, "2026-12-21 03:26 UTC on master-1, 46 MiB", []string{
-			"master-1: its backup of etcd failed: exit code 1 → `journalctl -u kinstall-backup` says why; `systemctl start kinstall-backup` tries again"}},
+			"master-1: its etcd backup failed: exit code 1 → `journalctl -u kinstall-backup` shows why; `systemctl start kinstall-backup` tries again"}},
 		{"switched off", func(w *world) {
 			none(w)
 			w.plan.Inventory.Backup.Enabled = false
 		}, "off", nil},
-		{"while etcd is silent", func(w *world) { w.members = fact.EtcdMembers{} }, "2026-12-21 03:26 UTC on master-1, 46 MiB", []string{"etcd does not answer → "}},
+		{"while etcd is silent", func(w *world) { w.members = fact.EtcdMembers{} }, "2026-12-21 03:26 UTC on master-1, 46 MiB", []string{"etcd does not respond → "}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(t)
@@ -78,7 +78,7 @@ func TestBackups(t *testing.T) {
 			if err := render.Status(&page, doc, render.Options{Width: 80}); err != nil {
 				t.Fatal(err)
 			}
-			if !strings.Contains(page.String(), "\nbackups          "+tt.line+"\n") {
+			if !strings.Contains(page.String(), "\nbackups        "+tt.line+"\n") {
 				t.Errorf("no line %q in\n%s", tt.line, page.String())
 			}
 		})

@@ -25,7 +25,7 @@ func TestEtcdData(t *testing.T) {
 		"unreadable counters": {func(w *world) {
 			w.put("master-1", fact.KindCondition, "etcd-history", []string{"snapshot " + snapshot, "counter 0 1 1"})
 			w.members.Revision = 60000
-		}, status.Warning, "unknown whether", "again"},
+		}, status.Warning, "could not check whether", "again"},
 		"one member crashes": {func(w *world) {
 			crash(w, "master-2", `{"level":"fatal","ts":"now","msg":"discovery failed","error":"walpb: crc mismatch","stacktrace":"go.etcd.io…`)
 			w.members.Members[1].Healthy = false

@@ -45,17 +45,17 @@ var stories = []struct {
 	{"a member is down", func(w *world) {
 		w.members.Members[1].Healthy = false
 		w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "failed", UnitFileState: "enabled", Result: "exit-code", ExecMainCode: 1, ExecMainStatus: 2})
-	}, "error:    master-2: its member of etcd is down: etcd.service failed: exit code 2", false},
+	}, "error:    master-2: its etcd member is down: etcd.service failed: exit code 2", false},
 	{"no quorum", func(w *world) {
 		w.members.Quorum, w.members.Leader = false, 0
 		w.members.Members[0].Healthy, w.members.Members[1].Healthy, w.members.Members[2].Healthy = false, false, false
 	}, "critical: etcd has no quorum: 0 of 3 members are healthy", false},
-	{"etcd is silent", func(w *world) { w.members = fact.EtcdMembers{} }, "critical: etcd does not answer", false},
+	{"etcd is silent", func(w *world) { w.members = fact.EtcdMembers{} }, "critical: etcd does not respond", false},
 	{"an alarm", func(w *world) {
 		w.members.Full, w.members.Alarms = true, []string{"NOSPACE on master-2"}
 	}, "critical: etcd has raised the alarm NOSPACE on master-2", false},
 	{"a large database", func(w *world) { w.members.Members[2].Size = 1800 << 20 },
-		"warning:  etcd's database has 1.8 GiB of the 2.0 GiB that it may reach", false},
+		"warning:  etcd's database uses 1.8 GiB of its 2.0 GiB quota", false},
 	{"a disk is nearly full", func(w *world) {
 		w.host("worker-1", func(o *plan.Observation) {
 			o.Facts.Host.DiskUsed["/var/lib"], o.Facts.Host.DiskFree["/var/lib"] = 94, 3<<30
@@ -67,14 +67,14 @@ var stories = []struct {
 	{"a certificate ends tomorrow", func(w *world) {
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(day))
 		w.certificate("master-2", w.apiServerCertificate("master-2"), now.Add(12*day))
-	}, "warning:  master-1: its certificate apiserver.crt ends tomorrow, 2026-12-22; 2", true},
+	}, "warning:  master-1: its certificate apiserver.crt expires tomorrow, 2026-12-22;", true},
 	{"a certificate has expired", func(w *world) {
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(-day))
-	}, "error:    master-1: its certificate apiserver.crt ended on 2026-12-20", false},
+	}, "error:    master-1: its certificate apiserver.crt expired on 2026-12-20", false},
 	{"a CA expires soon", func(w *world) {
 		w.add(plan.Operator, resource.Authority{Name: "etcd", CommonName: "etcd", Exists: true,
 			Certificate: w.sign(&x509.Certificate{Subject: pkix.Name{CommonName: "etcd"}, IsCA: true, BasicConstraintsValid: true, NotAfter: now.Add(12 * day)})})
-	}, `warning:  the authority "etcd" ends on 2027-01-02, in 12 days`, false},
+	}, `warning:  the CA "etcd" expires on 2027-01-02, in 12 days`, false},
 	{"a node is not ready", func(w *world) {
 		w.node("worker-1", fact.Node{Message: "container runtime network not ready"})
 	}, "error:    worker-1: NotReady: container runtime network not ready", false},
@@ -91,20 +91,20 @@ var stories = []struct {
 		w.put(plan.Cluster, fact.KindObject, web.ID().Name(), fact.Object{Exists: true})
 		w.put(plan.Cluster, fact.KindWorkload, web.ID().Name(), fact.Workload{Trouble: "its pods are not ready: Available: 0/1"})
 	}, "error:    Deployment shop/web: its pods are not ready: Available: 0/1", false},
-	{"nobody has the address", func(w *world) {
+	{"no host has the VIP", func(w *world) {
 		w.host("balancer-1", func(o *plan.Observation) { o.Facts.Host.Addresses = o.Facts.Host.Addresses[:1] })
-	}, "critical: no host has the virtual address 192.168.10.40", false},
-	{"two have the address", func(w *world) {
+	}, "critical: no host has the virtual IP 192.168.10.40", false},
+	{"two hosts have the VIP", func(w *world) {
 		w.host("balancer-2", func(o *plan.Observation) {
 			o.Facts.Host.Addresses = append(o.Facts.Host.Addresses, "192.168.10.40")
 		})
-	}, "error:    balancer-1, balancer-2 all have the virtual address 192.168.10.40", false},
+	}, "error:    multiple hosts (balancer-1, balancer-2) have the virtual IP", false},
 	{"an API server is not ready", func(w *world) {
 		w.failed[resource.Check{Kind: resource.CheckAPIServer, Host: "master-3"}] = errors.New("API server master-3 is not ready: waiting for etcd")
 	}, "error:    master-3: its API server is not ready: waiting for etcd", false},
 	{"the endpoint is silent", func(w *world) {
 		w.failed[resource.Check{Kind: resource.CheckEndpoint}] = errors.New("connection refused")
-	}, "critical: the API does not answer at api.k8s.example.com:8443: connection", false},
+	}, "critical: the API does not respond at api.k8s.example.com:8443: connection", false},
 	{"a balancer has failed", func(w *world) {
 		w.unit("balancer-2", "nginx.service", fact.Unit{LoadState: "loaded", ActiveState: "inactive", UnitFileState: "enabled"})
 	}, "error:    balancer-2: nginx.service is inactive", false},
@@ -125,12 +125,12 @@ var stories = []struct {
 		})
 		w.node("worker-1", fact.Node{Message: "container runtime network not ready"})
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(day))
-	}, "critical: no host has the virtual address 192.168.10.40", true},
+	}, "critical: no host has the virtual IP 192.168.10.40", true},
 	{"the worst first", func(w *world) {
 		w.host("worker-1", func(o *plan.Observation) { o.Facts.Host.DiskUsed["/"] = 100 })
 		w.node("worker-1", fact.Node{Message: "\x1b[2Jnothing to see\nwell"})
 		w.host("balancer-1", func(o *plan.Observation) { o.Facts.Host.Addresses = nil })
-	}, "critical: no host has the virtual address 192.168.10.40", true},
+	}, "critical: no host has the virtual IP 192.168.10.40", true},
 }
 
 func TestStatus(t *testing.T) {
@@ -221,7 +221,7 @@ func TestLargeClusterListsOnlyHostsThatNeedAttention(t *testing.T) {
 	}
 	doc.Hosts = slices.Repeat([]status.Host{{Name: "changed", Changes: 1}}, 17)
 	page.Reset()
-	if err := render.Status(&page, doc, render.Options{Width: 80}); err != nil || !strings.Contains(page.String(), "and 1 more host: ") {
+	if err := render.Status(&page, doc, render.Options{Width: 80}); err != nil || !strings.Contains(page.String(), "and 1 more host; -json lists them") {
 		t.Errorf("one host too many: %v\n%s", err, page.String())
 	}
 }
