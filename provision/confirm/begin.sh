@@ -1,5 +1,6 @@
-# Takes down how things are and starts the timer. Variables set before: base,
-# session, run, timeout (s), boot (unit file), wants (its link), names.
+# Saves the host's current state and starts the rollback timer. The caller sets these
+# variables: base, session, run, timeout (seconds), boot (the unit file), wants (the
+# link that enables the unit) and name (the timer's name).
 set -eu
 umask 077
 if ! command -v systemd-run >/dev/null; then
@@ -21,7 +22,8 @@ mkdir -p -- "$base" "$session/files" "$session/sysctls" "$session/rules" "$sessi
 trap 'rm -rf -- "$session"; rm -f -- "$wants" "$boot"' EXIT
 count=0
 
-# file PATH: as it was before a step of this change touched it, if one has.
+# file PATH saves a file. If a step of this change has already modified the file, it
+# saves the earlier version from $base/kept.
 file() {
 	count=$((count + 1))
 	printf '%s\n' "$1" >"$session/files/$count.path"
@@ -32,18 +34,19 @@ file() {
 	fi
 }
 
-# sysctl PATTERN: every parameter below /proc/sys that the pattern matches.
+# sysctl PATTERN saves every parameter below /proc/sys that matches the pattern.
 sysctl() {
 	for parameter in /proc/sys/$1; do
 		[ -r "$parameter" ] || continue
 		count=$((count + 1))
 		printf '%s\n' "$parameter" >"$session/sysctls/$count.path"
-		# The kernel ends such a file after the first read, which takes one byte in some shells.
+		# Use cat: some shells read one byte at a time, and the kernel reports the end
+		# of a sysctl file after the first read.
 		cat -- "$parameter" >"$session/sysctls/$count.value" 2>/dev/null || rm -f -- "$session/sysctls/$count".*
 	done
 }
 
-# rule PROGRAM TABLE CHAIN WORD…
+# rule PROGRAM TABLE CHAIN WORD… records whether a firewall rule and its chain exist.
 rule() {
 	command -v "$1" >/dev/null || return 0
 	count=$((count + 1))
@@ -55,7 +58,8 @@ rule() {
 	printf '%s\n' "$there" "$chained" "$program" "$table" "$chain" "$@" >"$session/rules/$count"
 }
 
-# unit NAME BEFORE AFTER: the scripts go around a restart of it.
+# unit NAME BEFORE AFTER saves a unit's state. A rollback runs the scripts BEFORE and
+# AFTER before and after it restarts the unit.
 unit() {
 	count=$((count + 1))
 	printf '%s\n' "$1" >"$session/units/$count.name"
@@ -64,8 +68,8 @@ unit() {
 	printf '%s' "$3" >"$session/units/$count.after"
 }
 
-# its_name takes down the host's own name.
+# its_name saves the hostname.
 its_name() { hostname >"$session/hostname"; }
 
-# link NAME: an interface that goes again if it is not there yet.
+# link NAME records an interface. A rollback deletes it unless it already exists now.
 link() { printf '%s\n' "$1" >>"$session/network/made"; }

@@ -1,19 +1,19 @@
-# What a snapshot of the network and its comparison have in common.
+# Functions that read the network configuration, for the snapshot and for the rollback.
 
-# routes FAMILY prints the routes of all tables, one a line, in the words of "ip
-# route replace". The table local follows from the addresses and is left out; so
-# is what says how a route is just now.
+# routes FAMILY prints the routes of all tables, one per line, in the syntax of "ip
+# route replace". It omits the local table, which the kernel derives from the addresses,
+# and transient attributes such as expires and linkdown.
 routes() {
 	ip -o "-$1" route show table all 2>/dev/null | sed -e '/ table local/d' -e 's/\\/ /g' \
 		-e 's/ expires [^ ]*//' -e 's/ error -*[0-9]*//' -e 's/ linkdown//g' -e 's/ dead//g' -e 's/ [a-z_]*offload[a-z_]*//g' \
 		-e 's/[[:space:]][[:space:]]*/ /g' -e 's/ $//'
 }
 
-# rules FAMILY prints the rules by which tables are chosen, "PREFERENCE: WORDS".
+# rules FAMILY prints the policy routing rules as "PREFERENCE: WORDS".
 rules() { ip "-$1" rule show 2>/dev/null | sed -e 's/[[:space:]][[:space:]]*/ /g' -e 's/ $//'; }
 
-# addresses FAMILY prints "DEVICE ADDRESS/LENGTH [brd BROADCAST]", without those
-# that the kernel finds by itself.
+# addresses FAMILY prints "DEVICE ADDRESS/LENGTH [brd BROADCAST]". It omits link-local
+# and dynamic IPv6 addresses, which the kernel configures automatically.
 addresses() {
 	ip -o "-$1" addr show 2>/dev/null | sed -e '/ scope link/d' -e '/ inet6 .* dynamic/d' \
 		-e 's/^[0-9]*: *\([^ ]*\) *inet6* \([^ ]*\)\( brd [^ ]*\)\{0,1\} .*/\1 \2\3/'
@@ -22,10 +22,10 @@ addresses() {
 # links prints the names of interfaces that are up.
 links() { ip -o link show up 2>/dev/null | sed -e 's/^[0-9]*: *\([^:@ ]*\)[:@].*/\1/'; }
 
-# interfaces prints the names of all.
+# interfaces prints the names of all interfaces.
 interfaces() { ip -o link show 2>/dev/null | sed -e 's/^[0-9]*: *\([^:@ ]*\)[:@].*/\1/'; }
 
-# ports prints "BRIDGE PORT" of Open vSwitch, and "BRIDGE" for the bridge itself.
+# ports prints "BRIDGE" for each Open vSwitch bridge, and "BRIDGE PORT" for each port.
 ports() {
 	command -v ovs-vsctl >/dev/null || return 0
 	ovs-vsctl --timeout=5 list-br 2>/dev/null | while read -r bridge; do
@@ -34,7 +34,7 @@ ports() {
 	done
 }
 
-# network DIRECTORY writes all of that into files.
+# network DIRECTORY saves the output of the functions above in the directory.
 network() {
 	for family in 4 6; do
 		routes "$family" >"$1/routes.$family"

@@ -1,7 +1,10 @@
-# Puts back what a change was not confirmed for. Run by a timer ("revert.sh",
-# which waits until the time has come), at boot ("revert.sh boot", where what
-# was in memory is gone by itself), or by hand ("revert.sh now"). It may be run
-# any number of times. Variables set before: boot (unit file), wants (its link).
+# Rolls back a change that was not confirmed. It is safe to run more than once.
+#
+#   revert.sh        run by the timer; waits until the deadline
+#   revert.sh boot   run at boot; skips runtime state, which the reboot has reset
+#   revert.sh now    run manually
+#
+# Variables set above: boot (the unit file), wants (the link that enables the unit).
 set -uf
 umask 077
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -10,7 +13,7 @@ export PATH LC_ALL
 session=${0%/*} mode=${1-}
 cd "$session" || exit 1
 
-# passed tells whether the time has come, which apply may have put off.
+# passed reports whether the deadline has passed. An apply can extend the deadline.
 passed() {
 	read -r up rest </proc/uptime
 	[ "${up%%.*}" -ge "$(cat until)" ]
@@ -18,7 +21,7 @@ passed() {
 if [ -z "$mode" ]; then
 	until passed || [ ! -e armed ]; do sleep 1; done
 fi
-# Whoever renames it decides: this script or the confirmation.
+# This script and the confirmation both try to rename "armed". The first one wins.
 mv -T armed reverting 2>/dev/null || [ -e reverting ] || exit 0
 
 say() {
@@ -26,14 +29,14 @@ say() {
 	printf '%s\n' "$*" >>log
 }
 
-# try WHAT COMMAND… says what was put back, or why it was not.
+# try WHAT COMMAND… runs the command and logs WHAT, with the error if the command fails.
 try() {
 	what=$1
 	shift
 	if said=$("$@" 2>&1 </dev/null); then say "$what"; else say "could not: $what: $said"; fi
 }
 
-# state NUMBER NAME: a property of a unit before; with - in place of the number, now.
+# state NUMBER NAME prints a unit's saved property, or its current value if NUMBER is -.
 state() {
 	if [ "$1" = - ]; then
 		systemctl show -p "$2" -- "$unit" | sed -n "s/^$2=//p"
@@ -42,7 +45,8 @@ state() {
 	fi
 }
 
-# each COMMAND PATTERN runs the command with each number there is, in order.
+# each COMMAND DIRECTORY/SUFFIX runs the command with the number of each file that has
+# the suffix, in numeric order.
 each() {
 	for number in $(set +f; cd "${2%/*}" && ls | sed -n "s/\\${2##*/}\$//p" | sort -n); do "$1" "$number"; done
 }
@@ -103,7 +107,7 @@ put_rule() {
 	if "$program" -w -t "$table" -C "$chain" "$@" >/dev/null 2>&1; then
 		try "deleted the rule $table/$chain $*" "$program" -w -t "$table" -D "$chain" "$@"
 	fi
-	# One that others use as well by now stays.
+	# Deleting the chain fails, as intended, if other rules now use it.
 	if [ "$chained" = absent ]; then "$program" -w -t "$table" -X "$chain" >/dev/null 2>&1; fi
 	return 0
 }
@@ -112,7 +116,8 @@ restart_unit() {
 	read -r unit <"units/$1.name"
 	case $(state "$1" ActiveState) in active | activating | reloading) ;; *) return ;; esac
 	if [ "$(state - InvocationID)" = "$(state "$1" InvocationID)" ] && [ "$(state - ActiveState)" = active ]; then
-		# Started no more since; it may have read its files again.
+		# The unit has not restarted since the snapshot, but it may have reloaded its
+		# files.
 		if [ -n "$changed" ] && [ "$(state - CanReload)" = yes ]; then try "reloaded $unit" timeout 90 systemctl reload -- "$unit"; fi
 		return
 	fi
@@ -122,7 +127,7 @@ restart_unit() {
 	sh "units/$1.after" >/dev/null 2>&1 || say "could not: finish the restart of $unit"
 }
 
-# without FILE prints the lines of standard input that are not in a file.
+# without FILE prints the lines of standard input that are not in FILE.
 without() { grep -Fxv -f "$1"; }
 
 put_ports() {
@@ -154,10 +159,10 @@ put_links() {
 put_addresses() { # FAMILY
 	addresses "$1" >addresses.now
 	nodad=
-	[ "$1" = 4 ] || nodad=nodad # usable at once: nobody else has it
+	[ "$1" = 4 ] || nodad=nodad # skip duplicate address detection: no other machine has the address
 	without addresses.now <"network/addresses.$1" | while read -r device address broadcast; do
 		ip link show dev "$device" >/dev/null 2>&1 || continue
-		# It has moved, and moves back.
+		# If the address has moved to another interface, remove it from there first.
 		while read -r other moved rest; do
 			[ "$moved" != "$address" ] || [ "$other" = "$device" ] || ip addr del "$moved" dev "$other" </dev/null
 		done <addresses.now
@@ -167,13 +172,13 @@ put_addresses() { # FAMILY
 
 put_routes() { # FAMILY
 	routes "$1" >routes.now
-	# Those of the kernel follow the addresses.
+	# Skip the kernel's routes, which it derives from the addresses.
 	without "network/routes.$1" <routes.now | grep -v ' proto kernel' | while read -r route; do
 		try "deleted the route $route" ip "-$1" route del $route
 	done
 	routes "$1" >routes.now
 	without routes.now <"network/routes.$1" >routes.missing
-	# First what next hops are found by.
+	# Restore direct routes first, because routes with a next hop depend on them.
 	{ grep -v ' via ' routes.missing; grep ' via ' routes.missing; } | while read -r route; do
 		try "put back the route $route" ip "-$1" route replace $route
 	done
@@ -210,7 +215,7 @@ if [ "$mode" != boot ]; then
 	for number in $(ls rules | sort -n); do put_rule "$number"; done
 	put_network
 	each restart_unit units/.name
-	# What was started again may have set some of it anew.
+	# The restarted units may have changed the network configuration again.
 	mode=last
 	put_network
 fi

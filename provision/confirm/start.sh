@@ -3,7 +3,7 @@ printf '%s' "$revert" >"$session/revert.sh"
 chmod 0700 -- "$session/revert.sh"
 read -r up rest </proc/uptime
 echo "$((${up%%.*} + timeout))" >"$session/until"
-# After a reboot the timer is gone, and the files are not.
+# A reboot cancels the timer but keeps the changed files, so a unit rolls back at boot.
 (
 	umask 022
 	mkdir -p -- "${wants%/*}"

@@ -1,5 +1,5 @@
 set -eu
-planned() { # FILE SHA256 SHA256: goes on only if the file has one of them; '' is for none
+planned() { # FILE SHA256 SHA256: exits unless the file has one of the digests; '' means no file
 	found=
 	if [ -e "$1" ]; then found=$(sha256sum <"$1"); found=${found%% *}; fi
 	case $found in
@@ -7,7 +7,7 @@ planned() { # FILE SHA256 SHA256: goes on only if the file has one of them; '' i
 	*) echo "$1 has SHA-256 ${found:-none: it is not there}" >&2; exit 97 ;;
 	esac
 }
-temporary() { # DIRECTORY: makes a file there, whose name is $made then
+temporary() { # DIRECTORY: creates a temporary file there, and sets $made to its path
 	run=${kinstall_token#"${kinstall_token%????????}"}
 	for old in "$1"/.kinstall.????????.*; do
 		case $old in
@@ -17,11 +17,11 @@ temporary() { # DIRECTORY: makes a file there, whose name is $made then
 	done
 	number=$((${number-0}+1))
 	made=$1/.kinstall.$run.$$.$number
-	set -C # it must be new
+	set -C # fail if the file exists
 	true >"$made"
 	set +C
 }
-put() { # FILE MODE SHA256: $tmp takes the place of the file
+put() { # FILE MODE SHA256: replaces the file with $tmp; if $later is set, only queues it
 	case $2 in
 	0600) ;;
 	0644) public=$public$tmp$nl ;;
@@ -30,20 +30,20 @@ put() { # FILE MODE SHA256: $tmp takes the place of the file
 	new=$new$tmp$nl files=$files$1$nl sums=$sums$3$nl tmp=
 	[ -n "${later-}" ] || place
 }
-place() { # does so for all files that put was called for
+place() { # verifies the files that put has queued, and moves them to their destinations
 	[ -n "$new" ] || return 0
 	with "$(with "$new" sha256sum --)" compare
 	[ -z "$public" ] || with "$public" chmod -- 0644
 	rename
 }
-rename() { # the new files, when they are on the disk
+rename() { # flushes the new files to disk, then renames them
 	with "$new" sync --
 	dirs=
 	with "$new" move
 	with "$dirs" sync --
 	new= files= sums= public=
 }
-with() { # LINES COMMAND…: runs the command with the lines as further words
+with() { # LINES COMMAND…: runs the command with each line as an additional argument
 	words=$1
 	shift
 	IFS=$nl
@@ -53,7 +53,7 @@ with() { # LINES COMMAND…: runs the command with the lines as further words
 	unset IFS
 	"$@"
 }
-compare() { # what sha256sum has said of the new files
+compare() { # checks the sha256sum output for the new files against the expected digests
 	got=
 	for line; do line=${line#\\} got=$got${line%% *}$nl; done
 	if [ "$got" != "$sums" ]; then echo "${files%"$nl"} arrived damaged" >&2; exit 1; fi
@@ -67,17 +67,17 @@ move() {
 }
 selinux() { command -v selinuxenabled >/dev/null && selinuxenabled; }
 relabel() { if selinux; then restorecon "$@"; fi; }
-leave() { # removes what did not come to its place
+leave() { # removes the temporary files that were not renamed
 	if [ -n "$tmp" ]; then rm -rf -- "$tmp"; fi
 	if [ -n "$new" ]; then with "$new" rm -f --; fi
 }
-directory() { # makes one that is missing, which others may read
+directory() { # creates a missing directory, readable by all users
 	[ -d "$1" ] || (umask 022; mkdir -p -- "$1")
 }
-sent() { # prints what was sent with the script; printf is the shell's own, and in no process list
+sent() { # prints the script's input; printf is a builtin, so the data is not in the process list
 	if [ -n "${kinstall_text-}" ]; then printf %b "$kinstall_text"; else cat; fi
 }
-lines() { # COUNT: the next ones of that
+lines() { # COUNT: prints the next COUNT lines of the script's input
 	[ -n "${kinstall_text-}" ] || kinstall_text=$(cat)$nl
 	left=$1
 	while [ "$left" -gt 0 ]; do

@@ -1,32 +1,34 @@
-# The questions put to a host. POSIX sh: dash, busybox, bash. Nothing on the
-# host is changed: no temporary files, no here-documents (some shells keep them
-# in files), commands only read.
+# The probe collects facts about a host. It is POSIX sh and runs in dash, busybox and
+# bash. It changes nothing on the host: its commands only read, and it uses no temporary
+# files and no here-documents (some shells store those in files).
 #
-# The generated part that follows this text sets the variables below. A list has
-# one entry a line, if not said otherwise. The last line of all runs main, so that
-# a script that was cut off runs nothing.
+# Generated code follows this file and sets the variables below. A list has one entry
+# per line unless noted otherwise. The last generated line calls main, so a truncated
+# script runs nothing.
 #
 #   address         the host's address in the inventory
-#   state_path      the host's own record
+#   state_path      the host's state file
 #   digests_path    recorded digests of large files
 #   files           four lines each: INDEX, WANTED-SHA256 or -, FLAGS, PATH;
-#                   flags: c content, b of the block, t trusted, - none
+#                   flags: c send content, b compare the block, t trust the
+#                   recorded digest, - none
 #   sysctls         INDEX PATH below /proc/sys
 #   modules         INDEX NAME, with underscores
 #   units, packages names
 #   pods            INDEX NAMESPACE NAME NODE
-#   young           ticks, see below, during which a process is not trusted yet
+#   young           a process is not considered stable until it is this many
+#                   ticks old (see read_clock)
 #   docker_images   INDEX REFERENCE
 #   paths           INDEX SIZE ADDRESS
 #   pod_views       INDEX NAMESPACE_NAME API DNS QUESTION ADDRESS..., see pod_view
-#   switches        INDEX BRIDGE PATH, the path - if flows are not asked for
+#   switches        INDEX BRIDGE PATH; PATH is - if flows are not requested
 #   etcd_data       INDEX DIRECTORY
 #   certificates    INDEX PATH
 #   keyrings        INDEX PATH
-#   routes4, routes6, images   1 to ask, 0 not to
+#   routes4, routes6, images   1 to query, 0 to skip
 #   route_tables    a function that calls route_table for each metric
 #   firewall_rules  a function that calls firewall for each rule
-#   conditions      a function that calls condition for each
+#   conditions      a function that calls condition for each condition
 #
 # Every answer is framed as "LABEL ok|failed LENGTH", LENGTH bytes, newline.
 
@@ -40,11 +42,11 @@ nl='
 '
 IFS=$nl
 count=0
-# Where the kubelet puts the logs of pods, and where processes are seen.
+# The kubelet's pod log directory, and the proc file system.
 pod_logs=/var/log/pods
 processes=/proc
-# Content is compared, shown and kept in memory: this much at most, in bytes, of
-# one file and of all together.
+# File content is compared, displayed and kept in memory, so its size is limited. The
+# limits are in bytes: for one file, and for all files together.
 content_limit=524288
 content_left=1048576
 
@@ -55,7 +57,7 @@ answer() { # LABEL ok|failed TEXT
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
-# capture LABEL COMMAND... answers with a command's output, or with why it failed.
+# capture LABEL COMMAND... answers with the command's output, or with its error.
 capture() {
 	capture_label=$1
 	shift
@@ -72,17 +74,17 @@ capture() {
 	fi
 }
 
-# read_clock sets boot and now: the name of this boot, and the ticks of a
-# hundredth of a second since it began, as the start times of processes are
-# counted (proc(5)). /proc/uptime is not asked: in containers it may be theirs.
+# read_clock sets boot to the boot ID, and now to the ticks (hundredths of a second)
+# since boot. Process start times use the same unit (proc(5)). It avoids /proc/uptime,
+# which in a container may show the container's uptime.
 read_clock() {
 	boot=$(cat /proc/sys/kernel/random/boot_id 2>/dev/null)
 	start_of "$(cat /proc/self/stat 2>/dev/null)"
 	now=$ticks
 }
 
-# start_of STAT sets ticks to when a process started: the 22nd field of its stat,
-# of which the second may hold any character.
+# start_of STAT sets ticks to a process's start time, which is field 22 of its stat
+# file. Field 2, the command name, may contain any character.
 start_of() {
 	IFS=' '
 	set -- ${1##*) }
@@ -124,8 +126,9 @@ host() {
 	fi
 }
 
-# sysctl_files prints what is assigned at boot, as PATH:LINE, and each file for
-# itself, with an empty line: one without an assignment may hide another.
+# sysctl_files prints the sysctl assignments that are applied at boot, as PATH:LINE. It
+# also prints "PATH:" for each file, because a file without assignments can override
+# another file of the same name.
 sysctl_files() {
 	set +f
 	set -- /etc/sysctl.d/*.conf /run/sysctl.d/*.conf /usr/local/lib/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf
@@ -135,9 +138,9 @@ sysctl_files() {
 	grep -H -s '^[[:blank:]]*[-a-z]' "$@"
 }
 
-# swap_units names the units of type swap, also those that systemd makes of the fstab
-# and of partitions, but for masked ones, which have no content; and enabled services that
-# turn swap on by themselves.
+# swap_units lists the swap units, including units that systemd generates from fstab and
+# from partitions. It skips masked units, whose files are empty. It also lists enabled
+# services that turn on swap.
 swap_units() {
 	set +f
 	for path in /etc/systemd/system/*.swap /run/systemd/*/*.swap /usr/local/lib/systemd/system/*.swap /usr/lib/systemd/system/*.swap \
@@ -147,9 +150,9 @@ swap_units() {
 	done
 }
 
-# absent PATH succeeds if there is nothing at PATH, and sets why to what keeps that
-# from being told otherwise. Programs word their messages differently from one
-# distribution to the next: it is the directory that says whether it has the name.
+# absent PATH succeeds if PATH does not exist. If it can't confirm that, it fails and
+# sets why to the reason. It lists the parent directory instead of parsing error
+# messages, which differ between distributions.
 listed= list=
 absent() {
 	why='changed while being looked at'
@@ -177,10 +180,9 @@ absent() {
 	esac
 }
 
-# ask_files costs one stat and one sha256sum, however many files there are, and
-# one base64 for each file whose content is wanted. Lists hold their columns as
-# lines of their own, so that no string needs to be searched: shells are slow
-# at that.
+# ask_files runs stat once and sha256sum once for all files, and base64 once for each
+# file whose content is needed. Its lists have one column per line. This avoids
+# searching in strings, which is slow in shells.
 ask_files() {
 	if [ -z "$files" ]; then return; fi
 	trusted=no
@@ -203,8 +205,8 @@ ask_files() {
 	if [ "$trusted" = yes ]; then read_digests; fi
 	set -- $(stat -c "%f$nl%u %U %g %G %y %z$nl%i %s %y %z$nl%s$nl%n" "$@" 2>/dev/null)
 
-	# Join the questions and stat's answers, which come in the same order, and
-	# note what has to be hashed.
+	# Match the queries with the output of stat, which has the same order, and collect
+	# the files to hash.
 	found=
 	hash=
 	column=index
@@ -244,8 +246,8 @@ ask_files() {
 		shift 5
 	done
 
-	# sha256sum answers in the order it was asked; if it failed on any file, each
-	# is hashed for itself below.
+	# sha256sum prints digests in the order of its arguments. If it fails for any file,
+	# the loop below hashes each file separately.
 	set --
 	if [ -n "$hash" ]; then
 		sums=$(sha256sum $hash 2>/dev/null) && set -- $sums
@@ -288,7 +290,7 @@ ask_files() {
 				continue
 			fi
 			digest=${digest%% *}
-			digest=${digest#\\} # sha256sum's mark of a name with a backslash
+			digest=${digest#\\} # sha256sum adds this prefix if the name contains a backslash
 		fi
 		case $owner in
 		8*)
@@ -334,9 +336,10 @@ ask_files() {
 	done
 }
 
-# block_digest PATH hashes kinstall's lines in a file: blocks with the lines that
-# enclose them, and whatever looks like the end of one. That of a file without a
-# newline at its end is another one: some kinds of sed print the missing one.
+# block_digest PATH hashes the lines that kinstall manages in a file: its blocks,
+# including their markers, and any stray END marker. A file without a final newline must
+# get a different digest. Some versions of sed add the missing newline, so the function
+# checks the last byte itself.
 block_digest() {
 	block=$(
 		{
@@ -347,9 +350,9 @@ block_digest() {
 	printf '%s\n' "${block%% *}"
 }
 
-# read_digests puts each line of the recorded digests into a variable named for
-# the file's inode. Of two files with one inode number (on two file systems)
-# one is forgotten, and hashed.
+# read_digests stores each recorded digest line in a variable that is named after the
+# file's inode. If files on two file systems have the same inode number, one record is
+# lost and that file is hashed again.
 read_digests() {
 	if [ ! -f "$digests_path" ]; then return; fi
 	for word in $(cat "$digests_path" 2>/dev/null); do
@@ -362,7 +365,8 @@ read_digests() {
 	done
 }
 
-# recall_digest IDENTITY|PATH INODE sets digest if what is recorded still holds.
+# recall_digest IDENTITY|PATH INODE sets digest to the recorded digest if the file has
+# not changed since it was recorded.
 recall_digest() {
 	eval "record=\${recorded_$2-}"
 	known=${record%% *}
@@ -373,8 +377,9 @@ recall_digest() {
 	esac
 }
 
-# ask_sysctls reads through grep, all in one: the shell's own read takes one
-# byte at a time, and the kernel ends such a file after the first read.
+# ask_sysctls reads all parameters with one grep. The shell's read builtin does not work
+# here: it reads one byte at a time, and the kernel reports the end of a sysctl file
+# after the first read.
 ask_sysctls() {
 	if [ -z "$sysctls" ]; then return; fi
 	set --
@@ -413,8 +418,8 @@ ask_sysctls() {
 	done
 }
 
-# ask_modules counts a module as present when it is loaded, built in, or when
-# what it brings is there (in a container the module itself can't be seen).
+# ask_modules reports a module as present if it is loaded or built in, or if the feature
+# that it provides is available. In a container, only the feature is visible.
 ask_modules() {
 	if [ -z "$modules" ]; then return; fi
 	loaded= builtin= filesystems= looked=no
@@ -431,7 +436,7 @@ ask_modules() {
 			filesystems=$(cat /proc/filesystems 2>/dev/null)$nl
 		fi
 		effect=
-		case $name in # with a known effect, its lack says as much as a list
+		case $name in # if a module's known file is missing, the module is not active
 		br_netfilter) effect=/proc/sys/net/bridge/bridge-nf-call-iptables ;;
 		nf_conntrack) effect=/proc/sys/net/netfilter/nf_conntrack_max ;;
 		ip_vs) effect=/proc/net/ip_vs ;;
@@ -452,7 +457,7 @@ ask_modules() {
 	done
 }
 
-# systemctl_show asks systemd, which may hang as anything else on a host.
+# systemctl_show has a timeout because systemd can hang.
 systemctl_show() { timeout -k 5 20 systemctl show --no-pager "$@"; }
 
 ask_units() {
@@ -473,8 +478,9 @@ ask_units() {
 # trace. See fact.CrashLine.
 crash_line='^\(panic: \|fatal error: \|{"level":"\(fatal\|panic\)"\)'
 
-# unit_logs SHOWN answers with the end of the log of each unit that failed, is
-# being started or stopped, or was started again of late. Others cost nothing.
+# unit_logs SHOWN answers with the end of the log of each unit that has failed, is
+# starting or stopping, or was recently restarted. It reads no logs of other units.
+# SHOWN is the output of systemctl_show.
 unit_logs() {
 	rest=$1$nl$nl
 	number=-1
@@ -483,8 +489,8 @@ unit_logs() {
 		block=$nl${rest%%"$nl$nl"*}$nl
 		rest=${rest#*"$nl$nl"}
 		property ActiveState
-		# What went before the last run is another story; only of a unit that runs
-		# again is it the one to be told.
+		# Usually only the log of the last invocation is relevant. Earlier invocations
+		# matter only if the unit is already running again.
 		state_now=$value
 		case $value in
 		failed | activating | deactivating) ;;
@@ -507,7 +513,7 @@ unit_logs() {
 			log_end=$out
 			journal "$unit" 2000 "$crash_line" "$value" "$pid"
 			;;
-		# It has begun another run: the last words of the one before.
+		# The unit has started again, so include the end of the previous invocation.
 		*)
 			journal "$unit" 8
 			log_end=$out
@@ -518,7 +524,7 @@ unit_logs() {
 	done
 }
 
-# property NAME sets value to that of a property of the block.
+# property NAME sets value to the named property in $block.
 property() {
 	value=
 	case $block in
@@ -529,17 +535,18 @@ property() {
 	esac
 }
 
-# journal UNIT LINES [PATTERN [INVOCATION PID]] sets out to the end of a unit's log,
-# or of that of one of its runs, or to those of its lines that match, as far as they
-# come in time. A journal that did not answer is not asked again.
+# journal UNIT LINES [PATTERN [INVOCATION PID]] sets out to the end of a unit's log.
+# INVOCATION selects one run of the unit, and PATTERN filters the lines. After a
+# timeout, out has the lines received so far, and later calls skip the journal.
 journal_answers=yes
 journal() {
 	out=
 	if [ "$journal_answers" = no ] || ! has journalctl; then return; fi
 	case ${4-} in
 	'' | *[!0-9a-f]*) set -- "$2" "${3-}" -u "$1" ;;
-	# Of its processes, or by systemd about it. What a process said that had ended
-	# before journald read it has its number alone, which is another's after a boot.
+	# Match messages from the unit's processes, and from systemd about the unit. If a
+	# process exited before journald read its message, the message has no invocation ID.
+	# Match it by PID and boot ID, because PIDs are reused after a reboot.
 	*)
 		set -- "$2" "${3-}" "_SYSTEMD_INVOCATION_ID=$4" + "INVOCATION_ID=$4" + \
 			"_SYSTEMD_UNIT=$1" "_PID=$5" "_BOOT_ID=$(echo "$boot" | tr -d -)"
@@ -557,13 +564,15 @@ journal() {
 	out=${out%status *}
 }
 
-# ask_pods learns of static pods without the API and without the runtime, which
-# may both be what is broken. The kubelet keeps the logs of a pod's container in
-# NAMESPACE_NAME-NODE_UID/CONTAINER/RESTARTS.log; a static pod's UID is a digest
-# of its manifest, without dashes. Processes are known by their cgroup, that is
-# named for the UID. The answer is "pod UID RESTARTS PID TICKS", each - for none,
-# and the end of the log where the pod does not run; where it does not run for
-# long, the first line and the end of that of the container before it.
+# ask_pods inspects static pods without the API server or the container runtime, because
+# either may be broken. The kubelet stores container logs in
+# NAMESPACE_NAME-NODE_UID/CONTAINER/RESTARTS.log. A static pod's UID is a digest of its
+# manifest, without dashes. A pod's processes are found by their cgroup, whose name
+# contains the UID.
+#
+# The answer is "pod UID RESTARTS PID TICKS", with - for a missing value. If the pod is
+# not running, the end of its log follows. If it restarted recently, the first line and
+# the end of the previous container's log follow.
 ask_pods() {
 	if [ -z "$pods" ]; then return; fi
 	uids=
@@ -587,8 +596,8 @@ ask_pods() {
 	done
 }
 
-# pod_files INDEX NAMESPACE NAME NODE sets files_found to the directories and logs
-# of a static pod, the newest first.
+# pod_files INDEX NAMESPACE NAME NODE sets files_found to a static pod's log directories
+# and log files, newest first.
 pod_files() {
 	IFS=' '
 	set -- $1
@@ -608,7 +617,7 @@ pod_uid() {
 
 pod_answer() {
 	index=${1%% *}
-	# The newest pod that has a process, or else the newest.
+	# Choose the newest pod that has a process, or the newest pod if none has one.
 	newest= pod= pid=- started=-
 	for path in $files_found; do
 		pod_uid "$path"
@@ -640,22 +649,23 @@ pod_answer() {
 	case $attempt in '' | *[!0-9]*) attempt=- ;; esac
 	out= first=
 	if [ "$pid" = - ]; then
-		if [ -n "$log" ] && [ ! -s "$log" ]; then log_before; fi # it has not said a word yet
+		if [ -n "$log" ] && [ ! -s "$log" ]; then log_before; fi # the current log is still empty
 		if [ -n "$log" ]; then
 			log_end "$log"
 		else
 			pod_words "$1"
 		fi
 	elif [ "$attempt" != - ] && [ "$attempt" -gt 0 ] && [ $((now - started)) -le "$young" ]; then
-		# What the one before it said is why there is another.
+		# The previous container's log shows why the pod restarted.
 		if log_before; then log_first "$log"; fi
 		log_end "$log"
 	fi
 	answer "$index" ok "pod $pod $attempt $pid $started$nl$first$nl$out"
 }
 
-# pod_process UID sets pid and started to those of the pod's first process: that
-# of its container. The sandbox's own, and what starts containers, don't count.
+# pod_process UID sets pid and started from the pod's oldest process, which is the
+# container's main process. It ignores the sandbox's pause process, the runtime's helper
+# processes, and zombies.
 pod_process() {
 	for stat in $stats; do
 		case $stat in *'(pause) '* | *'(runc'* | *'(conmon) '* | *') Z '*) continue ;; esac
@@ -665,30 +675,30 @@ pod_process() {
 	done
 }
 
-# log_before has log name that of the container before, if there is one.
+# log_before sets log to the previous container's log. It fails if there is none.
 log_before() {
 	case $attempt in - | 0) return 1 ;; esac
 	if [ ! -e "${log%/*}/$((attempt - 1)).log" ]; then return 1; fi
 	log=${log%/*}/$((attempt - 1)).log
 }
 
-# log_first FILE sets first to its first line, which says when it began.
+# log_first FILE sets first to the log's first line, which shows the start time.
 log_first() { first=$(head -c 4096 "$1" 2>/dev/null | head -n 1 | tr -d '\000'); }
 
 log_end() { out=$(tail -c 16384 "$1" 2>/dev/null | tail -n 15 | tr -d '\000'); }
 
-# pod_words INDEX NAMESPACE NAME NODE sets out to what the kubelet says of a pod
-# that has no log of its own: a manifest it can't read, an image that is missing.
+# pod_words INDEX NAMESPACE NAME NODE sets out to the kubelet's log lines about a pod.
+# They explain why a pod has no log, such as an invalid manifest or a missing image.
 pod_words() {
 	out=
-	if [ ! -d "$pod_logs" ]; then return; fi # no kubelet was here yet
+	if [ ! -d "$pod_logs" ]; then return; fi # the kubelet has never run here
 	name=${1#* * }
 	name=${name%% *}
 	journal kubelet.service 300 "$name"
 }
 
-# ask_packages asks each package manager that is there: which one counts, the host's
-# distribution says. dpkg-query's status is 1 when some package is unknown to it.
+# ask_packages queries every installed package manager. The host's distribution
+# determines which answer is used. dpkg-query exits with 1 if a package is unknown.
 ask_packages() {
 	if [ -z "$packages" ]; then return; fi
 	ask_rpms
@@ -705,8 +715,9 @@ ask_packages() {
 	fi
 }
 
-# ask_rpms: rpm says of each package that it is not installed, also when it can't read its
-# database. Parts of the kernel are asked for as the running one has them.
+# ask_rpms checks the output for errors, because rpm also reports packages as not
+# installed when it can't read its database. Kernel packages are queried for the version
+# of the running kernel.
 ask_rpms() {
 	if ! has rpm; then
 		answer rpms ok ''
@@ -724,9 +735,9 @@ ask_rpms() {
 	esac
 }
 
-# route_table INDEX METRIC WANTED ROUTE... answers with all routes of a metric,
-# unless they are, together with those given, what the digest is of. Without
-# IPv6 there are none of that family.
+# route_table INDEX METRIC WANTED ROUTE... hashes the host's routes with that metric
+# together with the given routes. If the digest is not WANTED, it answers with the
+# host's routes. A host without IPv6 is treated as having no IPv6 routes.
 route_table() {
 	index=$1 metric=$2 want=$3
 	shift 3
@@ -762,7 +773,7 @@ firewall() {
 	0) answer "$index" ok present ;;
 	1) answer "$index" ok absent ;;
 	*)
-		# A rule that uses a chain, set or target which is not there is not there.
+		# A rule is absent if a chain, set or target that it uses does not exist.
 		case $status$message in
 		2*[Cc]hain*'does not exist'* | 2*'No such file or directory'* | 2*'No chain/target/match by that name'*)
 			answer "$index" ok absent ;;
@@ -772,7 +783,7 @@ firewall() {
 	esac
 }
 
-# ask_switches: a switch that Open vSwitch can't tell of now is none.
+# ask_switches reports a bridge as absent if Open vSwitch can't describe it now.
 ask_switches() {
 	for line in $switches; do
 		index=${line%% *} path=${line##* }
@@ -797,8 +808,8 @@ ask_switches() {
 	done
 }
 
-# ask_images: a containerd that is not there, or does not answer in time, is
-# told apart from one that has no images.
+# ask_images answers "unobservable" if containerd is missing or times out. That is
+# different from a containerd that has no images.
 ask_images() {
 	if [ "$images" = 0 ]; then return; fi
 	if [ -S /run/containerd/containerd.sock ] && has ctr &&
@@ -809,7 +820,7 @@ ask_images() {
 	fi
 }
 
-# ask_docker_images asks one by one: Docker knows best by which names it goes.
+# ask_docker_images queries each image separately, so that Docker resolves the name.
 ask_docker_images() {
 	observable=yes
 	for line in $docker_images; do
@@ -830,8 +841,8 @@ ask_docker_images() {
 	done
 }
 
-# ask_etcd_data sends the beginning of the newest part of a write-ahead log.
-# Nothing, if there is no part; that the directory can't be read is not that.
+# ask_etcd_data sends the start of the newest write-ahead log segment. The answer is
+# empty if there is no segment. An unreadable directory is an error.
 ask_etcd_data() {
 	for line in $etcd_data; do
 		index=${line%% *} path=${line#* }
@@ -850,7 +861,7 @@ ask_etcd_data() {
 			if head=$(head -c 512 "$path/$part" 2>/dev/null | base64) && [ -n "$head" ]; then break; fi
 		done
 		if [ -n "$found" ] && [ -z "$head" ] && [ ! -s "$path/$found" ]; then
-			answer "$index" ok AA== # one zero byte: an empty segment is a damaged one
+			answer "$index" ok AA== # one zero byte, so that an empty segment is reported as corrupt
 		elif [ -n "$found" ] && [ -z "$head" ]; then
 			answer "$index" failed "$path/$found can't be read"
 		else
@@ -859,8 +870,8 @@ ask_etcd_data() {
 	done
 }
 
-# ask_certificates sends the certificates in files that may hold their keys, too:
-# a key is never printed, not even from a file that lacks the end of a certificate.
+# ask_certificates sends the certificates from files that may also contain private keys.
+# It never prints a key, even if a certificate's END line is missing.
 ask_certificates() {
 	for line in $certificates; do
 		ask_certificate "${line%% *}" "${line#* }"
@@ -877,7 +888,7 @@ ask_certificate() {
 		elif [ "$form" = link ]; then
 			answer "$1" ok dangling
 		elif [ $# -lt 3 ] && [ -e "$2" ]; then
-			ask_certificate "$1" "$2" again # a kubelet has just written it
+			ask_certificate "$1" "$2" again # the kubelet has just created the file
 		else
 			answer "$1" failed "$why"
 		fi
@@ -890,8 +901,8 @@ p
 	fi
 }
 
-# ask_keyrings sends what files with keys say of them in a comment: the line that
-# says so, and no other.
+# ask_keyrings sends only the first "# keys:" comment of each key file. That line
+# describes the keys without revealing them.
 ask_keyrings() {
 	for line in $keyrings; do
 		index=${line%% *} path=${line#* }
@@ -911,8 +922,8 @@ q
 	done
 }
 
-# condition INDEX SCRIPT ARG... answers with what a script prints. It finds the shell
-# as scripts usually do, and may end with exit.
+# condition INDEX SCRIPT ARG... answers with a script's output. The script runs in a
+# subshell with the default globbing and IFS, and may call exit.
 condition() {
 	index=$1 script=$2
 	shift 2
@@ -923,11 +934,11 @@ condition() {
 	)"
 }
 
-# installed reports whether kinstall has been at work on this host.
+# installed reports whether the host has a kinstall state file.
 installed() { [ -e "$state_path" ]; }
 
-# ask_wire asks other machines, all at a time: it takes as long as the slowest.
-# Each answer is a line of "path INDEX RESULT", "neighbor INDEX MAC" (or "-"),
+# ask_wire runs all network checks in parallel, so it takes as long as the slowest
+# check. Each result is one line: "path INDEX RESULT", "neighbor INDEX MAC" (or "-"),
 # "duplicate MAC" or "view INDEX WHAT RESULT".
 ask_wire() {
 	answer wire ok "$(
@@ -949,8 +960,8 @@ ask_wire() {
 	)"
 }
 
-# whole_ping ADDRESS SIZE COUNT sends packets that nobody may divide. The size
-# is that of the IP packet. Programs that don't know -M fail for every size.
+# whole_ping ADDRESS SIZE COUNT sends packets that must not be fragmented. SIZE is the
+# size of the IP packet. A ping that does not support -M fails for every size.
 whole_ping() {
 	case $1 in
 	*:*) headers=48 ;;
@@ -959,7 +970,8 @@ whole_ping() {
 	ping -n -q -M do -c "$3" -i 0.2 -W 1 -s $(($2 - headers)) "$1" >/dev/null 2>&1
 }
 
-# path INDEX SIZE ADDRESS: a large packet may be lost by chance, and is sent anew.
+# path INDEX SIZE ADDRESS checks the path MTU. It retries a large packet, because one
+# packet can be lost by chance.
 path() {
 	if ! has ping; then
 		echo "path $1 unknown"
@@ -983,9 +995,9 @@ path() {
 	fi
 }
 
-# neighbor INDEX ADDRESS: which machine of a link has an address. To send it
-# anything makes the kernel ask; who lets no ping through still says where it is.
-# What the kernel remembers of somebody who may have left by now does not count.
+# neighbor INDEX ADDRESS finds the MAC address of the machine that has ADDRESS on the
+# local link. The ping makes the kernel resolve the address, which works even if the
+# machine blocks ping. Stale entries in the neighbor cache are ignored.
 neighbor() {
 	mac=-
 	if has ping && [ -z "$(ip -o addr show to "$2" 2>/dev/null)" ]; then
@@ -1001,12 +1013,12 @@ neighbor() {
 	echo "neighbor $1 $mac"
 }
 
-# pod_view INDEX NAMESPACE_NAME API DNS QUESTION ADDRESS... tells what the newest pod
-# of a DaemonSet sees: whether the API's service address answers, that of the name
-# service (- if there is none), and other pods. Those are the ones given, and of those
-# that the name service tells of the next behind the pod's own, so that all of them
-# are a ring. QUESTION is a DNS message for printf. A host that has no such pod, no bash
-# or no nsenter has nothing to say.
+# pod_view INDEX NAMESPACE_NAME API DNS QUESTION ADDRESS... checks connectivity from the
+# newest pod of a DaemonSet. It connects to the API server's service address, to the
+# cluster DNS (- if there is none), and to the given pod addresses. It also connects to
+# the address that follows the pod's own in the sorted DNS response, so the checks of
+# all pods form a ring. QUESTION is a DNS query in printf format. A host without such a
+# pod, or without bash, nsenter or timeout, reports no results.
 pod_view() {
 	view=$1 api=$3 dns=$4 question=$5
 	echo "view $view"
@@ -1037,7 +1049,7 @@ pod_view() {
 	if [ "$dns" != - ]; then
 		reply=$(from_pod "$dns" 53 "$question")
 		verdict $? "$reply" dns
-		# Addresses in records of the type A and the class IN.
+		# Extract the addresses from the records of type A and class IN.
 		first= next= passed=no
 		own=$nl$(sed -n 's/.*|-- //p' "$processes/$pid/net/fib_trie" 2>/dev/null)$nl
 		for peer in $(echo "$reply" | tr -s ' \n' '  ' | grep -o ' 0 1 0 1\( [0-9]*\)\{4\} 0 4\( [0-9]*\)\{4\}' | sed 's/.* 0 4 //; s/ /./g' | sort -u); do
@@ -1054,14 +1066,14 @@ pod_view() {
 	wait
 }
 
-# connected ADDRESS PORT WHAT tells how a connection of the pod's ends.
+# connected ADDRESS PORT WHAT prints the result of a connection from the pod.
 connected() {
 	reply=$(from_pod "$1" "$2")
 	verdict $? "$reply" "$3"
 }
 
-# from_pod ADDRESS PORT [QUESTION] connects from the pod's network namespace. The
-# answer to a question is printed as the numbers of its bytes.
+# from_pod ADDRESS PORT [QUESTION] connects from the pod's network namespace. If
+# QUESTION is given, it prints the response as decimal byte values.
 from_pod() {
 	timeout -k 1 10 nsenter -t "$pid" -n bash -c '
 		exec 3<>"/dev/tcp/$0/$1" || exit 1
@@ -1073,8 +1085,9 @@ from_pod() {
 	' "$@" 2>&1
 }
 
-# verdict STATUS REPLY WHAT: who refuses a connection is reached, and so are its
-# packets. That nobody knows the way comes as fast, and means as much as silence.
+# verdict STATUS REPLY WHAT classifies a connection attempt. A refused connection proves
+# that packets pass in both directions. An "unreachable" or "no route" error is treated
+# like a timeout, although it arrives as fast as a refusal.
 verdict() {
 	case $1$2 in
 	0*) echo "view $view $3 answers" ;;
@@ -1083,10 +1096,10 @@ verdict() {
 	esac
 }
 
-# duplicate asks who else has this host's address (RFC 5227), before anything is
-# installed here. Of the programs called arping, only that of iputils and
-# BusyBox's print a line like this. Routers that answer for all addresses don't
-# count, nor do the host's own interfaces.
+# duplicate checks whether another machine has this host's address (RFC 5227). It runs
+# only before the first installation. Only the arping of iputils and of BusyBox prints
+# the expected line. Replies from proxy ARP routers and from the host's own interfaces
+# are ignored.
 duplicate() {
 	if [ -e "$state_path" ] || ! has arping; then return; fi
 	case $address in *:*) return ;; esac
@@ -1121,7 +1134,7 @@ main() {
 	ask_units
 	ask_pods
 	ask_packages
-	# Before anything is installed, routes may be in the way.
+	# Before the first installation, existing routes may conflict with the cluster's.
 	if [ "$routes4" = 1 ] || [ ! -e "$state_path" ]; then
 		capture routes4 ip -o -4 route show table main
 	else
