@@ -53,7 +53,7 @@ func open(t *testing.T, name string, content []byte, passphrase string) (*Archiv
 
 func TestArchive(t *testing.T) {
 	snapshot := database(200_000)
-	for name, passphrase := range map[string]string{"encrypted": "sesame", "in the clear": ""} {
+	for name, passphrase := range map[string]string{"encrypted": "sesame", "unencrypted": ""} {
 		t.Run(name, func(t *testing.T) {
 			content := written(t, passphrase, snapshot)
 			if hidden := !bytes.Contains(content, []byte("age-encryption")); hidden != (passphrase == "") {
@@ -114,20 +114,20 @@ func TestRefused(t *testing.T) {
 		content          []byte
 		says             string
 	}{
-		{"empty", "", nil, "is neither a backup nor a snapshot of etcd"},
-		{"text", "", []byte("cluster \"wuxia\" {}\n"), "is neither a backup nor a snapshot of etcd"},
+		{"empty", "", nil, "is neither a backup nor an etcd snapshot"},
+		{"text", "", []byte("cluster \"wuxia\" {}\n"), "is neither a backup nor an etcd snapshot"},
 		{"wrong passphrase", "other", whole, "can't be read with this passphrase"},
 		{"no passphrase", "", whole, "can't be read without a passphrase"},
-		{"truncated", "sesame", whole[:len(whole)/2], "is not as it was written, but cut off or altered: "},
-		{"altered", "sesame", altered(whole, len(whole)-100), "is not as it was written, but "},
-		{"truncated in the clear", "", clear[:len(clear)/2], "is not whole: it ends too early"},
-		{"last byte missing", "", clear[:len(clear)-1], "is not whole: it ends too early"},
-		{"altered in the clear", "", altered(clear, len(clear)-5), "is not as it was written, but "},
-		{"another archive", "", archived("holidays.jpg"), "is an archive, but no backup of kinstall's"},
-		{"another format", "", archived("backup.json"), "has the format 0, and this kinstall reads 1"},
-		{"bad snapshot", "", written(t, "", altered(snapshot, 5000)), "holds a snapshot that does not have its own checksum"},
-		{"truncated snapshot", "", snapshot[:100_000], "is a database of etcd's that does not end with its checksum"},
-		{"altered snapshot", "", altered(snapshot, 5000), "is a database of etcd's that does not end with its checksum"},
+		{"truncated", "sesame", whole[:len(whole)/2], "is truncated or was modified: "},
+		{"altered", "sesame", altered(whole, len(whole)-100), "is truncated or was modified: "},
+		{"truncated, unencrypted", "", clear[:len(clear)/2], "is truncated"},
+		{"last byte missing", "", clear[:len(clear)-1], "is truncated"},
+		{"altered, unencrypted", "", altered(clear, len(clear)-5), "is truncated or was modified: "},
+		{"another archive", "", archived("holidays.jpg"), "is an archive, but not a kinstall backup"},
+		{"another format", "", archived("backup.json"), "has format 0, but this kinstall reads format 1"},
+		{"bad snapshot", "", written(t, "", altered(snapshot, 5000)), "contains a snapshot with a wrong checksum"},
+		{"truncated snapshot", "", snapshot[:100_000], "is an etcd database without a valid checksum"},
+		{"altered snapshot", "", altered(snapshot, 5000), "is an etcd database without a valid checksum"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := open(t, "file", test.content, test.passphrase)

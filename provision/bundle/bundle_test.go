@@ -66,9 +66,9 @@ func TestArchives(t *testing.T) {
 
 func TestBadArchives(t *testing.T) {
 	for want, header := range map[string]tar.Header{
-		`"../above" is no plain file`: {Name: "../above"},
-		`"link" is no plain file`:     {Name: "link", Typeflag: tar.TypeSymlink, Linkname: ".."},
-		`"cut": unexpected EOF`:       {Name: "cut", Size: 9},
+		`"../above" is not a regular file inside the bundle`: {Name: "../above"},
+		`"link" is not a regular file inside the bundle`:     {Name: "link", Typeflag: tar.TypeSymlink, Linkname: ".."},
+		`"cut": unexpected EOF`:                              {Name: "cut", Size: 9},
 	} {
 		var content bytes.Buffer
 		store, file := storeOf(t, ""), filepath.Join(t.TempDir(), "site.tar")
@@ -87,7 +87,7 @@ func TestOpen(t *testing.T) {
 		"echo debian/12//x86_64 #":               "debian-12-amd64",
 		"echo ubuntu/24.04/debian/aarch64 #":     "ubuntu-24.04-arm64",
 		"echo rocky/9.4/rhel centos/x86_64 #":    "rocky-9-amd64",
-		"echo alpine/3.20//x86_64 #":             "and hosts run Debian 12",
+		"echo alpine/3.20//x86_64 #":             "but hosts must run Debian 12",
 		"true":                                   "like `docker run -i`",
 		"echo connection refused >&2; exit 25 #": "exit status 25:\nconnection refused",
 	} {

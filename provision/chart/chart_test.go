@@ -95,10 +95,10 @@ func TestUnusable(t *testing.T) {
 	}{
 		{"no chart", "Chart.yaml", "", nil, "no Chart.yaml exists", "helm pull"},
 		{"a large file", "manual.pdf", strings.Repeat("x", 6<<20), nil, "larger than the maximum file size", "5 MiB"},
-		{"a dependency", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ndependencies: [{name: cache, version: 1.x}]\n", nil, "needs the chart cache", "helm dependency build"},
-		{"another Kubernetes", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\nkubeVersion: <1.30\n", nil, "it is for Kubernetes <1.30, and the cluster has 1.36.3", "another version"},
+		{"a dependency", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ndependencies: [{name: cache, version: 1.x}]\n", nil, "depends on the chart cache", "helm dependency build"},
+		{"another Kubernetes", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\nkubeVersion: <1.30\n", nil, "it requires Kubernetes <1.30, but the cluster has 1.36.3", "another version"},
 		{"a value", "", "", map[string]any{"replicas": "many"}, "got string, want integer", "helm show values"},
-		{"a library", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ntype: library\n", nil, "library chart", "Name a chart"},
+		{"a library", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ntype: library\n", nil, "library chart", "Specify a chart"},
 		{"a template", "templates/a.yaml", "a: b\nc: {{ required \"say who\" .Values.who }}", nil, "shop/templates/a.yaml:2", "helm show values"},
 		{"no YAML", "templates/a.yaml", "a: b: c", nil, "shop/templates/a.yaml", ""},
 		{"no object", "templates/a.yaml", "a: b", nil, "shop/templates/a.yaml", ""},

@@ -17,17 +17,17 @@ import (
 	"time"
 )
 
-// authority is a CA for one test.
-type authority struct {
+// testCA is a CA for one test.
+type testCA struct {
 	dir  string
 	cert *x509.Certificate
 	key  crypto.Signer
 	pem  []byte
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	a := &authority{dir: t.TempDir()}
+	a := &testCA{dir: t.TempDir()}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -50,9 +50,9 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-func (a *authority) path(name string) string { return filepath.Join(a.dir, name) }
+func (a *testCA) path(name string) string { return filepath.Join(a.dir, name) }
 
-func (a *authority) write(t *testing.T, name string, data []byte) {
+func (a *testCA) write(t *testing.T, name string, data []byte) {
 	t.Helper()
 	if err := os.WriteFile(a.path(name), data, 0o600); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func (a *authority) write(t *testing.T, name string, data []byte) {
 }
 
 // issue returns a PEM certificate and key for the given DNS names and IP addresses.
-func (a *authority) issue(t *testing.T, subject pkix.Name, sans ...string) (certPEM, keyPEM []byte) {
+func (a *testCA) issue(t *testing.T, subject pkix.Name, sans ...string) (certPEM, keyPEM []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -94,20 +94,20 @@ func (a *authority) issue(t *testing.T, subject pkix.Name, sans ...string) (cert
 }
 
 // issueFiles writes NAME.crt and NAME.key.
-func (a *authority) issueFiles(t *testing.T, name string, sans ...string) {
+func (a *testCA) issueFiles(t *testing.T, name string, sans ...string) {
 	t.Helper()
 	cert, key := a.issue(t, pkix.Name{CommonName: name}, sans...)
 	a.write(t, name+".crt", cert)
 	a.write(t, name+".key", key)
 }
 
-func (a *authority) pool() *x509.CertPool {
+func (a *testCA) pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
 	return pool
 }
 
-func (a *authority) serverTLS(t *testing.T, sans ...string) *tls.Config {
+func (a *testCA) serverTLS(t *testing.T, sans ...string) *tls.Config {
 	t.Helper()
 	pair, err := tls.X509KeyPair(a.issue(t, pkix.Name{CommonName: "server"}, sans...))
 	if err != nil {
@@ -117,7 +117,7 @@ func (a *authority) serverTLS(t *testing.T, sans ...string) *tls.Config {
 }
 
 // clientTLS returns a cluster administrator's credentials.
-func (a *authority) clientTLS(t *testing.T) *tls.Config {
+func (a *testCA) clientTLS(t *testing.T) *tls.Config {
 	t.Helper()
 	pair, err := tls.X509KeyPair(a.issue(t, pkix.Name{CommonName: "admin", Organization: []string{"system:masters"}}))
 	if err != nil {

@@ -68,7 +68,7 @@ func TestRequests(t *testing.T) {
 		return csr
 	}
 	const serving = "kubernetes.io/kubelet-serving"
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	server := &requestServer{requests: map[string]*certificatesv1.CertificateSigningRequest{
 		"b": request("b", serving), "a": request("a", serving), "approved": request("approved", serving, certificatesv1.CertificateApproved),
 		"denied": request("denied", serving, certificatesv1.CertificateDenied), "client": request("client", "kubernetes.io/kube-apiserver-client"),

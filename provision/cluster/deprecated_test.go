@@ -35,7 +35,7 @@ apiserver_request_total{code="200",component="apiserver",resource="apiserver_req
 			{Group: "flowcontrol.apiserver.k8s.io", Version: "v1beta3", Resource: "flowschemas", Removed: "1.32"},
 		}, ""},
 		{"none", "apiserver_request_total 3\n", http.StatusOK, nil, ""},
-		{"refused", "no", http.StatusForbidden, nil, "/metrics says 403 Forbidden"},
+		{"refused", "no", http.StatusForbidden, nil, "/metrics returned 403 Forbidden"},
 		{"no metric", deprecatedMetric + "{group=\n", http.StatusOK, nil, "/metrics: " + deprecatedMetric},
 	} {
 		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

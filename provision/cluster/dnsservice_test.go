@@ -21,7 +21,7 @@ func TestRecreateDNSServiceKeepsTheOldOne(t *testing.T) {
 			for key, answer := range change {
 				api[key] = answer
 			}
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			client := newClient(t, ca, serve(t, ca, api.serve(t), "kubernetes.default.svc"))
 			service := object(t, "{apiVersion: v1, kind: Service, metadata: {namespace: kube-system, name: kube-dns}}")
 			if err := client.RecreateDNSService(testContext(t), service, seen); !errors.Is(err, ErrMoved) {

@@ -139,7 +139,7 @@ func left(s *podServer) []string {
 }
 
 func TestDrain(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &podServer{pods: []corev1.Pod{
 		pod("web-1", "ReplicaSet"),
 		pod("store-0", "StatefulSet", func(p *corev1.Pod) { p.Namespace = "data" }),
@@ -173,7 +173,7 @@ func TestDrain(t *testing.T) {
 
 // A pod counts as gone when it has terminated, not when it is evicted.
 func TestDrainWaitsForPodsToEnd(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &podServer{pods: []corev1.Pod{pod("web-1", "ReplicaSet")}}
 	api.onEvict = func(_ *podServer, p *corev1.Pod) *metav1.Status {
 		p.DeletionTimestamp = &metav1.Time{}
@@ -192,7 +192,7 @@ func TestDrainWaitsForPodsToEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]string{"waiting for default/web-1: it is ending", "waiting for default/web-1: it is ending"}, said); diff != "" {
+	if diff := cmp.Diff([]string{"waiting for default/web-1: it is terminating", "waiting for default/web-1: it is terminating"}, said); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	if len(api.evicted) != 1 {
@@ -206,7 +206,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 	const needs = "The disruption budget web needs 2 healthy pods and has 2 currently"
 	for name, allowed := range map[string]bool{"allowed later": true, "given up": false} {
 		t.Run(name, func(t *testing.T) {
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			api := &podServer{pods: []corev1.Pod{pod("web-1", "ReplicaSet"), pod("other", "ReplicaSet")}}
 			client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
 			open := false
@@ -218,7 +218,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 				return nil
 			}
 			ctx, giveUp := context.WithCancelCause(testContext(t))
-			tired := errors.New("given up after 5m0s")
+			tired := errors.New("timed out after 5m0s")
 			said := ""
 			err := client.Drain(ctx, "emei", func(text string) {
 				said = text
@@ -240,7 +240,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 				t.Errorf("said %q", said)
 			} else if !allowed {
 				var given *DrainError
-				if !errors.As(err, &given) || !errors.Is(err, tired) || err.Error() != "node emei was not drained: given up after 5m0s; it waited for "+want {
+				if !errors.As(err, &given) || !errors.Is(err, tired) || err.Error() != "node emei was not drained: timed out after 5m0s; it waited for "+want {
 					t.Errorf("error %v", err)
 				}
 			}
@@ -254,7 +254,7 @@ func TestDrainCanceledDuringARequest(t *testing.T) {
 		1: "node emei was not drained: given up",
 		2: "node emei was not drained: given up; it waited for default/web-1: the disruption budget web needs 2 healthy pods",
 	} {
-		ca := newAuthority(t)
+		ca := newTestCA(t)
 		api := &podServer{pods: []corev1.Pod{pod("web-1", "ReplicaSet")}}
 		client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
 		ctx, giveUp := context.WithCancelCause(testContext(t))
@@ -272,12 +272,12 @@ func TestDrainCanceledDuringARequest(t *testing.T) {
 
 // If any pod has no controller, no pod is evicted.
 func TestDrainLeavesBarePods(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &podServer{pods: []corev1.Pod{pod("a", "ReplicaSet"), pod("by-hand", ""), pod("z", "ReplicaSet")}}
 	client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
 	err := client.Drain(testContext(t), "emei", func(string) {})
 	var bare *BarePodsError
-	if !errors.As(err, &bare) || err.Error() != "node emei can't be drained: no controller would make these pods again elsewhere: default/by-hand" {
+	if !errors.As(err, &bare) || err.Error() != "node emei can't be drained: no controller would recreate these pods on another node: default/by-hand" {
 		t.Errorf("error %v", err)
 	}
 	if len(api.evicted) > 0 {
@@ -286,7 +286,7 @@ func TestDrainLeavesBarePods(t *testing.T) {
 }
 
 func TestObserveEvictedPods(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	budget := func(name, app string, allowed int32) policyv1.PodDisruptionBudget {
 		return policyv1.PodDisruptionBudget{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},
@@ -354,7 +354,7 @@ func TestCordon(t *testing.T) {
 		{"by somebody else, since", cordoned("turn", "kubectl-cordon"), false, "turn", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			api := &podServer{node: c.node}
 			client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
 			own, err := client.Cordon(testContext(t), "emei", resource.CordonForTurn)
@@ -375,7 +375,7 @@ func TestCordon(t *testing.T) {
 			}
 		})
 	}
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	nobody := newClient(t, ca, serve(t, ca, &podServer{}, "kubernetes.default.svc"))
 	if own, err := nobody.Cordon(testContext(t), "kunlun", resource.CordonForTurn); own || err != nil {
 		t.Errorf("a node that is not there: %v, %v", own, err)
@@ -386,7 +386,7 @@ func TestCordon(t *testing.T) {
 	if err := nobody.DeleteNode(testContext(t), "kunlun"); err != nil {
 		t.Errorf("a node that is not there: %v", err)
 	}
-	if err := newClient(t, newAuthority(t), gone("emei")).DeleteNode(canceled(t), "emei"); err == nil {
+	if err := newClient(t, newTestCA(t), gone("emei")).DeleteNode(canceled(t), "emei"); err == nil {
 		t.Error("no API server is no error")
 	}
 }
@@ -399,7 +399,7 @@ func canceled(t *testing.T) context.Context {
 
 // The host's state attribute is applied in the same patch as the rest of the node.
 func TestApplyNodeSchedules(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &podServer{node: corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "emei"}}}
 	client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
 	steps := []struct {

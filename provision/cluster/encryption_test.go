@@ -51,7 +51,7 @@ func TestHasRead(t *testing.T) {
 		{"it tells", fmt.Sprintf(info, "abc"), ""},
 		{"another file", fmt.Sprintf(info, "def"), "not read it yet"},
 		{"another file, read later", fmt.Sprintf(reloads, "success", 2000) + fmt.Sprintf(info, "def") + fmt.Sprintf(start, 2000), "not read it yet"},
-		{"refused", fmt.Sprintf(reloads, "failure", 2000) + fmt.Sprintf(info, "def"), "has failed to"},
+		{"refused", fmt.Sprintf(reloads, "failure", 2000) + fmt.Sprintf(info, "def"), "an attempt failed"},
 		{"refused before", fmt.Sprintf(reloads, "failure", 500) + fmt.Sprintf(info, "def"), "not read it yet"},
 		{"older, read since", fmt.Sprintf(reloads, "success", 2000) + fmt.Sprintf(start, 10), ""},
 		{"older, started since", fmt.Sprintf(start, 1000), ""},
@@ -72,7 +72,7 @@ func TestHasRead(t *testing.T) {
 // TestRealEncryption rewrites more than one page of objects with a real API server and etcd.
 func TestRealEncryption(t *testing.T) {
 	etcd, apiserver := binary(t, "KINSTALL_ETCD"), binary(t, "KINSTALL_KUBE_APISERVER")
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	ports := freePorts(t, 3)
 	client, peer := fmt.Sprintf("http://127.0.0.1:%d", ports[0]), fmt.Sprintf("http://127.0.0.1:%d", ports[1])
 	server := Server{Name: "shaolin", Address: net.JoinHostPort("127.0.0.1", fmt.Sprint(ports[2])), Dial: direct}
@@ -131,7 +131,7 @@ func TestRealEncryption(t *testing.T) {
 		}
 	}
 	if found := stored(); found.Count < many || !found.All("") || found.All(key.Prefix()) {
-		t.Errorf("in the clear: %+v", found)
+		t.Errorf("unencrypted: %+v", found)
 	}
 	stop()
 

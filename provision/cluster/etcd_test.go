@@ -59,7 +59,7 @@ func TestEvaluateHealth(t *testing.T) {
 		{"all down", []memberResponse{down, down, down},
 			"0 of 3 members healthy, no leader", []string{"shaolin: connection refused", "wudang: connection refused", "emei: connection refused"}, false},
 		{"no leader", []memberResponse{says(1, 0, all, nil), down, down},
-			"0 of 3 members healthy, no leader", []string{"shaolin: knows no leader", "wudang: connection refused", "emei: connection refused"}, false},
+			"0 of 3 members healthy, no leader", []string{"shaolin: has no leader", "wudang: connection refused", "emei: connection refused"}, false},
 		{"leader unnamed", []memberResponse{says(1, 1, all, nil), down, down},
 			"1 of 3 members healthy, leader shaolin", []string{"wudang: connection refused", "emei: connection refused"}, false},
 		{"two leaders", []memberResponse{says(1, 1, all, nil), says(2, 2, all, nil), says(3, 2, all, nil)},
@@ -67,13 +67,13 @@ func TestEvaluateHealth(t *testing.T) {
 		{"far behind", []memberResponse{says(1, 1, all, nil), says(2, 1, all, func(s *pb.StatusResponse) { s.RaftIndex = 100 }), says(3, 1, all, func(s *pb.StatusResponse) { s.Header.Revision = 1 })},
 			"1 of 3 members healthy, leader shaolin", []string{"wudang: is 8900 raft entries behind", "emei: is 4999 revisions behind"}, false},
 		{"learner", []memberResponse{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, all, func(s *pb.StatusResponse) { s.IsLearner = true })},
-			"2 of 3 members healthy, leader shaolin", []string{"emei: is a learner still"}, false},
+			"2 of 3 members healthy, leader shaolin", []string{"emei: is still a learner"}, false},
 		{"member never started", []memberResponse{says(1, 1, list("shaolin", "wudang", ""), nil), says(2, 1, all, nil), says(3, 1, all, nil)},
-			"2 of 3 members healthy, leader shaolin", []string{"shaolin: knows a member that never started (https://10.0.0.3:2380)"}, false},
+			"2 of 3 members healthy, leader shaolin", []string{"shaolin: lists a member that never started (https://10.0.0.3:2380)"}, false},
 		{"stranger", []memberResponse{says(1, 1, all, nil), says(2, 1, list("shaolin", "wudang", "emei", "kunlun"), nil), says(3, 1, all, nil)},
-			"2 of 3 members healthy, leader shaolin", []string{"wudang: knows a member that is not in the plan: kunlun"}, false},
+			"2 of 3 members healthy, leader shaolin", []string{"wudang: lists a member that is not in the plan: kunlun"}, false},
 		{"a cluster of its own", []memberResponse{says(1, 1, all, nil), says(2, 1, all, nil), says(3, 1, list("emei"), nil)},
-			"2 of 3 members healthy, leader shaolin", []string{"emei: does not know shaolin, wudang"}, false},
+			"2 of 3 members healthy, leader shaolin", []string{"emei: does not list shaolin, wudang"}, false},
 		{"alarm", []memberResponse{says(1, 1, all, nil), says(2, 1, all, full), says(3, 1, all, full)},
 			"3 of 3 members healthy, leader shaolin, alarm NOSPACE on wudang", []string{"alarm NOSPACE on wudang"}, false},
 	} {
@@ -217,7 +217,7 @@ func direct(ctx context.Context, network, addr string) (net.Conn, error) {
 // TestRealEtcd runs three members with TLS on the loopback.
 func TestRealEtcd(t *testing.T) {
 	etcd := binary(t, "KINSTALL_ETCD")
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	ca.issueFiles(t, "etcd", "127.0.0.1")
 	names := []string{"shaolin", "wudang", "emei"}
 	ports := freePorts(t, 6)

@@ -26,7 +26,7 @@ import (
 // TestRealEtcdAccess enables roles on a running etcd and checks the access of each certificate.
 func TestRealEtcdAccess(t *testing.T) {
 	etcd := binary(t, "KINSTALL_ETCD")
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	ca.issueFiles(t, "shaolin", "127.0.0.1")
 	ports := freePorts(t, 2)
 	url, peer := fmt.Sprintf("https://127.0.0.1:%d", ports[0]), fmt.Sprintf("http://127.0.0.1:%d", ports[1])
@@ -129,7 +129,7 @@ func TestRealEtcdAccess(t *testing.T) {
 	// Disable authentication, and enable it again.
 	write(resource.EtcdAccess{Own: "kinstall"})
 	if got, err := client("flannel").Get(ctx, "/registry/secrets/default/s"); err != nil || got.Count != 1 {
-		t.Errorf("it was not taken back: %v, %v", got, err)
+		t.Errorf("it was not rolled back: %v, %v", got, err)
 	}
 	write(wanted)
 	opens(ctx, t, client)
@@ -300,7 +300,7 @@ func busy(ctx context.Context, t *testing.T, c *clientv3.Client) func() (int, []
 }
 
 // comesAndGoes adds a member, checks that it enforces roles too, and removes it.
-func comesAndGoes(ctx context.Context, t *testing.T, etcd string, ca *authority, first Member, firstPeer string, own, flannel *tls.Config) {
+func comesAndGoes(ctx context.Context, t *testing.T, etcd string, ca *testCA, first Member, firstPeer string, own, flannel *tls.Config) {
 	t.Helper()
 	ca.issueFiles(t, "wudang", "127.0.0.1")
 	ports := freePorts(t, 2)

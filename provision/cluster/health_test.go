@@ -150,7 +150,7 @@ func TestHealthChecks(t *testing.T) {
 			fact.Health{DNSRejected: []fact.RejectedPod{{Name: "coredns-1", Node: "a", Message: "its ServiceAccount coredns was deleted, so its token is invalid"}}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			api, ca := healthyAPI(), newAuthority(t)
+			api, ca := healthyAPI(), newTestCA(t)
 			for key, answer := range tt.api {
 				api[key] = answer
 			}
@@ -166,7 +166,7 @@ func TestHealthChecks(t *testing.T) {
 }
 
 func TestInconclusive(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	answers := func(code int) Server {
 		return serve(t, ca, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }), "127.0.0.1")
 	}
@@ -176,7 +176,7 @@ func TestInconclusive(t *testing.T) {
 	}{
 		"unauthorized":       {answers(http.StatusUnauthorized), true},
 		"forbidden":          {answers(http.StatusForbidden), true},
-		"another CA":         {serve(t, newAuthority(t), http.NotFoundHandler(), "127.0.0.1"), true},
+		"another CA":         {serve(t, newTestCA(t), http.NotFoundHandler(), "127.0.0.1"), true},
 		"not ready":          {answers(http.StatusInternalServerError), false},
 		"connection refused": {gone("a"), false},
 	} {

@@ -32,7 +32,7 @@ import (
 
 // serve runs an HTTPS server whose certificate has the given names, and returns a Server that
 // connects to it.
-func serve(t *testing.T, ca *authority, handler http.Handler, sans ...string) Server {
+func serve(t *testing.T, ca *testCA, handler http.Handler, sans ...string) Server {
 	t.Helper()
 	server := httptest.NewUnstartedServer(handler)
 	server.TLS = ca.serverTLS(t, sans...)
@@ -50,7 +50,7 @@ func gone(name string) Server {
 	}}
 }
 
-func newClient(t *testing.T, ca *authority, servers ...Server) *Client {
+func newClient(t *testing.T, ca *testCA, servers ...Server) *Client {
 	t.Helper()
 	client, err := New(Config{Servers: servers, TLS: ca.clientTLS(t)})
 	if err != nil {
@@ -78,7 +78,7 @@ func respondStatus(w http.ResponseWriter, code int, reason metav1.StatusReason, 
 }
 
 func TestNoAPI(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	queries := []fact.Query{{Kind: fact.KindNode, Name: "emei"}}
 	object := []fact.Query{{Kind: fact.KindObject, Name: "v1/ConfigMap/kube-system/x", Manifest: []byte(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"x","namespace":"kube-system"}}`)}}
 	silent := Server{Name: "wudang", Address: "10.0.0.2:6443", Dial: func(context.Context, string, string) (net.Conn, error) {
@@ -105,7 +105,7 @@ func TestNoAPI(t *testing.T) {
 		})
 	}
 	t.Run("wrong certificate", func(t *testing.T) {
-		server := serve(t, newAuthority(t), http.NotFoundHandler(), "kubernetes.default.svc")
+		server := serve(t, newTestCA(t), http.NotFoundHandler(), "kubernetes.default.svc")
 		client := newClient(t, ca, server)
 		_, err := client.Observe(testContext(t), queries)
 		if err == nil || errors.Is(err, ErrNoAPI) {
@@ -172,7 +172,7 @@ func (s *nodeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestApplyNode(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &nodeServer{conflicts: 2}
 	api.onGet = func(n int, s *nodeServer) {
 		switch n {
@@ -211,7 +211,7 @@ func TestApplyNode(t *testing.T) {
 
 // A node's heartbeat comes from its lease, or from its status if it has no lease.
 func TestNode(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	said := time.Date(2026, 3, 14, 9, 20, 0, 0, time.UTC)
 	api := &nodeServer{node: &corev1.Node{
 		TypeMeta:   metav1.TypeMeta{Kind: "Node", APIVersion: "v1"},
@@ -255,7 +255,7 @@ func TestNode(t *testing.T) {
 }
 
 func TestApplyNodeRefuses(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &nodeServer{node: &corev1.Node{
 		TypeMeta:   metav1.TypeMeta{Kind: "Node", APIVersion: "v1"},
 		ObjectMeta: metav1.ObjectMeta{Name: "emei", Annotations: map[string]string{resource.ManagedLabelsAnnotation: "zone=north", resource.ManagedTaintsAnnotation: ""}, Labels: map[string]string{"zone": "north"}},
@@ -290,7 +290,7 @@ func TestApplyNodeRefuses(t *testing.T) {
 }
 
 func TestNodeReadySince(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := &nodeServer{onGet: func(n int, s *nodeServer) {
 		condition := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionFalse, Message: "cni plugin not initialized",
 			LastHeartbeatTime: metav1.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)}
@@ -321,7 +321,7 @@ func TestNodeReadySince(t *testing.T) {
 
 // ApplyObject retries the errors that a newly started API server returns at first.
 func TestApplyObjectRetriesStartupErrors(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	var mu sync.Mutex
 	tries := 0
 	mux := http.NewServeMux()
@@ -437,7 +437,7 @@ func TestApplyObjectChangedSincePlan(t *testing.T) {
 		{name: "what nobody applies", planned: map[string]string{"a": "old", "b": "same"}, found: map[string]string{"a": "old", "b": "same", "c": "theirs"}, want: map[string]string{"a": "new", "b": "same", "c": "theirs"}},
 		{name: "the same field", planned: map[string]string{"a": "old", "b": "same"}, found: map[string]string{"a": "theirs", "b": "same"}, moved: "data.a: "},
 		{name: "another field", planned: map[string]string{"a": "old", "b": "same"}, found: map[string]string{"a": "old", "b": "theirs"}, moved: "data.b: "},
-		{name: "deleted", planned: map[string]string{"a": "old"}, moved: "it is not there any more: "},
+		{name: "deleted", planned: map[string]string{"a": "old"}, moved: "it no longer exists: "},
 		{name: "at the last moment", planned: map[string]string{"a": "old", "b": "same"}, found: map[string]string{"a": "old", "b": "same"},
 			between: func(s *configMap) { s.data["a"] = "theirs"; s.version++ }, moved: "data.a: "},
 		{name: "its status at the last moment", planned: map[string]string{"a": "old", "b": "same"}, found: map[string]string{"a": "old", "b": "same"},
@@ -445,7 +445,7 @@ func TestApplyObjectChangedSincePlan(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			api := &configMap{data: maps.Clone(tt.planned), version: 7}
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
 			set, err := client.Observe(testContext(t), object.Queries())
 			if err != nil {
@@ -518,7 +518,7 @@ func TestParseObjectID(t *testing.T) {
 }
 
 func TestInstanceReady(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	var mu sync.Mutex
 	tries := 0
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -567,7 +567,7 @@ func TestInstanceReady(t *testing.T) {
 		want     string
 	}{
 		{"nothing there", Instance{Server: gone("shaolin"), TLS: instance.TLS}, "Connection refused"},
-		{"another authority", Instance{Server: server, TLS: &tls.Config{RootCAs: newAuthority(t).pool()}}, "certificate signed by unknown authority"},
+		{"another CA", Instance{Server: server, TLS: &tls.Config{RootCAs: newTestCA(t).pool()}}, "certificate signed by unknown authority"},
 		{"another name", Instance{Server: server, TLS: &tls.Config{RootCAs: ca.pool(), ServerName: "wudang"}}, "wudang"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -581,7 +581,7 @@ func TestInstanceReady(t *testing.T) {
 // If the API server rejects one object, Observe reports that for the object and still observes the
 // others.
 func TestObserveRefusedObject(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	api := http.NewServeMux()
 	api.HandleFunc("GET /api/v1", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, metav1.APIResourceList{GroupVersion: "v1", APIResources: []metav1.APIResource{{Name: "services", Kind: "Service", Namespaced: true}}})

@@ -191,16 +191,16 @@ func TestMembershipChanges(t *testing.T) {
 			[]string{"add " + peerOf(3), "add " + peerOf(3)}, []string{"shaolin", "wudang", "*" + peerOf(3)}, "", "waiting to add emei to etcd as a learner: shaolin: etcdserver: unhealthy cluster"},
 		{"add, etcd refuses", names[:2], func(f *fakeEtcd) { f.refuse = []error{rpctypes.ErrGRPCTooManyLearners} }, add,
 			[]string{"add " + peerOf(3)}, names[:2], "add emei to etcd as a learner: through shaolin: etcdserver: too many learner members in cluster", ""},
-		{"add to another list", names[:1], nil, add, nil, names[:1], "add emei to etcd as a learner: etcd's list of members is another one, wudang is gone: changed on the cluster since it was planned", ""},
+		{"add to another list", names[:1], nil, add, nil, names[:1], "add emei to etcd as a learner: etcd's member list is different, wudang is gone: changed on the cluster since it was planned", ""},
 		{"add beside somebody else's", []string{"shaolin", "wudang", "*kunlun"}, func(f *fakeEtcd) { f.members[2].PeerURLs = []string{peerOf(9)} }, add, nil,
 			[]string{"shaolin", "wudang", "*kunlun"}, "kunlun was added: changed on the cluster", ""},
 
 		{"promote", []string{"shaolin", "wudang", "*emei"}, nil, promote, []string{"promote 3"}, names, "", ""},
 		{"promote what has its vote", names, nil, promote, nil, names, "", ""},
 		{"promote one that is behind", []string{"shaolin", "wudang", "*emei"}, func(f *fakeEtcd) { f.index[3] = 4000 }, promote, nil,
-			[]string{"shaolin", "wudang", "*emei"}, "promote etcd's learner emei: context deadline exceeded; the last answer: through shaolin: it is 5000 raft entries behind the leader", "it is 5000 raft entries behind"},
+			[]string{"shaolin", "wudang", "*emei"}, "promote etcd's learner emei: context deadline exceeded; last response through shaolin: it is 5000 raft entries behind the leader", "it is 5000 raft entries behind"},
 		{"promote one that has not started", []string{"shaolin", "wudang", "*emei"}, func(f *fakeEtcd) { delete(f.index, 3) }, promote, nil,
-			[]string{"shaolin", "wudang", "*emei"}, "the last answer: through shaolin: it does not answer yet", "it does not answer yet"},
+			[]string{"shaolin", "wudang", "*emei"}, "last response through shaolin: it does not answer yet", "it does not answer yet"},
 		{"promote, etcd is not ready", []string{"shaolin", "wudang", "*emei"}, func(f *fakeEtcd) { f.refuse = []error{rpctypes.ErrGRPCLearnerNotReady} }, promote,
 			[]string{"promote 3", "promote 3"}, names, "", "can only promote a learner member which is in sync with leader"},
 
@@ -210,7 +210,7 @@ func TestMembershipChanges(t *testing.T) {
 			f.members[0].ID, f.members[0].PeerURLs, f.members[1].ID, f.members[1].PeerURLs, f.leader = 2, []string{peerOf(2)}, 3, []string{peerOf(3)}, 2
 			f.index = map[uint64]uint64{2: 9000, 3: 9000}
 		}, remove, nil, names[1:], "", ""},
-		{"remove while another is away", names, func(f *fakeEtcd) { delete(f.index, 2) }, remove, nil, names, "of the 2 members that stay 1 are healthy; 2 are needed", "of the 2 members"},
+		{"remove while another is away", names, func(f *fakeEtcd) { delete(f.index, 2) }, remove, nil, names, "of the 2 remaining members, 1 are healthy; 2 are needed", "of the 2 remaining members"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFakeEtcd(tt.begin...)
@@ -224,7 +224,7 @@ func TestMembershipChanges(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
 			told := ""
-			waits := strings.Contains(tt.fails, "last answer") || strings.Contains(tt.fails, "needed")
+			waits := strings.Contains(tt.fails, "last response") || strings.Contains(tt.fails, "needed")
 			report := func(text string) {
 				told += text + "\n"
 				if waits { // end the wait with a timeout

@@ -33,7 +33,7 @@ func TestNetworkPolicies(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			requests := 0
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			client := newClient(t, ca, serve(t, ca, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				requests++
 				list := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{Kind: "PartialObjectMetadataList", APIVersion: "meta.k8s.io/v1"}}

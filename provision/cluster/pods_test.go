@@ -47,7 +47,7 @@ func TestPods(t *testing.T) {
 	}
 	pods := []corev1.Pod{pod("a", "emei", well)}
 	asked := []string{}
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	client := newClient(t, ca, serve(t, ca, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked = append(asked, strings.TrimPrefix(r.URL.Path, "/api/v1/namespaces/kube-system/"))
 		switch {

@@ -152,7 +152,7 @@ func movedObjects(ctx context.Context, t *testing.T, c *Client) {
 // TestRealAPIServer runs an API server and its etcd on the loopback.
 func TestRealAPIServer(t *testing.T) {
 	etcd, apiserver := binary(t, "KINSTALL_ETCD"), binary(t, "KINSTALL_KUBE_APISERVER")
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	ports := freePorts(t, 3)
 	client, peer := fmt.Sprintf("http://127.0.0.1:%d", ports[0]), fmt.Sprintf("http://127.0.0.1:%d", ports[1])
 	address := net.JoinHostPort("127.0.0.1", fmt.Sprint(ports[2]))
@@ -447,7 +447,7 @@ func tokensAndRequests(ctx context.Context, t *testing.T, c *Client) {
 	}
 	for _, r := range found {
 		// The CSR came from an administrator, not from the node.
-		if misfits := wanted.Misfits(r); len(misfits) != 2 || !strings.Contains(misfits[0], "it was made by") {
+		if misfits := wanted.Misfits(r); len(misfits) != 2 || !strings.Contains(misfits[0], "it was requested by") {
 			t.Errorf("%s: %q", r.Name, misfits)
 		}
 	}

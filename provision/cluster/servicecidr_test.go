@@ -11,7 +11,7 @@ import (
 )
 
 func TestObserveServiceCIDRs(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	for _, want := range [][]string{{"10.96.0.0/12", "fd00:96::/112"}, nil} {
 		mux := http.NewServeMux()
 		mux.HandleFunc("GET /apis/networking.k8s.io/v1/servicecidrs/kubernetes", func(w http.ResponseWriter, _ *http.Request) {

@@ -37,7 +37,7 @@ func TestSnapshot(t *testing.T) {
 		says string
 	}{
 		"whole":                  {right[:], ""},
-		"altered on its way":     {bytes.Repeat([]byte{1}, sha256.Size), "does not have the checksum"},
+		"altered on its way":     {bytes.Repeat([]byte{1}, sha256.Size), "does not match the checksum"},
 		"cut off before its end": {nil, "unexpected EOF"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -86,7 +86,7 @@ func (s *secretServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestToken(t *testing.T) {
 	for name, lose := range map[string]int{"at once": 0, "with an answer lost": 1} {
 		t.Run(name, func(t *testing.T) {
-			ca := newAuthority(t)
+			ca := newTestCA(t)
 			server := &secretServer{clock: time.Date(2031, 2, 3, 4, 5, 6, 0, time.UTC), lose: lose}
 			client := newClient(t, ca, serve(t, ca, server, "kubernetes.default.svc"))
 			token, err := client.CreateToken(testContext(t), 15*time.Minute)
@@ -128,11 +128,11 @@ func TestToken(t *testing.T) {
 
 // A token that can't be enabled is deleted.
 func TestTokenThatCannotBeEnabled(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	server := &secretServer{clock: time.Now(), refuse: http.MethodPatch}
 	client := newClient(t, ca, serve(t, ca, server, "kubernetes.default.svc"))
 	token, err := client.CreateToken(testContext(t), time.Minute)
-	if err == nil || !strings.Contains(err.Error(), "make bootstrap token ") || token != (Token{}) {
+	if err == nil || !strings.Contains(err.Error(), "enable bootstrap token ") || token != (Token{}) {
 		t.Errorf("%v, %v", token, err)
 	}
 	if server.secret != nil || len(server.usable) != 1 {

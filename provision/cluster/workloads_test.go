@@ -102,7 +102,7 @@ func TestOutdatedPods(t *testing.T) {
 	s.web.Status = appsv1.DeploymentStatus{ObservedGeneration: 1, Replicas: 2, ReadyReplicas: 2, AvailableReplicas: 2,
 		Conditions: []appsv1.DeploymentCondition{{Type: appsv1.DeploymentAvailable, Status: corev1.ConditionTrue}}}
 
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	client := newClient(t, ca, serve(t, ca, s, "kubernetes.default.svc"))
 	found, err := client.BeforeAuthority(testContext(t), append(block("new"), block("old")...))
 	if err != nil {

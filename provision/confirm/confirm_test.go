@@ -308,7 +308,7 @@ func TestConfirmedChangesStay(t *testing.T) {
 	}
 	h.must("", late, "now")
 	if h.read("etc/bird.conf") != "router id 10.0.0.8;\n" || h.read("proc/sys/net/ipv4/ip_forward") != "1\n" {
-		t.Error("what was confirmed was put back")
+		t.Error("a confirmed change was rolled back")
 	}
 	// The response was lost, so confirm again.
 	if got := h.answer(session); got.State != Confirmed {
@@ -342,7 +342,7 @@ func TestTimerCanBeExtended(t *testing.T) {
 	case <-time.After(1500 * time.Millisecond): // longer than the original timeout
 	}
 	if h.read("proc/sys/net/ipv4/ip_forward") != "1\n" {
-		t.Error("put back ahead of time")
+		t.Error("rolled back before the deadline")
 	}
 	h.must(Session{Token: "d4", Timeout: 0}.Postpone())
 	if out := <-ended; !strings.Contains(out, "ip_forward is 0 again") {
@@ -355,7 +355,7 @@ func TestTimerCanBeExtended(t *testing.T) {
 func TestGuard(t *testing.T) {
 	h := newHost(t)
 	s := Session{Token: "d5", Timeout: time.Hour}
-	if out, code := h.run(s.Guard()); code != 1 || !strings.Contains(out, "no longer waits") {
+	if out, code := h.run(s.Guard()); code != 1 || !strings.Contains(out, "no longer waiting") {
 		t.Errorf("without a session: exit code %d: %s", code, out)
 	}
 	h.must(s.Begin(all))

@@ -52,10 +52,12 @@ func TestDecide(t *testing.T) {
 	var lines []string
 	for _, d := range decisions {
 		line, _, _ := strings.Cut(d.String(), ":  ")
-		lines = append(lines, line[:min(len(line), 50)])
+		lines = append(lines, line[:min(len(line), 59)])
 	}
 	want := []string{
-		`csr-a of system:node:emei is refused: it is for th`, `csr-c of "system:node:mallory" is left alone: that`, `csr-d of system:node:emei is refused: it is for th`,
+		`csr-a from system:node:emei is denied: it is for the signer`,
+		`csr-c from "system:node:mallory" is left pending: the reque`,
+		`csr-d from system:node:emei is denied: it is for the signer`,
 	}
 	if diff := cmp.Diff(want, lines); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -75,7 +77,7 @@ func TestApproveWithoutAPI(t *testing.T) {
 	step := plan.Step{Host: "shaolin", Resource: resource.ServingCertificate{Certificate: resource.RotatedCertificate{Wanted: resource.Certificate{Path: "/current.pem", CommonName: "system:node:shaolin"}}}}
 	begin := time.Now()
 	decisions, err := f.approveWithin(t.Context(), &plan.Plan{Inventory: f.Inventory, Steps: []plan.Step{step}}, time.Second)
-	if err == nil || len(decisions) > 0 || !strings.Contains(err.Error(), "given up after 1s") || !strings.Contains(err.Error(), "API server shaolin") {
+	if err == nil || len(decisions) > 0 || !strings.Contains(err.Error(), "timed out after 1s") || !strings.Contains(err.Error(), "API server shaolin") {
 		t.Errorf("%v, %v", decisions, err)
 	}
 	if took := time.Since(begin); took > 30*time.Second {

@@ -52,13 +52,13 @@ func TestDatabaseIsReadFromDisk(t *testing.T) {
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadAll(s); err == nil || !strings.Contains(err.Error(), "has changed while it was read") {
+	if _, err := io.ReadAll(s); err == nil || !strings.Contains(err.Error(), "changed while it was being read") {
 		t.Errorf("%v", err)
 	}
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.database(t.Context(), "shaolin", f.memberDirectory()); err == nil || !strings.Contains(err.Error(), "has no data of etcd that can be read") {
+	if _, err := f.database(t.Context(), "shaolin", f.memberDirectory()); err == nil || !strings.Contains(err.Error(), "has no readable etcd data") {
 		t.Errorf("%v", err)
 	}
 }

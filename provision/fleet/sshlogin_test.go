@@ -110,7 +110,7 @@ func TestWrongSSHConfigEntry(t *testing.T) {
 	if _, err := f.Connect(t.Context(), "emei"); err != nil {
 		t.Fatal(err)
 	}
-	if len(said) != 1 || !strings.Contains(said[0], "ssh configuration") {
+	if len(said) != 1 || !strings.Contains(said[0], "SSH configuration") {
 		t.Errorf("said: %q", said)
 	}
 }

@@ -15,7 +15,7 @@ func TestReplaceLeavesDevices(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Replace(pipe, []byte("text"), 0o600); err == nil || !strings.HasSuffix(err.Error(), "pipe is not a file that could be replaced") {
+	if err := Replace(pipe, []byte("text"), 0o600); err == nil || !strings.HasSuffix(err.Error(), "pipe is not a regular file and can't be replaced") {
 		t.Errorf("Replace: %v", err)
 	}
 	if info, err := os.Lstat(pipe); err != nil || info.Mode()&os.ModeNamedPipe == 0 {

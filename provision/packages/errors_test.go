@@ -21,7 +21,7 @@ Err:9 http://mirror.example/x stable InRelease
 `
 	for _, tt := range []struct{ name, said, lists, text, hint string }{
 		{"no source has it", "E: Unable to locate package nginx\n", "",
-			"no package source has nginx", "add a source that has it"},
+			"no package source has nginx", "add a source that provides it"},
 		{"dead sources", "E: Package 'nginx' has no installation candidate\n", lists,
 			"no package source has nginx", "these sources can't be read: file:/srv/gone in /etc/apt/sources.list.d/kubernetes.list (File not found - /srv/gone/./Release (2: No such file or directory)); http://mirror.example/x in /etc/apt/sources.list.d/x.sources (Unable"},
 		{"on hold", `The following NEW packages will be installed:
@@ -31,20 +31,20 @@ The following held packages will be changed:
 0 upgraded, 2 newly installed, 0 to remove and 0 not upgraded.
 E: Held packages were changed and -y was used without --allow-change-held-packages.
 `, lists, "on hold on this host: dnsmasq", "apt-mark unhold dnsmasq"},
-		{"in the way of another", `The following packages will be REMOVED:
+		{"conflicts with another package", `The following packages will be REMOVED:
   containerd.io docker-ce
 The following NEW packages will be installed:
   nginx
 0 upgraded, 1 newly installed, 1 to remove and 0 not upgraded.
 E: Packages need to be removed but remove is disabled.
-`, "", "it can't be installed beside containerd.io docker-ce", "apt-get remove containerd.io docker-ce"},
+`, "", "it conflicts with containerd.io docker-ce", "apt-get remove containerd.io docker-ce"},
 		{"dependencies", `The following packages have unmet dependencies:
  needy : Depends: absent-lib (>= 2) but it is not installable
 E: Unable to correct problems, you have held broken packages.
-`, "", "it lacks what it depends on: needy : Depends: absent-lib (>= 2) but it is not installable", "apt-mark showhold"},
+`, "", "it has unmet dependencies: needy : Depends: absent-lib (>= 2) but it is not installable", "apt-mark showhold"},
 		{"sources that can't be parsed", `E: Malformed line 1 in source list /etc/apt/sources.list.d/bad.list (type)
 E: The list of sources could not be read.
-`, "", "apt can't read its sources: Malformed line 1 in source list /etc/apt/sources.list.d/bad.list (type)", "mend or remove that file"},
+`, "", "apt can't read its sources: Malformed line 1 in source list /etc/apt/sources.list.d/bad.list (type)", "fix or remove that file"},
 		{"a package that can't be set up", `Setting up broken (1) ...
 dpkg: error processing package broken (--configure):
  installed broken package post-installation script subprocess returned error exit status 1
@@ -76,9 +76,9 @@ func TestDNFIsExplained(t *testing.T) {
 		{"excluded", "All matches were filtered out by exclude filtering for argument: nginx\nError: Unable to find a match: nginx\n",
 			"excluded on this host: nginx", "versionlock"},
 		{"dependencies", "Error: \n Problem: conflicting requests\n  - nothing provides nginx-core = 2:1.26 needed by nginx-2:1.26-1.el9.x86_64 from extra\n(try to add '--skip-broken' to skip uninstallable packages)\n",
-			"it can't be installed beside what is there: conflicting requests - nothing provides nginx-core = 2:1.26 needed by nginx-2:1.26-1.el9.x86_64 from extra", "/etc/yum.repos.d"},
-		{"no room", "Error Summary\n-------------\nDisk Requirements:\n   At least 12MB more space needed on the /usr filesystem.\n",
-			"12MB more room is needed in /usr", "dnf clean packages"},
+			"it conflicts with installed packages: conflicting requests - nothing provides nginx-core = 2:1.26 needed by nginx-2:1.26-1.el9.x86_64 from extra", "/etc/yum.repos.d"},
+		{"no disk space", "Error Summary\n-------------\nDisk Requirements:\n   At least 12MB more space needed on the /usr filesystem.\n",
+			"12MB more disk space is needed in /usr", "dnf clean packages"},
 		{"download", "Error: Error downloading packages:\n  Cannot download nginx-1.26-1.el9.x86_64.rpm: All mirrors were tried\n",
 			"Cannot download nginx-1.26-1.el9.x86_64.rpm: All mirrors were tried", "`proxy`"},
 		{"not signed", "Package nginx-1.26-1.el9.x86_64.rpm is not signed\nError: GPG check FAILED\n",

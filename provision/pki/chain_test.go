@@ -152,7 +152,7 @@ func TestIntermediate(t *testing.T) {
 	}
 	others.RootCAs = config.RootCAs
 	if err := get(others); err == nil {
-		t.Error("a client of another authority below the root was accepted")
+		t.Error("a client of another CA below the root was accepted")
 	}
 
 	// Check the certificate with the resource's own Diff.
@@ -172,7 +172,7 @@ func TestIntermediate(t *testing.T) {
 	}
 	alone := encodeCertificate(pair.Certificate[0])
 	for what, content := range map[string][]byte{"none": alone, "the root's": append(alone, root.pem()...)} {
-		if change := judge(content); change.Action != resource.Replace || len(change.Reasons) != 1 || change.Reasons[0].Text != "its chain is not that of authority kubernetes" {
+		if change := judge(content); change.Action != resource.Replace || len(change.Reasons) != 1 || change.Reasons[0].Text != "its chain does not match CA kubernetes" {
 			t.Errorf("chain %s: %s because of %v", what, change.Action, change.Reasons)
 		}
 	}
@@ -216,9 +216,9 @@ func TestBadChains(t *testing.T) {
 	}{
 		{"no root", own.key, [][]byte{own.pem()}, `which signed "CN=Own", is not in the file`},
 		{"another root", own.key, [][]byte{own.pem(), none.below(t, "Root", nil).pem()}, `which signed "CN=Own", is not in the file`},
-		{"too deep", deep.key, [][]byte{deep.pem(), narrow.pem()}, `"CN=Narrow" allows for 0 authorities below itself`},
-		{"no authority", leaf.key, [][]byte{leaf.pem(), root.pem()}, "not a certificate authority's"},
-		{"a key in it", own.key, [][]byte{own.pem(), root.pem(), []byte("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")}, `PEM "PRIVATE KEY" beside certificates`},
+		{"too deep", deep.key, [][]byte{deep.pem(), narrow.pem()}, `"CN=Narrow" allows 0 CAs below itself`},
+		{"not a CA", leaf.key, [][]byte{leaf.pem(), root.pem()}, "not a CA certificate"},
+		{"a key in it", own.key, [][]byte{own.pem(), root.pem(), []byte("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")}, `PEM block "PRIVATE KEY", but only certificates are allowed`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Open(placed(t, "kubernetes", tt.key, tt.certs...), Options{})
@@ -230,7 +230,7 @@ func TestBadChains(t *testing.T) {
 	}
 	// Names that a parent CA forbids are rejected before they reach a host.
 	s := open(t, placed(t, "kubernetes", named.key, named.pem(), root.pem()))
-	if _, _, err := s.Issue(context.Background(), apiserver); err == nil || !strings.Contains(err.Error(), "would not be accepted as a server's") {
+	if _, _, err := s.Issue(context.Background(), apiserver); err == nil || !strings.Contains(err.Error(), "would not be accepted as a server certificate") {
 		t.Errorf("got %v", err)
 	}
 }

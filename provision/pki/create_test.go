@@ -19,7 +19,7 @@ func TestKeyAlgorithms(t *testing.T) {
 			}
 			authority := certificate(t, s.Certificate("etcd"))
 			if got := resource.AlgorithmOf(authority.PublicKey); got != algorithm {
-				t.Errorf("authority's key is %s", got)
+				t.Errorf("the CA's key is %s", got)
 			}
 			if got, want := authority.Subject.String(), "CN=etcd-ca,OU=Platform,O=Wuxia Ltd,L=Dengfeng,ST=Henan,C=CN"; got != want {
 				t.Errorf("subject %q, want %q", got, want)

@@ -85,7 +85,7 @@ func TestCreateEncrypted(t *testing.T) {
 				}
 			}
 			if found := inTheClear(t, dir); len(found) > 0 {
-				t.Errorf("in the clear: %v", found)
+				t.Errorf("unencrypted: %v", found)
 			}
 			again, err := Open(dir, options)
 			if err != nil {
@@ -127,7 +127,7 @@ func TestEncrypt(t *testing.T) {
 		}
 	}
 	if found := inTheClear(t, dir); len(found) > 0 {
-		t.Errorf("in the clear: %v", found)
+		t.Errorf("unencrypted: %v", found)
 	}
 	again, err := Open(dir, options)
 	if err != nil {
@@ -215,12 +215,12 @@ func TestEncryptedAndUnreadable(t *testing.T) {
 	}{
 		{"wrong passphrase", dir, phrase("wrong horse", &asked), "identity.age: can't be read with this passphrase"},
 		{"empty passphrase", dir, phrase("", &asked), "identity.age: can't be read with this passphrase"},
-		{"nothing said", dir, Options{}, "is encrypted with age, and nothing says"},
-		{"another identity", dir, recipient(t), "is encrypted for others than the identity"},
+		{"nothing said", dir, Options{}, "is encrypted with age, but no identity or passphrase is configured"},
+		{"another identity", dir, recipient(t), "is not encrypted for the identity"},
 		{"a broken key", broken, byPhrase, "etcd-ca.key: can't be decrypted: the file is corrupt"},
-		{"identity of somebody else", dir, recipient(t, other), "none of its identities can read what is encrypted for pki.encryption.recipients"},
-		{"identity open to others", dir, openIdentity, "is open to others (mode 0644)"},
-		{"no identity", dir, noIdentity, "holds no age identities"},
+		{"identity of somebody else", dir, recipient(t, other), "none of its identities can decrypt files that are encrypted for pki.encryption.recipients"},
+		{"identity open to others", dir, openIdentity, "is accessible to other users (mode 0644)"},
+		{"no identity", dir, noIdentity, "contains no age identities"},
 		{"bad recipient", dir, badRecipient, "lab.hcl:7: recipients: "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -88,7 +88,7 @@ func TestSignerSigns(t *testing.T) {
 		return honest(t, ca, nil)(ctx, r)
 	}))
 	if !s.Exists("kubernetes") || s.SHA256("kubernetes", resource.PartPrivateKey) != "" {
-		t.Error("the authority must be there, and its key must not")
+		t.Error("the CA certificate must exist, and its key must not")
 	}
 	if _, err := s.Bytes("kubernetes", resource.PartPrivateKey); err == nil {
 		t.Error("a key that is not there")
@@ -125,11 +125,11 @@ func TestSignerAnswers(t *testing.T) {
 		signer signing
 		want   string
 	}{
-		{"garbage", text("<html>\x1b[2J503"), "holds no PEM certificate"},
-		{"nothing", text(""), "holds no PEM certificate (0 bytes"},
+		{"garbage", text("<html>\x1b[2J503"), "contains no PEM certificate"},
+		{"nothing", text(""), "contains no PEM certificate (0 bytes"},
 		{"broken", text("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"), "can't be parsed"},
 		{"a private key", text("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"), `PEM "PRIVATE KEY"`},
-		{"the authority itself", text(string(ca.pem())), "for another key"},
+		{"the CA itself", text(string(ca.pem())), "for another key"},
 		{"an error", func(context.Context, signer.Request) ([]byte, error) {
 			return nil, errors.New("gave no answer within 30s")
 		}, "gave no answer within 30s"},
@@ -140,21 +140,21 @@ func TestSignerAnswers(t *testing.T) {
 		{"a group more", edited(func(c *x509.Certificate) {
 			c.Subject.ExtraNames = []pkix.AttributeTypeAndValue{{Type: []int{2, 5, 4, 10}, Value: "system:masters"}, {Type: []int{2, 5, 4, 10}, Value: "test"}, {Type: []int{2, 5, 4, 10}, Value: "kinstall"}}
 		}), "groups in Kubernetes"},
-		{"a name less", edited(func(c *x509.Certificate) { c.DNSNames = c.DNSNames[1:] }), "other SANs"},
-		{"a name more", edited(func(c *x509.Certificate) { c.DNSNames = append(c.DNSNames, "evil") }), "other SANs"},
-		{"another address", edited(func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 1)} }), "other SANs"},
-		{"a URI", edited(func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "spiffe", Host: "evil"}} }), "other SANs"},
-		{"an authority", edited(func(c *x509.Certificate) { c.IsCA, c.KeyUsage = true, c.KeyUsage|x509.KeyUsageCertSign }), "certificate authority's"},
+		{"a name less", edited(func(c *x509.Certificate) { c.DNSNames = c.DNSNames[1:] }), "different SANs"},
+		{"a name more", edited(func(c *x509.Certificate) { c.DNSNames = append(c.DNSNames, "evil") }), "different SANs"},
+		{"another address", edited(func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 1)} }), "different SANs"},
+		{"a URI", edited(func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "spiffe", Host: "evil"}} }), "different SANs"},
+		{"a CA", edited(func(c *x509.Certificate) { c.IsCA, c.KeyUsage = true, c.KeyUsage|x509.KeyUsageCertSign }), "is a CA certificate"},
 		{"for clients only", edited(func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] }), "not for server"},
-		{"for code", edited(func(c *x509.Certificate) { c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageCodeSigning) }), "more than servers and clients"},
-		{"for anything", edited(func(c *x509.Certificate) { c.UnknownExtKeyUsage = append(c.UnknownExtKeyUsage, []int{1, 2, 3, 4}) }), "more than servers and clients"},
+		{"for code", edited(func(c *x509.Certificate) { c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageCodeSigning) }), "usages other than server and client"},
+		{"for anything", edited(func(c *x509.Certificate) { c.UnknownExtKeyUsage = append(c.UnknownExtKeyUsage, []int{1, 2, 3, 4}) }), "usages other than server and client"},
 		{"no signatures", edited(func(c *x509.Certificate) { c.KeyUsage = x509.KeyUsageKeyEncipherment }), "digital signature"},
 		{"expired", edited(func(c *x509.Certificate) {
 			c.NotBefore, c.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
 		}), "expired on"},
-		{"yet to come", edited(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }), "valid from"},
-		{"short", edited(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(29 * 24 * time.Hour) }), "renewed again and again"},
-		{"by another authority of that name", honest(t, other, nil), "not by the authority in kubernetes-ca.crt"},
+		{"yet to come", edited(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }), "not valid until"},
+		{"short", edited(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(29 * 24 * time.Hour) }), "every apply would renew it"},
+		{"by another CA of that name", honest(t, other, nil), "not by the CA in kubernetes-ca.crt"},
 		{"by one below it", honest(t, ca.below(t, "Below", nil), nil), `signed by "CN=Below"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -163,7 +163,7 @@ func TestSignerAnswers(t *testing.T) {
 			if !errors.As(err, &answer) || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("got %v, want %q", err, tt.want)
 			}
-			for _, part := range []string{"test signer", apiserver.Path, "CN=kube-apiserver", "10.96.0.1", "shaolin", "for server", "nothing of it was used"} {
+			for _, part := range []string{"test signer", apiserver.Path, "CN=kube-apiserver", "10.96.0.1", "shaolin", "for server", "the response was not used"} {
 				if !strings.Contains(err.Error(), part) {
 					t.Errorf("%q does not say %q", err, part)
 				}
@@ -180,7 +180,7 @@ func TestSignerAndDirectory(t *testing.T) {
 	var none *node
 	ca := none.below(t, "kubernetes", nil)
 	signers := Options{Signers: map[string]Signer{"kubernetes": honest(t, ca, nil)}}
-	if _, err := Open(placed(t, "kubernetes", ca.key, ca.pem()), signers); err == nil || !strings.Contains(err.Error(), "kubernetes-ca.key: is there, although test signer signs") {
+	if _, err := Open(placed(t, "kubernetes", ca.key, ca.pem()), signers); err == nil || !strings.Contains(err.Error(), "kubernetes-ca.key: exists, although test signer signs") {
 		t.Errorf("key and signer: %v", err)
 	}
 	for _, dir := range []string{placed(t, "etcd", ca.key, ca.pem()), filepath.Join(t.TempDir(), "pki")} {
@@ -191,7 +191,7 @@ func TestSignerAndDirectory(t *testing.T) {
 			t.Error("something was written")
 		}
 	}
-	if _, err := Open(placed(t, "kubernetes", nil, ca.pem()), Options{}); err == nil || !strings.Contains(err.Error(), "kubernetes-ca.key: is missing, but kubernetes-ca.crt is there") {
+	if _, err := Open(placed(t, "kubernetes", nil, ca.pem()), Options{}); err == nil || !strings.Contains(err.Error(), "kubernetes-ca.key: is missing, but kubernetes-ca.crt exists") {
 		t.Errorf("neither key nor signer: %v", err)
 	}
 }

@@ -38,7 +38,7 @@ func certificate(t *testing.T, data []byte) *x509.Certificate {
 	return cert
 }
 
-func rsaAuthority(t *testing.T) (certPEM, keyPEM []byte) {
+func rsaCA(t *testing.T) (certPEM, keyPEM []byte) {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -146,7 +146,7 @@ func TestCertificateExpiresWithItsCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := certificate(t, certPEM).NotAfter; !got.Equal(end) {
-		t.Errorf("ends %s, want the authority's %s", got, end)
+		t.Errorf("expires %s, want the CA's expiry %s", got, end)
 	}
 	for name, now := range map[string]time.Time{"expired": end, "ahead of": end.Add(-20 * year)} {
 		s.now = func() time.Time { return now }
@@ -196,7 +196,7 @@ func TestCARenewedWithItsKey(t *testing.T) {
 		roots.AddCert(trusted)
 		for _, c := range [][]byte{leaf, another} {
 			if _, err := certificate(t, c).Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
-				t.Errorf("by the %s authority: %v", name, err)
+				t.Errorf("by the %s CA: %v", name, err)
 			}
 		}
 	}
@@ -205,15 +205,15 @@ func TestCARenewedWithItsKey(t *testing.T) {
 func TestIssueRefuses(t *testing.T) {
 	s := open(t, filled(t, "kubernetes", "service-account"))
 	for name, change := range map[string]func(*resource.Certificate){
-		"authority that is not there": func(c *resource.Certificate) { c.Authority = "etcd" },
-		"key pair for an authority":   func(c *resource.Certificate) { c.Authority = "service-account" },
-		"another authority":           func(c *resource.Certificate) { c.Issuer, _ = rsaAuthority(t) },
-		"no common name":              func(c *resource.Certificate) { c.CommonName = "" },
-		"no usage":                    func(c *resource.Certificate) { c.Server = false },
-		"no validity":                 func(c *resource.Certificate) { c.Validity = 0 },
-		"name for an address":         func(c *resource.Certificate) { c.Addresses = []string{"shaolin"} },
-		"address with a zone":         func(c *resource.Certificate) { c.Addresses = []string{"fe80::1%eth0"} },
-		"name that is not ASCII":      func(c *resource.Certificate) { c.DNSNames = []string{"少林"} },
+		"missing CA":               func(c *resource.Certificate) { c.Authority = "etcd" },
+		"key pair instead of a CA": func(c *resource.Certificate) { c.Authority = "service-account" },
+		"another CA":               func(c *resource.Certificate) { c.Issuer, _ = rsaCA(t) },
+		"no common name":           func(c *resource.Certificate) { c.CommonName = "" },
+		"no usage":                 func(c *resource.Certificate) { c.Server = false },
+		"no validity":              func(c *resource.Certificate) { c.Validity = 0 },
+		"name for an address":      func(c *resource.Certificate) { c.Addresses = []string{"shaolin"} },
+		"address with a zone":      func(c *resource.Certificate) { c.Addresses = []string{"fe80::1%eth0"} },
+		"name that is not ASCII":   func(c *resource.Certificate) { c.DNSNames = []string{"少林"} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := apiserver
@@ -221,7 +221,7 @@ func TestIssueRefuses(t *testing.T) {
 			if cert, key, err := s.Issue(t.Context(), spec); err == nil || cert != nil || key != nil {
 				t.Errorf("got error %v, %d and %d bytes", err, len(cert), len(key))
 			} else if !strings.Contains(err.Error(), spec.Authority) {
-				t.Errorf("error %q does not name the authority", err)
+				t.Errorf("error %q does not name the CA", err)
 			}
 		})
 	}
@@ -270,11 +270,11 @@ func TestClientTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := get(foreign); err == nil {
-		t.Error("a server of another authority was accepted")
+		t.Error("a server of another CA was accepted")
 	}
 	foreign.RootCAs = config.RootCAs
 	if _, err := get(foreign); err == nil {
-		t.Error("a client of another authority was accepted")
+		t.Error("a client of another CA was accepted")
 	}
 
 	// The configuration keeps working after its first certificate is due for renewal.
@@ -292,7 +292,7 @@ func TestClientTLS(t *testing.T) {
 	}
 
 	if _, err := s.ClientTLS("front-proxy", "kinstall", nil, time.Hour); err == nil {
-		t.Error("a certificate of an authority that is not there")
+		t.Error("a missing CA issued a certificate")
 	}
 }
 

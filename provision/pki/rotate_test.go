@@ -83,7 +83,7 @@ func TestRotate(t *testing.T) {
 					t.Errorf("%s: %s: the old key signs: %v", a.Name, stage.name, same)
 				}
 				if options.Encryption != nil && !again.Encrypted(a.Name) {
-					t.Errorf("%s: %s: its key lies in the clear", a.Name, stage.name)
+					t.Errorf("%s: %s: its key is stored unencrypted", a.Name, stage.name)
 				}
 				if a.CommonName != "" {
 					trusts(t, again, a.Name, again)
@@ -155,7 +155,7 @@ func TestRotateRefuses(t *testing.T) {
 	own := root.below(t, "own", nil)
 	dir := placed(t, "etcd", own.key, own.pem(), root.pem())
 	s := open(t, dir)
-	if err := s.Advance(all[1]); err == nil || !strings.Contains(hint(err), "by hand") {
+	if err := s.Advance(all[1]); err == nil || !strings.Contains(hint(err), "rotate it manually") {
 		t.Errorf("an intermediate: %v", err)
 	}
 	if err := s.Advance(all[0]); err == nil || !strings.Contains(err.Error(), "does not exist") {

@@ -99,7 +99,7 @@ func TestMissingDirectoryIsEmpty(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "pki")
 	s := open(t, dir)
 	if s.Exists("kubernetes") || s.Certificate("kubernetes") != nil || s.SHA256("kubernetes", resource.PartCertificate) != "" {
-		t.Error("an empty store has an authority")
+		t.Error("an empty store has a CA")
 	}
 	if _, err := s.Bytes("kubernetes", resource.PartPrivateKey); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Bytes: got error %v, want one that wraps fs.ErrNotExist", err)
@@ -345,7 +345,7 @@ func TestKilledWhileAPairIsWritten(t *testing.T) {
 				t.Errorf("there: %v, with %d files; want %v, with %d", s.Exists("etcd"), got, c.there, left)
 			}
 			if err := s.Create(all[1]); (err != nil) != c.there {
-				t.Errorf("it is made anew: %v", err)
+				t.Errorf("it is recreated: %v", err)
 			}
 		})
 	}
@@ -360,53 +360,53 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"directory open to others": {
 			func(t *testing.T, dir string) { chmod(t, dir, 0o755) },
-			[]string{"pki: holds private keys and is open to others (mode 0755)"}, "chmod 0700"},
+			[]string{"pki: contains private keys and is accessible to other users (mode 0755)"}, "chmod 0700"},
 		"key open to others": {
 			func(t *testing.T, dir string) { chmod(t, filepath.Join(dir, "etcd-ca.key"), 0o640) },
-			[]string{"etcd-ca.key: holds private keys and is open to others (mode 0640)"}, "chmod 0600"},
+			[]string{"etcd-ca.key: contains private keys and is accessible to other users (mode 0640)"}, "chmod 0600"},
 		"all at once": {
 			func(t *testing.T, dir string) {
 				chmod(t, filepath.Join(dir, "etcd-ca.key"), 0o644)
 				write(t, filepath.Join(dir, "kubernetes-ca.crt"), "x", 0o644)
 			},
-			[]string{"etcd-ca.key", "kubernetes-ca.crt: holds no PEM certificate"}, ""},
+			[]string{"etcd-ca.key", "kubernetes-ca.crt: contains no PEM certificate"}, ""},
 		"certificate missing": {
 			func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "etcd-ca.crt")) },
-			[]string{"etcd-ca.crt: is missing, but etcd-ca.key is there"}, "restore"},
+			[]string{"etcd-ca.crt: is missing, but etcd-ca.key exists"}, "restore"},
 		"key missing": {
 			func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "etcd-ca.key")) },
-			[]string{"etcd-ca.key: is missing, but etcd-ca.crt is there"}, "restore"},
+			[]string{"etcd-ca.key: is missing, but etcd-ca.crt exists"}, "restore"},
 		"public key missing": {
 			func(t *testing.T, dir string) { remove(t, filepath.Join(dir, "service-account.pub")) },
 			[]string{"service-account.pub: is missing"}, "restore"},
 		"empty key": {
 			func(t *testing.T, dir string) { write(t, filepath.Join(dir, "etcd-ca.key"), "", 0o600) },
-			[]string{"etcd-ca.key: holds no PEM private key"}, "restore"},
+			[]string{"etcd-ca.key: contains no PEM private key"}, "restore"},
 		"corrupt key": {
 			func(t *testing.T, dir string) {
 				write(t, filepath.Join(dir, "etcd-ca.key"), "-----BEGIN PRIVATE KEY-----\n"+secret+"\n-----END PRIVATE KEY-----\n", 0o600)
 			},
-			[]string{"etcd-ca.key: holds a private key that can't be parsed"}, "restore"},
+			[]string{"etcd-ca.key: contains a private key that can't be parsed"}, "restore"},
 		"encrypted key": {
 			func(t *testing.T, dir string) {
 				write(t, filepath.Join(dir, "etcd-ca.key"), "-----BEGIN ENCRYPTED PRIVATE KEY-----\n"+secret+"\n-----END ENCRYPTED PRIVATE KEY-----\n", 0o600)
 			},
-			[]string{"etcd-ca.key: holds an encrypted private key"}, ""},
+			[]string{"etcd-ca.key: contains an encrypted private key"}, ""},
 		"certificate for a key": {
 			func(t *testing.T, dir string) { copyFile(t, dir, "etcd-ca.crt", "etcd-ca.key", 0o600) },
-			[]string{`etcd-ca.key: holds no PEM private key but "CERTIFICATE"`}, ""},
+			[]string{`etcd-ca.key: contains a PEM block "CERTIFICATE" instead of a private key`}, ""},
 		"corrupt certificate": {
 			func(t *testing.T, dir string) {
 				write(t, filepath.Join(dir, "etcd-ca.crt"), "-----BEGIN CERTIFICATE-----\n"+secret+"\n-----END CERTIFICATE-----\n", 0o644)
 			},
-			[]string{"etcd-ca.crt: holds a certificate that can't be parsed"}, ""},
+			[]string{"etcd-ca.crt: contains a certificate that can't be parsed"}, ""},
 		"mismatched pair": {
 			func(t *testing.T, dir string) { copyFile(t, dir, "kubernetes-ca.crt", "etcd-ca.crt", 0o644) },
 			[]string{"etcd-ca.crt: does not belong to the private key etcd-ca.key"}, "kinstall recover"},
 		"mismatched key pair": {
 			func(t *testing.T, dir string) { copyFile(t, dir, "etcd-ca.key", "service-account.key", 0o600) },
 			[]string{"service-account.pub: does not belong to the private key service-account.key"}, ""},
-		"leaf certificate for an authority": {
+		"leaf certificate instead of a CA": {
 			func(t *testing.T, dir string) {
 				cert, key, err := open(t, dir).Issue(t.Context(), resource.Certificate{Authority: "etcd", CommonName: "leaf", Client: true, Validity: year})
 				if err != nil {
@@ -415,7 +415,7 @@ func TestOpenRefuses(t *testing.T) {
 				write(t, filepath.Join(dir, "etcd-ca.crt"), string(cert), 0o644)
 				write(t, filepath.Join(dir, "etcd-ca.key"), string(key), 0o600)
 			},
-			[]string{"etcd-ca.crt: holds a certificate that is not a certificate authority's"}, ""},
+			[]string{"etcd-ca.crt: contains a certificate that is not a CA certificate"}, ""},
 		"directory for a key": {
 			func(t *testing.T, dir string) {
 				remove(t, filepath.Join(dir, "etcd-ca.key"))
@@ -479,7 +479,7 @@ func TestOpenAcceptsExternalCAs(t *testing.T) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	certPEM, keyPEM := rsaAuthority(t)
+	certPEM, keyPEM := rsaCA(t)
 	write(t, filepath.Join(dir, "kubernetes-ca.crt"), string(certPEM), 0o644)
 	write(t, filepath.Join(dir, "kubernetes-ca.key"), string(keyPEM), 0o600)
 	s := open(t, dir)

@@ -53,27 +53,27 @@ func TestCorruption(t *testing.T) {
 		corrupt func(string) string
 		want    string
 	}{
-		{"wrong count", replace("\nEND 18\n", "\nEND 17\n"), `18 answers, the sentinel says "17"`},
-		{"padded count", replace("\nEND 18\n", "\nEND 018\n"), `the sentinel says "018"`},
-		{"trailing garbage", func(s string) string { return s + "x" }, "something follows the sentinel"},
-		{"trailing newline", func(s string) string { return s + "\n" }, "something follows the sentinel"},
-		{"twice", func(s string) string { return s + s }, "something follows the sentinel"},
+		{"wrong count", replace("\nEND 18\n", "\nEND 17\n"), `received 18 answers, but the end marker counts "17"`},
+		{"padded count", replace("\nEND 18\n", "\nEND 018\n"), `the end marker counts "018"`},
+		{"trailing garbage", func(s string) string { return s + "x" }, "unexpected output after the end marker"},
+		{"trailing newline", func(s string) string { return s + "\n" }, "unexpected output after the end marker"},
+		{"twice", func(s string) string { return s + s }, "unexpected output after the end marker"},
 		{"answer missing", func(s string) string {
 			return replace("\nEND 18\n", "\nEND 17\n")(replace("1 ok 6\nabsent\n", "")(s))
 		}, "file " + queries[1].Name + " was not answered"},
-		{"answer twice", replace("1 ok 6\nabsent\n", "1 ok 6\nabsent\n1 ok 6\nabsent\n"), "answer 1 came twice"},
-		{"answer too many", replace("END 18\n", "7 ok 6\nabsent\nEND 19\n"), "answer 7: nobody asked"},
-		{"bytes lost", replace("absent", "absnt"), "answer 1 does not have the length"},
-		{"bytes inserted", replace("absent", "abbsent"), "answer 1 does not have the length"},
+		{"answer twice", replace("1 ok 6\nabsent\n", "1 ok 6\nabsent\n1 ok 6\nabsent\n"), "answer 1 was received twice"},
+		{"answer too many", replace("END 18\n", "7 ok 6\nabsent\nEND 19\n"), "answer 7: was not requested"},
+		{"bytes lost", replace("absent", "absnt"), "answer 1 does not have its declared length"},
+		{"bytes inserted", replace("absent", "abbsent"), "answer 1 does not have its declared length"},
 		{"noise between", replace("1 ok 6", "noise\n1 ok 6"), "has no label"},
 		{"unknown verdict", replace("1 ok 6", "1 perhaps 6"), "has no label"},
-		{"negative length", replace("1 ok 6", "1 ok -6"), "does not have the length"},
-		{"huge length", replace("1 ok 6", "1 ok 999999999999"), "does not have the length"},
+		{"negative length", replace("1 ok 6", "1 ok -6"), "does not have its declared length"},
+		{"huge length", replace("1 ok 6", "1 ok 999999999999"), "does not have its declared length"},
 		{"failed", replace("1 ok 6\nabsent", "1 failed 17\nPermission denied"), "file " + queries[1].Name + ": Permission denied"},
 		{"other words", replace("1 ok 6\nabsent", "1 ok 6\nabsenT"), "file " + queries[1].Name + ": unreadable answer"},
 		{"fewer units", replace("LoadState=", "LOadState="), "unit etcd.service: unexpected answer"},
 		{"route", replace("10.244.1.0/24 via", "10.244.x.0/24 via"), "route 10.244.1.0/24: unreadable route"},
-		{"empty", func(string) string { return "" }, "they do not begin (nothing there)"},
+		{"empty", func(string) string { return "" }, "the start marker is missing (no output)"},
 		{"another program", func(string) string { return "This account is not available.\n" }, "This account is not available"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -102,7 +102,7 @@ func TestFileAnswers(t *testing.T) {
 		{"plain " + d + " -1 81a4 0 root 0 root" + times, "unreadable size"},
 		{"plain " + d + " 1 zz 0 root 0 root" + times, "unreadable mode"},
 		{"plain - 1 81a4 0 root 0 root" + times, "unreadable digest"},
-		{"plain " + d + " 1 81a4 0 root 0 root" + times, "the content was asked for"},
+		{"plain " + d + " 1 81a4 0 root 0 root" + times, "the content was requested"},
 		{"content " + d + " 1 81a4 0 root 0 root" + times + "\n!!", "unreadable content"},
 		{"content - 1 41ed 0 root 0 root" + times + "\neA==", "unexpected answer"},
 		{"target " + d + " 1 81a4 0 root 0 root" + times + "\n/x", "unexpected answer"},

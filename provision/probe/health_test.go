@@ -118,7 +118,7 @@ esac`)
 		{Unit: fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "start", UnitFileState: "enabled", MainPID: 77, NRestarts: 1, Result: "success", Started: id(100),
 			Log: "starting.service: Scheduled restart job, restart counter is at 1."}, starting: true},
 		{Unit: fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", MainPID: 99, NRestarts: 3, Result: "success", Started: id(200),
-			Log: strings.Repeat("x", 500) + "…"}, running: true, trouble: "runs, but not for long: restarted 3 times"},
+			Log: strings.Repeat("x", 500) + "…"}, running: true, trouble: "running, but unstable: restarted 3 times"},
 		{Unit: fact.Unit{LoadState: "loaded", ActiveState: "inactive", SubState: "dead", UnitFileState: "disabled", Result: "success", ExecMainCode: 1}},
 		{Unit: fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "exited", UnitFileState: "enabled"}, running: true},
 		{Unit: fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", MainPID: 98, NRestarts: 1, Result: "success", Started: id(200)}, running: true},
@@ -289,7 +289,7 @@ echo 'E1121 "Error syncing pod" err="else" pod="kube-system/another-emei"'`)
 	}{
 		"kube-apiserver":          {Pod: fact.Pod{UID: uid("b"), Attempt: 2, PID: 101, Running: true, Started: id(101, 80000)}},
 		"kube-scheduler":          {Pod: fact.Pod{UID: uid("c"), Attempt: 7, Log: "attempt 7\nunknown flag: --no-such-flag"}, trouble: "does not run: restarted 7 times"},
-		"kube-controller-manager": {Pod: fact.Pod{UID: uid("d"), Attempt: 3, PID: 103, Running: true, Started: id(103, 500), Before: 20500 * time.Millisecond, Log: "begin\nit <was> me"}, trouble: "runs, but not for long: restarted 3 times"},
+		"kube-controller-manager": {Pod: fact.Pod{UID: uid("d"), Attempt: 3, PID: 103, Running: true, Started: id(103, 500), Before: 20500 * time.Millisecond, Log: "begin\nit <was> me"}, trouble: "running, but unstable: restarted 3 times"},
 		"etcd":                    {Pod: fact.Pod{UID: uid("9"), Attempt: 2, PID: 104, Running: true, Started: id(104, 500), Before: 5*time.Hour + 4*time.Minute + 44*time.Second + 623456789, Log: "hello\nand goodbye"}},
 		"proxy":                   {trouble: "does not run: the kubelet has not started it"},
 		"waiting":                 {Pod: fact.Pod{UID: uid("f"), Log: `E1121 "Error syncing pod" err="ErrImageNeverPull" pod="kube-system/waiting-emei"`}, trouble: "does not run"},

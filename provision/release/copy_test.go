@@ -67,7 +67,7 @@ func TestCopy(t *testing.T) {
 		t.Errorf("an altered file: %v", err)
 	}
 	if added := fill(); added != 1 {
-		t.Errorf("%d files were mended", added)
+		t.Errorf("%d files were fixed", added)
 	}
 	for name, content := range files {
 		if got, err := os.ReadFile(filepath.Join(to, name)); err != nil || string(got) != content {

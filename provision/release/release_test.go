@@ -246,10 +246,10 @@ func TestDigestWithoutChecksumFile(t *testing.T) {
 		"directory without a checksum file":  {directory, kubeletWanted, digestOf(kubelet), "", ""},
 		"directory without a checksum":       {directory, Wanted{Name: "kubelet", Location: kubeletAt}, digestOf(kubelet), "", ""},
 		"directory without the file":         {directory, etcdWanted, "", "etcd-v3.6.8-linux-amd64.tar.gz: file does not exist", "put the file there"},
-		"directory, broken checksum file":    {directory, Wanted{Name: "kubelet", Location: "example.com/broken/kubelet", ChecksumLocation: "example.com/broken/kubelet.sha256"}, "", "it has no SHA-256 of kubelet", ""},
+		"directory, broken checksum file":    {directory, Wanted{Name: "kubelet", Location: "example.com/broken/kubelet", ChecksumLocation: "example.com/broken/kubelet.sha256"}, "", "it lists no SHA-256 for kubelet", ""},
 		"mirror's own checksum file":         {mirror, Wanted{Name: "image/x", Location: "example.com/images/x.tar"}, digestOf("x"), "", ""},
 		"mirror without a checksum file":     {mirror, kubeletWanted, "", "publishes no SHA-256", `"kubelet" = `},
-		"mirror, broken checksum file":       {mirror, Wanted{Name: "kubelet", Location: "example.com/broken/kubelet", ChecksumLocation: "example.com/broken/kubelet.sha256"}, "", "it has no SHA-256 of kubelet", ""},
+		"mirror, broken checksum file":       {mirror, Wanted{Name: "kubelet", Location: "example.com/broken/kubelet", ChecksumLocation: "example.com/broken/kubelet.sha256"}, "", "it lists no SHA-256 for kubelet", ""},
 		"official without a checksum":        {official, Wanted{Name: "kubelet", Location: kubeletAt}, "", "publishes no SHA-256", `"kubelet" = `},
 		"a file of one's own":                {mirror, Wanted{Name: "image/app", Location: own}, digestOf("app"), "", ""},
 		"a file of one's own that's missing": {official, Wanted{Name: "image/app", Location: own + "x"}, "", "file does not exist", "put the file there"},
@@ -321,14 +321,14 @@ func TestParseChecksum(t *testing.T) {
 		"with a directory":   {otherDigest + "  bin/linux/arm64/kubelet\n" + want + "  ./bin/linux/amd64/kubelet\n", ""},
 		"said twice":         {want + "  kubelet\n" + want + "  amd64/kubelet\n", ""},
 		"in a signature":     {"-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA256\n\n" + want + "  kubelet\n-----BEGIN PGP SIGNATURE-----\nabc\n", ""},
-		"ambiguous":          {want + "  kubelet\n" + otherDigest + " *kubelet\n", "it has two digests of kubelet"},
-		"of other files":     {want + "  kubelet.exe\n" + want + "  xkubelet\n", "it has no SHA-256 of kubelet"},
-		"SHA-512":            {want + want + "  kubelet\n", "it has no SHA-256 of kubelet"},
-		"bare SHA-512":       {want + want, "it has no SHA-256 of kubelet"},
-		"a digest, no name":  {want + "  \n" + want + "\n", "it has no SHA-256 of kubelet"},
-		"empty":              {"", "it has no SHA-256 of kubelet"},
-		"not even hex":       {strings.Repeat("g", 64), "it has no SHA-256 of kubelet"},
-		"an error in a page": {"<!DOCTYPE html><p>404</p>", "it has no SHA-256 of kubelet"},
+		"ambiguous":          {want + "  kubelet\n" + otherDigest + " *kubelet\n", "it lists two different digests for kubelet"},
+		"of other files":     {want + "  kubelet.exe\n" + want + "  xkubelet\n", "it lists no SHA-256 for kubelet"},
+		"SHA-512":            {want + want + "  kubelet\n", "it lists no SHA-256 for kubelet"},
+		"bare SHA-512":       {want + want, "it lists no SHA-256 for kubelet"},
+		"a digest, no name":  {want + "  \n" + want + "\n", "it lists no SHA-256 for kubelet"},
+		"empty":              {"", "it lists no SHA-256 for kubelet"},
+		"not even hex":       {strings.Repeat("g", 64), "it lists no SHA-256 for kubelet"},
+		"an error in a page": {"<!DOCTYPE html><p>404</p>", "it lists no SHA-256 for kubelet"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := parseChecksum([]byte(c.data), location)
@@ -355,7 +355,7 @@ func TestNewRefuses(t *testing.T) {
 		"mirror with query":  {Config{Source: "https://mirror.example.com/?token=hunter2"}, "expected an absolute path"},
 		"not a URL":          {Config{Source: "https://user:hunter2@mirror:x/"}, "neither"},
 		"missing CA file":    {Config{CAFile: "/nonexistent/ca.pem"}, "/nonexistent/ca.pem"},
-		"CA file without CA": {Config{CAFile: notCA}, "holds no PEM certificate"},
+		"CA file without CA": {Config{CAFile: notCA}, "contains no PEM certificate"},
 		"pinned to nothing":  {Config{Pinned: map[string]string{"kubelet": "abc"}}, `pinned digest of "kubelet"`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -389,7 +389,7 @@ func TestFetchRefuses(t *testing.T) {
 		want   []string // expected in the error
 		asked  int
 	}{
-		"truncated in transit": {truncated, []string{fmt.Sprintf("broke off after %d of 1000 bytes", len(kubelet)), "tried 3 times"}, 3},
+		"truncated in transit": {truncated, []string{fmt.Sprintf("interrupted after %d of 1000 bytes", len(kubelet)), "tried 3 times"}, 3},
 		"truncated at the source": {
 			func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, kubelet[:10]) },
 			[]string{"SHA-256 is " + digestOf(kubelet[:10]), "(10 bytes)", "expected " + digestOf(kubelet)}, 1},
@@ -400,7 +400,7 @@ func TestFetchRefuses(t *testing.T) {
 		"forbidden":              {status(403), []string{"403 Forbidden"}, 1},
 		"server down":            {status(503), []string{"503 Service Unavailable", "tried 3 times"}, 3},
 		"redirect to http":       {redirect(plain.URL), []string{"redirect refused: it leads from https to http"}, 1},
-		"redirect without end":   {redirect("/mirror/" + kubeletAt), []string{"redirect refused: the tenth in a row"}, 10},
+		"redirect without end":   {redirect("/mirror/" + kubeletAt), []string{"redirect refused: too many redirects (10)"}, 10},
 		"connection broken":      {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, []string{"EOF", "tried 3 times"}, 3},
 		"nothing comes any more": {nil, []string{"no data for too long", "tried 3 times"}, 3},
 	} {
@@ -559,7 +559,7 @@ func noNetwork(t *testing.T) func(context.Context, string, string) (net.Conn, er
 func TestFetchDetectsDamagedCache(t *testing.T) {
 	for name, damage := range map[string]func(t *testing.T, path string){
 		"altered": func(t *testing.T, path string) { write(t, path, "X"+kubelet[1:]) },
-		"altered, time put back": func(t *testing.T, path string) {
+		"altered, modification time restored": func(t *testing.T, path string) {
 			info, err := os.Stat(path)
 			if err != nil {
 				t.Fatal(err)

@@ -73,7 +73,7 @@ func TestCFSSL(t *testing.T) {
 		}, "", "gave no answer within 1s"},
 		{"elsewhere", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "https://example.com/", http.StatusFound)
-		}, "", "it redirects"},
+		}, "", "it responded with a redirect"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -166,11 +166,11 @@ func TestCommand(t *testing.T) {
 		{"signed", `printf '%s|' "$1" "$KINSTALL_AUTHORITY" "$KINSTALL_NOT_AFTER" "$(pwd)"; cat`, "a b; $(c)|etcd|2030-01-02T03:04:05Z|" + dir + "|the request", ""},
 		{"deaf", `printf PEM`, "PEM", ""},
 		{"with an agent that stays", `sleep 5 & printf PEM`, "PEM", ""},
-		{"failed", `echo "no \033[2J" token >&2; exit 3`, "", `exit status 3; it said "no \x1b[2J token"`},
-		{"nothing", `cat > /dev/null`, "", "ended well and answered nothing"},
+		{"failed", `echo "no \033[2J" token >&2; exit 3`, "", `exit status 3; standard error: "no \x1b[2J token"`},
+		{"nothing", `cat > /dev/null`, "", "exited successfully but printed nothing"},
 		{"huge", `yes`, "", "answered with more than 1048576 bytes"},
 		{"silent", `sleep 100 & sleep 100`, "", "gave no answer within 1s"},
-		{"noisy", `yes >&2; exit 1`, "", "gave no answer within 1s; it said"},
+		{"noisy", `yes >&2; exit 1`, "", "gave no answer within 1s; standard error:"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if err := os.WriteFile(script, []byte("#!/bin/sh\n"+tt.script+"\n"), 0o700); err != nil {
@@ -198,10 +198,10 @@ func TestBadSigners(t *testing.T) {
 		want   string
 	}{
 		{"no key file", inventory.Signer{Kind: "cfssl", AuthKeyFile: "/nonexistent/key"}, "auth_key_file /nonexistent/key: "},
-		{"open key file", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, authKey, 0o644)}, "is open to others (mode 0644)"},
-		{"no hexadecimal digits", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, "c0ffee0g", 0o600)}, "holds no key in hexadecimal digits"},
-		{"empty key file", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, "\n", 0o600)}, "holds no key in hexadecimal digits"},
-		{"no authority", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, authKey, 0o600), CAFile: write(t, "x", 0o600)}, "holds no PEM certificate"},
+		{"open key file", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, authKey, 0o644)}, "is accessible to other users (mode 0644)"},
+		{"no hexadecimal digits", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, "c0ffee0g", 0o600)}, "contains no hex-encoded key"},
+		{"empty key file", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, "\n", 0o600)}, "contains no hex-encoded key"},
+		{"no CA", inventory.Signer{Kind: "cfssl", AuthKeyFile: write(t, authKey, 0o600), CAFile: write(t, "x", 0o600)}, "contains no PEM certificate"},
 		{"no program", inventory.Signer{Kind: "command", Command: []string{"./nothing"}, Dir: t.TempDir()}, "nothing"},
 		{"not in the path", inventory.Signer{Kind: "command", Command: []string{"kinstall-no-such-program"}}, "not found"},
 		{"not executable", inventory.Signer{Kind: "command", Command: []string{write(t, "x", 0o600)}}, "permission denied"},

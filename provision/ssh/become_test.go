@@ -93,7 +93,7 @@ func TestBecomeWithWrongPassword(t *testing.T) {
 	c := become(t, s, "wrong one")
 	for range 2 {
 		_, err := c.Run(t.Context(), ssh.Command{Script: "echo ran", Root: true})
-		if err == nil || !strings.Contains(err.Error(), "does not take the password") || strings.Contains(err.Error(), "wrong one") || ssh.Hint(err) == "" {
+		if err == nil || !strings.Contains(err.Error(), "rejected the password") || strings.Contains(err.Error(), "wrong one") || ssh.Hint(err) == "" {
 			t.Fatalf("%v", err)
 		}
 	}

@@ -99,23 +99,23 @@ func TestHostKey(t *testing.T) {
 			message: fingerprint(ed25519.PublicKey()), hint: line(plain, ed25519.PublicKey())[:40]},
 		{name: "known for another port", server: plain, knownHosts: "127.0.0.1 " + authorized(ed25519.PublicKey()), want: ssh.HostKeyUnknown},
 		{name: "changed", server: plain, knownHosts: "\n" + line(plain, other.PublicKey()), want: ssh.HostKeyChanged,
-			message: ":2 has ssh-ed25519 " + fingerprint(other.PublicKey()), hint: "installed anew"},
+			message: ":2 has ssh-ed25519 " + fingerprint(other.PublicKey()), hint: "reinstalled"},
 		{name: "changed, of a type the server does not have", server: certified,
 			knownHosts: line(certified, other.PublicKey()), want: ssh.HostKeyChanged, message: fingerprint(ecdsa.PublicKey())},
 		{name: "revoked", server: plain, want: ssh.HostKeyRevoked,
 			knownHosts: line(plain, ed25519.PublicKey()) + "@revoked * " + authorized(ed25519.PublicKey())},
-		{name: "authority in known_hosts", server: certified, knownHosts: authority(certified, ca.PublicKey())},
-		{name: "authority in known_hosts, no certificate", server: plain, want: ssh.HostKeyCertificate,
+		{name: "CA in known_hosts", server: certified, knownHosts: authority(certified, ca.PublicKey())},
+		{name: "CA in known_hosts, no certificate", server: plain, want: ssh.HostKeyCertificate,
 			knownHosts: authority(plain, ca.PublicKey()), hint: "HostCertificate"},
-		{name: "authority's key as a host key", server: plain, want: ssh.HostKeyCertificate,
+		{name: "the CA's key as a host key", server: plain, want: ssh.HostKeyCertificate,
 			knownHosts: authority(plain, ed25519.PublicKey())},
-		{name: "another authority", server: certified, want: ssh.HostKeyCertificate,
+		{name: "another CA", server: certified, want: ssh.HostKeyCertificate,
 			knownHosts: authority(certified, other.PublicKey())},
 		{name: "pinned, preferred type", server: plain, target: ssh.Target{Fingerprint: fingerprint(ed25519.PublicKey())}},
 		{name: "pinned, another type", server: plain, target: ssh.Target{Fingerprint: fingerprint(ecdsa.PublicKey())}},
 		{name: "pinned, mismatch", server: plain, target: ssh.Target{Fingerprint: fingerprint(other.PublicKey())},
 			want: ssh.HostKeyMismatch, message: fingerprint(ed25519.PublicKey()) + ", ecdsa-sha2-nistp256 " + fingerprint(ecdsa.PublicKey())},
-		{name: "authority in known_hosts, other principal", server: foreign, want: ssh.HostKeyCertificate,
+		{name: "CA in known_hosts, other principal", server: foreign, want: ssh.HostKeyCertificate,
 			knownHosts: authority(foreign, ca.PublicKey()), message: "principal"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -532,7 +532,7 @@ func TestKeepAlive(t *testing.T) {
 	}
 	s.Freeze()
 	_, err := c.Run(t.Context(), ssh.Command{Label: "probe", Script: "true"})
-	if !ssh.IsTransient(err) || !strings.Contains(err.Error(), "no sign of life") {
+	if !ssh.IsTransient(err) || !strings.Contains(err.Error(), "no response for") {
 		t.Errorf("Run = %v", err)
 	}
 	if err := c.Err(); !ssh.IsTransient(err) {

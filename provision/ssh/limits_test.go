@@ -66,7 +66,7 @@ func TestRunLongErrors(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode != 3 || string(r.Stdout) != "out" {
 		t.Fatalf("got error %v", err)
 	}
-	if len(r.Stderr) > 70<<10 || !bytes.HasPrefix(r.Stderr, []byte("first\nand so on\n")) || !bytes.HasSuffix(r.Stderr, []byte("and so on\nlast\n")) || !bytes.Contains(r.Stderr, []byte(" bytes are left out here]\n")) {
+	if len(r.Stderr) > 70<<10 || !bytes.HasPrefix(r.Stderr, []byte("first\nand so on\n")) || !bytes.HasSuffix(r.Stderr, []byte("and so on\nlast\n")) || !bytes.Contains(r.Stderr, []byte(" bytes omitted]\n")) {
 		t.Errorf("kept %d bytes: %.40q … %.40q", len(r.Stderr), r.Stderr, r.Stderr[len(r.Stderr)-40:])
 	}
 	// Output that just fits is kept in full.
@@ -109,10 +109,10 @@ func TestHints(t *testing.T) {
 		change     func(*ssh.Target)
 		want, hint string
 	}{
-		{"refused", func(to *ssh.Target) { to.Port = closed.Port }, "connection refused", "does sshd run"},
+		{"refused", func(to *ssh.Target) { to.Port = closed.Port }, "connection refused", "check that sshd runs"},
 		{"no known_hosts", func(to *ssh.Target) { to.KnownHosts += ".missing" }, "known_hosts: ", "-trust-on-first-use"},
 		{"no key", func(to *ssh.Target) { to.KeyFiles = []string{s.ClientKey + ".missing"} }, "key file: ", "ssh-keygen"},
-		{"public key", func(to *ssh.Target) { to.KeyFiles = []string{public + ".pub"} }, "holds a public key", "without .pub"},
+		{"public key", func(to *ssh.Target) { to.KeyFiles = []string{public + ".pub"} }, "contains a public key", "without .pub"},
 	} {
 		to := s.Target("emei")
 		tt.change(&to)

@@ -166,7 +166,7 @@ func TestRetake(t *testing.T) {
 	lost.Release()
 	var token *ssh.TokenError
 	if _, err := c.Retake(t.Context(), path, mine); !errors.As(err, &token) || token.Holder != "" {
-		t.Errorf("a lock that was given back is taken back: %v", err)
+		t.Errorf("a released lock was reacquired: %v", err)
 	}
 }
 

@@ -397,8 +397,8 @@ AS=root exec "$@"
 		hint       string
 	}{
 		{name: "works", sudo: works, become: true},
-		{name: "password", sudo: "echo 'sudo: a password is required' >&2; exit 1", become: true, reason: "wants a password", hint: "NOPASSWD"},
-		{name: "not in sudoers", sudo: "echo 'admin is not in the sudoers file.' >&2; exit 1", become: true, reason: "may not use sudo", hint: "sudoers.d"},
+		{name: "password", sudo: "echo 'sudo: a password is required' >&2; exit 1", become: true, reason: "requires a password", hint: "NOPASSWD"},
+		{name: "not in sudoers", sudo: "echo 'admin is not in the sudoers file.' >&2; exit 1", become: true, reason: "is not allowed to use sudo", hint: "sudoers.d"},
 		{name: "missing", become: true, reason: "not installed", hint: "install sudo"},
 		{name: "not allowed by the inventory", sudo: works, reason: "inventory", hint: "become = true"},
 	} {
