@@ -134,6 +134,8 @@ func TestRefused(t *testing.T) {
 			var refusal *Error
 			if !errors.As(err, &refusal) || !strings.HasPrefix(refusal.Problem, test.says) || refusal.Hint() == "" {
 				t.Errorf("%v, want %s", err, test.says)
+			} else if test.says == "is truncated" && refusal.Problem != test.says { // another message has the same prefix
+				t.Errorf("%v, want exactly %s", err, test.says)
 			}
 		})
 	}
