@@ -170,7 +170,7 @@ func clusterSettingCases() []settingCase {
 		{setting: "cluster.pod_cidr", name: "larger", after: edits{"#cluster", `pod_cidr = "10.244.0.0/15"`}},
 		{setting: "cluster.pod_cidr", name: "unfinished installation", after: pods, hosts: beforeAPIServer},
 		{setting: "cluster.pod_cidr_v6", before: dual, after: dualStackEdits("fd00:245::/56", "fd00:96::/112", ""), refused: `has "fd00:244::/56", the inventory has "fd00:245::/56"`},
-		{setting: "cluster.pod_cidr_v6", name: "added", after: dual, refused: `the cluster has none, the inventory has "fd00:244::/56"; a node keeps its pod network for life`},
+		{setting: "cluster.pod_cidr_v6", name: "added", after: dual, refused: `the cluster has none, the inventory has "fd00:244::/56"; a node's pod subnet is immutable`},
 		{setting: "cluster.pod_cidr_v6", name: "added without nodes", after: dual, hosts: deleteNodes, named: "host.pod_subnet_v6 changes from none"},
 		{setting: "host.pod_subnet", after: edits{"#node", `pod_subnet = "10.244.9.0/24"`}, refused: `the host has "10.244.1.0/24", the inventory has "10.244.9.0/24"`},
 		{setting: "host.pod_subnet", name: "node deleted", after: edits{"#node", `pod_subnet = "10.244.9.0/24"`}, hosts: deleteNodes, named: `from "10.244.1.0/24" to "10.244.9.0/24"`},

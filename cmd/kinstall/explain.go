@@ -129,10 +129,10 @@ func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
 }
 
 // named converts a step name from the command line to an ID. It accepts "cluster" and "operator"
-// without the parentheses, which are special in a shell.
+// (or "workstation") without the parentheses, which are special in a shell.
 func named(doc *render.Document, step string) plan.StepID {
 	host, of, _ := strings.Cut(step, "/")
-	for word, place := range map[string]string{"cluster": plan.Cluster, "operator": plan.Operator} {
+	for word, place := range map[string]string{"cluster": plan.Cluster, "operator": plan.Operator, "workstation": plan.Operator} {
 		if host == word && !slices.ContainsFunc(doc.Hosts, func(h render.Host) bool { return h.Name == word }) {
 			return plan.StepID(place + "/" + of)
 		}

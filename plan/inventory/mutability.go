@@ -73,7 +73,7 @@ const (
 	stopNode  = eachNode + "run `systemctl stop kubelet` on it, apply with -limit HOST, reboot it, and uncordon it"
 	moveData  = eachNode + "stop its kubelet and container runtime, move the data that you need, apply with -limit HOST, reboot it, and uncordon it"
 
-	keepsSubnet  = "a node keeps its pod network for life"
+	keepsSubnet  = "a node's pod subnet is immutable"
 	keepsCgroups = "running pods stay in the old cgroups, where the kubelet can't manage them, until the node reboots"
 	keepsStorage = "the runtime loses track of its images, containers and volumes"
 )

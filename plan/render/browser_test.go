@@ -341,7 +341,7 @@ func picture(t *testing.T, browser context.Context) {
 	b := open(t, browser, example(t, "three-masters"))
 	b.picture("example")
 	text := b.text("#cluster")
-	for _, want := range []string{"api.k8s.example.com:8443", "Load balancer: nginx", "3 masters", "2 workers", "192.168.10.21", "pods 10.244.", "a static route on each host to each other host's subnet", "pods 10.244.0.0/16"} {
+	for _, want := range []string{"api.k8s.example.com:8443", "Load balancer: nginx", "3 control-plane nodes", "2 workers", "192.168.10.21", "pods 10.244.", "a static route on each host to each other host's subnet", "pods 10.244.0.0/16"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in the picture:\n%s", want, text)
 		}

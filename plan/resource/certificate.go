@@ -73,7 +73,7 @@ func (c Certificate) InputDigest(facts fact.Set) (string, bool) {
 // Text describes the specification for display in a plan, one property per line.
 func (c Certificate) Text() string {
 	return describeCertificate(c.CommonName, c.Organization, c.DNSNames, c.Addresses, c.Usages(), c.Key.Or(), c.Authority,
-		fmt.Sprintf("validity %s, renewed %s before it expires", days(c.Validity), days(c.RenewBefore)))
+		fmt.Sprintf("validity      %s, renewed %s before it expires", days(c.Validity), days(c.RenewBefore)))
 }
 
 // Usages returns the extended key usages: "server", "client" or both.

@@ -144,10 +144,10 @@ func (c RotatedCertificate) Text() string {
 	w := c.Wanted
 	validity := fmt.Sprintf("validity      %s, renewed by the kubelet", days(w.Validity))
 	if c.Requested {
-		validity = "validity set by the controller manager; the kubelet requests and renews it, and kinstall approves the CSRs"
+		validity = "validity      set by the controller manager; the kubelet requests and renews it, and kinstall approves the CSRs"
 	}
 	if c.Join != nil {
-		validity = "validity set by the controller manager; the kubelet requests it with a token and renews it"
+		validity = "validity      set by the controller manager; the kubelet requests it with a token and renews it"
 	}
 	return describeCertificate(w.CommonName, w.Organization, w.DNSNames, w.Addresses, w.Usages(), w.Key.Or(), w.Authority, validity)
 }

@@ -4,7 +4,7 @@
 set -eu
 umask 077
 if ! command -v systemd-run >/dev/null; then
-	echo "systemd-run is not there, so the host could not put the change back by itself" >&2
+	echo "systemd-run is missing, so the host could not roll back the change automatically" >&2
 	exit 1
 fi
 for found in "$base"/*/armed "$base"/*/reverting; do
@@ -14,7 +14,7 @@ for found in "$base"/*/armed "$base"/*/reverting; do
 	"$base/session-$run"* | */reverting) ;;
 	*) if settle "$of"; then continue; fi ;;
 	esac
-	echo "a change of an earlier run was not confirmed; the host puts it back by itself (at once with: sh $of/revert.sh now)" >&2
+	echo "a change of an earlier run was not confirmed; the host rolls it back automatically (to do that now: sh $of/revert.sh now)" >&2
 	exit 97
 done
 rm -rf -- "$base"/session-*

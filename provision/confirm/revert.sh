@@ -69,7 +69,7 @@ put_file() {
 	if [ -e "files/$1.content" ]; then
 		if ! cmp -s -- "files/$1.content" "$path"; then
 			mkdir -p -- "${path%/*}"
-			try "put back $path" place "files/$1.content" "$path"
+			try "restored $path" place "files/$1.content" "$path"
 			changed=yes
 		fi
 	elif [ -e "$path" ]; then
@@ -101,7 +101,7 @@ put_rule() {
 	} <"rules/$1"
 	if [ "$there" = present ]; then
 		"$program" -w -t "$table" -C "$chain" "$@" >/dev/null 2>&1 ||
-			try "put back the rule $table/$chain $*" "$program" -w -t "$table" -I "$chain" 1 "$@"
+			try "restored the rule $table/$chain $*" "$program" -w -t "$table" -I "$chain" 1 "$@"
 		return
 	fi
 	if "$program" -w -t "$table" -C "$chain" "$@" >/dev/null 2>&1; then
@@ -166,7 +166,7 @@ put_addresses() { # FAMILY
 		while read -r other moved rest; do
 			[ "$moved" != "$address" ] || [ "$other" = "$device" ] || ip addr del "$moved" dev "$other" </dev/null
 		done <addresses.now
-		try "put the address $address back on $device" ip addr replace "$address" $broadcast $nodad dev "$device"
+		try "restored the address $address on $device" ip addr replace "$address" $broadcast $nodad dev "$device"
 	done
 }
 
@@ -180,7 +180,7 @@ put_routes() { # FAMILY
 	without routes.now <"network/routes.$1" >routes.missing
 	# Restore direct routes first, because routes with a next hop depend on them.
 	{ grep -v ' via ' routes.missing; grep ' via ' routes.missing; } | while read -r route; do
-		try "put back the route $route" ip "-$1" route replace $route
+		try "restored the route $route" ip "-$1" route replace $route
 	done
 }
 
@@ -190,7 +190,7 @@ put_rules() { # FAMILY
 		try "deleted the routing rule $rule" ip "-$1" rule del pref "${preference%:}" $rule
 	done
 	without rules.now <"network/rules.$1" | while read -r preference rule; do
-		try "put back the routing rule $rule" ip "-$1" rule add pref "${preference%:}" $rule
+		try "restored the routing rule $rule" ip "-$1" rule add pref "${preference%:}" $rule
 	done
 }
 

@@ -10,7 +10,7 @@ echo "$((${up%%.*} + timeout))" >"$session/until"
 	cat >"$boot" <<END
 # Written by kinstall for as long as a change is not confirmed.
 [Unit]
-Description=Put back what kinstall changed and did not confirm
+Description=Roll back unconfirmed changes of kinstall
 DefaultDependencies=no
 RequiresMountsFor=$base
 After=local-fs.target
@@ -27,7 +27,7 @@ END
 sync -- "$session"/* "$session"/*/* "$boot"
 if ! systemd-run --quiet --collect --unit="$name" --description="Put back what kinstall changed, unless it confirms" \
 	--on-active="${timeout}s" --timer-property=AccuracySec=100ms /bin/sh "$session/revert.sh" >&2; then
-	echo "systemd-run failed, so the host could not put the change back by itself" >&2
+	echo "systemd-run failed, so the host could not roll back the change automatically" >&2
 	exit 1
 fi
 trap - EXIT

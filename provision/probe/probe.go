@@ -230,7 +230,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 	}
 	var b strings.Builder
 	b.Grow(files.Len() + 2<<10) // enough for the other queries of most hosts
-	b.WriteString("\n# What is asked.\n")
+	b.WriteString("\n# The queries.\n")
 	for _, v := range []struct{ name, value string }{
 		{"address", address},
 		{"state_path", statePath},

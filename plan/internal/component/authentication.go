@@ -189,9 +189,9 @@ func anonymousProblems(inv *inventory.Inventory, o outline, anonymous *apiserver
 	return nil
 }
 
-// authorityProblems validates a PEM file of CA certificates. It rejects private keys, which would
+// caFileProblems validates a PEM file of CA certificates. It rejects private keys, which would
 // be copied to the control-plane nodes and exposed to anyone who can read the configuration.
-func authorityProblems(content []byte) []FileProblem {
+func caFileProblems(content []byte) []FileProblem {
 	rest, found := content, false
 	for {
 		line := 1 + bytes.Count(content[:len(content)-len(rest)], []byte("\n"))

@@ -96,7 +96,7 @@ func authenticationFiles(inv *inventory.Inventory) []policyFile {
 			return problems
 		}}}
 	for _, o := range a.OIDC {
-		all = append(all, policyFile{path: o.CAFile, role: fmt.Sprintf("the ca_file of the provider %q", o.Name), summary: "CA file not usable", secret: true, problems: authorityProblems})
+		all = append(all, policyFile{path: o.CAFile, role: fmt.Sprintf("the ca_file of the provider %q", o.Name), summary: "CA file not usable", secret: true, problems: caFileProblems})
 	}
 	return append(all, policyFile{path: StaticTokens(inv), role: "the token_file of the authentication block", summary: "Token file not usable", secret: true, problems: TokenProblems})
 }

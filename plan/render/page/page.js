@@ -186,7 +186,7 @@
         carriers.length ? tier("Load balancer hosts", carriers) : null));
       }
       out.append(arrow(c.balancer ? "forwards connections to the API servers on" : "points to the API server on"));
-      out.append(tier(masters.length === 1 ? "Master" : `${masters.length} masters`, masters, `Kubernetes ${data.version}`));
+      out.append(tier(masters.length === 1 ? "Control-plane node" : `${masters.length} control-plane nodes`, masters, `Kubernetes ${data.version}`));
       out.append(place(api, "In the cluster's API:") || "");
       if (etcd.length) out.append(arrow("store their data in"));
     } else if (carriers.length) out.append(tier("Load balancer", carriers));
