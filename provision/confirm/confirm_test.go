@@ -267,7 +267,7 @@ func TestRollbackRestoresEverything(t *testing.T) {
 		"stopped flanneld.service", "removed ", "/etc/new.conf", "ipv4/ip_forward is 0 again", "tcp_rmem is 4096 131072 6291456 again",
 		"deleted the rule filter/INPUT -p tcp --dport 22 -j DROP", "restored the rule filter/FORWARD -s 10.9.0.0/16 -j ACCEPT",
 		"deleted the route 10.0.0.0/24 via 10.0.0.7 dev eth0 metric 64", "restored the route default via 10.0.0.1 dev eth0",
-		"put the address 10.0.0.5/24 back on eth0", "deleted the interface docker0", "the hostname is taishan again", "restarted bird.service",
+		"restored the address 10.0.0.5/24 on eth0", "deleted the interface docker0", "the hostname is taishan again", "restarted bird.service",
 	} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said:\n%s", want, said)
