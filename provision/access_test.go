@@ -32,7 +32,7 @@ func TestCheckAccess(t *testing.T) {
 	if !errors.As(err, &access) {
 		t.Fatalf("CheckAccess: %v", err)
 	}
-	for _, want := range []string{"gone: no such file or directory (for shaolin, wudang)", "id.pub holds a public key, where the private one is needed (for emei)"} {
+	for _, want := range []string{"gone: no such file or directory (for shaolin, wudang)", "id.pub contains a public key, but the private key is needed (for emei)"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q lacks %q", err, want)
 		}

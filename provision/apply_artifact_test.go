@@ -347,11 +347,11 @@ func TestHostsDownload(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Artifacts.HostsDownload = true
 	h := f.hosts["shaolin"]
-	authority := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(authority, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+	caFile := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h.program(t, "curl", "exec /usr/bin/curl --cacert "+authority+" \"$@\"\n")
+	h.program(t, "curl", "exec /usr/bin/curl --cacert "+caFile+" \"$@\"\n")
 	for _, location := range []string{"dl.k8s.io/kubelet", "example.org/altered", "example.org/absent"} {
 		name := path.Base(location)
 		f.step("shaolin", resource.Artifact{Name: name, Version: "1", Location: location, SHA256: releases.release(t, location, []byte(strings.ToUpper(name))),
@@ -363,7 +363,7 @@ func TestHostsDownload(t *testing.T) {
 	e.Notify = func(event Event) {
 		mu.Lock()
 		defer mu.Unlock()
-		if strings.HasPrefix(event.Text, "it is sent") {
+		if strings.HasPrefix(event.Text, "uploading instead") {
 			sent = append(sent, string(event.Item.Step.ID()))
 		}
 	}
@@ -390,7 +390,7 @@ func TestHostsDownload(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(bin, "wget"), []byte("#!/bin/sh\nexec /usr/bin/wget --ca-certificate="+authority+" \"$@\"\n"), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(bin, "wget"), []byte("#!/bin/sh\nexec /usr/bin/wget --ca-certificate="+caFile+" \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	download := exec.CommandContext(t.Context(), "/bin/sh", "-c", downloadScript(file, server.URL+"/dl.k8s.io/kubelet", resource.SHA256([]byte("KUBELET"))))

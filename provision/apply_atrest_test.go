@@ -100,7 +100,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 		}
 	}
 	if strings.Contains(h.printed(), secret) || strings.Contains(h.read(t, h.path("/var/lib/kinstall/state.json")), secret) {
-		t.Error("the key was printed, or stands in the state")
+		t.Error("the key was printed, or is stored in the state")
 	}
 }
 
@@ -128,7 +128,7 @@ func TestEncryptionStageIsRolledBack(t *testing.T) {
 		return cluster.ErrNotRead
 	}}
 	task := &task{executor: e, machine: f.Machines["shaolin"], item: delta.Items[0], report: func(string) {}}
-	if _, err := applyEncryptionStage(ctx, task, stage); !errors.Is(err, cluster.ErrNotRead) || !strings.Contains(err.Error(), "the former file was put back") {
+	if _, err := applyEncryptionStage(ctx, task, stage); !errors.Is(err, cluster.ErrNotRead) || !strings.Contains(err.Error(), "the previous file was restored") {
 		t.Errorf("%v", err)
 	}
 	if after := h.read(t, path); after != before {
@@ -168,7 +168,7 @@ func TestEncryptionKeyMismatch(t *testing.T) {
 	other := ring("old")
 	other["secrets"][0].Fingerprint = "another"
 	f.step("shaolin", resource.EncryptionConfig{Path: encryptionFile, Keyring: other})
-	if err := f.applyWith(t, &fakeChecks{}); err == nil || !strings.Contains(err.Error(), "secretbox key old is another one") {
+	if err := f.applyWith(t, &fakeChecks{}); err == nil || !strings.Contains(err.Error(), "secretbox key old has changed since the plan was made") {
 		t.Errorf("%v", err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {

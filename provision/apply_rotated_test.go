@@ -21,15 +21,15 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", "echo \"$@\" >> "+h.path("/systemctl")+"\n")
-	authority := resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}
+	ca := resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}
 	link := h.path("/var/lib/kubelet/pki/kubelet-client-current.pem")
 	describe := func(rotated bool) plan.StepID {
 		f.steps = nil
-		authority.Exists = f.authorities.Exists(authority.Name)
-		created := f.step(plan.Operator, authority)
+		ca.Exists = f.authorities.Exists(ca.Name)
+		created := f.step(plan.Operator, ca)
 		planned := resource.Certificate{
 			Path: h.path("/var/lib/kubelet/pki/kubelet-client.crt"), KeyPath: h.path("/var/lib/kubelet/pki/kubelet-client.key"),
-			Authority: authority.Name, Issuer: f.authorities.Certificate(authority.Name),
+			Authority: ca.Name, Issuer: f.authorities.Certificate(ca.Name),
 			CommonName: "system:node:shaolin", Organization: []string{"system:nodes"}, Client: true,
 			Validity: 12 * time.Hour, RenewBefore: time.Hour,
 		}
@@ -104,8 +104,8 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	f.mustApply(t, delta)
-	if pair := whole("made anew"); pair[:len(planned)] == planned {
-		t.Error("the certificate was not made anew")
+	if pair := whole("reissued"); pair[:len(planned)] == planned {
+		t.Error("the certificate was not reissued")
 	}
 
 	// The original state of the services is saved once.

@@ -29,10 +29,10 @@ func TestReplacePod(t *testing.T) {
 		want    string // the expected operations on the manifest
 	}{
 		{"no pod before", "", "", "placed\n"},
-		{"cgroups of both versions", "4:memory:/kubepods/burstable/" + uid + "/c0ffee\n0::/init.scope\n", "memory/kubepods/burstable/" + uid, "placed\ngone\ntaken\nput back\n"},
-		{"several controllers in one", "4:cpu,cpuacct:/kubepods/burstable/" + uid + "/c0ffee\n", "cpu,cpuacct/kubepods/burstable/" + uid, "placed\ngone\ntaken\nput back\n"},
+		{"cgroups of both versions", "4:memory:/kubepods/burstable/" + uid + "/c0ffee\n0::/init.scope\n", "memory/kubepods/burstable/" + uid, "placed\ngone\ntaken\nrestored\n"},
+		{"several controllers in one", "4:cpu,cpuacct:/kubepods/burstable/" + uid + "/c0ffee\n", "cpu,cpuacct/kubepods/burstable/" + uid, "placed\ngone\ntaken\nrestored\n"},
 		{"cgroups of version 2, by systemd", "0::/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-" + uid + ".slice/cri-containerd-c0ffee.scope\n",
-			"kubepods.slice/kubepods-burstable.slice/kubepods-burstable-" + uid + ".slice", "placed\ngone\ntaken\nput back\n"},
+			"kubepods.slice/kubepods-burstable.slice/kubepods-burstable-" + uid + ".slice", "placed\ngone\ntaken\nrestored\n"},
 		{"a program outside of any pod", "0::/system.slice/kube-apiserver.service\n", "system.slice", "placed\n"},
 		{"a pod of another machine's kubelet", "0::/kubepods/burstable/pod0000/c0ffee\n", "kubepods/burstable/pod0000", "placed\n"},
 		{"a cgroup that is not to be found", "0::/kubepods/burstable/" + uid + "/c0ffee\n", "", "placed\n"},
@@ -70,7 +70,7 @@ func TestReplacePod(t *testing.T) {
 			// The old pod ends while the script waits for it.
 			write("bin/sleep", "#!/bin/sh\nrmdir "+cgroup+" && echo gone >>"+journal+"\n", 0o755)
 			write("bin/mv", `#!/bin/sh
-case $3 in */.kinstall.*) echo put back ;; *) echo taken ;; esac >>`+journal+`
+case $3 in */.kinstall.*) echo restored ;; *) echo taken ;; esac >>`+journal+`
 exec /bin/mv "$@"
 `, 0o755)
 			script := fleet.ScriptHeader + service.FindOldPodScript(pod, dir) + "echo new > " + pod.Path + "; echo placed >>" + journal + "\n" + service.ReplacePodScript(pod)

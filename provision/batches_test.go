@@ -153,7 +153,7 @@ func TestProgramHangsInABatch(t *testing.T) {
 	inputs := []resource.Input{resource.File{Path: "/config", Content: "x"}}
 	a, b := f.step("shaolin", resource.Unit{Name: "a.service", Inputs: inputs}), f.step("shaolin", resource.Unit{Name: "b.service", Inputs: inputs})
 	report, err := f.executor().Apply(t.Context(), f.everything(t))
-	if got := outcomes(report); got[a] != Finished || got[b] != Failed || !strings.Contains(err.Error(), "shaolin: create unit:b.service: not done within") {
+	if got := outcomes(report); got[a] != Finished || got[b] != Failed || !strings.Contains(err.Error(), "shaolin: create unit:b.service: timed out after") {
 		t.Errorf("%v: %v", got, err)
 	}
 	if state := h.stateFile(t).Resources; state["unit:a.service"] == nil || state["unit:b.service"] != nil {

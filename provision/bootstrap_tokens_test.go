@@ -43,22 +43,22 @@ func (c *countedTokens) remove(context.Context, cluster.Token) error {
 // block the others.
 func TestManyWorkersJoin(t *testing.T) {
 	needRoot(t)
-	const workers, ill = 100, "worker-042"
+	const workers, unhealthy = 100, "worker-042"
 	var names []string
 	for i := range workers {
 		names = append(names, fmt.Sprintf("worker-%03d", i))
 	}
 	f := newFleet(t, fleet.Options{}, names...)
-	authority := resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}
-	if err := f.authorities.Create(authority); err != nil {
+	ca := resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}
+	if err := f.authorities.Create(ca); err != nil {
 		t.Fatal(err)
 	}
-	authority.Exists = true
+	ca.Exists = true
 	var last []plan.StepID
 	for _, name := range names {
 		h := f.hosts[name]
 		taken := resource.Certificate{
-			Path: h.path("/kubelet-client.crt"), KeyPath: h.path("/kubelet-client.key"), Authority: authority.Name, Issuer: f.authorities.Certificate(authority.Name),
+			Path: h.path("/kubelet-client.crt"), KeyPath: h.path("/kubelet-client.key"), Authority: ca.Name, Issuer: f.authorities.Certificate(ca.Name),
 			CommonName: "system:node:" + name, Organization: []string{"system:nodes"}, Client: true, Validity: 12 * time.Hour, RenewBefore: time.Hour,
 		}
 		if name < "worker-050" {
@@ -71,7 +71,7 @@ func TestManyWorkersJoin(t *testing.T) {
 		asked := f.step(name, rotated)
 		// A file step simulates the start of the kubelet.
 		start := h.path("/started")
-		if name == ill {
+		if name == unhealthy {
 			start = h.path("/a-file/started")
 			h.file(t, "/a-file", "")
 		}
@@ -101,7 +101,7 @@ func TestManyWorkersJoin(t *testing.T) {
 				case <-time.After(10 * time.Millisecond):
 				}
 				info, err := os.Stat(h.path("/bootstrap.conf"))
-				if _, started := os.Stat(h.path("/started")); err != nil || started != nil || name == ill {
+				if _, started := os.Stat(h.path("/started")); err != nil || started != nil || name == unhealthy {
 					continue
 				}
 				if info.Mode().Perm() != 0o600 {
@@ -137,7 +137,7 @@ func TestManyWorkersJoin(t *testing.T) {
 		t.Errorf("%d tokens were made, %d deleted; for %s", made.made, made.removed, made.lifetime)
 	}
 	for _, name := range names {
-		if _, err := os.Stat(f.hosts[name].path("/bootstrap.conf")); (err == nil) != (name == ill) {
+		if _, err := os.Stat(f.hosts[name].path("/bootstrap.conf")); (err == nil) != (name == unhealthy) {
 			t.Errorf("%s: the token's file: %v", name, err)
 		}
 	}

@@ -46,8 +46,8 @@ func TestEndpointAtTheOldPort(t *testing.T) {
 		now, old int
 		holds    bool
 	}{
-		{"it has had its turn", port(server), port(closed), true},
-		{"it has not", port(closed), port(server), true},
+		{"already updated", port(server), port(closed), true},
+		{"not updated yet", port(closed), port(server), true},
 		{"its port stays", port(server), 0, true},
 		{"nobody listens", port(closed), 0, false},
 	} {

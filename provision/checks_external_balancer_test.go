@@ -21,11 +21,11 @@ func TestReachAll(t *testing.T) {
 		asked   int
 		failed  int
 	}{
-		{"in turn", []string{"a", "b", "c"}, nil, 3, 0},
-		{"by chance", []string{"a", "a", "c", "a", "c", "b"}, nil, 6, 0},
+		{"round robin", []string{"a", "b", "c"}, nil, 3, 0},
+		{"random", []string{"a", "a", "c", "a", "c", "b"}, nil, 6, 0},
 		{"one is left out", []string{"a", "b"}, []string{"emei"}, 24, 0},
 		{"one does not answer there", []string{"a", "b", ""}, []string{"emei"}, 24, 8},
-		{"a server of somebody else's", []string{"x"}, []string{"emei", "shaolin", "wudang"}, 24, 0},
+		{"an unknown server", []string{"x"}, []string{"emei", "shaolin", "wudang"}, 24, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var hosts []string

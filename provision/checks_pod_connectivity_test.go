@@ -81,15 +81,15 @@ func TestReachable(t *testing.T) {
 	}
 
 	f.hosts["huashan"].reaches(t, "10.244.0.1 small\n")
-	if err := wait(resource.CheckReachable, "huashan"); err == nil || !strings.Contains(err.Error(), "pods on huashan don't reach those on emei with packets of 1500 bytes") {
+	if err := wait(resource.CheckReachable, "huashan"); err == nil || !strings.Contains(err.Error(), "pods on huashan can't reach pods on emei with packets of 1500 bytes") {
 		t.Errorf("large packets are lost: %v", err)
 	}
 	f.hosts["huashan"].reaches(t, "")
-	if err := wait(resource.CheckReachable, "huashan"); err == nil || !strings.Contains(err.Error(), "don't reach those on emei; no further host was changed") {
+	if err := wait(resource.CheckReachable, "huashan"); err == nil || !strings.Contains(err.Error(), "can't reach pods on emei; no further host was changed") {
 		t.Errorf("all packets are lost: %v", err)
 	}
 	// Once the previous network is removed, full-size packets must reach wudang too.
-	if err := wait(resource.CheckStillReachable, "emei"); err == nil || !strings.Contains(err.Error(), "don't reach those on wudang with packets of 1500 bytes") {
+	if err := wait(resource.CheckStillReachable, "emei"); err == nil || !strings.Contains(err.Error(), "can't reach pods on wudang with packets of 1500 bytes") {
 		t.Errorf("only small packets come through: %v", err)
 	}
 	f.hosts["emei"].reaches(t, "10.244.1.1 full\n10.244.2.1 full\n")
@@ -113,8 +113,8 @@ func TestRoutesLearned(t *testing.T) {
 	}
 	routes("emei", "10.244.1.0/24 via 10.88.0.12 dev eth0 proto bird metric 32\n")
 	routes("huashan", "10.244.0.0/24 via 10.88.0.11 dev eth0 metric 64\n")
-	if err := wait(); err == nil || !strings.Contains(err.Error(), "huashan has learnt no way to the pods on emei") {
-		t.Errorf("a static route passes for a learnt one: %v", err)
+	if err := wait(); err == nil || !strings.Contains(err.Error(), "huashan has learned no route to the pods on emei") {
+		t.Errorf("a static route counts as a learned route: %v", err)
 	}
 	routes("huashan", "10.244.0.0/24 via 10.88.0.11 dev eth0 metric 64\n10.244.0.0/24 via 10.88.0.11 dev eth0 proto bird metric 32\n")
 	if err := wait(); err != nil {

@@ -26,9 +26,9 @@ func TestStaticPodsAreAdopted(t *testing.T) {
 		kubelet, pod processStatus
 		want         bool
 	}{
-		{"the pod of the kubelet before", kubelet, processStatus{identity: "a", since: begun.Add(-time.Minute)}, false},
-		{"it has ended", kubelet, processStatus{since: begun.Add(-time.Minute)}, false},
-		{"begun anew", kubelet, processStatus{identity: "b", since: begun.Add(time.Second)}, true},
+		{"the previous kubelet's pod", kubelet, processStatus{identity: "a", since: begun.Add(-time.Minute)}, false},
+		{"the pod has stopped", kubelet, processStatus{since: begun.Add(-time.Minute)}, false},
+		{"restarted", kubelet, processStatus{identity: "b", since: begun.Add(time.Second)}, true},
 		{"left as it was", old, processStatus{identity: "a", since: begun.Add(-time.Minute)}, true},
 		{"no kubelet", processStatus{age: time.Hour}, processStatus{identity: "a"}, false},
 	} {
@@ -59,8 +59,8 @@ func TestAPIServersMayServeEitherChain(t *testing.T) {
 		return certificate, text
 	}
 	own, ownPEM := issue("kube-apiserver")
-	before, beforePEM := issue("the intermediate of before")
-	now, _ := issue("the intermediate of now")
+	before, beforePEM := issue("the previous intermediate")
+	now, _ := issue("the current intermediate")
 	f.Machines["shaolin"].State.Put(resource.NewID("cert", plan.APIServerCertificate), fact.Record{
 		Files: map[string]string{plan.APIServerCertificate: resource.SHA256(append(ownPEM, beforePEM...))},
 	})

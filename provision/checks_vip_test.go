@@ -26,7 +26,7 @@ func TestVIPHolder(t *testing.T) {
 		{"none", []peer{{host: "wudang"}, {host: "emei"}}, "", true},
 		{"two", []peer{{host: "wudang", has: true}, {host: "emei", has: true}}, "", true},
 		{"one, and who knows of the other", []peer{{host: "wudang", err: down}, {host: "emei", has: true}}, "emei", true},
-		{"nobody can be asked", []peer{{host: "wudang", err: down}}, "", true},
+		{"no host can be queried", []peer{{host: "wudang", err: down}}, "", true},
 	} {
 		got, err := vipHolder(c.peers, vip)
 		if got != c.want || (err != nil) != c.err {
@@ -64,10 +64,10 @@ func TestVIPWithoutAHost(t *testing.T) {
 		has, other, fails bool
 		unreachable       bool
 	}{
-		{name: "the other one can take it", has: true, other: true},
-		{name: "nobody can take it", has: true, fails: true},
-		{name: "there is nothing to take"},
-		{name: "the other one can't be asked", has: true, other: true, unreachable: true, fails: true},
+		{name: "the other host can take over", has: true, other: true},
+		{name: "no host can take over", has: true, fails: true},
+		{name: "the host does not hold the VIP"},
+		{name: "the other host can't be queried", has: true, other: true, unreachable: true, fails: true},
 	} {
 		set("wudang", "address", c.has)
 		set("emei", "keepalived", c.other)
@@ -85,7 +85,7 @@ func TestVIPWithoutAHost(t *testing.T) {
 	set("emei", "address", true)
 	e.delta.Unreachable = nil
 	err := clusterChecks{Executor: e}.try(t.Context(), resource.Check{Kind: resource.CheckVirtualAddress}, anyProcesses, nil)
-	if err == nil || !strings.Contains(err.Error(), "wudang and emei have 10.88.0.40") {
+	if err == nil || !strings.Contains(err.Error(), "wudang and emei hold the VIP 10.88.0.40") {
 		t.Errorf("%v", err)
 	}
 }

@@ -105,7 +105,7 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 	file := h.path("/etc/file.conf")
 	err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "create it", Path: file, Content: []byte("new\n"), Own: self(t, 0o640), Test: resource.NginxTest})
 	var refused *fleet.RefusedError
-	if err == nil || errors.As(err, &refused) || !strings.Contains(err.Error(), "can't be tried out") || !strings.Contains(err.Error(), "not permitted") {
+	if err == nil || errors.As(err, &refused) || !strings.Contains(err.Error(), "the configuration test could not be run") || !strings.Contains(err.Error(), "not permitted") {
 		t.Errorf("writeFile: %v", err)
 	}
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {

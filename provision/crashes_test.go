@@ -75,7 +75,7 @@ func TestBackOffCounts(t *testing.T) {
 func TestCrashesBeforeVerification(t *testing.T) {
 	p := resource.Process{Host: "emei", Pod: "kube-scheduler"}
 	runs := func(crashes int) map[resource.Process]processStatus {
-		return map[resource.Process]processStatus{p: {pod: "a", identity: "a 1", crashes: crashes, trouble: "runs, but not for long: restarted 2 times"}}
+		return map[resource.Process]processStatus{p: {pod: "a", identity: "a 1", crashes: crashes, trouble: "running, but unstable: restarted 2 times"}}
 	}
 	waits := func(crashes int) map[resource.Process]processStatus {
 		return map[resource.Process]processStatus{p: {pod: "a", crashes: crashes, trouble: "does not run: restarted 2 times"}}
@@ -114,7 +114,7 @@ func TestWaitingEndsWithAProgram(t *testing.T) {
 	silent := func(string) {}
 	for name, wait := range map[string]func(context.Context) error{
 		"a gate": func(ctx context.Context) error { return checks.gate(ctx, gate, silent) },
-		"before a member's turn": func(ctx context.Context) error {
+		"before a member's rolling update": func(ctx context.Context) error {
 			return checks.waitBeforeChange(ctx, plan.Rollout{Before: []resource.Gate{gate}}, silent)
 		},
 		"a static pod whose kubelet is dead": func(ctx context.Context) error {

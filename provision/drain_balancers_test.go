@@ -64,7 +64,7 @@ esac
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if name, _ := os.ReadFile("/proc/" + worker + "/cmdline"); strings.HasPrefix(string(name), "nginx: worker process") {
-		t.Error("the process of before still takes clients")
+		t.Error("the previous process still accepts clients")
 	}
 	if name, _ := os.ReadFile("/proc/" + other + "/cmdline"); !strings.HasPrefix(string(name), "sleep") {
 		t.Errorf("another process: %q", name)

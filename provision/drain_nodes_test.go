@@ -73,21 +73,21 @@ func TestRollingUpdateDrainsTheNode(t *testing.T) {
 		want    []string
 		touched int
 	}{
-		{name: "it works",
+		{name: "healthy",
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "uncordon huashan from a turn"},
 			touched: 1},
-		{name: "it does not and is rolled back", works: []error{broken, nil},
+		{name: "unhealthy and rolled back", works: []error{broken, nil},
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "after kubelet-workers", "uncordon huashan from a turn"},
 			touched: 1},
-		{name: "it can't be put back", works: []error{broken, broken}, // stays cordoned, because pods can't run there
+		{name: "the rollback fails", works: []error{broken, broken}, // stays cordoned, because pods can't run there
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "after kubelet-workers"},
 			touched: 1},
 		{name: "a budget forbids it", drains: forbidden,
 			want: []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "uncordon huashan from a turn"}},
-		{name: "somebody else has cordoned it", theirs: true,
+		{name: "the node is already cordoned", theirs: true,
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers"},
 			touched: 1},
-		{name: "a budget forbids it, and somebody else has cordoned it", theirs: true, drains: forbidden,
+		{name: "a budget forbids it, and the node is already cordoned", theirs: true, drains: forbidden,
 			want: []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestRollingUpdateDrainsTheNode(t *testing.T) {
 			_, err := e.Apply(t.Context(), delta)
 			switch {
 			case c.drains != nil:
-				if !errors.Is(err, c.drains) || !strings.Contains(err.Error(), "not touched: ") {
+				if !errors.Is(err, c.drains) || !strings.Contains(err.Error(), "not changed: ") {
 					t.Errorf("Apply: %v", err)
 				}
 			case c.works != nil:

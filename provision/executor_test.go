@@ -442,7 +442,7 @@ func TestLock(t *testing.T) {
 	free()
 	free()
 	if ctx.Err() != nil {
-		t.Error("a lock that was given back counts as lost")
+		t.Error("a released lock counts as lost")
 	}
 	free, err = other.Lock(t.Context(), []string{"shaolin", "wudang"}, "third")
 	if err != nil {

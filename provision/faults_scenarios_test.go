@@ -38,7 +38,7 @@ type desired struct {
 	keys        []string // keys for encryption at rest
 	etcd        bool     // the hosts are etcd members
 	restored    bool     // etcd is restored from a backup
-	givenBack   bool     // the hosts are reset
+	reset       bool     // the hosts are reset
 }
 
 var versions = map[version]desired{
@@ -56,7 +56,7 @@ var versions = map[version]desired{
 	"new keys before old": {pod: "works 1\n", certificate: []string{"", ".example.com"}, keys: []string{"new", "old"}},
 	"etcd":                {etcd: true},
 	"restored etcd":       {etcd: true, restored: true},
-	"given back":          {givenBack: true},
+	"reset":               {reset: true},
 }
 
 // scenario is a change into which faults are injected.
@@ -69,15 +69,15 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{name: "installation", from: bare, to: "first"},
-	{name: "change of files, certificates and members, in turns", from: "first", to: "second"},
-	{name: "a configuration that a member does not work with, and its rollback", from: "second", to: "second, broken", rollsBack: true},
-	{name: "change of static pods, in turns", from: "static pod", to: "another static pod"},
-	{name: "upgrade of programs, units and static pods", from: "release 1", to: "release 2", upgrade: true},
-	{name: "an upgrade that does not work, and its rollback", from: "release 1", to: "release 2, broken", upgrade: true, rollsBack: true},
+	{name: "rolling update of files, certificates and services", from: "first", to: "second"},
+	{name: "rollback of a broken configuration", from: "second", to: "second, broken", rollsBack: true},
+	{name: "rolling update of static pods", from: "static pod", to: "another static pod"},
+	{name: "upgrade of binaries, units and static pods", from: "release 1", to: "release 2", upgrade: true},
+	{name: "rollback of a failed upgrade", from: "release 1", to: "release 2, broken", upgrade: true, rollsBack: true},
 	{name: "rotation of keys and certificates", from: "old keys", to: "new keys before old"},
-	{name: "removal of everything", from: "second", to: leaving},
-	{name: "restoration of a backup", from: "etcd", to: "restored etcd"},
-	{name: "reset of all hosts", from: "second", to: "given back"},
+	{name: "removal of all resources", from: "second", to: leaving},
+	{name: "restore from a backup", from: "etcd", to: "restored etcd"},
+	{name: "reset of all hosts", from: "second", to: "reset"},
 }
 
 // describe adds the steps of a version.
@@ -98,7 +98,7 @@ func (f *testFleet) describe(t *testing.T, v version) {
 		f.goal = func(p *plan.Plan) *plan.Plan {
 			return p.Restore(resource.Snapshot{SHA256: resource.SHA256(faultBackup), Size: int64(len(faultBackup))})
 		}
-	case w.givenBack:
+	case w.reset:
 		f.goal = func(*plan.Plan) *plan.Plan { return plan.Dismantle(f.inventory, resource.Reset{}) }
 	}
 	f.inventory.Etcd.DataDir = faultEtcdData
@@ -156,7 +156,7 @@ func (w *faultWorld) keepsData(t *testing.T, here string) {
 	for name, h := range w.hosts {
 		kept, err := filepath.Glob(h.path(faultEtcdData + "/member.before-*" + strings.TrimPrefix(faultEtcdLog, "/member")))
 		if err != nil || !slices.ContainsFunc(kept, func(file string) bool { return bytes.Equal(logOf(t, 1), []byte(h.read(t, file))) }) {
-			w.errorf(t, "%s: %s has lost the data of before; it keeps %q", here, name, kept)
+			w.errorf(t, "%s: %s has lost its data from before the restore; found %q", here, name, kept)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write what the suite of faults has counted to docs/concepts/reliability.md")
+var update = flag.Bool("update", false, "write the fault injection statistics to docs/concepts/reliability.md")
 
 // allFaults reports whether all combinations are tested, in place of a random sample.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
@@ -39,18 +39,18 @@ type faultStatistics struct {
 	mu         sync.Mutex
 	begin      time.Time
 	boundaries map[string]int    // by scenario
-	tried      map[[2]string]int // by scenario and fault
+	tested     map[[2]string]int // by scenario and fault
 	recovered  map[[2]string]int
 	overlaps   int // overlapping scripts of two applies
 	unexpected int // files that were neither old nor new, or not in the delta
 }
 
 func newFaultStatistics() *faultStatistics {
-	return &faultStatistics{begin: time.Now(), boundaries: map[string]int{}, tried: map[[2]string]int{}, recovered: map[[2]string]int{}}
+	return &faultStatistics{begin: time.Now(), boundaries: map[string]int{}, tested: map[[2]string]int{}, recovered: map[[2]string]int{}}
 }
 
-// story records a scenario's number of boundaries.
-func (f *faultStatistics) story(s scenario, boundaries int) {
+// addScenario records a scenario's number of boundaries.
+func (f *faultStatistics) addScenario(s scenario, boundaries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.boundaries[s.name] = boundaries
@@ -61,7 +61,7 @@ func (f *faultStatistics) story(s scenario, boundaries int) {
 func (f *faultStatistics) begun(s scenario, m injectedFault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.tried[[2]string{s.name, m.name}]++
+	f.tested[[2]string{s.name, m.name}]++
 }
 
 // add records the result of one combination of scenario and fault.
@@ -81,28 +81,28 @@ func (f *faultStatistics) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var b strings.Builder
-	b.WriteString("| story | boundaries |")
+	b.WriteString("| scenario | boundaries |")
 	for _, m := range injectedFaults {
 		b.WriteString(" " + m.name + " |")
 	}
 	b.WriteString("\n|---|---|" + strings.Repeat("---|", len(injectedFaults)) + "\n")
-	tried, recovered, all := 0, 0, 0
+	tested, recovered, all := 0, 0, 0
 	for _, s := range scenarios {
 		fmt.Fprintf(&b, "| %s | %d |", s.name, f.boundaries[s.name])
 		all += len(injectedFaults) * f.boundaries[s.name]
 		for _, m := range injectedFaults {
 			cell := [2]string{s.name, m.name}
-			tried, recovered = tried+f.tried[cell], recovered+f.recovered[cell]
-			if f.recovered[cell] == f.tried[cell] {
-				fmt.Fprintf(&b, " %d |", f.tried[cell])
+			tested, recovered = tested+f.tested[cell], recovered+f.recovered[cell]
+			if f.recovered[cell] == f.tested[cell] {
+				fmt.Fprintf(&b, " %d |", f.tested[cell])
 			} else {
-				fmt.Fprintf(&b, " %d of %d |", f.recovered[cell], f.tried[cell])
+				fmt.Fprintf(&b, " %d of %d |", f.recovered[cell], f.tested[cell])
 			}
 		}
 		b.WriteString("\n")
 	}
-	fmt.Fprintf(&b, "\nOf %d combinations, %d were tried, and %d of these recovered. Scripts that began while those of another apply ran: %d. Files that were neither old nor new, or not in the delta: %d. It took %d minutes on %d processors.\n",
-		all, tried, recovered, f.overlaps, f.unexpected, int(time.Since(f.begin).Minutes()+0.5), runtime.NumCPU())
+	fmt.Fprintf(&b, "\nOf %d combinations, %d were tested, and %d of these recovered. Scripts that overlapped with a script of another apply: %d. Files that were neither old nor new, or not in the plan: %d. The tests took %d minutes on %d processors.\n",
+		all, tested, recovered, f.overlaps, f.unexpected, int(time.Since(f.begin).Minutes()+0.5), runtime.NumCPU())
 	return b.String()
 }
 
@@ -126,7 +126,7 @@ func publish(t *testing.T, text string) {
 	before, rest, ok := strings.Cut(string(old), begin)
 	_, after, there := strings.Cut(rest, end+t.Name()+" -->\n")
 	if !ok || !there {
-		t.Fatalf("%s has no place for what %s counts", page, t.Name())
+		t.Fatalf("%s has no markers for the statistics of %s", page, t.Name())
 	}
 	if err := os.WriteFile(page, []byte(before+begin+text+end+t.Name()+" -->\n"+after), 0o644); err != nil {
 		t.Fatal(err)

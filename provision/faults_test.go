@@ -38,7 +38,7 @@ func TestFaults(t *testing.T) {
 				t.Fatalf("without a fault: %v", err)
 			}
 			wanted, boundaries := w.trees(t), w.points.count()
-			counted.story(s, boundaries)
+			counted.addScenario(s, boundaries)
 			kinds, n := drawFaults(random, boundaries)
 			for _, kind := range kinds {
 				t.Run(kind.name, func(t *testing.T) {
@@ -75,11 +75,11 @@ func (w *faultWorld) recover(t *testing.T, s scenario, kind injectedFault, at in
 	_, err := w.applyVersion(t, s.to, s.upgrade)
 	var back *RolledBackError
 	if s.rollsBack != errors.As(err, &back) || !s.rollsBack && err != nil {
-		w.errorf(t, "%s: the next apply: %v\nthe one before: %v", here, err, struck)
+		w.errorf(t, "%s: the next apply: %v\nthe interrupted apply: %v", here, err, struck)
 		return
 	}
 	if diff := cmp.Diff(wanted, w.trees(t)); diff != "" {
-		w.errorf(t, "%s: what the next apply leaves is not what one without a fault does (-want +got):\n%s", here, diff)
+		w.errorf(t, "%s: the next apply and an apply without a fault leave different files (-want +got):\n%s", here, diff)
 	}
 	if versions[s.to].restored {
 		w.keepsData(t, here)

@@ -50,13 +50,13 @@ func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
 	if !allFaults() {
 		step = events / 2
 	}
-	tried := 0
+	tested := 0
 	defer func() {
-		publish(t, fmt.Sprintf("Beside the inventory, an apply was killed at %d of %d events.\n", tried, events))
+		publish(t, fmt.Sprintf("While writing local files next to the inventory, an apply was killed at %d of %d file system events.\n", tested, events))
 	}()
 	for at := 1; at <= events; at += step {
 		w.killAtEvent(t, at)
-		tried++
+		tested++
 		w.openAuthorities(t) // fails if a file is half written
 		w.connectFor(t, 0)
 		if _, err := w.applyVersion(t, founding, false); err != nil {

@@ -347,7 +347,7 @@ func (h *testHost) endsAll() bool {
 // oneAtATime checks that no member is changed while another member of its group has not passed its
 // health check.
 func (w *faultWorld) oneAtATime(t *testing.T, s scenario) {
-	if s.from == bare || s.to == leaving || versions[s.to].givenBack {
+	if s.from == bare || s.to == leaving || versions[s.to].reset {
 		return
 	}
 	for member := range memberFiles {

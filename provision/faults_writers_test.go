@@ -22,7 +22,7 @@ func TestTwoAppliesAtOnce(t *testing.T) {
 	}
 	var done, overlaps atomic.Int64
 	t.Cleanup(func() {
-		publish(t, fmt.Sprintf("Two applies were begun at the same time %d times. Scripts of one that began while those of the other ran: %d.\n", done.Load(), overlaps.Load()))
+		publish(t, fmt.Sprintf("Two applies were started at the same time %d times. Scripts that overlapped with a script of the other apply: %d.\n", done.Load(), overlaps.Load()))
 	})
 	for cluster := range clusters {
 		t.Run(fmt.Sprint(cluster), func(t *testing.T) {

@@ -202,7 +202,7 @@ func TestWriteFileFailsCleanly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, self(t, 0o644), old},
-		{"a directory is in the way", func(t *testing.T, file string) {
+		{"the path is a directory", func(t *testing.T, file string) {
 			os.Remove(filepath.Join(h.bin, "sync"))
 			if err := os.MkdirAll(filepath.Join(file, "sub"), 0o755); err != nil {
 				t.Fatal(err)
@@ -318,23 +318,23 @@ func TestFilesEndToEnd(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
-	authority := resource.Authority{Name: plan.AuthorityEtcd, CommonName: "etcd-ca", Validity: 24 * time.Hour}
+	ca := resource.Authority{Name: plan.AuthorityEtcd, CommonName: "etcd-ca", Validity: 24 * time.Hour}
 	hosts := h.path("/etc/hosts")
 	if err := os.WriteFile(hosts, []byte("127.0.0.1 localhost"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	describe := func() plan.StepID {
 		f.steps = nil
-		authority.Exists = f.authorities.Exists(authority.Name)
-		created := f.step(plan.Operator, authority)
+		ca.Exists = f.authorities.Exists(ca.Name)
+		created := f.step(plan.Operator, ca)
 		dir := f.step("shaolin", resource.Directory{Path: h.path("/etc/pki"), Ownership: resource.Ownership{Mode: 0o700}})
 		f.step("shaolin", resource.File{Path: h.path("/etc/pki/token"), Content: "hush", Sensitive: true}, dir)
-		f.step("shaolin", resource.AuthorityFile{Authority: authority.Name, Part: resource.PartCertificate, Path: h.path("/etc/pki/ca.crt"), SHA256: f.authorities.SHA256(authority.Name, resource.PartCertificate)}, dir, created)
-		f.step("shaolin", resource.AuthorityFile{Authority: authority.Name, Part: resource.PartPrivateKey, Path: h.path("/etc/pki/ca.key"), SHA256: f.authorities.SHA256(authority.Name, resource.PartPrivateKey)}, dir, created)
+		f.step("shaolin", resource.AuthorityFile{Authority: ca.Name, Part: resource.PartCertificate, Path: h.path("/etc/pki/ca.crt"), SHA256: f.authorities.SHA256(ca.Name, resource.PartCertificate)}, dir, created)
+		f.step("shaolin", resource.AuthorityFile{Authority: ca.Name, Part: resource.PartPrivateKey, Path: h.path("/etc/pki/ca.key"), SHA256: f.authorities.SHA256(ca.Name, resource.PartPrivateKey)}, dir, created)
 		f.step("shaolin", resource.Block{Path: hosts, Name: "hosts", Content: "10.0.0.1 shaolin\n"})
 		return f.step("shaolin", resource.Certificate{
 			Path: h.path("/etc/pki/server.crt"), KeyPath: h.path("/etc/pki/server.key"),
-			Authority: authority.Name, Issuer: f.authorities.Certificate(authority.Name),
+			Authority: ca.Name, Issuer: f.authorities.Certificate(ca.Name),
 			CommonName: "shaolin", DNSNames: []string{"shaolin"}, Addresses: []string{"10.0.0.1"}, Server: true,
 			Validity: 12 * time.Hour, RenewBefore: time.Hour,
 		}, dir, created)
@@ -385,7 +385,7 @@ func TestFilesEndToEnd(t *testing.T) {
 		t.Errorf("mode %v", info.Mode())
 	}
 	if again := h.read(t, h.path("/etc/pki/server.crt")); again != string(pair) {
-		t.Error("the certificate was made anew for a mode")
+		t.Error("the certificate was reissued because its mode changed")
 	}
 
 	// Remove everything from the inventory.

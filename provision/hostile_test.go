@@ -122,9 +122,9 @@ func TestHostileHosts(t *testing.T) {
 		how  sshtest.Options
 		want string
 	}{
-		{"silent", sshtest.Options{Misbehave: sshtest.Silent}, "observe: not done within 1s"},
-		{"silent after the mark", sshtest.Options{Misbehave: sshtest.SilentAfterMark}, "observe: not done within 1s"},
-		{"drip", sshtest.Options{Misbehave: sshtest.Drip(20 * time.Millisecond)}, "observe: not done within 1s"},
+		{"silent", sshtest.Options{Misbehave: sshtest.Silent}, "observe: timed out after 1s"},
+		{"silent after the mark", sshtest.Options{Misbehave: sshtest.SilentAfterMark}, "observe: timed out after 1s"},
+		{"drip", sshtest.Options{Misbehave: sshtest.Drip(20 * time.Millisecond)}, "observe: timed out after 1s"},
 		{"flood before the mark", sshtest.Options{Misbehave: sshtest.Flood(false, false)}, "more than 65536 bytes before the script began"},
 		{"flood", sshtest.Options{Misbehave: sshtest.Flood(false, true)}, fmt.Sprintf("more than %d bytes of standard output", probe.MaxOutput)},
 		{"flood of errors before the mark", sshtest.Options{Misbehave: sshtest.Flood(true, false)}, "standard error"},
@@ -143,10 +143,10 @@ func TestHostileHosts(t *testing.T) {
 		{"many answers", sshtest.Options{Misbehave: sshtest.Say(strings.Replace(honest, "host.time ok", strings.Join(labels(20000), "")+"host.time ok", 1), "", 0)}, "incomplete"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for _, well := range []int{0, 9} {
+			for _, healthy := range []int{0, 9} {
 				servers := map[string]*sshtest.Server{"emei": sshtest.New(t, tt.how)}
-				for i := range well {
-					servers[fmt.Sprintf("well-%d", i)] = misbehaving(t, sshtest.Say(honest, "", 0))
+				for i := range healthy {
+					servers[fmt.Sprintf("healthy-%d", i)] = misbehaving(t, sshtest.Say(honest, "", 0))
 				}
 				limit := time.Second
 				if strings.Contains(tt.want, "standard error") {
@@ -160,20 +160,20 @@ func TestHostileHosts(t *testing.T) {
 					t.Fatal(err)
 				}
 				if elapsed > limit+5*time.Second {
-					t.Errorf("one of %d: it took %s", well+1, elapsed)
+					t.Errorf("one of %d: it took %s", healthy+1, elapsed)
 				}
 				if memory > 60<<20 {
-					t.Errorf("one of %d: it took %d MB", well+1, memory>>20)
+					t.Errorf("one of %d: it took %d MB", healthy+1, memory>>20)
 				}
 				checkRefused(t, observed.Hosts["emei"], tt.want)
 				for name, o := range observed.Hosts {
 					if name != "emei" && o.Err != nil {
-						t.Errorf("%s, which is well: %v", name, o.Err)
+						t.Errorf("%s, which is healthy: %v", name, o.Err)
 					}
 				}
 				delta := f.plan().Diff(observed)
-				if len(delta.Unreachable) != 1 || len(changes(delta)) != well {
-					t.Errorf("%d of %d hosts unreachable, %d changes planned", len(delta.Unreachable), well+1, len(changes(delta)))
+				if len(delta.Unreachable) != 1 || len(changes(delta)) != healthy {
+					t.Errorf("%d of %d hosts unreachable, %d changes planned", len(delta.Unreachable), healthy+1, len(changes(delta)))
 				}
 			}
 		})
@@ -340,7 +340,7 @@ func TestStepHasADeadline(t *testing.T) {
 	f.hosts["emei"].program(t, "sync", "exec sleep 1000\n")
 	report, err := f.executor().Apply(t.Context(), delta)
 	var late *ssh.TimeoutError
-	if !errors.As(err, &late) || late.After != 3*time.Second || !strings.Contains(err.Error(), "emei: create file:") || !strings.Contains(err.Error(), "whether it took effect is not known") {
+	if !errors.As(err, &late) || late.After != 3*time.Second || !strings.Contains(err.Error(), "emei: create file:") || !strings.Contains(err.Error(), "the result is unknown") {
 		t.Errorf("got error %v", err)
 	}
 	f.Close()

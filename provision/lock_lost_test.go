@@ -70,8 +70,8 @@ func TestLockIsNotReacquired(t *testing.T) {
 		patience     time.Duration
 		lose         func(t *testing.T, h *testHost)
 	}{
-		{"somebody else took it", "taken meanwhile by bob", time.Minute, func(t *testing.T, h *testHost) { h.steal(t, "bob") }},
-		{"not reached again", "within 200ms", 200 * time.Millisecond, func(_ *testing.T, h *testHost) {
+		{"another run took the lock", "taken in the meantime by bob", time.Minute, func(t *testing.T, h *testHost) { h.steal(t, "bob") }},
+		{"reconnection fails", "within 200ms", 200 * time.Millisecond, func(_ *testing.T, h *testHost) {
 			h.RefuseDials(many)
 			h.DropConnections()
 		}},
@@ -89,7 +89,7 @@ func TestLockIsNotReacquired(t *testing.T) {
 				t.Errorf("Apply: %v", err)
 			}
 			f.hosts["shaolin"].RefuseDials(0)
-			if err := f.Machines["shaolin"].Script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
+			if err := f.Machines["shaolin"].Script(t.Context(), "restore", "mkdir "+path); !errors.As(err, &lost) {
 				t.Errorf("a rollback: %v", err)
 			}
 			absent(t, path)
@@ -111,11 +111,11 @@ func TestMajorityLost(t *testing.T) {
 	}
 	path := f.hosts["emei"].path("/etc/made")
 	lose("shaolin")
-	if err := f.Machines["emei"].Script(t.Context(), "put back", "mkdir "+path); err != nil {
+	if err := f.Machines["emei"].Script(t.Context(), "restore", "mkdir "+path); err != nil {
 		t.Errorf("with two of three locks left: %v", err)
 	}
 	lose("wudang")
-	if err := f.Machines["emei"].Script(t.Context(), "put back", "rmdir "+path); !errors.As(err, new(*fleet.LockLostError)) {
+	if err := f.Machines["emei"].Script(t.Context(), "restore", "rmdir "+path); !errors.As(err, new(*fleet.LockLostError)) {
 		t.Errorf("with one of three locks left: %v", err)
 	}
 	if _, err := os.Stat(path); err != nil {
@@ -161,7 +161,7 @@ func TestLockLost(t *testing.T) {
 	if !errors.As(err, &lost) || lost.Host != "wudang" {
 		t.Errorf("Apply: %v", err)
 	}
-	if err != nil && !strings.Contains(err.Error(), "taken meanwhile by bob") {
+	if err != nil && !strings.Contains(err.Error(), "taken in the meantime by bob") {
 		t.Errorf("the error does not say who has it: %v", err)
 	}
 	if report.Interrupted {

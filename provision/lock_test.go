@@ -118,7 +118,7 @@ func TestLockWithoutSomeControlPlaneNodes(t *testing.T) {
 	f.hosts["wudang"].Close()
 	free, err := f.Lock(t.Context(), []string{"huashan"}, "first")
 	if err != nil {
-		t.Fatalf("with two of three masters: %v", err)
+		t.Fatalf("with two of three control-plane nodes: %v", err)
 	}
 	if text := strings.Join(said, "\n"); len(said) != 1 || !strings.Contains(text, "wudang can't be locked") || !strings.Contains(text, "connection refused") {
 		t.Errorf("said %q", said)
@@ -129,7 +129,7 @@ func TestLockWithoutSomeControlPlaneNodes(t *testing.T) {
 	_, err = f.other(t, fleet.Options{}).Lock(t.Context(), []string{"huashan"}, "second")
 	var few *fleet.NoMajorityError
 	if !errors.As(err, &few) || few.Locked != 1 || few.Of != 3 || few.Failed["wudang"] == nil || few.Failed["emei"] == nil {
-		t.Fatalf("with one of three masters: %v", err)
+		t.Fatalf("with one of three control-plane nodes: %v", err)
 	}
 	for _, name := range []string{"shaolin", "huashan"} { // the locks on these hosts were released
 		if text := f.hosts[name].read(t, f.hosts[name].path(fleet.LockPath)); text != "" {
@@ -186,7 +186,7 @@ func TestLockTimeoutInterrupted(t *testing.T) {
 func TestNotLockedIsNotWritten(t *testing.T) {
 	for _, c := range []struct {
 		name, reason string
-		break_, mend func(t *testing.T, h *testHost)
+		break_, fix  func(t *testing.T, h *testHost)
 	}{
 		{"not reached at first", "known_hosts", func(t *testing.T, h *testHost) {
 			if err := os.Rename(h.KnownHosts, h.KnownHosts+".away"); err != nil {
@@ -214,7 +214,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer free()
-			c.mend(t, f.hosts["wudang"])
+			c.fix(t, f.hosts["wudang"])
 			h := f.hosts["wudang"]
 			for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) { // a connection error is cached for a few seconds
 				conn, err := f.DialFrom("wudang")(t.Context(), "tcp", net.JoinHostPort(h.Host, strconv.Itoa(h.Port)))

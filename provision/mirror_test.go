@@ -28,7 +28,7 @@ func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int3
 	}
 	var sent, warned atomic.Int32
 	f := newFleet(t, fleet.Options{Log: func(text string) {
-		if t.Log(text); strings.Contains(text, "without the mirror host host0") {
+		if t.Log(text); strings.Contains(text, "can't download from the mirror host host0") {
 			warned.Add(1)
 		}
 	}}, names...)

@@ -41,7 +41,7 @@ func TestApplySurvivesAPanic(t *testing.T) {
 		t.Errorf("outcomes: %v", got)
 	}
 	if last.Done != 1 || last.Total != 2 {
-		t.Errorf("a step that is not begun counts as done: %d of %d", last.Done, last.Total)
+		t.Errorf("a step that was not started counts as done: %d of %d", last.Done, last.Total)
 	}
 	var panicked *panics.Error
 	if !errors.As(err, &panicked) || !strings.Contains(string(panicked.Stack), "panic_test.go") {

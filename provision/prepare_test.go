@@ -49,7 +49,7 @@ func TestApplyChecksWriteAccessFirst(t *testing.T) {
 	const readOnly = "/proc/self"
 	for name, r := range map[string]resource.Resource{
 		"lock file":       resource.LockFile{Path: readOnly + "/lab.lock.hcl", After: []byte("new")},
-		"authorities":     resource.Authority{Name: plan.AuthorityEtcd},
+		"CAs":             resource.Authority{Name: plan.AuthorityEtcd},
 		"encryption keys": resource.EncryptionKey{Name: "2026-11"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -125,10 +125,10 @@ func TestApplyChecksDiskSpace(t *testing.T) {
 		delta.Observed.Hosts[host] = plan.Observation{Facts: fact.NewSet(fact.Host{DiskFree: free})}
 	}
 	err := wantUntouched(t, f, f.withReleases(releases), delta,
-		"wudang: /var/lib has 5 MiB free, and 9 MiB are needed for the binaries and images",
+		"wudang: /var/lib has 5 MiB free, and 9 MiB are needed for binaries and images",
 		"emei: /var/tmp has 5 MiB free, and 6 MiB are needed for uploads", "huashan: /var/lib has 5 MiB free")
 	if strings.Contains(err.Error(), "shaolin") {
-		t.Errorf("shaolin has room: %v", err)
+		t.Errorf("shaolin has enough disk space: %v", err)
 	}
 	f.inventory.Artifacts.MirrorHosts = []string{"emei"}
 	wantUntouched(t, f, f.withReleases(releases), delta, "emei: /var/tmp has 5 MiB free, and 9 MiB are needed for uploads")
@@ -183,8 +183,8 @@ type silentSigner struct{ fleet.Authorities }
 
 func (silentSigner) Exists(string) bool { return true }
 
-func (silentSigner) ClientTLS(authority, _ string, _ []string, _ time.Duration) (*tls.Config, error) {
-	return nil, fmt.Errorf("the signer of %s gave no answer", authority)
+func (silentSigner) ClientTLS(ca, _ string, _ []string, _ time.Duration) (*tls.Config, error) {
+	return nil, fmt.Errorf("the signer of %s gave no answer", ca)
 }
 
 // A broken signer is detected before any host is changed.
@@ -196,7 +196,7 @@ func TestApplyChecksSignersFirst(t *testing.T) {
 	e.Fleet.Authorities = silentSigner{e.Fleet.Authorities}
 	err := wantUntouched(t, f, e, f.everything(t), "the signer of etcd gave no answer")
 	if strings.Contains(err.Error(), "kubernetes") {
-		t.Errorf("somebody was asked who signs nothing: %v", err)
+		t.Errorf("a CA without an external signer was queried: %v", err)
 	}
 }
 

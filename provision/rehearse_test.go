@@ -136,7 +136,7 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 	told := func(i int) render.Scripts {
 		return rehearsal.Scripts(t.Context(), plan.Item{Step: &f.steps[i], Change: &resource.Change{Action: resource.Deferred}})
 	}
-	if image := told(0); len(image.Scripts) != 1 || !strings.Contains(image.Scripts[0].Text, "import") || !strings.HasPrefix(image.Open, "only if the image is missing") {
+	if image := told(0); len(image.Scripts) != 1 || !strings.Contains(image.Scripts[0].Text, "import") || !strings.HasPrefix(image.Open, "runs only if the image is missing") {
 		t.Errorf("%+v", image)
 	}
 	if certificate := told(1); len(certificate.Scripts) != 0 || !strings.HasPrefix(certificate.Open, "nothing") {

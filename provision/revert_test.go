@@ -215,7 +215,7 @@ func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 	}
 	f.step("shaolin", forwards)
 	_, err := f.executor().Apply(t.Context(), f.everything(t))
-	if !errors.As(err, new(*UndoneError)) || !strings.Contains(err.Error(), "the host no longer waits for a confirmation") {
+	if !errors.As(err, new(*UndoneError)) || !strings.Contains(err.Error(), "the host is no longer waiting for a confirmation") {
 		t.Errorf("Apply: %v", err)
 	}
 	if got := h.read(t, h.path(ipForward)); got != "0\n" || arrivals != 2 {
@@ -369,9 +369,9 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	f.crashUnconfirmed(t, time.Minute)
-	living := fleet.New(f.inventory, f.authorities, fleet.Options{})
-	defer living.Close()
-	if _, err := living.Lock(t.Context(), []string{"wudang"}, "the living"); err != nil {
+	active := fleet.New(f.inventory, f.authorities, fleet.Options{})
+	defer active.Close()
+	if _, err := active.Lock(t.Context(), []string{"wudang"}, "the active run"); err != nil {
 		t.Fatal(err)
 	}
 	other := fleet.New(f.inventory, f.authorities, fleet.Options{})
@@ -405,7 +405,7 @@ func TestConfirmedUnitDiscardsFileCopiesOfAnEarlierRun(t *testing.T) {
 	delta.Items[0].Change.Action = resource.NoOp
 	f.mustApply(t, delta)
 	if _, err := os.Stat(aside); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the file of before is still remembered: %v", err)
+		t.Errorf("the previous file is still recorded: %v", err)
 	}
 }
 
@@ -417,7 +417,7 @@ func TestStepWithoutRollbackIsNotStarted(t *testing.T) {
 	h.program(t, "systemd-run", "echo no systemd >&2; exit 1")
 	id := f.step("shaolin", forwards)
 	report, err := f.executor().Apply(t.Context(), f.everything(t))
-	if err == nil || !strings.Contains(err.Error(), "not begun") || !strings.Contains(err.Error(), "systemd-run failed") || outcomes(report)[id] != Failed {
+	if err == nil || !strings.Contains(err.Error(), "not started") || !strings.Contains(err.Error(), "systemd-run failed") || outcomes(report)[id] != Failed {
 		t.Errorf("Apply: %v", err)
 	}
 	if got := h.read(t, h.path(ipForward)); got != "0\n" {

@@ -24,7 +24,7 @@ func TestFencedWrite(t *testing.T) {
 	h.claim(t, "bob")
 	report, err := f.executor().Apply(t.Context(), delta)
 	var lost *fleet.LockLostError
-	if !errors.As(err, &lost) || lost.Host != "shaolin" || !strings.Contains(err.Error(), "taken meanwhile by bob") {
+	if !errors.As(err, &lost) || lost.Host != "shaolin" || !strings.Contains(err.Error(), "taken in the meantime by bob") {
 		t.Errorf("Apply: %v", err)
 	}
 	if report.Count(Finished) != 0 {
@@ -34,15 +34,15 @@ func TestFencedWrite(t *testing.T) {
 	// Rollbacks and state writes are refused too.
 	before := len(h.ran())
 	m := f.Machines["shaolin"]
-	if err := m.Script(t.Context(), "put back", "mkdir "+path); !errors.As(err, &lost) {
-		t.Errorf("put back: %v", err)
+	if err := m.Script(t.Context(), "restore", "mkdir "+path); !errors.As(err, &lost) {
+		t.Errorf("restore: %v", err)
 	}
 	m.State.Put("file:/etc/x", delta.Items[0].Change.Record)
 	if err := m.Flush(t.Context()); !errors.As(err, &lost) {
 		t.Errorf("flush: %v", err)
 	}
 	if n := len(h.ran()) - before; n != 0 {
-		t.Errorf("%d scripts were sent to a host that is somebody else's", n)
+		t.Errorf("%d scripts were sent to a host that another run has locked", n)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 	for _, c := range []struct{ name, end, want string }{
 		{"done", "true", ""},
 		{"failed", "echo refused >&2; exit 5", "shaolin: restart: exit code 5: refused"},
-		{"killed", "kill -KILL $$", "whether it took effect is not known"},
+		{"killed", "kill -KILL $$", "the result is unknown"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			begun, goOn, runs := h.path("/begun"), h.path("/go-on"), h.path("/runs-"+c.name)
@@ -145,7 +145,7 @@ func TestConnectionLostBeforeAChange(t *testing.T) {
 		t.Error(err)
 	}
 	arrivals = -1
-	if err := m.Script(t.Context(), "make", "mkdir "+path+"/more\n"); !ssh.IsConnectionLost(err) || !strings.Contains(err.Error(), "it was not begun") {
+	if err := m.Script(t.Context(), "make", "mkdir "+path+"/more\n"); !ssh.IsConnectionLost(err) || !strings.Contains(err.Error(), "the script was not started") {
 		t.Errorf("after %d attempts: %v", fleet.Attempts, err)
 	}
 	absent(t, path+"/more")

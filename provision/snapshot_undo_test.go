@@ -75,7 +75,7 @@ func TestSnapshotBeforeARestore(t *testing.T) {
 			"shaolin": {"restored/member": {second, 2000}, aside(second): {first, 71}, aside(first): {older, 99}},
 			"wudang":  {"member": {second, 2000}, aside(second): {first, 70}},
 		}, want: "shaolin/" + aside(second)},
-		"one member was not got to, and went on": {hosts: map[string]host{
+		"one member was not restored and kept running": {hosts: map[string]host{
 			"shaolin": {"member": {second, 2000}, aside(second): {first, 1071}, aside(first): {older, 99}},
 			"wudang":  {"member": {first, 1080}, "restored/member": {second, 2000}, aside(first): {older, 99}},
 		}, want: "wudang/member"},
@@ -85,10 +85,10 @@ func TestSnapshotBeforeARestore(t *testing.T) {
 		}, want: "shaolin/" + aside(second)},
 		"never restored": {hosts: map[string]host{
 			"shaolin": {"member": {second, 2000}}, "wudang": {},
-		}, fails: "no member of etcd has data of before a restoration"},
+		}, fails: "no etcd member has data from before a restore"},
 		"what was moved aside is deleted": {hosts: map[string]host{
 			"shaolin": {"member": {second, 2000}, aside(first): {older, 99}}, "wudang": {"member": {second, 2000}},
-		}, fails: "no member of etcd has data of before a restoration"},
+		}, fails: "no etcd member has data from before a restore"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")

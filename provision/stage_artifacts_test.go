@@ -100,7 +100,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 				t.Errorf("checks (-want +got):\n%s", diff)
 			}
 			if both := len(early) == 2; both != (c.upgrade != nil) {
-				t.Errorf("brought before the first turn: to %v", early)
+				t.Errorf("hosts with staged files before the first rolling update: %v", early)
 			}
 		})
 	}
@@ -118,8 +118,8 @@ func TestRollingUpdateDrainsARepairedBalancer(t *testing.T) {
 	if err := errors.Join(os.WriteFile(with.Path, []byte("wudang\n"), 0o640), os.WriteFile(h.path(manifest), []byte("good\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	mended := f.step("emei", with)
-	f.add(plan.Step{Host: "shaolin", Resource: resource.StaticPod{Name: "kube-apiserver", Path: manifest, Manifest: "new\n"}, After: []plan.StepID{mended}, Rollout: &plan.Rollout{
+	fixed := f.step("emei", with)
+	f.add(plan.Step{Host: "shaolin", Resource: resource.StaticPod{Name: "kube-apiserver", Path: manifest, Manifest: "new\n"}, After: []plan.StepID{fixed}, Rollout: &plan.Rollout{
 		Group: "apiserver", Drains: []plan.Drain{{Host: "emei", Unit: "balancer.service", File: with, Without: []byte("wudang\n")}},
 	}})
 	delta := f.everything(t)

@@ -21,13 +21,13 @@ import (
 
 // fakeChecks is a checker whose results the test controls.
 type fakeChecks struct {
-	mu    sync.Mutex
-	asked []string
-	runs  map[resource.Process]string                  // the running processes
-	ill   error                                        // result of the method before
-	works func(r plan.Rollout, before processes) error // result of the method after
-	opens func(g resource.Gate) error                  // result of the method gate
-	reads func(digest string) error                    // result of the method hasRead
+	mu        sync.Mutex
+	asked     []string
+	runs      map[resource.Process]string                  // the running processes
+	unhealthy error                                        // result of the method before
+	works     func(r plan.Rollout, before processes) error // result of the method after
+	opens     func(g resource.Gate) error                  // result of the method gate
+	reads     func(digest string) error                    // result of the method hasRead
 }
 
 func (c *fakeChecks) note(what string) {
@@ -42,7 +42,7 @@ func (c *fakeChecks) processes(_ context.Context, _ plan.Rollout) (processes, er
 
 func (c *fakeChecks) waitBeforeChange(_ context.Context, r plan.Rollout, _ func(string)) error {
 	c.note("before " + r.Group)
-	return c.ill
+	return c.unhealthy
 }
 
 func (c *fakeChecks) waitAfterChange(_ context.Context, r plan.Rollout, before processes, _ func(string)) (processes, error) {
@@ -75,7 +75,7 @@ func turnOf(delta *plan.Delta, i int) *plan.Turn {
 }
 
 func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
-	for name, living := range map[string]bool{"first bring-up": false, "living cluster": true} {
+	for name, running := range map[string]bool{"first bring-up": false, "running cluster": true} {
 		t.Run(name, func(t *testing.T) {
 			hosts := []string{"shaolin", "wudang", "emei"}
 			f := newFleet(t, fleet.Options{}, hosts...)
@@ -83,7 +83,7 @@ func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 			checks := &fakeChecks{}
 			for _, host := range hosts {
 				f.add(plan.Step{Host: host, Resource: named(host), Rollout: &plan.Rollout{Group: "apiserver"}})
-				if !living { // all must run concurrently, or the test would hang
+				if !running { // all must run concurrently, or the test would hang
 					_, release := s.block(host)
 					defer release()
 				}
@@ -91,11 +91,11 @@ func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 			delta := f.everything(t)
 			for i := range delta.Items {
 				delta.Items[i].Change.Action = resource.Update
-				if living {
+				if running {
 					turnOf(delta, i)
 				}
 			}
-			if !living {
+			if !running {
 				go func() {
 					for _, began := range s.began {
 						<-began
@@ -111,7 +111,7 @@ func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			var want []string
-			if living {
+			if running {
 				for range hosts {
 					want = append(want, "before apiserver", "after apiserver")
 				}
@@ -135,9 +135,9 @@ func TestRollingUpdateDoesNotChangeAnUnhealthyCluster(t *testing.T) {
 		turnOf(delta, i)
 	}
 	e := f.executor()
-	e.checks = &fakeChecks{ill: errors.New("emei is down")}
+	e.checks = &fakeChecks{unhealthy: errors.New("emei is down")}
 	report, err := e.Apply(t.Context(), delta)
-	if err == nil || !strings.Contains(err.Error(), "not touched") || !strings.Contains(err.Error(), "emei is down") {
+	if err == nil || !strings.Contains(err.Error(), "not changed") || !strings.Contains(err.Error(), "emei is down") {
 		t.Errorf("Apply: %v", err)
 	}
 	if diff := cmp.Diff(map[plan.StepID]EventKind{first: Failed, second: Skipped}, outcomes(report)); diff != "" {
@@ -194,7 +194,7 @@ func TestRollBackWithoutFiles(t *testing.T) {
 	e := f.executor()
 	e.checks = &fakeChecks{works: func(plan.Rollout, processes) error { return errors.New("no answer") }}
 	_, err := e.Apply(t.Context(), delta)
-	if want := "no answer; what was there before was put back, but still: no answer"; err == nil || !strings.Contains(err.Error(), want) {
+	if want := "no answer; restored the previous state, but the health check still fails: no answer"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Apply: %v", err)
 	}
 }
@@ -299,7 +299,7 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 		case 1:
 			return errors.New("bad flag")
 		}
-		t.Error("the file has reached a member before its turn")
+		t.Error("the file has reached a member before its rolling update")
 		return nil
 	}}
 	report, err := e.Apply(t.Context(), delta)
@@ -307,7 +307,7 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 		t.Fatal("a member that does not work is no success")
 	}
 	var back *RolledBackError
-	if !errors.As(err, &back) || !strings.Contains(err.Error(), "bad flag; it was rolled back, and what was there before works again") {
+	if !errors.As(err, &back) || !strings.Contains(err.Error(), "bad flag; the change was rolled back, and the previous version is healthy") {
 		t.Errorf("Apply: %v", err)
 	}
 	failed, skipped := "", ""
@@ -323,7 +323,7 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 		t.Fatalf("outcomes: %v", outcomes(report))
 	}
 	if kind := outcomes(report)[plan.NewStepID(failed, resource.File{Path: f.hosts[failed].path("/etc/member.env")}.ID())]; kind != RolledBack {
-		t.Errorf("the file that was put back counts as %s", kind)
+		t.Errorf("the restored file counts as %s", kind)
 	}
 	for _, host := range hosts {
 		h := f.hosts[host]
@@ -358,8 +358,8 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 			why = r.Err.Error()
 		}
 	}
-	if !strings.Contains(why, "a change of etcd's members before it failed") {
-		t.Errorf("why the other was not begun: %q", why)
+	if !strings.Contains(why, "an earlier change to etcd's members failed") {
+		t.Errorf("the reason for skipping the other member: %q", why)
 	}
 
 	// The next plan sees an inventory change, not drift.
@@ -424,7 +424,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 		}()
 		if c.crash {
 			<-crashed
-		} else if err := <-ended; err == nil || !strings.Contains(err.Error(), "works again") {
+		} else if err := <-ended; err == nil || !strings.Contains(err.Error(), "the previous version is healthy") {
 			t.Errorf("%d: Apply: %v", i, err)
 		}
 		cancel()
@@ -450,8 +450,8 @@ func TestFailedUpdateRollsBackAManifest(t *testing.T) {
 		recover bool
 		want    string
 	}{
-		{"and heals", true, "it was rolled back, and what was there before works again"},
-		{"and still fails", false, "was put back, but still: no answer"},
+		{"and heals", true, "the change was rolled back, and the previous version is healthy"},
+		{"and still fails", false, "kube-apiserver.yaml, but the health check still fails: no answer"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "shaolin")
@@ -509,7 +509,7 @@ func TestRollingUpdateKeepsAFileChangedSincePlan(t *testing.T) {
 	e := f.executor()
 	checks := &fakeChecks{}
 	e.checks = checks
-	if _, err := e.Apply(t.Context(), delta); !errors.Is(err, fleet.ErrStale) || strings.Contains(err.Error(), "put back") {
+	if _, err := e.Apply(t.Context(), delta); !errors.Is(err, fleet.ErrStale) || strings.Contains(err.Error(), "restored ") {
 		t.Errorf("Apply: %v", err)
 	}
 	if got := h.read(t, h.path(manifest)); got != "of somebody else\n" {
@@ -623,7 +623,7 @@ func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 		t.Errorf("it holds %q", got)
 	}
 	write("three\n") // unknown content
-	if err := rollback.Restore(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not what was replaced") {
+	if err := rollback.Restore(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not a backup of the replaced file") {
 		t.Errorf("another file: %v", err)
 	}
 }
@@ -670,7 +670,7 @@ func TestRollBackOfAnUnstartedMember(t *testing.T) {
 		t.Errorf("the file holds %q", got)
 	}
 	if done := h.journal(t); len(done) != 1 {
-		t.Errorf("the unit was started anew: %v", done)
+		t.Errorf("the unit was restarted: %v", done)
 	}
 	// The member keeps running, so no new process is expected.
 	if diff := cmp.Diff([]string{"before etcd", "after etcd"}, checks.asked); diff != "" {
