@@ -129,6 +129,9 @@ func (doc *Document) waitsOf(c Change) []string {
 	for _, id := range c.After {
 		lines = append(lines, calledOne(id)+": "+cmp.Or(doc.Rules[c.AfterRules[id]], plan.Prerequisite))
 	}
+	if wait, ok := doc.memberWaits()[plan.NewStepID(c.Host, c.ID)]; ok {
+		lines = append(lines, calledOne(wait.member)+": "+wait.reason)
+	}
 	return lines
 }
 

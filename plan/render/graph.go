@@ -55,7 +55,12 @@ func Graph(w io.Writer, format string, doc Document, places []string) error {
 		}
 		b.WriteString(language.placeEnd)
 	}
+	waits := doc.memberWaits()
 	for i, e := range entries {
+		wait := waits[plan.NewStepID(e.Host, e.ID)]
+		if before, ok := numbers[wait.member]; ok {
+			fmt.Fprintf(b, language.ruleEdge, before, i, language.text(wait.reason))
+		}
 		for _, id := range e.After {
 			before, ok := numbers[id]
 			switch reason := doc.Rules[e.AfterRules[id]]; {

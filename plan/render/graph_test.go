@@ -26,6 +26,19 @@ func TestGraph(t *testing.T) {
 	}
 }
 
+func TestOrderOfARollingUpdateIsExplained(t *testing.T) {
+	doc := kept(t, upgrade(t))
+	const reason = "API servers change one at a time"
+	if n := strings.Count(graphed(t, "dot", doc), reason); n != 2 {
+		t.Errorf("the graph has %d edges between three API servers", n)
+	}
+	e, ok := render.Explain(&doc, "wudang/staticpod:/etc/kubernetes/manifests/kube-apiserver.yaml")
+	text := rendered(t, func(w io.Writer) error { return render.ExplanationText(w, doc, e, render.Options{}) })
+	if !ok || !strings.Contains(text, "kube-apiserver.yaml on shaolin: "+reason) {
+		t.Errorf("the explanation lacks the previous member:\n%s", text)
+	}
+}
+
 // No text can break out of its quoted label.
 func TestGraphIsInert(t *testing.T) {
 	doc := hostileDocument(t)

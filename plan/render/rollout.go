@@ -77,6 +77,28 @@ func rolloutsOf(d *plan.Delta) []Rollout {
 	return rollouts
 }
 
+// memberWait says which member of a rolling update must finish before another one starts, and why.
+type memberWait struct {
+	member plan.StepID
+	reason string
+}
+
+// memberWaits returns the order within each rolling update. The executor enforces that order
+// without edges, so a change's After does not show it.
+func (doc *Document) memberWaits() map[plan.StepID]memberWait {
+	waits := map[plan.StepID]memberWait{}
+	for _, r := range doc.Rollouts {
+		for i := 1; i < len(r.Members); i++ {
+			before, reason := r.Members[i-1], r.Title+" change one at a time"
+			if r.AtOnce > 1 {
+				before, reason = r.Members[0], "the first of the "+r.Title+" changes alone"
+			}
+			waits[plan.NewStepID(r.Members[i].Host, r.Members[i].ID)] = memberWait{plan.NewStepID(before.Host, before.ID), reason}
+		}
+	}
+	return waits
+}
+
 // shownMembers is the maximum number of members listed per rolling update without -verbose.
 const shownMembers = 8
 
