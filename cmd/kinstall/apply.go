@@ -42,8 +42,8 @@ code 3.
 
 Some changes can make a host unreachable: routes, firewall rules, kernel
 parameters, the hostname and the pod network's daemons. The plan marks them with
-"(auto-rollback)". The host rolls back such a change automatically unless kinstall can
-open a new connection to it.`,
+"(auto-rollback)". The host rolls back such a change unless kinstall can open a
+new connection to it.`,
 		UsageText: `
   kinstall apply lab.hcl
   kinstall apply lab.hcl -yes                   skip the confirmation
@@ -297,9 +297,9 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 func applyFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
-		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "the `DURATION` that a host waits for a new connection before it rolls back a change marked (auto-rollback) (default 1m0s)"},
+		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` how long a host waits for a new connection before it rolls back a change marked (auto-rollback) (default 1m0s)"},
 		stepTimeoutFlag(),
 		&cli.BoolFlag{Name: "json", Usage: "print the plan and the progress as one JSON object per line (docs/reference/plan-json.md); requires -yes"},
-		&cli.DurationFlag{Name: "lock-timeout", Usage: "the `DURATION` to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},
+		&cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` how long to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},
 	}
 }

@@ -15,7 +15,7 @@ permissions:
 
 jobs:
   review:
-    # A fork's pull request is somebody else's code: it gets no runner that reaches hosts.
+    # Code from a fork is untrusted, so it must not run on a runner that can reach the hosts.
     if: github.event_name == 'pull_request' && github.event.pull_request.head.repo.full_name == github.repository
     runs-on: [self-hosted, kinstall]
     permissions:
@@ -53,7 +53,7 @@ jobs:
   apply:
     needs: plan
     runs-on: [self-hosted, kinstall]
-    environment: production # its reviewers look at the summary of the job before, or its page, and approve
+    environment: production # reviewers read the plan in the previous job's summary, and approve
     concurrency: cluster
     steps:
       - uses: actions/checkout@v4

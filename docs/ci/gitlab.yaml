@@ -4,7 +4,7 @@
 stages: [plan, apply]
 
 default:
-  tags: [kinstall] # runners that reach the hosts, for protected branches and merge requests of members
+  tags: [kinstall] # runners that can reach the hosts; allow them only for protected branches and members' merge requests
 
 review:
   stage: plan
@@ -39,7 +39,7 @@ apply:
   needs: [plan]
   rules:
     - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
-      when: manual # whoever starts it approves the plan
+      when: manual # starting this job approves the plan
   environment: production
   resource_group: cluster
   script:

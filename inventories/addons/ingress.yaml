@@ -1,5 +1,5 @@
-# Traefik as the controller of Ingress objects, at the ports 30080 and 30443 of every node.
-# The inventory's load balancers lead there, see docs/guides/addons.md.
+# Traefik as the ingress controller, on ports 30080 and 30443 of every node.
+# The inventory's load balancers forward to these ports; see docs/guides/addons.md.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -56,7 +56,7 @@ spec:
         - --ping
         - --global.checknewversion=false
         readinessProbe: {httpGet: {path: /ping, port: 8080}, periodSeconds: 2}
-        lifecycle: {preStop: {sleep: {seconds: 5}}} # until no node sends it new connections
+        lifecycle: {preStop: {sleep: {seconds: 5}}} # keep serving until all nodes have removed the endpoint
         resources: {requests: {cpu: 100m, memory: 64Mi}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---

@@ -1,10 +1,10 @@
-# Volumes in a directory of the node that the pod runs on: as fast as its disk, and gone with
-# it. They stay on that node, and so does the pod.
+# Volumes in a directory on the pod's node. They are as fast as the node's disk, and are lost
+# with it. A pod with such a volume always runs on that node.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: local-path-storage
-  labels: {pod-security.kubernetes.io/enforce: privileged} # its pods make directories on nodes
+  labels: {pod-security.kubernetes.io/enforce: privileged} # the helper pods create directories on nodes
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -42,15 +42,15 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: local-path}
 subjects:
 - {kind: ServiceAccount, name: local-path, namespace: local-path-storage}
 ---
-# A change of the paths holds for new volumes, from half a minute later on.
+# A changed path applies to new volumes, after about 30 seconds.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: local-path-config, namespace: local-path-storage}
 data:
   config.json: |
     {"nodePathMap": [{"node": "DEFAULT_PATH_FOR_NON_LISTED_NODES", "paths": ["/var/lib/local-path"]}]}
-  # What a pod on the node runs when a volume comes, and when it goes. kinstall bundle has
-  # its image only if the add-on's images name it.
+  # The helper pod that creates and deletes a volume's directory. kinstall bundle includes
+  # its image only if the add-on's images attribute lists it.
   setup: mkdir -p -m 0777 "$VOL_DIR"
   teardown: rm -rf "$VOL_DIR"
   helperPod.yaml: |
@@ -66,7 +66,7 @@ kind: Deployment
 metadata: {name: local-path, namespace: local-path-storage}
 spec:
   replicas: 1
-  strategy: {type: Recreate} # two would get in each other's way
+  strategy: {type: Recreate} # two provisioners would conflict
   selector: {matchLabels: {app: local-path}}
   template:
     metadata: {labels: {app: local-path}}
@@ -100,11 +100,11 @@ spec:
       - name: config
         configMap: {name: local-path-config}
 ---
-# Claims that name no class get this one.
+# The default class for claims that specify none.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
   name: local-path
   annotations: {storageclass.kubernetes.io/is-default-class: "true"}
 provisioner: rancher.io/local-path
-volumeBindingMode: WaitForFirstConsumer # until it is known where the pod runs
+volumeBindingMode: WaitForFirstConsumer # wait until the pod is scheduled

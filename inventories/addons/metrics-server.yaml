@@ -1,5 +1,5 @@
-# metrics-server, for kubectl top and for autoscalers: it asks all kubelets every 15 seconds
-# what nodes and pods use.
+# metrics-server, for kubectl top and autoscalers. It collects the resource usage of nodes
+# and pods from all kubelets every 15 seconds.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: metrics-server, namespace: kube-system}
@@ -9,7 +9,7 @@ kind: ClusterRole
 metadata: {name: metrics-server}
 rules:
 - {apiGroups: [""], resources: [nodes, pods], verbs: [get, list, watch]}
-- {apiGroups: [""], resources: [nodes/metrics], verbs: [get]} # of kubelets
+- {apiGroups: [""], resources: [nodes/metrics], verbs: [get]} # the kubelets' metrics
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -18,7 +18,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: metrics-
 subjects:
 - {kind: ServiceAccount, name: metrics-server, namespace: kube-system}
 ---
-# It asks the API server who its clients are, and what they may do.
+# metrics-server delegates authentication and authorization to the API server.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: "metrics-server:auth-delegator"}
@@ -26,7 +26,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:
 subjects:
 - {kind: ServiceAccount, name: metrics-server, namespace: kube-system}
 ---
-# It reads by which authority API servers are known that pass requests on.
+# metrics-server reads the front-proxy CA to verify requests that API servers forward.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: "metrics-server:auth-reader", namespace: kube-system}
@@ -34,7 +34,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: extension-apise
 subjects:
 - {kind: ServiceAccount, name: metrics-server, namespace: kube-system}
 ---
-# Who may view a namespace (or edit or administer it) may see what its pods use.
+# Users who may view a namespace may also see the metrics of its pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -65,7 +65,7 @@ spec:
       nodeSelector: {kubernetes.io/os: linux}
       tolerations:
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
-      topologySpreadConstraints: # on two nodes, if there are two
+      topologySpreadConstraints: # spread over two nodes if possible
       - maxSkew: 1
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
@@ -79,11 +79,11 @@ spec:
         image: registry.k8s.io/metrics-server/metrics-server:v0.8.1
         args:
         - --secure-port=10250
-        - --cert-dir= # its own certificate stays in memory
+        - --cert-dir= # keep the serving certificate in memory
         - --metric-resolution=15s
-        # Kubelets' certificates are verified, by the authority that each pod has beside its
-        # token (ca.crt). They are for the node's name, which pods can't look up, and its
-        # internal addresses.
+        # Kubelet certificates are verified against the service account's ca.crt. They list
+        # the node's name and its internal addresses. Pods can't resolve the name, so use
+        # the addresses.
         - --kubelet-preferred-address-types=InternalIP
         ports:
         - {name: https, containerPort: 10250}
@@ -107,7 +107,7 @@ spec:
   groupPriorityMinimum: 100
   versionPriority: 100
   service: {name: metrics-server, namespace: kube-system}
-  # metrics-server makes a new certificate at each start, which no authority has signed.
-  # Whoever could answer in its place could forge these figures; API servers tell it no
-  # passwords or tokens of users.
+  # metrics-server generates a self-signed certificate at each start. An attacker who
+  # impersonates it could forge metrics, but would get no user credentials, because API
+  # servers don't forward them.
   insecureSkipTLSVerify: true

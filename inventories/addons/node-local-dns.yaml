@@ -1,5 +1,5 @@
-# A DNS cache on every node, which asks the cluster's name service by TCP. Pods use it once
-# kubelets name its address, see docs/guides/addons.md.
+# A DNS cache on every node, which queries the cluster DNS over TCP. Pods use the cache when
+# the kubelets' clusterDNS is its address; see docs/guides/addons.md.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: node-local-dns, namespace: kube-system}
@@ -30,10 +30,10 @@ spec:
       tolerations: [{operator: Exists}]
       containers:
       - name: cache
-        image: registry.k8s.io/coredns/coredns:v1.14.7 # nodes have that of dns.version already
+        image: registry.k8s.io/coredns/coredns:v1.14.7 # nodes already have the image of dns.version
         args: [-conf, /etc/coredns/Corefile]
         readinessProbe: {httpGet: {path: /health, port: 8080}, periodSeconds: 2}
-        lifecycle: {preStop: {sleep: {seconds: 5}}} # until its node asks another one
+        lifecycle: {preStop: {sleep: {seconds: 5}}} # keep serving until the node uses another cache
         resources: {requests: {cpu: 25m, memory: 32Mi}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {add: [NET_BIND_SERVICE], drop: [ALL]}}
         volumeMounts: [{name: config, mountPath: /etc/coredns, readOnly: true}]
@@ -44,7 +44,7 @@ kind: Service
 metadata: {name: node-local-dns, namespace: kube-system}
 spec:
   clusterIP: 10.96.0.11 # within cluster.service_cidr
-  # Another node's cache answers while a node's own is down. With Kubernetes 1.33, write
+  # If a node's cache is down, another node's cache answers. With Kubernetes 1.33, write
   # "internalTrafficPolicy: Local" instead.
   trafficDistribution: PreferSameNode
   selector: {k8s-app: node-local-dns}

@@ -1,5 +1,5 @@
-# What a team gets: a namespace, how much it may use, and who may work there. Write its name
-# in place of "shop", and add the file to an add-on's manifests for each team.
+# A team's namespace, quota and permissions. For each team, copy this file, replace "shop"
+# with the team's name, and add the file to an add-on's manifests.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -18,7 +18,7 @@ spec:
     persistentvolumeclaims: "20"
     services.loadbalancers: "0"
 ---
-# Containers that name no limits get these; without them, the quota would refuse their pods.
+# Default limits. Without them, the quota would reject pods that specify no limits.
 apiVersion: v1
 kind: LimitRange
 metadata: {name: team, namespace: shop}
@@ -28,7 +28,7 @@ spec:
     defaultRequest: {cpu: 100m, memory: 128Mi}
     default: {memory: 512Mi}
 ---
-# kinstall kubeconfig -user anna -group shop -namespace shop is for its members.
+# For each member, run: kinstall kubeconfig -user anna -group shop -namespace shop
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: team, namespace: shop}
@@ -36,8 +36,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop}
 ---
-# Nothing reaches the team's pods but its own, and those of the add-on ingress.yaml. It takes
-# policies = true in the inventory's block network.
+# Only the team's own pods and the ingress controller can reach the team's pods. This requires
+# policies = true in the inventory's network block.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: default-deny, namespace: shop}

@@ -181,6 +181,9 @@ func (t *text) parts(doc status.Document) {
 	name := "expires next"
 	for _, e := range doc.Ends {
 		said := e.Name
+		if ca, ok := strings.CutPrefix(said, status.CAPrefix); ok {
+			said = "CA " + ca
+		}
 		if e.Host != "" {
 			said += " on " + e.Host
 		}

@@ -35,7 +35,7 @@ func (j *judge) ends() {
 			found, _ := facts.Certificates(r.Wanted.Path)
 			certificate, end = found.PEM, End{Name: shortName(r.Wanted.Path), Host: item.Step.Host, RenewedBy: byKubelet}
 		case resource.Authority:
-			certificate, end = r.Certificate, End{Name: "CA " + r.Name, RenewedBy: byOperator}
+			certificate, end = r.Certificate, End{Name: CAPrefix + r.Name, RenewedBy: byOperator}
 		default:
 			continue
 		}
@@ -106,3 +106,6 @@ func shortName(path string) string {
 	}
 	return strings.TrimSuffix(path, "-current.pem") // suffix of the kubelet's symbolic link
 }
+
+// CAPrefix begins the End.Name of a CA. It is the kind of the CA's step.
+const CAPrefix = string(resource.KindAuthority) + " "

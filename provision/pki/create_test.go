@@ -17,11 +17,11 @@ func TestKeyAlgorithms(t *testing.T) {
 			if err := s.Create(resource.Authority{Name: "etcd", CommonName: "etcd-ca", Subject: subject, Key: algorithm, Validity: year}); err != nil {
 				t.Fatal(err)
 			}
-			authority := certificate(t, s.Certificate("etcd"))
-			if got := resource.AlgorithmOf(authority.PublicKey); got != algorithm {
+			caCert := certificate(t, s.Certificate("etcd"))
+			if got := resource.AlgorithmOf(caCert.PublicKey); got != algorithm {
 				t.Errorf("the CA's key is %s", got)
 			}
-			if got, want := authority.Subject.String(), "CN=etcd-ca,OU=Platform,O=Wuxia Ltd,L=Dengfeng,ST=Henan,C=CN"; got != want {
+			if got, want := caCert.Subject.String(), "CN=etcd-ca,OU=Platform,O=Wuxia Ltd,L=Dengfeng,ST=Henan,C=CN"; got != want {
 				t.Errorf("subject %q, want %q", got, want)
 			}
 			certPEM, _, err := open(t, dir).Issue(t.Context(), resource.Certificate{Authority: "etcd", CommonName: "emei", Key: algorithm, Server: true, Validity: year})
@@ -32,7 +32,7 @@ func TestKeyAlgorithms(t *testing.T) {
 			if got := resource.AlgorithmOf(cert.PublicKey); got != algorithm {
 				t.Errorf("certificate's key is %s", got)
 			}
-			if err := cert.CheckSignatureFrom(authority); err != nil {
+			if err := cert.CheckSignatureFrom(caCert); err != nil {
 				t.Error(err)
 			}
 			// RFC 5480 and RFC 3279 define the usages for each key type.

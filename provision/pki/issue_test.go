@@ -70,9 +70,9 @@ func TestIssue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, authority := certificate(t, certPEM), certificate(t, s.Certificate("kubernetes"))
+	cert, caCert := certificate(t, certPEM), certificate(t, s.Certificate("kubernetes"))
 	roots := x509.NewCertPool()
-	roots.AddCert(authority)
+	roots.AddCert(caCert)
 	for _, name := range append(append([]string{}, apiserver.DNSNames...), "10.96.0.1", "[fd00::1]", "127.0.0.1") {
 		if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: name, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); err != nil {
 			t.Errorf("verify for %s: %v", name, err)
@@ -91,8 +91,8 @@ func TestIssue(t *testing.T) {
 	if cert.KeyUsage != x509.KeyUsageDigitalSignature || cert.IsCA || !cert.BasicConstraintsValid {
 		t.Errorf("key usage %b, CA %v", cert.KeyUsage, cert.IsCA)
 	}
-	if string(cert.AuthorityKeyId) != string(authority.SubjectKeyId) || len(cert.AuthorityKeyId) == 0 {
-		t.Errorf("authority key id %x, want %x", cert.AuthorityKeyId, authority.SubjectKeyId)
+	if string(cert.AuthorityKeyId) != string(caCert.SubjectKeyId) || len(cert.AuthorityKeyId) == 0 {
+		t.Errorf("authority key id %x, want %x", cert.AuthorityKeyId, caCert.SubjectKeyId)
 	}
 	if key, ok := cert.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve.Params().Name != "P-256" {
 		t.Errorf("key is a %T, want ECDSA P-256", cert.PublicKey)
