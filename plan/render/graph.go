@@ -28,8 +28,9 @@ type graphLanguage struct {
 // Graph writes a document's changes and gates with their dependencies. If places is not empty, only
 // those hosts are included.
 func Graph(w io.Writer, format string, doc Document, places []string) error {
+	// Without newrank, Graphviz can fail on labelled edges between subgraphs.
 	language := graphLanguage{
-		"digraph " + dotText("kinstall plan for "+doc.Cluster.Name) + " {\n  rankdir=LR;\n  node [shape=box, fontname=\"monospace\"];\n", "}\n",
+		"digraph " + dotText("kinstall plan for "+doc.Cluster.Name) + " {\n  rankdir=LR;\n  newrank=true;\n  node [shape=box, fontname=\"monospace\"];\n", "}\n",
 		"  subgraph cluster_%d {\n    label=%s;\n", "  }\n", "    n%d [label=%s];\n", "  n%d -> n%d;\n", "  n%d -> n%d [label=%s];\n", dotText,
 	}
 	if format == "mermaid" {

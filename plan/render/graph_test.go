@@ -28,7 +28,7 @@ func TestGraph(t *testing.T) {
 
 func TestOrderOfARollingUpdateIsExplained(t *testing.T) {
 	doc := kept(t, upgrade(t))
-	const reason = "API servers change one at a time"
+	const reason = "the rolling update of API servers changes one member at a time"
 	if n := strings.Count(graphed(t, "dot", doc), reason); n != 2 {
 		t.Errorf("the graph has %d edges between three API servers", n)
 	}

@@ -89,9 +89,9 @@ func (doc *Document) memberWaits() map[plan.StepID]memberWait {
 	waits := map[plan.StepID]memberWait{}
 	for _, r := range doc.Rollouts {
 		for i := 1; i < len(r.Members); i++ {
-			before, reason := r.Members[i-1], r.Title+" change one at a time"
+			before, reason := r.Members[i-1], "the rolling update of "+r.Title+" changes one member at a time"
 			if r.AtOnce > 1 {
-				before, reason = r.Members[0], "the first of the "+r.Title+" changes alone"
+				before, reason = r.Members[0], "the rolling update of "+r.Title+" changes its first member alone"
 			}
 			waits[plan.NewStepID(r.Members[i].Host, r.Members[i].ID)] = memberWait{plan.NewStepID(before.Host, before.ID), reason}
 		}
