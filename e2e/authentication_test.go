@@ -351,7 +351,7 @@ current-context: guard
 			}
 			w.edit(t, "authentication {\n", "authentication {\n  allow_static_tokens = true\n")
 			w.edit(t, w.block(t, "authorization"), "authorization {\n  abac_policy_file = \"abac.jsonl\"\n  allow_abac = true\n}\n")
-			if r := w.mustRun(t, "validate", w.inventory); strings.Count(r.stderr, "Warning: Insecure access, as allowed") != 2 {
+			if r := w.mustRun(t, "validate", w.inventory); strings.Count(r.stderr, "Warning: Insecure access is allowed") != 2 {
 				t.Errorf("%s", r)
 			}
 			r := w.apply(t)

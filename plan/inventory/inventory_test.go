@@ -407,9 +407,9 @@ func TestUnusableInventoryFiles(t *testing.T) {
 		"missing":    {virtual{}.read, "File not readable"},
 		"unreadable": {deny, "permission denied"},
 		"large":      {virtual{testPath: strings.Repeat("#", maxSource+1)}.read, "File too large"},
-		"deep":       {virtual{testPath: "x = " + strings.Repeat("[", 1<<20)}.read, "Nested too deep"},
-		"long":       {virtual{testPath: "locals {\n x = 1" + strings.Repeat("+1", 1<<20) + "\n}"}.read, "Nested too deep"},
-		"templates":  {virtual{testPath: "x = " + strings.Repeat(`"${`, 1<<18)}.read, "Nested too deep"},
+		"deep":       {virtual{testPath: "x = " + strings.Repeat("[", 1<<20)}.read, "Nesting too deep"},
+		"long":       {virtual{testPath: "locals {\n x = 1" + strings.Repeat("+1", 1<<20) + "\n}"}.read, "Nesting too deep"},
+		"templates":  {virtual{testPath: "x = " + strings.Repeat(`"${`, 1<<18)}.read, "Nesting too deep"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inv, _, diags := Load(testPath, Options{ReadFile: tc.read, HomeDir: "/home/operator"})

@@ -105,7 +105,7 @@ func TestDeeplyNestedVariablesFile(t *testing.T) {
 	} {
 		files := virtual{testPath: string(Starter()), "/more.json": value}
 		_, _, diags := Load(testPath, Options{HomeDir: "/home/operator", ReadFile: files.read, VarFiles: []string{"/more.json"}})
-		if got := render(t, nil, diags); !strings.Contains(got, "Nested too deep") {
+		if got := render(t, nil, diags); !strings.Contains(got, "Nesting too deep") {
 			t.Errorf("%s: got %.1000s", name, got)
 		}
 	}

@@ -11,10 +11,10 @@ var (
 	fileTooLarge = newClass(hcl.DiagError, "File too large",
 		"A file is larger than 16 MiB. Even an inventory with thousands of hosts is much smaller.",
 		"Describe large inventories with host groups (count, for_each).")
-	nestedTooDeep = newClass(hcl.DiagError, "Nested too deep",
+	nestedTooDeep = newClass(hcl.DiagError, "Nesting too deep",
 		"Brackets, braces or templates are nested more than 100 deep.",
 		"Look for an unclosed bracket.")
-	tooMuch = newClass(hcl.DiagError, "Too much to evaluate",
+	tooMuch = newClass(hcl.DiagError, "Expression too large",
 		"An expression produces more than 16 MiB, a list of more than 16,384 elements, or more than 200 levels of nesting.",
 		"Use host groups (count, for_each) for large inventories, and read long lists from a file.")
 	invalidFormat = newClass(hcl.DiagError, "Not an HCL file",
@@ -44,7 +44,7 @@ var (
 	conflictingAttributes = newClass(hcl.DiagError, "Conflicting attributes",
 		"Two mutually exclusive attributes are both set.",
 		"Keep one of them.")
-	foreignAttribute = newClass(hcl.DiagError, "Attribute of another kind",
+	foreignAttribute = newClass(hcl.DiagError, "Attribute does not match the block's label",
 		"The attribute is valid only in a block with another label.",
 		"Remove it, or change the block's label.")
 	wrongType = newClass(hcl.DiagError, "Wrong type",
@@ -101,7 +101,7 @@ var (
 	misplacedFingerprint = newClass(hcl.DiagError, "Fingerprint for all hosts",
 		"A fingerprint identifies one host's key, but it is set in the top-level ssh block.",
 		"Move it into an ssh block inside that host's block, or use known_hosts.")
-	commonSetting = newClass(hcl.DiagError, "Setting of all hosts",
+	commonSetting = newClass(hcl.DiagError, "Cluster-wide setting",
 		"A pool or host sets an attribute that must be the same on all hosts.",
 		"Set it in the top-level block of the same name.")
 	invalidDigest = newClass(hcl.DiagError, "Invalid digest",
@@ -128,7 +128,7 @@ var (
 	unknownFlag = newClass(hcl.DiagError, "Unknown flag",
 		"This version of the component has no such flag, and would not start. kinstall checks only the versions for which it has a list of flags.",
 		"Remove it.")
-	idleFlag = newClass(hcl.DiagWarning, "Without effect",
+	idleFlag = newClass(hcl.DiagWarning, "No effect",
 		"This version of the component has no such flag or setting, and ignores it.",
 		"Remove it.")
 	unknownGate = newClass(hcl.DiagError, "Unknown feature gate",
@@ -140,7 +140,7 @@ var (
 	invalidSetting = newClass(hcl.DiagError, "Invalid setting",
 		"The value does not have the type of the field in the component's configuration.",
 		"See the component's configuration reference in Kubernetes' documentation.")
-	ownedSetting = newClass(hcl.DiagError, "Setting made by kinstall",
+	ownedSetting = newClass(hcl.DiagError, "Setting managed by kinstall",
 		"kinstall manages this setting. Setting it would break the cluster's configuration or duplicate an attribute.",
 		"Remove it, and use the attribute named in the message.")
 	unknownReference = newClass(hcl.DiagError, "Unknown reference",
@@ -149,7 +149,7 @@ var (
 	unknownFunction = newClass(hcl.DiagError, "Unknown function",
 		"An expression calls a function that does not exist.",
 		"See docs/reference/inventory.md for all functions.")
-	localCycle = newClass(hcl.DiagError, "Locals in a circle",
+	localCycle = newClass(hcl.DiagError, "Cycle in locals",
 		"Local values depend on each other in a cycle.",
 		"Remove one of the references.")
 	duplicateDeclaration = newClass(hcl.DiagError, "Duplicate declaration",
@@ -167,7 +167,7 @@ var (
 	invalidVariableValue = newClass(hcl.DiagError, "Invalid variable value",
 		"The value given for a variable is not of its type.",
 		"Lists and maps are given in HCL's syntax: -var 'names=[\"a\", \"b\"]'.")
-	variableRefused = newClass(hcl.DiagError, "Variable value refused",
+	variableRefused = newClass(hcl.DiagError, "Variable validation failed",
 		"The value fails the variable's validation block.",
 		"Give a value that meets the condition.")
 	invalidGroup = newClass(hcl.DiagError, "Invalid host group",
@@ -194,7 +194,7 @@ var (
 	idleHost = newClass(hcl.DiagError, "Host without a role",
 		"A host has no role and runs no load balancer.",
 		"Set roles = [\"worker\"], or list the host in load_balancer.hosts.")
-	stateOfNoNode = newClass(hcl.DiagError, "State of a host that is no node",
+	stateOfNoNode = newClass(hcl.DiagError, "State set on a host without a kubelet",
 		"A host that runs no kubelet is cordoned or drained.",
 		"Remove state. The host runs no Kubernetes pods.")
 	unknownPool = newClass(hcl.DiagError, "Unknown pool",
@@ -212,16 +212,16 @@ var (
 	emptyStep = newClass(hcl.DiagError, "Empty step",
 		"A step installs and runs nothing.",
 		"Add packages, files, a unit or a script (run).")
-	idleSettings = newClass(hcl.DiagError, "Settings of what a host does not run",
+	idleSettings = newClass(hcl.DiagError, "Settings for a component that the host does not run",
 		"A pool or host configures a kubelet or container runtime that the host does not run.",
 		"Remove the block, or give the host a role that runs it.")
 	noEtcd = newClass(hcl.DiagError, "No etcd member",
 		"No host has the role etcd. API servers need etcd, and so does flannel with store = \"etcd\".",
 		"Give one, three or five hosts the role \"etcd\".")
-	noMaster = newClass(hcl.DiagError, "No master",
+	noMaster = newClass(hcl.DiagError, "No control-plane node",
 		"No host has the role control-plane.",
 		"Give one or more hosts the role \"control-plane\".")
-	etcdUnreachable = newClass(hcl.DiagError, "Master without etcd",
+	etcdUnreachable = newClass(hcl.DiagError, "Control-plane node can't reach etcd",
 		"A control-plane node can't reach etcd, because no member has an address of the same family.",
 		"Give etcd members and control-plane nodes addresses of the same family.")
 	evenEtcd = newClass(hcl.DiagWarning, "Even number of etcd members",
@@ -230,19 +230,19 @@ var (
 	manyEtcd = newClass(hcl.DiagWarning, "Many etcd members",
 		"More than seven members slow down every write, with no practical gain in availability.",
 		"Use three or five members.")
-	etcdUserName = newClass(hcl.DiagError, "Name of a user of etcd's",
+	etcdUserName = newClass(hcl.DiagError, "Host name is a reserved etcd user",
 		"An etcd member's certificate contains its host name. etcd would mistake this member for the user with the same name.",
 		"Rename the host, or give the role \"etcd\" to another host.")
 	openEtcd = newClass(hcl.DiagWarning, "Every node can read all secrets",
 		"Each host has an etcd client certificate for the pod network's data, and any certificate grants full access to etcd.",
 		"Remove access from the etcd block. The network's certificate then grants access only to the network's data.")
-	leakyEtcd = newClass(hcl.DiagWarning, "Roles that can be got around",
+	leakyEtcd = newClass(hcl.DiagWarning, "etcd roles can be bypassed",
 		"This version of etcd has known vulnerabilities that let a client bypass its role.",
 		"Use etcd "+defaultEtcd+" or a later patch.")
-	noBackups = newClass(hcl.DiagWarning, "No backups of etcd",
+	noBackups = newClass(hcl.DiagWarning, "No etcd backups",
 		"Scheduled etcd snapshots are off. You can't restore the cluster's data if it is lost or deleted by mistake.",
 		"Remove enabled from the backup block, or take snapshots yourself, for example with `kinstall backup`.")
-	backupInData = newClass(hcl.DiagError, "Backups among what they are of",
+	backupInData = newClass(hcl.DiagError, "Backup directory overlaps etcd's data",
 		"The backup directory is inside etcd's data directory, or the reverse. Damage to one would also affect the other.",
 		"Use a dedicated directory for snapshots, like \"/var/lib/etcd-backups\".")
 	networkOverlap = newClass(hcl.DiagError, "Overlapping networks",
@@ -257,7 +257,7 @@ var (
 	noNameServer = newClass(hcl.DiagError, "Unsuitable DNS servers",
 		"CoreDNS needs 1 to 15 DNS servers to forward a domain.",
 		"List 1 to 15 servers.")
-	clusterDomain = newClass(hcl.DiagError, "Domain of the cluster's own",
+	clusterDomain = newClass(hcl.DiagError, "Domain overlaps the cluster domain",
 		"A stub domain is the cluster domain, or a parent or subdomain of it.",
 		"Change the stub domain or cluster.domain.")
 	podCIDRTooSmall = newClass(hcl.DiagError, "Pod network too small",
@@ -287,19 +287,19 @@ var (
 	missingEndpoint = newClass(hcl.DiagError, "Missing endpoint",
 		"There are two control-plane nodes, but no load balancer and no endpoint, so clients have no address to connect to.",
 		"Add a load_balancer block, or set cluster.endpoint to your own load balancer.")
-	uncoveredEndpoint = newClass(hcl.DiagError, "Endpoint that no certificate covers",
+	uncoveredEndpoint = newClass(hcl.DiagError, "Endpoint not in the certificate",
 		"The endpoint is not in the API server certificates, so clients would reject the connection.",
 		"Add it to cluster.cert_sans, or use the load balancer's name or address.")
-	unresolvedEndpoint = newClass(hcl.DiagError, "Endpoint that does not resolve",
+	unresolvedEndpoint = newClass(hcl.DiagError, "Endpoint does not resolve",
 		"Only cluster DNS can resolve the endpoint's name, and hosts don't use cluster DNS.",
 		"Add a load_balancer block, or write an address.")
-	endpointMismatch = newClass(hcl.DiagError, "Endpoint where nothing listens",
+	endpointMismatch = newClass(hcl.DiagError, "Nothing listens on the endpoint",
 		"The endpoint is a host of the inventory, but no load balancer or API server listens on that port.",
 		"Use the load balancer's port; API servers listen on 6443.")
 	endpointBypass = newClass(hcl.DiagWarning, "Endpoint is a single master",
 		"Clients connect to one of several control-plane nodes. If that node fails, they can't reach the cluster.",
 		"Use the load balancer's address and port.")
-	renewWindow = newClass(hcl.DiagError, "Certificates always due",
+	renewWindow = newClass(hcl.DiagError, "Certificates would be renewed on every apply",
 		"The renewal window is at least as long as the certificate lifetime, or a certificate would outlive its CA.",
 		"Keep cert_renew_before < cert_validity <= ca_validity.")
 	cgroupDrivers = newClass(hcl.DiagError, "Two cgroup drivers",
@@ -317,10 +317,10 @@ var (
 	unallowedAccess = newClass(hcl.DiagError, "Insecure access",
 		"Static tokens or ABAC policies are configured without allow_static_tokens or allow_abac.",
 		"Use an identity provider and RBAC.")
-	insecureAccess = newClass(hcl.DiagWarning, "Insecure access, as allowed",
+	insecureAccess = newClass(hcl.DiagWarning, "Insecure access is allowed",
 		"Static tokens or ABAC policies are in use, as allow_static_tokens or allow_abac permits.",
 		"Use an identity provider and RBAC as soon as you can.")
-	literalPrefix = newClass(hcl.DiagWarning, "Prefix taken as it stands",
+	literalPrefix = newClass(hcl.DiagWarning, "Prefix is used literally",
 		"In API server flags, the prefix \"-\" means no prefix. kinstall writes a configuration file, in which \"-\" is a literal hyphen.",
 		"For names without a prefix, write \"\".")
 	invalidEncryption = newClass(hcl.DiagError, "Invalid encryption",

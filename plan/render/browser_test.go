@@ -323,7 +323,7 @@ func order(t *testing.T, browser context.Context) {
 		}
 	}
 	for _, lane := range lanes {
-		if strings.HasPrefix(lane, "Other changes") && strings.Count(lane, "change") != 3 {
+		if strings.HasPrefix(lane, "Other changes") && strings.Count(lane, " 3 changes") != 3 {
 			t.Errorf("want only the image imports on three control-plane nodes outside the rolling updates: %s", lane)
 		}
 	}
