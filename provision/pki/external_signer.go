@@ -57,7 +57,11 @@ func (s *Store) requestCertificate(ctx context.Context, p *pair, spec resource.C
 	}
 	certs, err := parseCertificates(answer)
 	if err != nil {
-		return nil, refused(fmt.Errorf("its response %w (%d bytes: %.120q)", err, len(answer), answer), "", "")
+		shown := string(answer)
+		if strings.Contains(shown, "PRIVATE KEY") {
+			shown = "not shown"
+		}
+		return nil, refused(fmt.Errorf("its response %w (%d bytes: %.120q)", err, len(answer), shown), "", "")
 	}
 	if hint, err := s.checkIssued(p, spec, template, key, certs[0]); err != nil {
 		return nil, refused(err, "; received "+describe(certs[0], certs[0].PublicKey), hint)

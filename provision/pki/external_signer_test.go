@@ -128,7 +128,7 @@ func TestSignerAnswers(t *testing.T) {
 		{"garbage", text("<html>\x1b[2J503"), "contains no PEM certificate"},
 		{"nothing", text(""), "contains no PEM certificate (0 bytes"},
 		{"broken", text("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"), "can't be parsed"},
-		{"a private key", text("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"), `PEM "PRIVATE KEY"`},
+		{"a private key", text("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"), `PEM block "PRIVATE KEY"`},
 		{"the CA itself", text(string(ca.pem())), "for another key"},
 		{"an error", func(context.Context, signer.Request) ([]byte, error) {
 			return nil, errors.New("gave no answer within 30s")
@@ -162,6 +162,9 @@ func TestSignerAnswers(t *testing.T) {
 			var answer *AnswerError
 			if !errors.As(err, &answer) || !strings.Contains(err.Error(), tt.want) {
 				t.Fatalf("got %v, want %q", err, tt.want)
+			}
+			if strings.Contains(err.Error(), "BEGIN PRIVATE KEY") {
+				t.Errorf("the error quotes a private key: %v", err)
 			}
 			for _, part := range []string{"test signer", apiserver.Path, "CN=kube-apiserver", "10.96.0.1", "shaolin", "for server", "the response was not used"} {
 				if !strings.Contains(err.Error(), part) {

@@ -148,7 +148,7 @@ func TestCertificateExpiresWithItsCA(t *testing.T) {
 	if got := certificate(t, certPEM).NotAfter; !got.Equal(end) {
 		t.Errorf("expires %s, want the CA's expiry %s", got, end)
 	}
-	for name, now := range map[string]time.Time{"expired": end, "ahead of": end.Add(-20 * year)} {
+	for name, now := range map[string]time.Time{"expired": end, "in the future": end.Add(-20 * year)} {
 		s.now = func() time.Time { return now }
 		if _, _, err := s.Issue(t.Context(), spec); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("at %s: got error %v, want one that says %q", now, err, name)

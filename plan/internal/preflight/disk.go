@@ -35,7 +35,7 @@ func diskConditions() []HostCondition {
 		},
 		{
 			Name:   "mounts",
-			State:  "a file system for binaries or data is mounted read-only, or one that binaries and containers run from is mounted with `noexec`, as hardening guides advise for /var",
+			State:  "a file system for binaries or data is read-only. Or binaries or containers would run from a `noexec` mount, which hardening guides recommend for /var",
 			Remedy: "remount it without that option, and update /etc/fstab",
 			Script: beforeInstall + `has findmnt || exit
 for p; do
