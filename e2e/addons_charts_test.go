@@ -96,10 +96,16 @@ func TestAddonsRealCharts(t *testing.T) {
 }
 
 // stableLines returns the lines of a manifest, blanking those in which two renderings differ.
+//
+// A chart generates a password at installation, and reads it with lookup afterwards. The two
+// renderings then differ in the password's quotes, and in the checksums of its Secret.
 func stableLines(manifest, first, second string) []string {
 	split := func(text string) (lines []string) {
 		for line := range strings.Lines(text) {
-			if line = strings.TrimSpace(line); line != "" && line != "---" {
+			if line = strings.TrimSpace(line); line != "" && line != "---" && !strings.HasPrefix(line, "checksum/secret") {
+				if strings.HasPrefix(line, "admin-password:") {
+					line = strings.ReplaceAll(line, `"`, "")
+				}
 				lines = append(lines, line)
 			}
 		}
