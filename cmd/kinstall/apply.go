@@ -241,7 +241,8 @@ func panicked(report *provision.Report, fault **panics.Error) bool {
 	return false
 }
 
-// onlyStale reports whether steps failed, and all of them because a host changed after planning.
+// onlyStale reports whether at least one step failed, and every failure is because a host changed
+// after planning.
 func onlyStale(report *provision.Report) bool {
 	failed := 0
 	for _, r := range report.Results {

@@ -125,7 +125,8 @@ func unknownCommand(root *cli.App, name string) error {
 	return usageError(hint, "unknown command %q", name)
 }
 
-// suggestionOr returns a "did you mean" suggestion if word resembles a known word, and otherwise hint.
+// suggestionOr returns a "did you mean" suggestion if the word resembles a known word. Otherwise it
+// returns the given hint.
 func suggestionOr(hint, word string, known []string) string {
 	if like := spelling.Nearest(word, known); like != "" {
 		return fmt.Sprintf("did you mean %s?", like)

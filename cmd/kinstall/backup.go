@@ -151,7 +151,8 @@ func checkMember(c *cli.Context, inv *inventory.Inventory, from string) error {
 	return nil
 }
 
-// writeBackup writes the backup with mode 0600. The file appears at out only when it is complete.
+// writeBackup writes the backup with mode 0600. The file appears at its final path only when it is
+// complete.
 func writeBackup(ctx context.Context, take func() (*fleet.Snapshot, error), out, secret string, h archive.Header, files []archive.File) error {
 	snapshot, err := take()
 	if err != nil {

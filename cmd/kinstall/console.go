@@ -13,7 +13,7 @@ type console struct {
 	out, err io.Writer
 	// Whether each stream is a terminal.
 	inTerminal, outTerminal, errTerminal bool
-	size                                 func() (width, height int, err error) // size of the terminal on out
+	size                                 func() (width, height int, err error) // returns the size of the terminal on standard output
 	// password prompts on the terminal without echo. It is nil if there is no terminal.
 	password func(prompt string) (string, error)
 	environ  []string // KEY=VALUE
@@ -50,7 +50,7 @@ func (c console) color(terminal, noColor bool) bool {
 	return terminal && !noColor && c.getenv("NO_COLOR") == "" && c.getenv("TERM") != "dumb"
 }
 
-// status shows a temporary status line on a terminal. done erases it.
+// status shows a temporary status line on a terminal. The returned function erases the line.
 func (c console) status(text string) (done func()) {
 	if !c.errTerminal || !c.outTerminal || c.getenv("TERM") == "dumb" {
 		return func() {}

@@ -115,8 +115,8 @@ func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(p
 	}, nil
 }
 
-// scriptsOf returns the scripts of a delta's changes and health checks. If only is set, it returns
-// just the scripts of that step.
+// scriptsOf returns the scripts of a delta's changes and health checks. If a step ID is given, it
+// returns only the scripts of that step.
 func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
 	table := &render.ScriptTable{Header: fleet.ScriptHeader}
 	rehearsal := provision.Rehearse(d)

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// maxParallelism is the maximum value of -parallelism. One machine's network is saturated well
-// before that.
+// maxParallelism is the maximum value of -parallelism. A much lower value already saturates the
+// network of one machine.
 const maxParallelism = 1024
 
 // shared is the category of the flags that many commands have in common. The help lists them below

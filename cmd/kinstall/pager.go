@@ -10,8 +10,8 @@ import (
 )
 
 // page shows text through $PAGER or less, as git does. With LESS=FRX, less exits if the text fits
-// on one screen. The text is written directly if wanted is false, or if there is no terminal or
-// pager.
+// on one screen. The text is written directly if the caller wants no pager, or if there is no
+// terminal or pager.
 func (a *app) page(text []byte, wanted bool) error {
 	pager := a.pager()
 	if !wanted || pager == "" {

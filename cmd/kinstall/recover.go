@@ -120,8 +120,8 @@ func recoveredText(host string, restored []string, replaced string) string {
 	return text
 }
 
-// readPKICopy reads the copy of the pki directory from the first host in holders whose copy is
-// readable and still has the generation in want. It returns that host and the files.
+// readPKICopy tries the given hosts in order, until it can read a copy of the pki directory that
+// has the expected generation. It returns the host and the files of that copy.
 func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, want keyset.Record) (string, map[string][]byte, error) {
 	var failures []error
 	for _, host := range holders {

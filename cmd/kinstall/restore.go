@@ -58,7 +58,7 @@ If etcd has lost its quorum, or most members have new addresses, use -from.`,
 	}
 }
 
-// without returns flags minus the named ones.
+// without returns the flags that do not have one of the given names.
 func without(flags []cli.Flag, names ...string) []cli.Flag {
 	var rest []cli.Flag
 	for _, f := range flags {

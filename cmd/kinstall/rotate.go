@@ -112,8 +112,8 @@ var followUps = map[string]string{
 		"kubectl get secrets -A --field-selector type=kubernetes.io/service-account-token",
 }
 
-// rotateStage applies the next stage, or the changes that hosts still need before it. It reports
-// whether the last stage was applied.
+// rotateStage applies the next stage of the rotation. If hosts still have pending changes, it
+// applies those changes instead. It reports whether the last stage was applied.
 func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err error) {
 	stage, text := resource.Stage(""), "The hosts need the following changes before the next stage."
 	for _, item := range s.delta.Items {

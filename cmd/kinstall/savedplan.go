@@ -162,7 +162,7 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 }
 
 // request returns the request that the plan was created for. A saved plan does not store variables
-// and bundles, so they are copied from the parameter given.
+// and bundles, so they are copied from the given request.
 func (p *approvedPlan) request(given request) request {
 	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }

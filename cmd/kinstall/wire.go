@@ -78,8 +78,8 @@ func realBackend() backend {
 }
 
 // check reads the local files that the inventory references, and validates the manifests and the
-// API server's configuration files. It adds the configuration files that contain no secrets to
-// files, so that diagnostics can quote them. An unreadable file is only a warning, because a user
+// API server's configuration files. It adds each configuration file without secrets to the given
+// map, so that diagnostics can quote the file. An unreadable file is only a warning, because a user
 // who only validates the inventory may not have that file.
 func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
 	var diags hcl.Diagnostics
@@ -120,8 +120,8 @@ func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics
 	return diags
 }
 
-// readOperatorFile returns the content of one of plan.OperatorFiles. For a chart, it adds the chart
-// to charts, and returns the digests of the chart and its values.
+// readOperatorFile returns the content of a file that plan.OperatorFiles lists. If the file is a
+// chart, it adds the chart to the given map, and returns the digests of the chart and its values.
 func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string, charts map[string]*helm.Chart) ([]byte, error) {
 	for _, a := range inv.Addons {
 		if slices.Contains(a.Manifests, path) {
@@ -139,9 +139,9 @@ func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string
 	return inventory.ReadFile(path)
 }
 
-// prepare compiles the inventory with the CAs in the pki directory, after it has completed the lock
-// with the digest of every release. If advance names a CA or key, the plan includes the next stage
-// of its rotation.
+// prepare adds the digest of every release to the lock, and then compiles the inventory with the
+// CAs in the pki directory. If the advance parameter names a CA or key, the plan includes the next
+// stage of its rotation.
 func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, secret passphrase, advance string) (*prepared, hcl.Diagnostics, error) {
 	pkiStore, err := openPKI(inv, secret)
 	if err == nil && advance != "" {
@@ -180,7 +180,8 @@ func prepareReset(inv *inventory.Inventory, how resource.Reset, secret passphras
 	return &prepared{plan: plan.Dismantle(inv, how), connect: connectTo(inv, pkiStore, nil, true)}, nil
 }
 
-// connectTo returns the connector for an inventory. For standalone, see fleet.Options.Standalone.
+// connectTo returns the connector for an inventory. fleet.Options.Standalone explains the
+// standalone parameter.
 func connectTo(inv *inventory.Inventory, pkiStore *pki.Store, releases *release.Store, standalone bool) connector {
 	return func(o fleet.Options, snapshots provision.Snapshots) connectedFleet {
 		o.SSHConfig, o.Standalone = sshConfig(o.Log), standalone
@@ -290,9 +291,9 @@ type login struct {
 	namespace string
 }
 
-// kubeconfig returns a kubeconfig with a new certificate and key. It first calls check to compare
-// the pki directory with the cluster. The kubeconfig uses the endpoint's IP address if there is
-// one, because the local machine may be unable to resolve the endpoint's name.
+// kubeconfig returns a kubeconfig with a new certificate and key. It first calls the check function
+// to compare the pki directory with the cluster. The kubeconfig uses the endpoint's IP address if
+// there is one, because the local machine may be unable to resolve the endpoint's name.
 func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase, who login, check func(*plan.Plan) error) ([]byte, error) {
 	store, err := openPKI(inv, secret)
 	if err != nil {

@@ -36,7 +36,8 @@ func (g *guardedClient) Build(manifest io.Reader, validate bool) (kube.ResourceL
 	return list, err
 }
 
-// Update implements kube.Interface. Helm deletes the originals that are not targets.
+// Update implements kube.Interface. Helm deletes each original object that is not in the list of
+// targets.
 func (g *guardedClient) Update(originals, targets kube.ResourceList, options ...kube.ClientUpdateOption) (*kube.Result, error) {
 	originals = originals.Filter(func(info *resource.Info) bool { return targets.Contains(info) || g.mayDelete(info) })
 	return g.Interface.Update(originals, targets, options...)

@@ -42,8 +42,8 @@ func SameName(a, b *unstructured.Unstructured) bool {
 	return a.GetName() == b.GetName() && a.GetNamespace() == b.GetNamespace() && a.GroupVersionKind().GroupKind() == b.GroupVersionKind().GroupKind()
 }
 
-// MarkGenerated returns first, with redact.Generated in place of every value that differs in
-// second.
+// MarkGenerated compares two renderings of an object. It returns the first rendering, with
+// redact.Generated in place of every value that differs.
 func MarkGenerated(first, second *unstructured.Unstructured) *unstructured.Unstructured {
 	marked, _ := markGenerated(first.Object, second.Object).(map[string]any)
 	return &unstructured.Unstructured{Object: marked}

@@ -48,8 +48,9 @@ type RenderError struct{ error }
 
 // Plan compares a chart and its values with the stored release. It changes nothing.
 //
-// verified is the Fingerprint of an earlier plan or Apply. If it still matches, the chart is
-// not rendered. With a RenderError, the plan is returned too, without objects.
+// The verified parameter is the Fingerprint of an earlier plan or Apply. If that fingerprint still
+// matches, the chart is not rendered. If the error is a RenderError, Plan also returns a plan
+// without objects.
 func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, verified string) (*Plan, error) {
 	history, err := c.history(ctx, chart.Namespace, chart.Name)
 	if err != nil {
@@ -138,7 +139,7 @@ func (p *Plan) secrets() redact.Set {
 	return all
 }
 
-// keepIfCurrent reports whether the deployed revision is up to date, and then completes the plan
+// keepIfCurrent reports whether the deployed revision is up to date. If so, it completes the plan
 // without an operation. The revision is outdated if the chart's files have changed, or if changed
 // APIs make the chart render different objects.
 func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified string) (bool, error) {

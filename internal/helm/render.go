@@ -35,8 +35,8 @@ type rendering struct {
 type renderer struct {
 	*Chart
 	apiVersions []string
-	revision    int                     // 1 renders an installation, any other an upgrade
-	cluster     action.RESTClientGetter // for lookup; nil if there is no cluster
+	revision    int                     // 1 for an installation; any other value for an upgrade
+	cluster     action.RESTClientGetter // for Helm's lookup function; nil if there is no cluster
 	functions   template.FuncMap
 }
 
@@ -79,8 +79,8 @@ func (r renderer) once() (*rendering, error) {
 	return result, err
 }
 
-// twice finds the generated values, such as passwords, certificates and timestamps, by
-// comparing two renderings.
+// twice renders the chart twice and compares the results. This finds the generated values, such as
+// passwords, certificates and timestamps.
 func (r renderer) twice() (*rendering, error) {
 	first, err := r.once()
 	if err != nil {
@@ -116,9 +116,9 @@ func (r renderer) later() renderer {
 }
 
 // differsFrom names an object or hook that the chart renders differently from a stored revision, or
-// returns "". It ignores generated values and everything that depends on lookup. For example, a
-// chart that looks up its own Secret renders one checksum at installation and a different checksum
-// afterwards.
+// returns "". It ignores generated values and everything that depends on Helm's lookup function.
+// For example, a chart that looks up its own Secret renders one checksum at installation and a
+// different checksum afterwards.
 func (r renderer) differsFrom(stored []Object) (string, error) {
 	online, err := r.once()
 	if err != nil {

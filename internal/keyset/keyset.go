@@ -95,7 +95,7 @@ func Trusted(file []byte) []string {
 	return slices.Compact(trusted)
 }
 
-// Subset reports whether every fingerprint in some is also in all.
+// Subset reports whether every fingerprint in the first list is also in the second list.
 func Subset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(key string) bool { return !slices.Contains(all, key) })
 }

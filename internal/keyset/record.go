@@ -31,8 +31,8 @@ type Record struct {
 // maxEarlier limits Record.Earlier for each entry. Retired keys are never dropped.
 const maxEarlier = 30
 
-// Update returns the record after an apply with these keys. encryption is the name of
-// the selected encryption key, or "". If nothing differs, the generation stays.
+// Update returns the record after an apply with these keys. The encryption parameter names the
+// selected encryption key, or is "". If nothing differs, the generation does not change.
 func (r Record) Update(keys Set, encryption string, lock []byte) Record {
 	next := r
 	next.Keys, next.Lock, next.Earlier = keys, Digest(lock), map[string][]string{}
@@ -99,7 +99,8 @@ func Latest(records []Record) int {
 	return latest
 }
 
-// Relation is how an entry of a pki directory relates to the cluster's.
+// Relation is the result of comparing an entry of a pki directory with the cluster's entry of the
+// same name.
 type Relation int
 
 // The relations. Only entries that are Current or Newer may be applied.
@@ -107,8 +108,8 @@ const (
 	Current   Relation = iota
 	Newer              // a new entry, a renewed certificate, or the next stage of a rotation
 	Missing            // the directory lacks the entry, or the next key of its rotation
-	Older              // the cluster has replaced it
-	Unrelated          // the cluster never had it, and no rotation leads to it
+	Older              // the cluster has replaced the entry
+	Unrelated          // the cluster never had the entry, and no rotation produces it
 )
 
 // Usable reports whether hosts may receive an entry with this relation.
@@ -129,8 +130,8 @@ func (r Record) Compare(name string, local Key) Relation {
 	case !recorded, strings.HasPrefix(name, StepPrefix): // users may edit the secret of a step
 		return Newer
 	case !slices.Contains(local.Trusted, current.Signer), !slices.Contains(current.Trusted, local.Signer):
-		// A rotation never stops trusting the key that signs, and never signs with a key
-		// that is not trusted yet.
+		// A rotation always keeps the current signing key trusted. It signs with a new key only
+		// after that key is trusted.
 		return Unrelated
 	case current.Next != "" && !slices.Contains(local.Trusted, current.Next):
 		return Older

@@ -30,7 +30,8 @@ func isSecret(object map[string]any) bool {
 // Secret returns a Secret without its values. It returns any other object unchanged.
 func Secret(object map[string]any) map[string]any { return hide(object, nil, "") }
 
-// SecretChange is Secret for two versions of an object. It marks the values that differ.
+// SecretChange redacts two versions of an object, as the function Secret does. It marks the values
+// that differ.
 func SecretChange(old, changed map[string]any) (shownOld, shownChanged map[string]any) {
 	return hide(old, changed, before), hide(changed, old, after)
 }
@@ -81,7 +82,8 @@ func hide(secret, other map[string]any, differs string) map[string]any {
 type Set map[string]bool
 
 const (
-	// shortest is the length below which hiding a string would garble unrelated text.
+	// shortest is the minimum length of a string to hide. Hiding a shorter string would damage
+	// unrelated text.
 	shortest = 4
 	// shortestPart is the minimum length for hiding a string inside a longer field, as in
 	// "postgres://user:PASSWORD@db".
@@ -153,7 +155,8 @@ func (s Set) AddSecret(object map[string]any) {
 	}
 }
 
-// longestFirst orders the strings so that none is replaced inside a longer one.
+// longestFirst sorts the strings by decreasing length, so that a short string is not replaced
+// inside a longer string.
 func (s Set) longestFirst() []string {
 	return slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
 }

@@ -62,12 +62,12 @@ func Releases() []Release { return slices.Clone(releases) }
 // Choice lists the supported distributions, for hints.
 func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or a derivative, or newer" }
 
-// Of returns the release that a host runs, or false for an unknown distribution. A release that is
-// not in the table is treated as the previous one, and as untested. A release without a version,
-// such as Debian testing, is treated as the newest.
+// Of returns the release that a host runs, or false for an unknown distribution.
 //
-// RHEL derivatives use RHEL's version numbers. Debian and Ubuntu derivatives have their own, so
-// only their family is known.
+// A release that is not in the table is treated as an untested copy of the previous release. A
+// release without a version, such as Debian testing, is treated as the newest release. RHEL
+// derivatives use RHEL's version numbers. Debian and Ubuntu derivatives have their own version
+// numbers, so only their family is known.
 func Of(host *fact.Host) (Release, bool) {
 	id := host.OS
 	if id == "ol" || slices.ContainsFunc(host.OSLike, func(like string) bool { return like == "rhel" || like == "centos" }) {
@@ -103,7 +103,8 @@ func System(host *fact.Host, architecture string) string {
 	return host.OS + "-" + version + "-" + architecture
 }
 
-// sameRelease reports whether version is release or a point release of it, such as "9.4" of "9".
+// sameRelease reports whether a version belongs to a release. For example, "9" and "9.4" both
+// belong to "9".
 func sameRelease(release, version string) bool {
 	return version == release || strings.HasPrefix(version, release+".")
 }

@@ -24,8 +24,8 @@ var releases = []Release{
 	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "10", Support: Untried, Glibc: "2.39"},
 }
 
-// packages maps a Debian package to its names elsewhere, by family or by a release's "ID VERSION".
-// An empty list means that the package is unavailable.
+// packages maps a Debian package to its names in other distributions. The inner key is a family
+// name or a release's "ID VERSION". An empty list means that the package is unavailable.
 var packages = map[string]map[string][]string{
 	"bird2":     {"RHEL": nil}, // only in EPEL, with other paths
 	"conntrack": {"RHEL": {"conntrack-tools"}},
@@ -34,8 +34,8 @@ var packages = map[string]map[string][]string{
 	"iproute2":     {"RHEL": {"iproute"}},
 	"iptables":     {"RHEL": {"iptables-nft"}},
 	"iputils-ping": {"RHEL": {"iputils"}},
-	// Containers also need their SELinux policy and, since RHEL 10, modules such as br_netfilter,
-	// which the cloud images lack.
+	// Containers also need their SELinux policy. Since RHEL 10, they also need kernel modules that
+	// the cloud images lack, such as br_netfilter.
 	"kmod": {"RHEL": {"kmod", "container-selinux", "policycoreutils-python-utils"}, "rhel 10": {"kmod", "container-selinux", "policycoreutils-python-utils", "kernel-modules-extra"}},
 	// semanage lets nginx listen at the API's port.
 	"nginx":               {"RHEL": {"nginx", "policycoreutils-python-utils"}},

@@ -140,7 +140,7 @@ type Files struct {
 	Mode uint32
 	// Owner is the required USER:GROUP; "" skips the check.
 	Owner string
-	// Set means that kinstall sets Mode for this rule.
+	// Set is true if kinstall sets the file mode for this rule.
 	Set bool
 }
 
@@ -167,7 +167,7 @@ func HealthPaths() []string { return []string{"/healthz", "/livez", "/readyz"} }
 
 // Is is a condition on a value. The zero Is accepts any value that is set.
 type Is struct {
-	// Unset also accepts a missing value. Nothing accepts only a missing value.
+	// If Unset is true, the value may be missing. If Nothing is true, the value must be missing.
 	Unset, Nothing bool
 	// Value, if not "", is the required value.
 	Value string

@@ -35,7 +35,7 @@ func (e *Error) Unwrap() error {
 	return err
 }
 
-// Recover calls the function do and returns its panic as an *Error. It catches a panic of another
+// Recover calls a function and returns its panic as an *Error. It catches a panic of another
 // goroutine only if that goroutine belongs to a Group that the function waits for.
 func Recover(do func() error) (err error) {
 	defer func() {
@@ -58,7 +58,7 @@ type Handler func(*Error)
 // Go runs Guard(do) in a new goroutine.
 func (h Handler) Go(do func()) { go h.Guard(do) }
 
-// Guard runs do and passes its panic to the handler.
+// Guard calls a function and passes its panic to the handler.
 func (h Handler) Guard(do func()) {
 	err := Recover(func() error {
 		do()
@@ -100,7 +100,7 @@ func (g *Group) errgroup() *errgroup.Group {
 // SetLimit bounds how many functions run at a time.
 func (g *Group) SetLimit(n int) { g.errgroup().SetLimit(n) }
 
-// Go runs do in a new goroutine as soon as the limit allows.
+// Go calls a function in a new goroutine as soon as the limit allows.
 func (g *Group) Go(do func() error) {
 	g.errgroup().Go(func() error {
 		err := Recover(do)
@@ -124,7 +124,7 @@ func (g *Group) Wait() error {
 	return err
 }
 
-// Each calls do concurrently for every i from 0 to n-1, and waits for all calls.
+// Each calls a function concurrently for every i from 0 to n-1, and waits for all calls.
 func Each(n int, do func(i int)) {
 	var g Group
 	for i := range n {

@@ -150,8 +150,9 @@ func (t *text) width() int {
 	return t.options.Width
 }
 
-// head prints the first line of a change and its notes. The notes go in the reason column if they
-// fit, otherwise against the right margin, otherwise on the following lines.
+// head prints the first line of a change and its notes. The notes start in the reason column if
+// they fit there. Otherwise they are right-aligned or, if they are still too long, printed on the
+// following lines.
 func (t *text) head(head string, sign sign, notes []span) {
 	first := []span{{sign.style, head}}
 	if len(notes) == 0 {

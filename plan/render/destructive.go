@@ -20,8 +20,8 @@ func (doc *Document) destructive() bool {
 	return slices.ContainsFunc(doc.Risks, func(r Risk) bool { return r.Destructive })
 }
 
-// Reminder prints the part of a plan that is repeated above a confirmation prompt: destructive
-// changes, and earlier changes that it undoes. It prints nothing if there are none.
+// Reminder prints the part of a plan that is repeated above a confirmation prompt: the destructive
+// changes, and the earlier changes that the plan undoes. It prints nothing if there are none.
 func Reminder(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc}
 	if doc.destructive() {

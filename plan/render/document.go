@@ -109,7 +109,8 @@ type Change struct {
 	Binary *Binary `json:"binary,omitempty"`
 	// After lists the changes and gates that this change waits for.
 	After []plan.StepID `json:"after,omitempty"`
-	// AfterRules names the ordering rule behind each entry of after. A plain prerequisite has none.
+	// AfterRules names the ordering rule that caused each entry of After. An ordinary prerequisite
+	// has no rule.
 	AfterRules map[plan.StepID]string `json:"after_rules,omitempty"`
 	// Block is the inventory block that configures the resource, in addition to its host block.
 	Block string `json:"block,omitempty"`
@@ -136,7 +137,8 @@ type Gate struct {
 	Position int `json:"position"`
 	// After lists the changes and gates that this gate waits for.
 	After []plan.StepID `json:"after,omitempty"`
-	// AfterRules names the ordering rule behind each entry of after. A plain prerequisite has none.
+	// AfterRules names the ordering rule that caused each entry of After. An ordinary prerequisite
+	// has no rule.
 	AfterRules map[plan.StepID]string `json:"after_rules,omitempty"`
 }
 

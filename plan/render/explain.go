@@ -16,8 +16,8 @@ import (
 type Explanation struct {
 	FormatVersion string      `json:"format_version"` // the same as in the plan document
 	Step          plan.StepID `json:"step"`
-	// Change is the step's change. For a gate, its action is "wait", and gate describes the
-	// condition.
+	// Change is the step's change. For a health check, the action is "wait", and the Gate field
+	// describes the condition.
 	Change Change `json:"change"`
 	Gate   string `json:"gate,omitempty"`
 	// Blocks lists the inventory blocks that the step comes from.

@@ -99,8 +99,9 @@ func (t *text) cut(lines []span) []span {
 	return append(lines[:shownDiff:shownDiff], span{dim, fmt.Sprintf("%s(%d more lines; -verbose shows them)", spaces(bodyIndent), rest)})
 }
 
-// repeated removes the entries that are created identically on an earlier host, if there are at
-// least worthFolding. It returns the remaining entries, the number removed and the earlier host.
+// repeated removes the entries that are created identically on an earlier host. It does so only if
+// their number reaches worthFolding. It returns the remaining entries, the number of removed
+// entries and the earlier host.
 func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	if t.options.Verbose || s.host == plan.Operator || s.host == plan.Cluster {
 		return s.entries, 0, ""

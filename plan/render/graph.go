@@ -25,8 +25,8 @@ type graphLanguage struct {
 	text       func(string) string
 }
 
-// Graph writes a document's changes and gates with their dependencies. If places is not empty, only
-// those hosts are included.
+// Graph writes a document's changes and health checks with their dependencies. If host names are
+// given, only those hosts are included.
 func Graph(w io.Writer, format string, doc Document, places []string) error {
 	// Without newrank, Graphviz can fail on labelled edges between subgraphs.
 	language := graphLanguage{

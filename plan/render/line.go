@@ -65,7 +65,8 @@ func wrap(s string, width int) []string {
 	return strings.Split(wordwrap.WrapString(strings.Join(strings.Fields(s), " "), uint(width)), "\n")
 }
 
-// hanging prints s wrapped, with the prefix first on the first line and rest on the others.
+// hanging prints s wrapped. The first line gets the first prefix, and all other lines get the
+// second prefix.
 func (t *text) hanging(style style, first, rest, s string) {
 	for _, part := range wrap(Clean(s), t.options.Width-columns(rest)) {
 		t.line(span{style, first + part})

@@ -215,7 +215,8 @@ func (m *markdown) entry(b *bytes.Buffer, e entry, d detail) {
 	fenced(b, "text", lines)
 }
 
-// fenced writes already escaped lines as a code block, with a fence that none of them can close.
+// fenced writes already escaped lines as a code block. It chooses a delimiter that no line can
+// close.
 func fenced(b *bytes.Buffer, language string, lines []string) {
 	if len(lines) == 0 {
 		return

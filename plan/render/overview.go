@@ -17,8 +17,9 @@ const shownPlaces = 16
 
 // Risk is a possible harmful effect of the plan.
 type Risk struct {
-	// Kind is data-loss, decryption, host-removal, credential-invalidation, api-outage or disruption
-	// for a destructive change, and otherwise upgrade, quorum, host, restarts, deletes, connection or history.
+	// Kind classifies the risk. A destructive change is data-loss, decryption, host-removal,
+	// credential-invalidation, api-outage or disruption. Any other risk is upgrade, quorum, host,
+	// restarts, deletes, connection or history.
 	Kind string `json:"kind"`
 	// Destructive marks the risks that come first and are repeated above the confirmation prompt.
 	Destructive bool     `json:"destructive,omitempty"`

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// WithPhases returns a Display that also prints a line when the last step of a phase finishes.
-// phases maps each pending step to the title of its phase.
+// WithPhases returns a Display that also prints a line when the last step of a phase finishes. The
+// map gives the phase title of each pending step.
 func WithPhases(d Display, phases map[plan.StepID]string) Display {
 	p := &phased{Display: d, phases: phases, total: map[string]int{}, done: map[string]int{}}
 	for _, title := range phases {
