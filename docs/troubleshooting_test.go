@@ -15,8 +15,8 @@ import (
 	"testing"
 )
 
-// TestTroubleshootingIsComplete checks that troubleshooting.md quotes every message that plan
-// and apply can report: the Problems of package plan, and the errors of package provision
+// TestTroubleshootingIsComplete checks that troubleshooting.md quotes every message that plan and
+// apply can report. These are the Problems of package plan, and the errors of package provision
 // that have their own type or a hint. The page may replace values with examples or "…".
 func TestTroubleshootingIsComplete(t *testing.T) {
 	page, err := os.ReadFile("guides/troubleshooting.md")

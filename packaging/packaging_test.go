@@ -150,7 +150,7 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// list returns the mode and the start of the first line of each file in a compressed archive. It
+// list maps each file in a compressed archive to its mode and the start of its first line. It
 // checks that all files have the commit time and belong to root.
 func list(t *testing.T, archive string) map[string]string {
 	t.Helper()

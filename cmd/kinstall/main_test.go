@@ -275,7 +275,8 @@ func succeed(_ context.Context, d *plan.Delta, notify func(provision.Event)) (*p
 	return report, nil
 }
 
-// failFirst returns a fake apply that fails the first step with cause and skips the others.
+// failFirst returns a fake apply that fails the first step with the given error and skips the
+// remaining steps.
 func failFirst(cause error) func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 	return func(_ context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 		report := &provision.Report{Elapsed: 1200 * time.Millisecond}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// validate and plan check the API servers' policy files first. Errors show the file, the line and
-// the source, unless the file is secret.
+// The validate and plan commands check the API servers' policy files first. Errors show the file,
+// the line and the source, unless the file is secret.
 func TestPolicyFiles(t *testing.T) {
 	const blocks = `
 authentication {
@@ -49,7 +49,8 @@ authorization {
 	}
 }
 
-// A chart is rendered first, and its images are checked like those of manifests.
+// A chart is rendered first. Its images are then checked in the same way as the images in
+// manifests.
 func TestCharts(t *testing.T) {
 	th := newTestHarness(t)
 	write(t, "lab.hcl", labInventory+"addon \"web\" {\n  chart = \"web\"\n}\n")

@@ -59,7 +59,8 @@ func TestRestoreAsksForTheName(t *testing.T) {
 	}
 }
 
-// -undo saves the data that the last restore moved aside as a backup file, and restores that file.
+// The last restore moved the previous data aside. The -undo flag saves that data as a backup file,
+// and restores the file.
 func TestRestoreUndo(t *testing.T) {
 	th := backedUpLab(t)
 	const made, resumeCommand = "wuxia-20260314T092653Z.backup", "resume it with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"

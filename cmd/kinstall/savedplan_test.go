@@ -125,7 +125,8 @@ func withoutScripts(th *testHarness) {
 	write(th.t, "lab.plan", string(content))
 }
 
-// show prints the same output as plan did, and only the owner can read the file.
+// The show command prints the same output as the plan command. Only the owner can read the saved
+// plan.
 func TestSavedPlanMatchesPrintedPlan(t *testing.T) {
 	th := newTestHarness(t)
 	for _, flags := range [][]string{nil, {"-json"}, {"-verbose"}} {

@@ -191,7 +191,7 @@ func sameSchema(t *testing.T, name string, s *jsonschema.Schema) {
 	}
 }
 
-// compiled reads the schemas in docs. With strictly set, they reject unknown attributes.
+// compiled reads the schemas in docs. In strict mode, the schemas reject unknown attributes.
 func compiled(t *testing.T, strictly bool) map[string]*validator.Schema {
 	t.Helper()
 	compiler := validator.NewCompiler()

@@ -25,8 +25,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// chromium starts a browser that exits with the test. If Chromium is missing, the test is skipped,
-// unless KINSTALL_E2E=required (as in CI), which installs it.
+// chromium starts a browser that exits with the test. If Chromium is missing, the test is skipped.
+// With KINSTALL_E2E=required (as in CI), Chromium is installed instead.
 func chromium(t *testing.T) context.Context {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil {
@@ -46,7 +46,7 @@ func chromium(t *testing.T) context.Context {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Not t.TempDir: its cleanup fails if the browser is still writing.
+	// Avoid t.TempDir, because its cleanup fails if the browser is still writing.
 	profile, err := os.MkdirTemp("", "kinstall-page-")
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 )
 
 // page is the data for the page's script. All text is escaped with Clean. Each distinct diff is
-// stored once. Changes refer to places, diffs and other changes by index. JSON names are short in
+// stored once. Changes refer to hosts, diffs and other changes by index. JSON names are short in
 // types that may occur ten thousand times.
 type page struct {
 	Title   string       `json:"title"`
@@ -114,7 +114,7 @@ type pageHunk struct {
 	Lines []string `json:"l"`
 }
 
-// pageLane is a group of a rollout.
+// pageLane is one rolling update, as the timeline shows it.
 type pageLane struct {
 	Title  string     `json:"title"`
 	AtOnce int        `json:"at_once"`
@@ -240,7 +240,7 @@ func stateOf(h *Host) string {
 	return ""
 }
 
-// addChanges adds changes and gates, and the lanes of rollouts.
+// addChanges adds the changes, the health checks and the rolling updates to the page.
 func (m *pageMaker) addChanges() {
 	line := timelineOf(m.doc)
 	m.Moments, m.Changes, m.Diffs, m.Lanes = line.moments, []pageChange{}, []pageDiff{}, []pageLane{}

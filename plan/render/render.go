@@ -37,11 +37,11 @@ type Options struct {
 }
 
 // Text prints a plan. It starts with problems, risks, the order of rolling updates and a table of
-// change counts. Then come the sections with changes: the local machine, each host in inventory
-// order, and the cluster API. The summary comes last.
+// change counts. The sections with changes follow: the local machine, each host in inventory order,
+// and the cluster API. The summary comes last.
 //
-// Unless Verbose is set, a new resource takes one line, new resources repeated on several hosts are
-// only counted, and long diffs are truncated.
+// Unless Verbose is set, the output is shortened. A new resource takes one line, new resources
+// repeated on several hosts are only counted, and long diffs are truncated.
 func Text(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc, first: map[string]string{}}
 	sections := doc.sections()

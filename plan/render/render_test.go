@@ -117,7 +117,8 @@ func newCA(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateKey, 
 	return certificate, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// apiServerCertificate adds a certificate on emei. The observed one lacks a SAN and expires soon.
+// apiServerCertificate adds a certificate on emei. The observed certificate lacks a SAN and expires
+// soon.
 func (s *scene) apiServerCertificate(t *testing.T, notAfter time.Time) {
 	t.Helper()
 	ca, caKey, caPEM := newCA(t)
@@ -220,8 +221,9 @@ func firstInstall(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// driftAndIntent has a file changed in the inventory, one on the host, one on
-// both, one deleted, a mode, a label, a stopped unit and a hand-edited block.
+// driftAndIntent mixes inventory changes with drift. Files were edited in the inventory, on the
+// host, or in both places, and one file was deleted. The plan also has a changed mode, a changed
+// label, a stopped unit and a manually edited block.
 func driftAndIntent(*testing.T) *plan.Delta {
 	s := newScene()
 	file := func(host, path, was, is, want string, mode uint32) {
@@ -276,8 +278,8 @@ func labels(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// states has a node to cordon, one to drain, and two to uncordon: one that the inventory had
-// cordoned, and one left cordoned by an interrupted run.
+// states has a node to cordon, a node to drain, and two nodes to uncordon. The inventory had
+// cordoned one of these two nodes, and an interrupted run left the other node cordoned.
 func states(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -613,7 +615,7 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
-// A comment has a size limit. Diffs are dropped before risks and change counts.
+// A pull request comment has a size limit. Diffs are dropped before risks and change counts.
 func TestMarkdownFitsAComment(t *testing.T) {
 	doc := kept(t, designExample(t))
 	diff := strings.Repeat("a line of a file that is long enough to count\n", 100)

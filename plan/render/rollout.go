@@ -13,8 +13,9 @@ import (
 type Rollout struct {
 	Group string `json:"group"` // "etcd", "kubelet-workers" …
 	Title string `json:"title"` // the group's name for display
-	// Program names a component that several groups share. Only one of these groups is updated
-	// until its first member passes the health checks. It is absent if the group shares none.
+	// Program names a component that several groups share. The first member of one group must pass
+	// its health checks before the other groups are updated. The field is absent if the group
+	// shares no component.
 	Program string   `json:"program,omitempty"`
 	AtOnce  int      `json:"at_once"` // how many members are updated at once after the first one is healthy
 	Checks  []string `json:"checks"`  // the health checks that a member must pass before the next is updated
@@ -77,14 +78,15 @@ func rolloutsOf(d *plan.Delta) []Rollout {
 	return rollouts
 }
 
-// memberWait says which member of a rolling update must finish before another one starts, and why.
+// memberWait names the member of a rolling update that must finish before another member starts,
+// and gives the reason.
 type memberWait struct {
 	member plan.StepID
 	reason string
 }
 
-// memberWaits returns the order within each rolling update. The executor enforces that order
-// without edges, so a change's After does not show it.
+// memberWaits returns the order within each rolling update. The executor enforces this order
+// without dependencies between steps, so Change.After does not show it.
 func (doc *Document) memberWaits() map[plan.StepID]memberWait {
 	waits := map[plan.StepID]memberWait{}
 	for _, r := range doc.Rollouts {

@@ -14,7 +14,7 @@ type Scripts struct {
 type Script struct {
 	// Text is the script without the common header.
 	Text string `json:"text"`
-	// Input is the script's standard input, unless that is the content shown in the change.
+	// Input is the script's standard input. It is absent if the change already shows that content.
 	Input string `json:"input,omitempty"`
 }
 

@@ -7,10 +7,10 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// timeline shows which steps can run in parallel. It assigns each change and gate a moment,
-// starting at 0. It simulates an apply in which a member's update, a gate, and a run of other
-// changes between them each take one moment. The same rollout.Machine as in a real apply orders the
-// members.
+// timeline shows which steps can run in parallel. It simulates an apply, and assigns each change
+// and health check to a time slot (a "moment"), starting at 0. Updating one member of a rolling
+// update takes one slot, and so does a health check. A sequence of other changes also takes one
+// slot. A rollout.Machine orders the members, as in a real apply.
 type timeline struct {
 	moments int
 	at      map[plan.StepID]int

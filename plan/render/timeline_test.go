@@ -11,8 +11,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Changes are written as "HOST/NAME after HOST/NAME …", gates with the kind "gate:"
-// before the name; groups as "GROUP [PROGRAM] AT-ONCE: HOST/NAME[=down] …".
+// The test cases use this notation:
+//   - a change: "HOST/NAME after HOST/NAME …"
+//   - a health check: like a change, with "gate:" before the name
+//   - a rolling update: "GROUP [PROGRAM] AT-ONCE: HOST/NAME[=down] …"
 func TestTimeline(t *testing.T) {
 	for _, c := range []struct {
 		name            string

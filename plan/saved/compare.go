@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Moved is a change that is needed now but is missing from the saved plan, or differs from it.
+// Moved is a change that is needed now, but that the saved plan omits or describes differently.
 type Moved struct {
 	Host    string      `json:"host"`
 	ID      resource.ID `json:"id"`
@@ -31,9 +31,9 @@ func (c Comparison) Stale() bool { return len(c.Inputs)+len(c.Moved) > 0 }
 // Compare reports how the inputs and the hosts changed since the plan was saved. d is the current
 // delta.
 //
-// An input that the plan itself creates (a CA, the lock file) may exist by now, because the plan
-// was partly applied. Such an input does not make the plan stale, but each change that depends on
-// it is still compared. A Deferred change in the saved plan matches any current change.
+// The plan itself creates some inputs, such as a CA or the lock file. They may exist by now, if the
+// plan was partly applied. Such an input does not make the plan stale, but each change that depends
+// on the input is still compared. A Deferred change in the saved plan matches any current change.
 func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparison, error) {
 	var result Comparison
 	if p.Version != version {

@@ -101,8 +101,7 @@ func (p Plan) Encode() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// Is reports whether content is a saved plan of any format version, as opposed to an inventory or
-// another file.
+// Is reports whether the content is a saved plan. It accepts every format version.
 func Is(content []byte) bool {
 	var head struct {
 		Format *int `json:"kinstall_plan"`

@@ -35,8 +35,8 @@ func Nearest(word string, candidates []string) string {
 }
 
 // distance returns the edit distance between two words. The most common typo is two swapped
-// letters. The Levenshtein distance counts that as two edits, which is too many for a four-letter
-// word. distance therefore subtracts one if both words have the same letters.
+// letters. The Levenshtein distance counts a swap as two edits, which is too many for a short word.
+// The result is therefore reduced by one if both words have the same letters.
 func distance(a, b string) int {
 	n := levenshtein.Distance(a, b, nil)
 	if n > 1 && len(a) == len(b) && sorted(a) == sorted(b) {

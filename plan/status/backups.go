@@ -21,8 +21,8 @@ type Backup struct {
 	Size int64     `json:"size"` // in bytes
 }
 
-// The newest backup is too old if its age exceeds both oldBackup and seldomBackup times the backup
-// interval.
+// The newest backup is too old if its age exceeds two limits: oldBackup, and the backup interval
+// multiplied by seldomBackup.
 const (
 	oldBackup    = 2 * day
 	seldomBackup = 3

@@ -63,7 +63,8 @@ type Finding struct {
 type Host struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// Error is why the host is unreachable. If it is set, the only observed field is node.
+	// Error is the reason why the host is unreachable. If it is set, Node is the only field with
+	// observed data.
 	Error string `json:"error,omitempty"`
 	New   bool   `json:"new,omitempty"` // nothing is installed on the host yet
 	// ClockAhead is how many seconds the host's clock is ahead of the local clock.
@@ -184,8 +185,8 @@ func hintOf(err error) string {
 	return ""
 }
 
-// because returns "text: cause", or only text if cause is empty. It first removes the given
-// prefixes from cause.
+// because returns "TEXT: CAUSE", or only the text if the cause is empty. It first removes the given
+// prefixes from the cause.
 func because(text, cause string, prefixes ...string) string {
 	for _, prefix := range prefixes {
 		cause = strings.TrimPrefix(cause, prefix)
