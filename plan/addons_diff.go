@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// addonJudge holds the state that the diff of all add-ons shares.
+// addonJudge holds the state that is shared while all add-ons are compared with the cluster.
 type addonJudge struct {
 	*Delta
 	blocked  map[string]HealthFinding
@@ -21,8 +21,8 @@ type addonJudge struct {
 	removed []Item
 	// unrendered names an add-on whose chart could not be rendered, or is "".
 	unrendered string
-	// uncertain maps an API group to an add-on whose chart may have more objects of that group than
-	// its preview shows.
+	// uncertain maps an API group to an add-on. The add-on's chart may have more objects of that
+	// group than the chart's preview shows.
 	uncertain map[string]string
 }
 
@@ -96,8 +96,9 @@ func crdGroup(o resource.Object) string {
 	return ""
 }
 
-// expand returns the steps for a release's objects. crds come from the chart's crds folders, and
-// kinstall applies them before the release. earlier are the items before the release.
+// expand returns the steps for a release's objects. The result crds holds the objects of the
+// chart's crds folders, which kinstall applies before the release. The parameter earlier lists the
+// items that precede the release.
 func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.ObjectIdentity]string) (crds, objects []Item) {
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
@@ -108,7 +109,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		j.unrendered = release.Name
 	case deferred || found.Preview || found.Failed != "":
 		for _, group := range found.Groups {
-			if strings.Contains(group, ".") { // a preview knows the built-in APIs
+			if strings.Contains(group, ".") { // a preview already includes the built-in API groups
 				j.uncertain[group] = release.Name
 			}
 		}
@@ -233,8 +234,8 @@ func (j *addonJudge) afterOf(addon string) []string {
 	return names[1:]
 }
 
-// extendGate makes an add-on's health check wait for the objects of its release, and check their
-// pods.
+// extendGate makes an add-on's health check wait for the objects of the add-on's release. The
+// health check then also covers the pods of those objects.
 func (j *addonJudge) extendGate(addon string, items []Item) {
 	id := component.AddonGate(addon, nil).ID()
 	at := slices.IndexFunc(j.Items, func(item Item) bool { return item.Step.Host == Cluster && item.Step.Resource.ID() == id })

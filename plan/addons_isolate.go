@@ -45,7 +45,7 @@ func (j *addonJudge) findBroken() {
 	}
 }
 
-// kubectl returns a command for one object.
+// kubectl returns the kubectl command line that runs a verb on one object.
 func kubectl(verb string, o resource.Object) string {
 	command := "kubectl " + verb + " " + strings.ToLower(o.Kind) + " " + o.Name
 	if o.Namespace != "" {
@@ -88,9 +88,9 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 	}
 }
 
-// mayChangeRefusal reports whether a change may make the API server accept an object. That is the
-// case for a change to the object's CRD, and for a release upgrade whose hooks may delete the
-// object first.
+// mayChangeRefusal reports whether a change may make the API server accept an object. Two changes
+// may do so: a change to the object's CRD, and a release upgrade whose hooks may delete the object
+// first.
 func mayChangeRefusal(change Item, o resource.Object) bool {
 	switch r := change.Step.Resource.(type) {
 	case resource.Object:

@@ -11,9 +11,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// removedFrom returns the deletion of an object that is removed from a release. Helm normally
-// deletes the object, between its hooks. This step shows the deletion in the plan, and deletes the
-// object if Helm did not.
+// removedFrom returns the step that deletes an object which a release no longer contains. Helm
+// normally deletes the object between the release's hooks. The step shows the deletion in the plan,
+// and deletes the object if Helm did not.
 func removedFrom(release Item, name string) Item {
 	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true}.Remembered()}
 	change, _ := orphan.Diff(fact.Set{}) // never fails
@@ -140,7 +140,7 @@ func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
 	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s was removed from the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
 }
 
-// uninstall fills in the deletion of a release, and reports whether the deletion belongs in the
+// uninstall completes the item that deletes a release. It reports whether the item belongs in the
 // delta.
 func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 	id := item.Step.Resource.ID()

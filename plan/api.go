@@ -39,8 +39,9 @@ type Observation = model.Observation
 // Observed is the observed state of all hosts and of the cluster's API.
 type Observed = model.Observed
 
-// Item is a step with its change. The fields of both may be set. Their slices and pointers are
-// shared with the plan, and must be replaced instead of modified.
+// Item is a step with its change. Callers may set the fields of the step and of the change. The
+// slices and pointers in those fields are shared with the plan, so callers must replace them
+// instead of modifying them.
 type Item = model.Item
 
 // Problem is a finding that must be fixed before the plan can be applied.
@@ -69,8 +70,8 @@ type SSHSetting = model.SSHSetting
 // members of a group change one after another. Package rollout makes the decisions.
 type Rollout = model.Rollout
 
-// Drain holds a balancer's normal configuration and the one without the member that is being
-// updated.
+// Drain holds two configurations of a load balancer: the normal configuration, and a configuration
+// without the member that is being updated.
 type Drain = model.Drain
 
 // EtcdClient is the common name in kinstall's own etcd client certificate.
@@ -82,7 +83,8 @@ const APIServerCertificate = layout.APIServerCertificate
 // ManifestDirectory is where the kubelet finds its static pods.
 const ManifestDirectory = layout.ManifestDirectory
 
-// Prerequisite is the reason for an edge that no rule added: a component declared it.
+// Prerequisite is the reason for a dependency that a component declared and that no ordering rule
+// added.
 const Prerequisite = order.Prerequisite
 
 // BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
@@ -142,14 +144,15 @@ const (
 	DockerUnit = layout.DockerUnit
 )
 
-// Rendered is the name of an add-on's chart among OperatorFiles. It is not a path, because two
-// add-ons may have the same chart. Compile uses only the first line of its content, to record
-// in the history whether the chart has changed.
+// Rendered returns the name under which OperatorFiles lists an add-on's chart. The name is not a
+// path, because two add-ons may have the same chart. Compile uses only the first line of the
+// entry's content, to record in the history whether the chart has changed.
 func Rendered(a *inventory.Addon) string {
 	return component.Rendered(a)
 }
 
-// ManifestsOf returns an add-on's manifests, and Rendered if it has a chart.
+// ManifestsOf returns the names of an add-on's manifests. If the add-on has a chart, the list
+// includes Rendered(a).
 func ManifestsOf(a *inventory.Addon) []string {
 	return component.ManifestsOf(a)
 }
@@ -164,17 +167,19 @@ func AddonOf(r resource.Resource) string {
 	return component.AddonOf(r)
 }
 
-// PulledImages returns the images of add-ons that nodes have to pull from a registry. contents
-// holds the manifests and the rendered charts, by their names in ManifestsOf.
+// PulledImages returns the images of add-ons that nodes have to pull from a registry. The map
+// contents holds the manifests and the rendered charts. Its keys are the names that ManifestsOf
+// returns.
 func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string {
 	return component.PulledImages(inv, contents)
 }
 
 // ProposeLock returns the desired lock file for an inventory. It keeps the existing entries that
-// the inventory still needs and adds the missing ones. digests maps a release's location to its hex
-// SHA-256 from a checksum file. A digest that the inventory pins overrides both.
+// the inventory still needs and adds the missing entries. The map digests holds hex SHA-256 digests
+// from checksum files, by release location. A digest that the inventory pins overrides both the
+// lock file and the map.
 //
-// If subnets can't be allocated, the existing ones are kept, and Compile reports the error.
+// If subnets can't be allocated, the existing subnets are kept, and Compile reports the error.
 func ProposeLock(inv *inventory.Inventory, lock inventory.Lock, digests map[string]string) inventory.Lock {
 	return component.ProposeLock(inv, lock, digests)
 }
@@ -209,8 +214,8 @@ func Reached(inv *inventory.Inventory) string {
 	return model.Reached(inv)
 }
 
-// LearntRouteMetric returns the metric of the routes that a network's daemon installs to the other
-// hosts' subnets. ok is false if the network has no such daemon.
+// LearntRouteMetric returns the metric of the routes to other hosts' subnets that a network's
+// daemon installs. ok is false if the network has no such daemon.
 func LearntRouteMetric(inv *inventory.Inventory) (metric int, ok bool) {
 	return model.LearntRouteMetric(inv)
 }
@@ -221,8 +226,8 @@ func NewAuthority(inv *inventory.Inventory, name string) resource.Authority {
 }
 
 // OperatorFiles returns the absolute paths of the local files that a plan needs, without
-// duplicates. Some hold secrets. Each add-on with a chart also has the entry Rendered, which is not
-// a file.
+// duplicates. Some of the files contain secrets. For each add-on with a chart, the list also has
+// the name that Rendered returns, which is not a file.
 func OperatorFiles(inv *inventory.Inventory) []string {
 	return component.OperatorFiles(inv)
 }

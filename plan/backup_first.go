@@ -46,9 +46,9 @@ func (d *Delta) backupFirst() {
 	d.reorder(func(g *order.Graph) { g.AddSnapshot(Item{Step: snapshot, Change: &created}) })
 }
 
-// riskyChange names the change that needs a snapshot: label is for the file name, and text is for
-// messages. Both are "" if the delta has no such change. All applies of one change get the same
-// label.
+// riskyChange describes the change that needs a snapshot. The result label goes into the file name,
+// and the result text goes into messages. Both are "" if the delta has no such change. All applies
+// of one change get the same label.
 func (d *Delta) riskyChange() (label, text string) {
 	var upgrades, encrypts, members bool
 	var rotated string

@@ -339,7 +339,8 @@ func BenchmarkScripts(b *testing.B) {
 	})
 }
 
-// scripts builds the probe script of every nth host, starting at index from.
+// scripts builds the probe scripts of some hosts. The parameter from is the index of the first
+// host, and nth is the distance between the indices.
 func scripts(b testing.TB, p *Plan, from, nth int) (size int) {
 	for i := from; i < len(p.Inventory.Hosts); i += nth {
 		h := &p.Inventory.Hosts[i]

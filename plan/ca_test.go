@@ -53,7 +53,7 @@ func TestCAKeepsKeyWhenAlgorithmChanges(t *testing.T) {
 	}
 }
 
-// below is a pki directory whose CAs are intermediates.
+// The type below simulates a pki directory whose CAs are intermediate CAs.
 type below struct{ endingAuthorities }
 
 func (below) Chain(name string) []byte { return []byte("the chain of " + name) }

@@ -9,9 +9,10 @@ import (
 
 // Compile returns the desired state of every host as a plan.
 //
-// lock must hold a digest for each of Releases(inv) that the inventory does not pin. ProposeLock
-// returns such a lock. before is the current content of the lock file, or nil if there is no file;
-// the plan shows the difference. files holds the content of each of OperatorFiles(inv).
+// The parameter lock must have a digest for each of Releases(inv) that the inventory does not pin.
+// ProposeLock returns such a lock. The parameter before is the current content of the lock file, or
+// nil if there is no file. The plan shows how the lock file changes. The parameter files holds the
+// content of each of OperatorFiles(inv).
 //
 // All errors are reported together as diagnostics, and the plan is then nil. The order of host
 // blocks affects only the order of steps, never the content of a file.

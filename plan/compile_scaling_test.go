@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Compile allocates about the same number of bytes per host for 800 hosts as for 200. Quadratic
+// The memory that Compile allocates per host stays about the same as the cluster grows. Quadratic
 // work would fail this test.
 func TestCompileGrowsLinearly(t *testing.T) {
 	for _, network := range largeNetworks {

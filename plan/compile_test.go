@@ -366,8 +366,8 @@ func TestCompileOrder(t *testing.T) {
 	}
 }
 
-// A unit or pod waits for all its inputs. Each input equals the resource of the same ID in the
-// plan.
+// A unit or pod waits for all its inputs. Each input is also in the plan, with the same ID and
+// content.
 func TestInputsArePartOfThePlan(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)

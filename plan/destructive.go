@@ -161,8 +161,9 @@ func (d *Delta) deletedObjects() []DestructiveChange {
 		destructiveFor(secrets, ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
 }
 
-// holdsData reports whether deleting an object can lose something that its manifest does not
-// recreate. Any custom resource can: its controller may delete a database along with it.
+// holdsData reports whether deleting an object can lose data that the object's manifest does not
+// recreate. This is true for every custom resource, because its controller may also delete a
+// database.
 func holdsData(group, kind, name string) bool {
 	switch kind {
 	case "Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim", "StatefulSet", "VolumeSnapshot", "VolumeSnapshotContent":
@@ -230,7 +231,7 @@ func (d *Delta) shortenedRetention() []DestructiveChange {
 }
 
 // decryptedResources reports resources that will be stored unencrypted. It compares the API
-// servers' keys with the inventory instead of the planned steps, because a problem such as a
+// servers' keys with the inventory. It does not use the planned steps, because a problem such as a
 // missing key file suppresses those steps.
 func (d *Delta) decryptedResources() []DestructiveChange {
 	if d.Plan.Dismantles() {

@@ -93,7 +93,8 @@ func limitsAnonymousOnly(sha256 string) bool {
 // API server's flags.
 var issuerSetting = regexp.MustCompile(`(?:\burl"?: +|--oidc-issuer-url=)["']?(https://[^\s"',}]+)`)
 
-// removedIssuers returns the identity providers that API servers accept now and not afterwards.
+// removedIssuers returns the identity providers that API servers accept now but will not accept
+// after the apply.
 func (d *Delta) removedIssuers() []string {
 	var before, after []string
 	for _, item := range d.Items {

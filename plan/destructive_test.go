@@ -36,7 +36,8 @@ func TestDestructiveChanges(t *testing.T) {
 			inv.AtRest = &inventory.AtRest{Provider: inventory.ProviderSecretbox, Resources: resources, Key: key}
 		}
 	}
-	// change applies an edit to a running cluster. The adjust functions modify the observed state.
+	// The helper change applies an edit to a running cluster. The functions in its last parameter
+	// modify the observed state.
 	change := func(base, next edit, adjust ...func(Observed)) func() *Delta {
 		return func() *Delta {
 			old, p := labWith(t, keys, base), labWith(t, keys, base, next)

@@ -38,7 +38,7 @@ type Delta struct {
 	Upgrade *Upgrade
 	// Leaving lists the hosts that are being removed.
 	Leaving []Departure
-	// Turns are the steps of the rolling updates.
+	// Turns are the steps of the rolling updates, one for each member.
 	Turns []Turn
 
 	restores    []resource.EtcdRestore   // one for each etcd member; nil without a restore
@@ -46,7 +46,7 @@ type Delta struct {
 	keys        []keyring.Change         // changes of the encryption keys
 	objects     map[StepID]fact.Object   // see ObservedObject
 	regenerated []StepID                 // Secrets whose generated values an upgrade replaces
-	edges       map[StepID][]order.Edges // the edges that ordering rules added, by the waiting step
+	edges       map[StepID][]order.Edges // the edges that ordering rules added, keyed by the step that waits
 	keyRecord   keyset.Record            // the control-plane nodes' current record of the cluster's keys
 }
 
@@ -108,7 +108,8 @@ func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
 }
 
 // findOrphans returns the deletions of recorded resources that the plan no longer has. Resources
-// that carry pod traffic are returned separately. expanded are the objects of Helm releases.
+// that carry pod traffic are returned separately. The parameter expanded lists the objects of Helm
+// releases.
 func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (network, other []Item) {
 	p, observed := d.Plan, d.Observed
 	wanted := map[resource.ID]bool{} // reused for each host
@@ -209,7 +210,7 @@ func (d *Delta) diffStep(planned Step, found fact.Set) (Item, error) {
 		change.Record = d.Plan.remember(host.Name, d.Observed)
 	}
 	if known, ok := facts.Host.State.Record(string(step.Resource.ID())); ok && known.Equal(change.Record) {
-		change.Record = known // share the observed record
+		change.Record = known // reuse the observed record instead of keeping a copy
 	}
 	return Item{Step: &step, Change: &change}, nil
 }

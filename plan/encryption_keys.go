@@ -23,8 +23,9 @@ func encryptionQueries(h inventory.Host) []fact.Query {
 	return resource.EncryptionConfig{Path: layout.EncryptionFile}.Queries()
 }
 
-// StoredQueries returns the queries for the keys that the objects in etcd are encrypted with. Every
-// plan needs the answer: after etcd's data was replaced, the API servers may be unable to read it.
+// StoredQueries returns the queries that find out which keys encrypt the objects in etcd. Every
+// plan needs the answer, because the API servers may be unable to read etcd's data after the data
+// was replaced.
 func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	holders, _ := p.keyholders(observed)
 	unknown := func(string) (fact.Stored, bool) { return fact.Stored{}, false }
@@ -81,7 +82,7 @@ func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 	if len(problems) == 0 {
 		problems = p.lostKeys(holders, changes)
 	}
-	if len(problems) == 0 { // otherwise the key files are at fault, not the data
+	if len(problems) == 0 { // a problem with a key file is the cause, so report only that problem
 		problems = unreadable
 	}
 	if len(changes) > 0 {
@@ -93,8 +94,9 @@ func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 	return changes, nil
 }
 
-// lostKeys reports keys that API servers use but that are missing from the pki directory, or differ
-// there. A different key with the same name would make the encrypted data unreadable.
+// lostKeys reports keys that API servers use but that are missing from the pki directory, or have
+// different content in that directory. A different key with the same name would make the encrypted
+// data unreadable.
 func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Problem {
 	var problems []Problem
 	var all []resource.StorageKey

@@ -11,15 +11,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The data in etcd, or in a backup, may need encryption keys that the inventory no longer
-// names. If pki.dir has them, the API servers get them until the objects are re-encrypted.
-// Otherwise the plan is refused.
+// The data in etcd, or in a backup, may need encryption keys that the inventory no longer names. If
+// pki.dir has those keys, the API servers use them until the objects are re-encrypted. Otherwise
+// the plan is refused.
 
 // encryptableResources are the resources that the encryption block can name.
 var encryptableResources = []string{inventory.ResourceConfigMaps, inventory.ResourceSecrets}
 
-// storedKeys returns, by resource, the keys that etcd's data needs. For a restore, that is
-// the data of the backup.
+// storedKeys returns, by resource, the keys that etcd's data needs. For a restore, it returns the
+// keys that the backup needs.
 func (p *Plan) storedKeys(holders []keyring.Holder, observed Observed) (resource.Keyring, []Problem) {
 	if len(holders) == 0 { // no API server's keys are known
 		return nil, nil

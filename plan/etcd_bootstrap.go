@@ -15,8 +15,8 @@ import (
 
 var bootstrapID = resource.NewID(resource.KindFile, layout.BootstrapFile)
 
-// adjustForMembership adapts a step, and the facts that it is compared with, to the planned changes
-// of etcd's members. Only the bootstrap file and the etcd unit are affected.
+// adjustForMembership adapts a step and its host's facts to the planned changes of etcd's members.
+// Only the bootstrap file and the etcd unit are affected.
 func (d *Delta) adjustForMembership(step Step, facts fact.Set) (Step, fact.Set) {
 	switch step.Resource.ID() {
 	case bootstrapID:

@@ -27,8 +27,8 @@ func withMembers(t *testing.T, a testCA, names ...string) *Plan {
 	return compileWith(t, inv, a)
 }
 
-// becomes returns the observed state of a healthy cluster that was installed with the plan old. The
-// result is meant to be diffed against the plan next.
+// becomes returns the observed state of a healthy cluster that was installed with the first plan
+// (old). The caller compares this state with the second plan (next).
 func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 	t.Helper()
 	observed := installed(t, old, a)

@@ -42,7 +42,8 @@ func etcdDataQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	return queries
 }
 
-// lacksLog reports whether etcd on a host would treat its next start as the first one.
+// lacksLog reports whether etcd on a host has no write-ahead log. etcd would then treat its next
+// start as its first start.
 func lacksLog(inv *inventory.Inventory, facts fact.Set) bool {
 	lines, _ := facts.Condition(etcdDataQuery)
 	return LacksData(inv, facts) || slices.Contains(lines, "no-wal")
@@ -142,8 +143,8 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	}
 	inv, host := d.Plan.Inventory, item.Step.Host
 	facts := d.Observed.Facts(host)
-	// A restore abandons the snapshot history on purpose. A host that rejoins etcd may have missed
-	// such a restore.
+	// A restore abandons the snapshot history on purpose. A host that rejoins etcd may have been
+	// absent during such a restore.
 	abandons := d.Plan.restores != nil
 	for _, h := range histories(inv, d.Observed) {
 		if why, _ := h.divergence(d.Observed.Cluster); h.host == host && (abandons || why != "" && d.addsEtcdHost(host)) {

@@ -27,7 +27,8 @@ const (
 )
 
 // historyScript prints "snapshot NAME" for the snapshot with the highest revision in the current
-// history, and "counter CLUSTER MEMBER COUNT". backup.sh writes the two in the opposite order.
+// history. Then it prints "counter CLUSTER MEMBER COUNT". backup.sh writes in the opposite order:
+// first the counter, then the snapshot.
 const historyScript = `cd -- "$1" || exit
 printf '%s\n' etcd-[0-9]*Z-r[0-9]*.db | grep -v -F '*' |
 	if [ -s .earlier-history ]; then grep -v -x -F -f .earlier-history; else cat; fi |
@@ -43,7 +44,8 @@ type hostHistory struct {
 	host     string
 	snapshot string // file name
 	revision int64
-	// From the file .history. count is 0 if there is none, as with earlier versions of kinstall.
+	// These fields come from the file .history. count is 0 if the file is missing, as with earlier
+	// versions of kinstall.
 	cluster, member uint64
 	count           int64
 }
@@ -83,8 +85,9 @@ func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
 	return nil
 }
 
-// divergence explains why etcd's database is not a continuation of the host's snapshots, or returns
-// "" if it is. checked is false if the cluster's facts are not enough to decide.
+// divergence explains why etcd's database is not a continuation of the host's snapshots. It returns
+// "" if the database is a continuation. The result checked is false if the cluster's facts are not
+// enough to decide.
 func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	found, err := cluster.EtcdMembers()
 	switch {
@@ -107,9 +110,9 @@ func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	return "", true
 }
 
-// CheckEtcdHistory reports an etcd database that lacks data which the hosts' snapshots have.
-// cluster holds etcd's answers, which must be newer than the hosts' facts. checked is false if an
-// answer is missing.
+// CheckEtcdHistory reports an etcd database that lacks data which the hosts' snapshots have. The
+// parameter cluster holds etcd's answers, which must be newer than the hosts' facts. The result
+// checked is false if an answer is missing.
 func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked bool) {
 	if d.Plan.restores != nil {
 		return nil, true

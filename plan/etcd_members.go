@@ -116,7 +116,7 @@ func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) 
 
 // earlierCluster reports hosts whose etcd answered but belongs to a different cluster than the
 // largest group of members. This happens if a machine had leftover etcd data when the installation
-// began. A restored cluster always counts as the current one, however many machines come back with
+// began. A restored cluster always counts as the current cluster, even if most machines return with
 // data from before the restore.
 func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Problem {
 	answering := found.ClusterID
@@ -203,8 +203,9 @@ func peerURL(h inventory.Host) string {
 	return "https://" + component.HostPort(h.Address, EtcdPeerPort)
 }
 
-// guessMembers checks the hosts' facts when etcd does not answer. It must let an interrupted
-// installation resume, in which some members already have data and wait for others that have none.
+// guessMembers checks the hosts' facts when etcd does not answer. It must allow an interrupted
+// installation to resume. In such an installation, some members already have data and wait for
+// members without data.
 func guessMembers(p *Plan, observed Observed) []Problem {
 	inv := p.Inventory
 	lived := false // etcd has run before: a host has recorded cluster-wide resources
@@ -290,8 +291,8 @@ func checkNewEtcdCluster(p *Plan, observed Observed, begun map[string]bool) []Pr
 		Hint: fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", model.Enumerate(silent))}}
 }
 
-// initialClusterOf returns the members ("NAME=URL") that a host's etcd was bootstrapped with, if they
-// differ from wanted. It returns "" if they match or are unknown.
+// initialClusterOf returns the members ("NAME=URL") that a host's etcd was bootstrapped with. It
+// returns "" if those members are unknown or match the parameter wanted.
 func initialClusterOf(facts fact.Set, wanted map[string]bool) string {
 	members := model.FlagIn(facts, layout.BootstrapFile, "ETCD_INITIAL_CLUSTER")
 	if members == "" {

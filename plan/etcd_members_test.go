@@ -28,12 +28,16 @@ type etcdStory struct {
 	//   - ?NAME: a member that was added at NAME's address and has not started
 	//   - *NAME: a learner
 	list string
-	// ill lists the members that don't respond. stray lists the hosts with the data of an unlisted
-	// member. foreign lists the hosts with the data of another cluster. runs lists the hosts on
-	// which etcd.service is running.
+	// These fields list hosts:
+	//   - ill: members that don't respond
+	//   - stray: hosts with the data of an unlisted member
+	//   - foreign: hosts with the data of another cluster
+	//   - runs: hosts on which etcd.service is running
 	ill, stray, foreign, runs string
-	// data lists the hosts with a member's data. state lists the hosts whose state file records the
-	// etcd unit. lived lists the hosts whose state file records API objects.
+	// These fields list hosts:
+	//   - data: hosts with a member's data
+	//   - state: hosts whose state file records the etcd unit
+	//   - lived: hosts whose state file records API objects
 	data, state, lived string
 	// begun lists the members in the bootstrap files of the hosts with data. "" means that the
 	// files match the plan.
@@ -160,8 +164,8 @@ func tellSteps(changes []membership.Change) (told []string) {
 	return told
 }
 
-// The member list changes in an order that always keeps a quorum, or not at all. An interrupted
-// change can resume from any point.
+// Changes to the member list are ordered so that etcd always keeps a quorum. If no such order
+// exists, the list does not change. An interrupted change can resume from any point.
 func TestEtcdMembershipPlan(t *testing.T) {
 	const three = "shaolin wudang emei"
 	for _, s := range []etcdStory{

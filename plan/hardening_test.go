@@ -148,8 +148,8 @@ func loadText(t *testing.T, text string) *inventory.Inventory {
 	return inv
 }
 
-// The rendered files pass every check of their hardening level. The checks of the level "cis" pass
-// only at that level.
+// The rendered files pass every check of their hardening level. The checks of the level "cis" fail
+// for files of other levels.
 func TestHardeningIsRendered(t *testing.T) {
 	for _, version := range versions() {
 		for _, level := range []string{inventory.HardeningCIS, inventory.HardeningBaseline} {

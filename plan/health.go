@@ -39,7 +39,7 @@ func healthQueries(inv *inventory.Inventory) []fact.Query {
 type healthJudge struct {
 	*Delta
 	found fact.Health
-	items map[StepID]*Item // see item
+	items map[StepID]*Item // built on first use by the method item
 }
 
 // checkHealth must run after the steps were compared, because repairs modify unchanged steps.
@@ -71,8 +71,8 @@ func (j *healthJudge) report(host, summary, hint string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: hint})
 }
 
-// reportRepair reports a defect that a step repairs. action is the rest of a sentence that begins
-// with "kinstall apply".
+// reportRepair reports a defect that a step repairs. The parameter action completes a sentence that
+// begins with "kinstall apply".
 func (j *healthJudge) reportRepair(host, summary string, step *Item, action string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID()})
 }
@@ -90,9 +90,9 @@ func (j *healthJudge) item(id StepID) *Item {
 	return j.items[id]
 }
 
-// mayRestart reports whether a repair may restart a component. During a rotation it may not: a
-// rotation advances only when a plan has no other changes, so a restart that does not help would
-// block it forever.
+// mayRestart reports whether a repair may restart a component. Restarts are not allowed during a
+// rotation, which advances only when a plan has no other changes. A restart that does not fix the
+// defect would block the rotation forever.
 func (j *healthJudge) mayRestart() bool { return j.Plan.rotates == "" }
 
 func (j *healthJudge) webhooks() {

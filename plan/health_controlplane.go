@@ -19,8 +19,9 @@ import (
 // leaders. A new process waits 15 seconds before it takes over an old Lease.
 const leaderElection = 45 * time.Second
 
-// defaultRBAC repairs default roles and bindings by restarting one API server. An API
-// server reconciles them when it starts, and only it knows the rules of its version.
+// defaultRBAC repairs default roles and bindings by restarting one API server. An API server
+// reconciles these objects when it starts. Only the API server knows the default rules of its
+// version.
 func (j *healthJudge) defaultRBAC() {
 	var defects []string
 	for _, d := range j.found.RBAC {
@@ -111,7 +112,8 @@ func (j *healthJudge) staticPods(name string) []*Item {
 	return items
 }
 
-// restartPod makes an unchanged static pod restart, and reports whether it could.
+// restartPod plans a restart of an unchanged static pod. It reports whether the restart was
+// planned.
 func (j *healthJudge) restartPod(item *Item, name, reason string) bool {
 	pod, err := j.Observed.Facts(item.Step.Host).Pod(name)
 	if err != nil || !pod.Running || item.Change.Action != resource.NoOp || !j.mayRestart() {
@@ -122,8 +124,8 @@ func (j *healthJudge) restartPod(item *Item, name, reason string) bool {
 	return true
 }
 
-// uptime returns the time since the last start of an instance of the component, of an
-// API server, or of an etcd member. It also reports whether the component runs anywhere.
+// uptime returns the shortest uptime among the component's instances, the API servers and the etcd
+// members. It also reports whether the component runs on any host.
 func (j *healthJudge) uptime(component string) (uptime time.Duration, runs bool) {
 	uptime = math.MaxInt64
 	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {
@@ -139,7 +141,8 @@ func (j *healthJudge) uptime(component string) (uptime time.Duration, runs bool)
 	return uptime, runs
 }
 
-// unitUptime returns the time since a unit started, or the longest duration if it does not run.
+// unitUptime returns the time since a unit started, or the maximum duration if the unit is not
+// running.
 func (j *healthJudge) unitUptime(host, name string) time.Duration {
 	if unit, err := j.Observed.Facts(host).Unit(name); err == nil && unit.Running() {
 		return unit.Age

@@ -47,8 +47,8 @@ func otherServiceRange(inv *inventory.Inventory, found fact.DNSService) bool {
 	return found.APIAddress != "" && found.APIAddress != api.String()
 }
 
-// diffDNSService replaces the ordinary comparison if Service kube-dns has the wrong
-// address, which no update can change. It returns nil for every other step.
+// diffDNSService replaces the ordinary comparison if Service kube-dns has the wrong address,
+// because an update can't change a Service's address. It returns nil for every other step.
 func (d *Delta) diffDNSService(step Step) *resource.Change {
 	object, ok := step.Resource.(resource.Object)
 	if !ok || object.Addon || object.ID() != dnsServiceID {

@@ -13,16 +13,16 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Names of the host queries of this file.
+// Names of the node health queries.
 const (
 	layersQuery       = "image-layers"
 	podViewToolsQuery = "pod-view-tools"
 )
 
-// missingLayersScript prints "COUNT DIRECTORY" if containerd lists more snapshots than
-// it has directories, and "unknown" if containerd does not answer. Each snapshot has one
-// directory. The script counts three times, because a container may start or stop
-// between the two counts.
+// missingLayersScript prints "COUNT DIRECTORY" if containerd lists more snapshots than it has
+// directories. Each snapshot should have one directory. The script prints "unknown" if containerd
+// does not answer. It repeats the comparison up to three times, because a container may start or
+// stop while the script counts.
 const missingLayersScript = `installed && [ -S /run/containerd/containerd.sock ] || exit
 plugin=$(timeout 10 ctr plugins ls -d id==overlayfs) || { echo unknown; exit; }
 case $plugin in *Error:*) exit ;; esac
@@ -39,7 +39,8 @@ done
 echo "$missing $root/snapshots"
 `
 
-// missingToolsScript prints the commands that the probe's pod_view needs and the host lacks.
+// missingToolsScript prints the commands that are missing on the host and that the probe function
+// pod_view needs.
 const missingToolsScript = `installed || exit
 for tool in bash nsenter; do has "$tool" || echo "$tool"; done
 `

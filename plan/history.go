@@ -87,8 +87,8 @@ func (d *Delta) storedHistory() storedHistory {
 // History is the hosts' record of earlier applies.
 type History struct {
 	Last *history.Apply // nil if none is recorded
-	// Undone are the changes of earlier applies that this delta would undo. If there are any,
-	// the inventory is either outdated or a deliberate revert.
+	// Undone are the changes of earlier applies that this delta would undo. If there are any, the
+	// inventory is outdated, or the user reverted it on purpose.
 	Undone []history.Undo
 	Err    error // why the history is unknown
 }

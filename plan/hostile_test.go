@@ -396,8 +396,7 @@ func checkRefusal(t *testing.T, what string, diags hcl.Diagnostics) {
 
 func compareValues(t *testing.T, what, value, harmless string, got, base map[string]string) {
 	t.Helper()
-	// A strings.Replacer would take seconds to prepare for a value that repeats one letter 65,536
-	// times.
+	// strings.Replacer is not used, because it takes seconds to prepare for the longest test value.
 	back := func(s string) string { return strings.ReplaceAll(s, value, harmless) }
 	for place, v := range got {
 		want, ok := base[back(place)]

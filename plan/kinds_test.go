@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// Every kind of network, runtime and load balancer that an inventory can name has exactly one table
-// row.
+// The tables of networks, runtimes and load balancers have exactly one row for each kind that an
+// inventory can name.
 func TestEveryInventoryKindHasATableRow(t *testing.T) {
 	var networks, runtimes, balancers []string
 	for _, n := range model.NetworkKinds() {

@@ -39,8 +39,9 @@ func (d *Delta) withOldPorts(r *Rollout) *Rollout {
 	return &own
 }
 
-// replaceBalancers records, in a new load balancer's unit, which old balancer it replaces on its
-// host. The old balancer keeps listening until the new one takes over the port.
+// replaceBalancers finds the old load balancer that a new load balancer replaces on a host, and
+// records it in the new unit. The old load balancer keeps listening until the new one takes over
+// the port.
 func (d *Delta) replaceBalancers(gone []Item) {
 	next, balanced := component.BalancerOf(d.Plan.Inventory)
 	if !balanced {

@@ -68,8 +68,8 @@ func TestSwitchToNodeLocalBalancersOrder(t *testing.T) {
 	}
 }
 
-// A new load balancer on the same host and port replaces the old one, which listens until then. In
-// other cases nothing is replaced.
+// A new load balancer on the same host and port replaces the old load balancer, which keeps
+// listening until it is replaced. In other cases nothing is replaced.
 func TestBalancerReplacementOnSamePort(t *testing.T) {
 	for _, c := range []struct {
 		old, next inventory.LoadBalancer
@@ -138,8 +138,8 @@ func TestBalancerHealthCheckInterval(t *testing.T) {
 		if rate := float64(nodes) / every.Seconds(); rate > 1000 {
 			t.Errorf("%d nodes: %.0f questions a second", nodes, rate)
 		}
-		// The first check comes within one interval and the second 500 ms later. Another 500 ms is
-		// a safety margin.
+		// The shutdown delay must cover the wait for the first check, which is at most one
+		// interval. The extra second covers the second check (500 ms later) and a safety margin.
 		if delay := component.ShutdownDelay(inv); delay < every+time.Second || delay > 10*time.Second {
 			t.Errorf("%d nodes: a server that is to end serves on for %s, asked every %s", nodes, delay, every)
 		}

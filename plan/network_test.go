@@ -68,7 +68,7 @@ func difference(old, next *Plan) []byte {
 	return b.Bytes()
 }
 
-// only returns a host's steps by ID.
+// The helper only returns, by ID, the steps of a host that match a filter.
 func only(p *Plan, host string, keep func(Step) bool) map[StepID]Step {
 	steps := map[StepID]Step{}
 	for _, s := range p.Steps {

@@ -34,8 +34,8 @@ func encrypting(t *testing.T, a casWithKeys, key string) *Plan {
 	return p
 }
 
-// encryptedBy extends the result of becomes with the API servers' manifests and the data stored in
-// etcd.
+// encryptedBy returns the observed state from becomes(), and adds the API servers' manifests and
+// the data stored in etcd.
 func encryptedBy(t *testing.T, a casWithKeys, old, next *Plan, stored fact.Stored) Observed {
 	t.Helper()
 	observed := becomes(t, a.testCA, old, next)

@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// follows returns the observed state of hosts to which the plan old was applied. Only the state
-// files are realistic. A diff therefore finds the orphaned resources, and treats every step of the
-// plan next as a change.
+// follows returns the observed state of hosts that were installed with the first plan (old). Only
+// the state files are realistic. A diff with the second plan (next) therefore finds the orphaned
+// resources, and treats every step as a change.
 func follows(old, next *Plan) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	for _, h := range next.Inventory.Hosts {
@@ -157,8 +157,8 @@ func waitsFor(steps map[StepID]Step, id, on StepID, seen map[StepID]bool) bool {
 	return false
 }
 
-// Hosts need no one-at-a-time network handover in these cases: only a host is added or removed, the
-// machines are fresh, or the new network is external.
+// Hosts don't have to switch networks one at a time in these cases: only a host is added or
+// removed, the machines are fresh, or the new network is external.
 func TestChangesWithoutNetworkHandover(t *testing.T) {
 	routes := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	lessRoutes := func() Observed {

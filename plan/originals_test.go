@@ -36,7 +36,7 @@ func TestOriginalsAreSaved(t *testing.T) {
 	}
 }
 
-// If a distribution uses a different file or package, the distribution's file or package is saved.
+// If a distribution has its own name for a file or package, the original is saved under that name.
 func TestOriginalsAreSavedOnRHEL(t *testing.T) {
 	facts := fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}, Items: []Item{

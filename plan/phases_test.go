@@ -22,7 +22,7 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	g := d.ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
 	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
-	latest := make([]int, len(nodes)) // each node's dependency with the latest phase, even through unchanged steps; -1 for none
+	latest := make([]int, len(nodes)) // for each node, the dependency in the latest phase, or -1; includes dependencies through unchanged steps
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
 	look = func(i int) int {
@@ -167,7 +167,7 @@ func TestRulesAreDocumented(t *testing.T) {
 	documented(t, "../docs/guides/changing.md", "plan/internal/order/rules.go", table)
 }
 
-// addedBy runs all ordering rules on a delta, and returns the edges that one of them added.
+// addedBy runs all ordering rules on a delta, and returns the edges that the named rule added.
 func addedBy(d *Delta, rule string) map[StepID][]StepID {
 	d.edges = nil
 	d.reorder(func(g *order.Graph) { g.Arrange(nil, nil) })

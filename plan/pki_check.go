@@ -48,8 +48,9 @@ func (p *Plan) trustedByHosts(observed Observed, hosts []*inventory.Host, name s
 	return all
 }
 
-// KeyRecord returns the current record of the cluster's keys. hosts are those whose copy of the pki
-// directory has that record and can be decrypted. The record is zero if no host has one.
+// KeyRecord returns the current record of the cluster's keys, or a zero record if no host has a
+// record. It also returns the hosts whose copy of the pki directory has that record and can be
+// decrypted.
 func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []string) {
 	var records []keyset.Record
 	var holders []string // "" where the key is missing
@@ -134,7 +135,7 @@ func (p *Plan) compareWithHosts(observed Observed, record keyset.Record, name st
 		byHost = p.trustedByHosts(observed, all, name)
 	}
 	local, inUse := p.pki.Keys[name], slices.Concat(byHost...)
-	// Without a record, dropping a trusted key looks the same as undoing a rotation.
+	// Without a record, dropping a trusted key can't be distinguished from undoing a rotation.
 	fits := func(trusted []string) bool {
 		return slices.Contains(trusted, local.Signer) && keyset.Subset(trusted, local.Trusted)
 	}
@@ -190,8 +191,8 @@ func (d *Delta) checkKeysInUse() []Problem {
 	return append(problems, d.checkRetiredEncryptionKey()...)
 }
 
-// checkRetiredEncryptionKey refuses to encrypt with a key that a later one has replaced.
-// The key may have been replaced because it was compromised.
+// checkRetiredEncryptionKey refuses to encrypt with a key that a newer key has replaced. The old
+// key may have been replaced because it was compromised.
 func (d *Delta) checkRetiredEncryptionKey() []Problem {
 	wanted, selected := d.Plan.pki.EncryptionKey, d.keyRecord.Encryption
 	if at := slices.Index(selected, wanted); at < 0 || at == len(selected)-1 {

@@ -36,8 +36,8 @@ type Plan struct {
 	restores  *resource.Snapshot // the backup to restore, or nil
 	rotates   string             // the CA to rotate, or ""
 	reset     *reset             // how removed hosts are reset; nil if their data is kept
-	// keyring holds the final encryption keys. keys are the key files in the pki directory, by
-	// name.
+	// keyring holds the encryption keys that are in use at the end of the apply. The field keys
+	// holds the key files in the pki directory, by name.
 	keyring resource.Keyring
 	keys    map[string]resource.EncryptionKeyFile
 	// pki describes the pki directory, for Plan.CheckPKI. It is nil if there is nothing to check.

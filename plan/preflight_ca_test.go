@@ -152,7 +152,7 @@ func TestCAExpiryHintSupportsEncryptedKey(t *testing.T) {
 	}
 }
 
-// succeeded is a pki directory in the middle of a CA rotation.
+// The type succeeded simulates a pki directory in the middle of a CA rotation.
 type succeeded struct{ noAuthorities }
 
 func (succeeded) SHA256(_ string, part resource.Part) string { return string(part) }
@@ -182,7 +182,7 @@ func TestSigningCertificateDuringCARotation(t *testing.T) {
 	}
 }
 
-// followed is a new CA whose predecessor is still trusted.
+// The type followed simulates a new CA whose predecessor is still trusted.
 type followed struct {
 	testCA
 	before testCA

@@ -210,8 +210,7 @@ func TestPreflightForwardingChains(t *testing.T) {
 	}
 }
 
-// The etcd cluster ID that most members have is the current one. Data with another ID is a
-// leftover.
+// The current etcd cluster ID is the ID that most members have. Data with another ID is a leftover.
 func TestPreflightLeftoverEtcdData(t *testing.T) {
 	memberHosts := func(clusters ...uint64) []membership.Host {
 		var memberHosts []membership.Host

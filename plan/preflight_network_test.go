@@ -165,7 +165,7 @@ func TestPreflightKernelModules(t *testing.T) {
 	}
 }
 
-// Each host probes at most two others, and is probed by at least one.
+// Each host probes at most two other hosts. Each host is probed by at least one other host.
 func TestNetworkProbePeers(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Network = routes

@@ -31,8 +31,8 @@ func (p *Plan) Queries(host string) []fact.Query {
 	return fact.Merge(asked, nodes)
 }
 
-// hostQueries returns the queries that preflight checks and Diff need beyond those of the host's
-// resources.
+// hostQueries returns the queries that preflight checks and Diff need in addition to the queries of
+// the host's resources.
 func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	return [][]fact.Query{
 		historyQueries(p, h),

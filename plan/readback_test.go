@@ -24,8 +24,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// readerOf returns a resource's rendered text and a function that parses it. check is nil for
-// resources without text.
+// readerOf returns a resource's rendered text and a function that parses the text. The function is
+// nil for resources without text.
 func readerOf(r resource.Resource) (text string, check func() error) {
 	switch r := r.(type) {
 	case resource.File:
@@ -156,8 +156,8 @@ func shellWords(script string) []string {
 }
 
 // undoubled unescapes a character that is escaped by doubling. A single occurrence becomes
-// "(replaced)" if the real parser would expand it. The parser does so if the next character is in
-// before, or if before is "".
+// "(replaced)" if the real parser would expand it. The parser does so if the next character is
+// listed in the last parameter, or if that parameter is "".
 func undoubled(s string, sign byte, before string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {

@@ -109,7 +109,7 @@ func TestReservedSettingsCannotBeOverridden(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
 		"kubelet.clusterDNS",   // for a node-local DNS cache
-		"kubelet.cgroupDriver", // has two valid values, and the runtime uses the same one
+		"kubelet.cgroupDriver", // has two valid values, and the runtime follows the kubelet's value
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.runtime_type",

@@ -11,24 +11,25 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// reset specifies that removed hosts return to their state before kinstall.
+// reset specifies that removed hosts return to the state that they had before kinstall changed
+// them.
 type reset struct {
 	resource.Reset
 	hosts []inventory.Host // hosts to remove, even if they are not recorded
 	all   bool             // the whole cluster is uninstalled, so no remaining host needs an update
 }
 
-// Reset returns a plan that also restores removed hosts to their state before kinstall. It applies
-// to the hosts that were removed from the inventory and to the given hosts, which the plan's
-// inventory must not list either.
+// Reset returns a plan that also restores removed hosts to their original state. The reset applies
+// to the hosts that were removed from the inventory, and to the given hosts. The plan's inventory
+// must not list the given hosts.
 func (p *Plan) Reset(hosts []inventory.Host, how resource.Reset) *Plan {
 	other := p.clone()
 	other.reset = &reset{Reset: how, hosts: hosts}
 	return other
 }
 
-// Dismantle returns a plan that uninstalls a whole cluster and restores all hosts to their state
-// before kinstall. It queries only the hosts, each independently, because the cluster may be down.
+// Dismantle returns a plan that uninstalls a whole cluster and restores all hosts to their original
+// state. It queries only the hosts, each independently, because the cluster may be down.
 func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 	p := &Plan{Inventory: inv, reset: &reset{Reset: how, all: true}}
 	for _, h := range inv.Hosts {
@@ -40,8 +41,8 @@ func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 // Dismantles reports whether the plan uninstalls the whole cluster.
 func (p *Plan) Dismantles() bool { return p.reset != nil && p.reset.all }
 
-// named adds the explicitly named hosts, with their SSH settings, to the removals that follow from
-// the control-plane nodes' records.
+// named adds the hosts that the user named, with their SSH settings, to the list of hosts to
+// remove. The initial list comes from the control-plane nodes' records.
 func (r *reset) named(leaving []Departure) []Departure {
 	if r == nil {
 		return leaving

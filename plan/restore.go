@@ -27,15 +27,16 @@ func (p *Plan) Restore(s resource.Snapshot) *Plan {
 // own guide uses this value, which covers more than a week at 1500 writes a second.
 const RevisionBump = 1_000_000_000
 
-// maxBumps limits the search for the number of bumps that an interrupted restore used. A cluster
-// that is restored daily for years stays below it.
+// maxBumps limits the search for the number of revision bumps (see RevisionBump) that an
+// interrupted restore used. A cluster that is restored daily for years stays below this limit.
 const maxBumps = 2000
 
-// etcdRestores computes each member's restore, in inventory order. A new cluster token gives the
-// restored cluster an ID that differs from any data on the hosts, so leftover members can't join
-// it. The token is derived from the snapshot, the bump and the hosts' previous cluster ID. An
-// interrupted restore can therefore recognize the members that are already restored, and give the
-// others the same token.
+// etcdRestores computes each member's restore, in inventory order.
+//
+// A new cluster token gives the restored cluster a new ID, so members with leftover data can't
+// join. The token is derived from the snapshot, the revision bump and the hosts' previous cluster
+// ID. A resumed restore can therefore recognize the members that are already restored, and give the
+// remaining members the same token.
 func (p *Plan) etcdRestores(observed Observed) []resource.EtcdRestore {
 	inv := p.Inventory
 	seed := resource.EtcdSnapshot{Snapshot: *p.restores, Members: map[string][]string{}, Directory: inv.Etcd.DataDir, Owner: hardening.EtcdUser, Log: layout.LogDirectory(inv)}

@@ -64,8 +64,9 @@ func (p *Plan) checkBackupVersions() []Problem {
 	return problems
 }
 
-// backupSharesNoCA reports whether the backup's CAs are known, and the backup shares neither a CA
-// nor the service account key with pki.dir. A rotation replaces only one of these keys at a time.
+// backupSharesNoCA reports whether the backup has no CA and no service account key in common with
+// pki.dir. It returns false if the backup's CAs are unknown. A rotation alone does not cause this,
+// because it replaces only one of these keys at a time.
 func (p *Plan) backupSharesNoCA() bool {
 	contents := p.restores.Contents
 	if !p.Inventory.Kubernetes() { // its only CA may have been rotated
@@ -94,7 +95,7 @@ func (p *Plan) backupLacksCA() bool {
 	return len(before) > 0 && slices.ContainsFunc(p.caKeys(AuthorityKubernetes), func(key string) bool { return !slices.Contains(before, key) })
 }
 
-// caKeys returns the public keys of a CA in pki.dir: two during a rotation.
+// caKeys returns the public keys of a CA in pki.dir. During a rotation, a CA has two keys.
 func (p *Plan) caKeys(name string) []string {
 	for _, s := range p.index().ByHost[Operator] {
 		if a, ok := s.Resource.(resource.Authority); ok && a.Name == name {

@@ -19,7 +19,7 @@ func withTwoKeys(t *testing.T) casWithKeys {
 	return casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "of one", Length: 32}, "two": {Fingerprint: "of two", Length: 32}}}
 }
 
-// backupOf returns a backup of a plan's cluster, with its contents modified by edit.
+// backupOf returns a backup of a plan's cluster. The function edit modifies the backup's contents.
 func backupOf(p *Plan, a testCA, edit func(*resource.SnapshotContents)) resource.Snapshot {
 	s := backup
 	s.Path = "old.backup"

@@ -10,8 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Turn is one member's part of a rolling update on a running cluster. It starts when the group's
-// rollout allows it. The member's new files are put in place during the turn, and not earlier.
+// Turn is the update of one member in a rolling update of a running cluster. It starts when the
+// group's rollout allows it. The member's new files are put in place during this update, and not
+// earlier.
 type Turn struct {
 	Step  StepID // the unit, static pod or certificate
 	Group string
@@ -21,7 +22,7 @@ type Turn struct {
 	// Kept are the files whose previous content is saved on the host, for a rollback if the member
 	// fails its health check.
 	Kept []KeptFile
-	// Owned are the directories whose owner changes in the turn, with their previous owners.
+	// Owned are the directories whose owner this update changes, with their previous owners.
 	Owned []resource.Directory
 	// Down means that the member is not running now. Unchanged means that nothing is written or
 	// restarted.
@@ -31,7 +32,7 @@ type Turn struct {
 	Inconclusive bool
 }
 
-// KeptFile is a file that a turn replaces.
+// KeptFile is a file that a rolling update replaces.
 type KeptFile struct {
 	Step   StepID // the step that writes the file
 	Path   string
@@ -93,8 +94,8 @@ func (d *Delta) turns() []Turn {
 			}
 		}
 		for _, id := range slices.Concat(model.InputSteps(step.Host, resource.InputsOf(step.Resource)), dropInsOf[step.ID()]) {
-			// The proxy is set in two drop-ins. The second is not an input, because it restarts
-			// nothing, but it must be rolled back with the first.
+			// The proxy is set in two drop-ins. The second drop-in is not an input of the unit,
+			// because it causes no restart. It must still be rolled back together with the first.
 			if dir, proxy := strings.CutSuffix(string(id), "/"+layout.ProxyInput); proxy && items[id] != nil && model.IsPart(*items[id], facts) {
 				claim(StepID(dir + "/" + ProxyDropIn))
 			}
@@ -157,9 +158,9 @@ func (ended expiredCertificates) servedBy(member *Step) bool {
 
 func (d *Delta) byStep() map[StepID]*Item { return model.ItemsByID(d.Items) }
 
-// reloadBalancers reloads the load balancers that an interrupted apply left with a drained API
-// server. The plan fixes the configuration file, but would not otherwise know that the balancer has
-// loaded the configuration without that server.
+// reloadBalancers reloads the load balancers in which an interrupted apply left an API server
+// drained. The plan corrects the configuration file, but a running load balancer still uses the
+// configuration without that server.
 func (d *Delta) reloadBalancers() {
 	for i := range d.Items {
 		step := d.Items[i].Step
@@ -181,10 +182,10 @@ func (d *Delta) reloadBalancers() {
 	}
 }
 
-// withoutUnreadyNode returns a step's rollout without the Ready check of its own node, if that node
-// is not Ready before the change. The node may depend on this step (a kubelet needs its runtime,
-// the API server's image needs Docker), so with the check an interrupted installation could never
-// finish. Kubelets always keep the check, and a final health check covers all nodes.
+// withoutUnreadyNode returns a step's rollout without the Ready check of the step's node, if that
+// node is not Ready before the change. The node may need this step to become Ready: a kubelet needs
+// its runtime, and the API server's image needs Docker. With the check, an interrupted installation
+// could never finish. Kubelets always keep the check, and a final health check covers all nodes.
 func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	if d.staysReady(step.Host) || step.Resource.ID() == layout.UnitID(KubeletUnit) {
 		return step.Rollout
@@ -194,7 +195,8 @@ func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	return &rest
 }
 
-// keep records the files and directory owners that a step of the turn replaces.
+// keep records the files and directory owners that a step replaces, so that they can be rolled
+// back.
 func (t *Turn) keep(item Item, facts fact.Set) {
 	id := item.Step.ID()
 	record, _ := facts.Host.State.Record(string(item.Step.Resource.ID()))
@@ -233,10 +235,11 @@ func (t *Turn) keep(item Item, facts fact.Set) {
 	}
 }
 
-// Node is a node of the execution graph: one item, or a turn with its parts.
+// Node is a node of the execution graph. It is either one item, or one member's update (a Turn)
+// with the steps that write the member's inputs.
 type Node struct {
-	// Items are in execution order. For a turn they are the parts followed by the member. Otherwise
-	// there is a single item.
+	// Items are in execution order. If Turn is set, Items holds the steps of Turn.Parts and then
+	// the member's own step. Otherwise there is a single item.
 	Items []Item
 	Turn  *Turn // nil if the node is not part of a rolling update
 	// After are the indices of the nodes that must finish first.
@@ -251,8 +254,8 @@ type Node struct {
 func (d *Delta) Graph() []Node {
 	nodes := make([]Node, 0, len(d.Items))
 	at := map[StepID]int{}         // index of each step's node
-	owner := map[StepID]*Turn{}    // the turn that each part belongs to
-	byMember := map[StepID]*Turn{} // turns by their member
+	owner := map[StepID]*Turn{}    // maps each step in Turn.Parts to its Turn
+	byMember := map[StepID]*Turn{} // maps each member's step to its Turn
 	var items map[StepID]*Item     // built only if there are parts
 	for i := range d.Turns {
 		turn := &d.Turns[i]
@@ -299,8 +302,8 @@ func (d *Delta) Graph() []Node {
 }
 
 // operatorFirst makes host and cluster steps wait for the files on the local machine. Without the
-// lock file or the CAs, the changes on hosts could not be reproduced. An old CA is deleted last
-// instead, see removeOldCALast.
+// lock file or the CAs, the changes on hosts could not be reproduced. The exception is the deletion
+// of an old CA, which runs last (see removeOldCALast).
 func operatorFirst(nodes []Node) {
 	var operator []int
 	for i, node := range nodes {
@@ -315,9 +318,10 @@ func operatorFirst(nodes []Node) {
 	}
 }
 
-// breakCycles removes the edges through which a turn would wait for itself. For example, a package
-// may wait for a configuration file, and the unit has both as inputs. When a turn changes that
-// file, the package is already installed, so the edge is not needed.
+// breakCycles removes the edges that would make a member's update (a Turn) wait for itself. For
+// example, a unit has a package and a configuration file as inputs, and the package waits for the
+// file. When a rolling update changes the file, the package is already installed, so that edge is
+// not needed.
 func (d *Delta) breakCycles(nodes []Node) {
 	for i := range nodes {
 		if nodes[i].Turn == nil || len(nodes[i].Turn.Parts) == 0 {

@@ -82,9 +82,8 @@ func TestRollingUpdateOfServingCertificate(t *testing.T) {
 	}
 }
 
-// A file that an interrupted run wrote is part of the member's rolling update, although nothing is
-// left to write. The file is recorded if the health check passes, and rolled back if the check
-// fails.
+// A file that an interrupted run has already written still belongs to the member's rolling update.
+// The file is recorded if the health check passes, and rolled back if the check fails.
 func TestRollingUpdateIncludesFilesOfInterruptedApply(t *testing.T) {
 	inv, a := load(t, "lab"), newTestCA(t)
 	p := compileWith(t, inv, a)

@@ -46,14 +46,14 @@ func (d *Delta) checkExternalNetwork() {
 			if turn.Group == model.GroupWorkerKubelets && d.Upgrade == nil {
 				r.Timeout = workerReadyTimeout
 			}
-		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) { // the canary may wait for a new API server
+		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) { // excludes new control-plane nodes, because the canary may wait for their API servers
 			unchecked = append(unchecked, turn)
 		}
 		step.Rollout = &r
 	}
 	var hosts []string
 	for _, turn := range unchecked {
-		turn.Inconclusive = anyChecked // without a possible canary, batches keep their size
+		turn.Inconclusive = anyChecked // if no node is checked, there is no canary to wait for, and batches keep their size
 		hosts = append(hosts, items[turn.Step].Step.Host)
 	}
 	if len(hosts) > 0 {
@@ -80,7 +80,8 @@ func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
 	return resumed && node.Exists && !strings.Contains(node.Message, "NetworkPluginNotReady")
 }
 
-// readyPeers returns gates for the other control-plane nodes that are Ready and will stay Ready.
+// readyPeers returns health checks for the other control-plane nodes that are Ready and will stay
+// Ready.
 func (d *Delta) readyPeers(host string) []resource.Gate {
 	var gates []resource.Gate
 	for _, other := range model.ByName(d.Plan.Inventory.With(inventory.RoleMaster)) {

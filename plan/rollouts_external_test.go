@@ -34,7 +34,7 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		settingCase
-		want []string // for each host: "ready" if it must be Ready again, "after HOST" if that one must be Ready first
+		want []string // for each host: "ready" if it must be Ready again, "after HOST" if HOST must be Ready first
 	}{
 		{settingCase{name: "kubelets", before: external, after: kubelets}, []string{"cp ready", "node ready"}},
 		{settingCase{name: "runtimes", before: external, after: runtimes}, []string{"cp ready", "node ready"}},
@@ -86,7 +86,8 @@ func TestExternalNetworkInstallationWaitsForNoNode(t *testing.T) {
 	}
 }
 
-// A stopped kubelet leaves its node Ready for a while. It starts only after the runtime.
+// A node stays Ready for a while after its kubelet stops. The kubelet starts again only after the
+// runtime has started.
 func TestRuntimeUpdateDoesNotWaitForAStoppedKubelet(t *testing.T) {
 	for _, network := range []string{`"routes"`, `"external"`} {
 		d := settingCase{

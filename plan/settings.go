@@ -32,10 +32,11 @@ type settingChange struct {
 	setting         string // as in inventory.ChangeRule
 	host            string // Cluster for a setting of the whole cluster
 	current, wanted string // "" for none
-	// prepared accepts the change of an immutable setting as a disruption: the user has
-	// followed the rule's procedure, or the plan undoes an edit on the host.
+	// prepared is true if an immutable setting may change. The change is then reported as a
+	// disruption. This is the case if the user has followed the rule's procedure, or if the plan
+	// undoes an edit on the host.
 	prepared bool
-	// text replaces the generated description of a disruption, or the reason for a refusal.
+	// If set, text replaces the generated description of a disruption, or the reason for a refusal.
 	text string
 }
 

@@ -57,9 +57,9 @@ func serviceCIDRQueries(p *Plan) []fact.Query {
 	return []fact.Query{{Kind: fact.KindServiceCIDRs}}
 }
 
-// serviceCIDRs compares the Service ranges with the default ServiceCIDR object. The flags of
-// the API servers count only if the object is unknown: a flag may hold a range that the
-// cluster never adopted, and the plan must be able to undo that.
+// serviceCIDRs compares the Service ranges with the default ServiceCIDR object. The flags of the
+// API servers are used only if the object is unknown. A flag may specify a range that the cluster
+// never adopted, and the plan must be able to correct such a flag.
 func (c settingsCheck) serviceCIDRs() []settingChange {
 	wanted := []string{c.inventory.Cluster.ServiceCIDR.String(), ""}
 	if c.inventory.DualStack() {
@@ -153,7 +153,7 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 			changes = append(changes, settingChange{setting: f.subnetSetting, host: h.Name, current: current, wanted: f.subnet(row), prepared: !assigned})
 		}
 	}
-	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil { // an external network, and no API
+	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil { // the pod network is external, and the API does not answer
 		if ranges := c.podRanges(); index < len(ranges) && !ranges[index].Overlaps(f.wanted) {
 			return ofRange(ranges[index].String())
 		}
@@ -163,9 +163,9 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 
 var cniSubnet = regexp.MustCompile(`"subnet": "([^"]+)"`)
 
-// nodeSubnets returns the subnets of a node's pods, from its Node object or else from a CNI
-// configuration that is about to change. assigned is false if the API is known to hold no
-// subnets for the node, as after `kubectl delete node`.
+// nodeSubnets returns the subnets of a node's pods. It reads them from the Node object, or else
+// from a CNI configuration that is about to change. The result assigned is false if the API is
+// known to have no subnets for the node, as after `kubectl delete node`.
 func (c settingsCheck) nodeSubnets(host string) (subnets []string, assigned bool) {
 	node, err := c.api.Node(host)
 	if len(node.PodCIDRs) > 0 || !c.inUse {

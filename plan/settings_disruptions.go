@@ -66,8 +66,9 @@ func (c settingsCheck) hostDisruptions() []settingChange {
 	return changes
 }
 
-// apiServerDisruptions compares the flags of an API server with the planned ones, so it
-// does not matter whether an attribute, args or an edit on the host has set them.
+// apiServerDisruptions compares the current flags of an API server with the planned flags. It
+// therefore detects a change whether the flag was set by an attribute, by `args` or by an edit on
+// the host.
 func (c settingsCheck) apiServerDisruptions(host string) []settingChange {
 	current, ok := c.found(host, layout.ManifestPath(layout.APIServerPod))
 	if !ok || commandFlag(current, "service-account-issuer") == "" { // a damaged manifest
@@ -176,8 +177,8 @@ func (c settingsCheck) oidcDisruptions(host string) []settingChange {
 	return changes
 }
 
-// firstDeletedSnapshot matches the position, newest first, at which the backup script starts
-// to delete snapshots.
+// firstDeletedSnapshot matches the number in the backup script that limits retention. With the
+// snapshots sorted newest first, the number is the position of the first snapshot to delete.
 var firstDeletedSnapshot = regexp.MustCompile(`tail -n \+(\d{1,9})`)
 
 // backupRetention finds a lower limit for the snapshots on an etcd member.

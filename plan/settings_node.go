@@ -33,8 +33,8 @@ func (c settingsCheck) nodeSettings() []settingChange {
 	return changes
 }
 
-// kubeletSetting is a value that the kubelet takes from a flag, else from its configuration
-// file, else from a default.
+// kubeletSetting is a kubelet setting. A flag overrides the configuration file, and the file
+// overrides the default.
 type kubeletSetting struct {
 	setting, flag, field, fallback string
 	checkpoint                     string // the file in which the kubelet stores the value; "" for none

@@ -77,8 +77,8 @@ type settingCase struct {
 	limit         []string
 	hosts         func(*world)   // changes the hosts after the installation
 	observe       func(Observed) // adds facts that the simulation does not provide
-	// refused is part of the plan's only problem, or "" for no problem. named is part of one of the
-	// plan's disruptions, or "" for no disruption.
+	// The field refused is a substring of the plan's only problem, or "" for no problem. The field
+	// named is a substring of one of the plan's disruptions, or "" for no disruption.
 	refused, named string
 }
 

@@ -64,7 +64,7 @@ type simNode struct {
 	waiting int
 	skipped bool
 
-	asked   bool // the peer checks passed; the peers stay healthy unless one loses power now
+	asked   bool // the peer checks passed; from now on only a power cut can make a peer unhealthy
 	changed []Item
 	before  map[resource.Process]string // processes before the change; nil accepts any process
 }
@@ -211,8 +211,8 @@ func (r *simRun) script(host string, do func() error) error {
 	return err
 }
 
-// quiet reports whether no member is between its peer checks and its health check. The peer checks
-// can't foresee a power cut during that time.
+// quiet reports whether no member is being updated. An update lasts from the member's peer checks
+// to its health check. The peer checks can't foresee a power cut during that time.
 func (r *simRun) quiet() bool {
 	for _, h := range r.w.hosts {
 		for _, p := range h.processes {
@@ -344,7 +344,7 @@ func (r *simRun) plain(n *simNode) {
 	})
 }
 
-// perform simulates an applier.
+// perform simulates the code in package provision that applies one item.
 func (r *simRun) perform(item Item) (fact.Record, error) {
 	host := item.Step.Host
 	digests := map[string]string{}
@@ -553,7 +553,7 @@ func (r *simRun) change(n *simNode) error {
 	return nil
 }
 
-// after checks that a member is healthy and that its process was replaced.
+// The method after checks that an updated member is healthy and that its process was replaced.
 func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[resource.Process]string, error) {
 	host := n.host()
 	if r.w.host(host).down {

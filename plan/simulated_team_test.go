@@ -66,7 +66,7 @@ type workstation struct {
 	key string // "" for no encryption
 }
 
-// team is the cluster as its users experience it. It does not use kinstall's own records.
+// team models the cluster as its users see it. It does not use kinstall's own records.
 type team struct {
 	t       *rapid.T
 	tb      testing.TB
@@ -78,8 +78,8 @@ type team struct {
 	restores *resource.SnapshotContents // the backup of the running restore
 	stored   []resource.StorageKey      // the keys that the Secrets in etcd are encrypted with
 	backups  []resource.SnapshotContents
-	// current lists the keys in use after the last successful command. retired lists the keys that
-	// a successful command has replaced.
+	// The field current lists the keys in use after the last successful command. The field retired
+	// lists the keys that a successful command has replaced.
 	current  map[string][]string
 	retired  map[string]bool
 	rotating bool // a rotation was started since the last command that succeeded
@@ -109,7 +109,8 @@ func (m *team) inventory(d *workstation) *inventory.Inventory {
 	return inv
 }
 
-// compile opens a directory as a command does. advance names the CA to rotate, or is "".
+// compile opens a workstation's directory as a command does. The parameter advance names the CA to
+// rotate, or is "".
 func (m *team) compile(d *workstation, advance string) *Plan {
 	inv := m.inventory(d)
 	var err error

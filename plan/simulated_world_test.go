@@ -38,8 +38,8 @@ type world struct {
 	keys       map[string]string // etcd's keys
 	access     fact.EtcdAccess   // etcd's users and roles
 	noQuorum   bool              // etcd reports that it has no quorum
-	// deprecated holds each API server's report of deprecated APIs, by host. pods holds the pods on
-	// each node.
+	// The field deprecated holds each API server's report of deprecated APIs, by host. The field
+	// pods holds the pods on each node.
 	deprecated map[string]fact.Deprecated
 	pods       map[string][]fact.NodePod
 	// started, if not nil, is called each time a process starts.
@@ -81,8 +81,8 @@ type simProcess struct {
 	version string
 	// port is the port on which a load balancer listens, or 0 for other processes.
 	port int
-	// only, if not nil, contains the digests of the files that the process requires. It fails to
-	// start with any other files.
+	// If the map only is not nil, it contains the digests of the files that the process requires.
+	// The process fails to start with any other files.
 	only map[string]string
 }
 
@@ -128,9 +128,9 @@ func (w *world) write(host, path string, content []byte, own resource.Ownership)
 	return sum
 }
 
-// has reports whether the host has all files in the map only, and the process has loaded no other
-// files. After a rollback, the simulation gives a process the file list of the new configuration.
-// The files that only the old configuration refers to are still on disk.
+// has reports whether the host has all required files (the parameter only), and the process has
+// loaded no other files. After a rollback, the simulation gives a process the file list of the new
+// configuration. Files that are used only by the old configuration are still on disk.
 func (h *simHost) has(only, loaded map[string]string) bool {
 	for path, sum := range only {
 		if h.files[path].SHA256 != sum {
@@ -526,8 +526,8 @@ func read(inputs []resource.Input, more ...string) []string {
 	return paths
 }
 
-// carryOut brings a resource to its desired state, like the appliers in package provision. digests
-// are the digests of its inputs.
+// carryOut brings a resource to its desired state, as package provision does. The parameter digests
+// holds the digests of the resource's inputs.
 func (w *world) carryOut(host string, item Item, digests map[string]string) fact.Record {
 	change := item.Change
 	if w.intercept != nil {

@@ -394,10 +394,13 @@ func TestSimulatedInterruptions(t *testing.T) {
 	}
 }
 
-// upset injects random faults: a process that works only with its current files, a host without
-// power, or one of three etcd members without data. The parameter etcd allows the first fault in
-// etcd, and wipe allows the last fault. They are false if a member moves or gets an invalid flag,
-// because that member needs a state to roll back to.
+// upset injects these faults at random:
+//   - A process works only with its current files. The parameter etcd allows this fault in etcd.
+//   - A host loses power.
+//   - One of three etcd members loses its data. The parameter wipe allows this fault.
+//
+// Both parameters are false if a member moves or gets an invalid flag, because that member needs a
+// state to roll back to.
 func (w *world) upset(t *rapid.T, etcd, wipe bool) {
 	hosts := slices.Sorted(maps.Keys(w.hosts))
 	if rapid.IntRange(0, 3).Draw(t, "one that does not take it") == 0 {

@@ -175,7 +175,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 			reasons[id] = postponement{fmt.Sprintf(format, args...), strings.Join([]string{strings.Trim(step.Host, "()"), string(step.Resource.ID().Kind()), step.Resource.ID().Name()}, " ")}
 		}
 	}
-	stays := map[StepID]bool{} // drop-ins that must not outlive the restart of their unit
+	stays := map[StepID]bool{} // drop-ins whose deletion is not postponed, because they must be gone when their unit restarts
 	for _, ids := range model.DropIns(d.Items) {
 		for _, id := range ids {
 			stays[id] = true
@@ -209,7 +209,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 				hold(item.Step, "the API server of %s needs the same encryption keys as the others", master)
 			}
 		case resource.EtcdRemoval:
-			if model.RemovesLate(d.members, r) { // its service stays as well
+			if model.RemovesLate(d.members, r) { // the removal of the member's service is postponed too
 				hold(item.Step, "%s may still use it", names)
 			}
 		case resource.AuthorityFile:

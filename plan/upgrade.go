@@ -177,8 +177,8 @@ func (p *Plan) deprecated(o Observed) []string {
 	return risks
 }
 
-// check reports version changes that are not allowed, and problems that must be fixed before an
-// allowed upgrade.
+// check reports version changes that are not allowed. If the upgrade is allowed, check reports the
+// problems that must be fixed first.
 func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	if u == nil {
 		return nil

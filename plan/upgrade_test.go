@@ -149,7 +149,7 @@ func TestUpgradeEdges(t *testing.T) {
 	}
 }
 
-// cycle returns the steps of the nodes that a dependency cycle blocks.
+// cycle returns the steps of the graph nodes that can't run because of a dependency cycle.
 func cycle(nodes []Node) []StepID {
 	waiting := make([]int, len(nodes))
 	next := make([][]int, len(nodes))

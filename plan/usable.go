@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// PodViewQueries returns the queries that test connectivity from a pod on a host. peers are
-// addresses of pods on other hosts.
+// PodViewQueries returns the queries that test connectivity from a pod on a host. The parameter
+// peers lists addresses of pods on other hosts.
 func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...string) []fact.Query {
 	if !host.IsNode() {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A component's version is read only from sources that reliably show it.
+// A component's version is read only from reliable sources.
 func TestObservedVersions(t *testing.T) {
 	manifest := func(content string) func(Observed) {
 		return func(o Observed) {

@@ -186,7 +186,7 @@ func TestVirtualIPHolderIsUpdatedLast(t *testing.T) {
 }
 
 // A virtual IP needs a second host for failover. The next apply would reject an inventory with only
-// one.
+// one such host.
 func TestVirtualIPNeedsTwoHosts(t *testing.T) {
 	_, err := load(t, "virtual-address").Without([]string{"balancer-2"})
 	if err == nil || err.Error() != "only balancer-1 would be left to hold the virtual IP "+vip+" without balancer-2" {

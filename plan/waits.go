@@ -26,8 +26,8 @@ func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]ma
 	return w.names(), rules
 }
 
-// rules attributes a step's remaining edges to the first rule that added them, either directly or
-// through an unchanged step.
+// rules returns, for each remaining edge of a step, the first rule that added the edge. The rule
+// may have added it directly or through an unchanged step.
 func (w *waits) rules(i int, added []order.Edges) map[StepID]*Rule {
 	found := map[StepID]*Rule{}
 	for _, edges := range added {
@@ -73,7 +73,7 @@ type waits struct {
 	at     map[StepID]int
 	rank   []int   // topological rank, higher than that of all dependencies; 0 means not visited
 	before [][]int // changes and gates that a step waits for, also through unchanged steps; sorted
-	cut    [][]int // the same as before, without the implied edges
+	cut    [][]int // the field before, without the edges that other paths imply
 	ranked []int   // all steps, sorted by rank
 	seen   []int   // the last search that visited each step
 }
@@ -124,8 +124,8 @@ func (w *waits) visit(i int) {
 	w.rank[i] = len(w.ranked)
 }
 
-// longWalk limits the number of steps that one search visits. Beyond it, edges are kept even if
-// they may be implied.
+// longWalk limits the number of steps that one search visits. When a search reaches the limit,
+// edges are kept even if another path may imply them.
 const longWalk = 4096
 
 // reduced returns the transitive reduction of a step's dependencies.
@@ -159,7 +159,8 @@ func (w *waits) reduced(i int) []int {
 	return kept
 }
 
-// near limits a search to the hosts at both ends of an edge, the cluster and the local machine.
+// near reports whether a search may visit a step. The step must belong to a host at either end of
+// the edge, to the cluster, or to the local machine.
 func (w *waits) near(step, from, to int) bool {
 	place := w.items[step].Step.Host
 	return place == w.items[from].Step.Host || place == w.items[to].Step.Host || place == Cluster || place == Operator

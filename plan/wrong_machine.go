@@ -9,9 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// refuseWrongMachines reports machines that were installed as another host of this cluster, as
-// happens when two addresses are swapped. These problems replace all other problems. The others
-// only follow from the mix-up, and their hints would rename the machine or delete its data.
+// refuseWrongMachines reports machines that were installed as another host of this cluster. This
+// happens when two addresses are swapped. All other problems are dropped, because the swap causes
+// them, and their hints would rename the machine or delete its data.
 func (d *Delta) refuseWrongMachines() {
 	byHostKey := d.hostsByKey()
 	var problems []Problem
@@ -42,8 +42,9 @@ func (d *Delta) refuseWrongMachines() {
 	}
 }
 
-// installedAs returns the other host that a machine was installed as. It returns "" for the right
-// machine and for one that is not part of this cluster.
+// installedAs returns the name of the host that a machine was installed as, if that name differs
+// from the given name. It returns "" if the names match, or if the machine is not part of this
+// cluster.
 func (d *Delta) installedAs(name string, o Observation, byHostKey map[string][]string) string {
 	state := o.Facts.Host.State
 	if o.Err != nil || state.Cluster != d.Plan.Inventory.Cluster.Name || len(state.Resources) == 0 {
