@@ -49,19 +49,20 @@ type Change struct {
 type storedIn func(resource string) (fact.Stored, bool)
 
 // Plan computes the changes that give API servers the desired keys. At every moment, every API
-// server can read whatever any of them writes or has written. First all of them get the desired
-// keys for reading, then they write with these keys, then all objects are rewritten. The old keys
-// are removed when etcd no longer needs them.
+// server can read all data that any API server writes or has written. First, all API servers get
+// the desired keys for reading. Then they write with these keys, and then all objects are
+// rewritten. The old keys are removed when etcd no longer needs them.
 //
-// No progress is stored. It follows from the API servers' files and etcd's data, so an interrupted
-// or superseded change resumes from there. Plaintext is treated as one more key
+// Plan stores no progress. It derives the progress from the API servers' files and etcd's data, so
+// an interrupted or superseded change can resume. Plaintext is treated as one more key
 // (resource.InTheClear).
 func Plan(holders []Holder, wanted resource.Keyring, stored storedIn) []Change {
 	return PlanReading(holders, wanted, nil, stored)
 }
 
-// PlanReading is Plan for data that needs the keys in inUse, which the API servers may
-// lack, as after a restore. They get these keys until the objects have been rewritten.
+// PlanReading is like Plan, but inUse lists the keys that the stored data needs. The API servers
+// may lack these keys, for example after a restore. They keep these keys until the objects have
+// been rewritten.
 func PlanReading(holders []Holder, wanted, inUse resource.Keyring, stored storedIn) []Change {
 	p := keyPlanner{holders: slices.Clone(holders), wanted: wanted, stored: stored, extra: resource.Keyring{}}
 	for name, keys := range inUse {
@@ -127,8 +128,8 @@ func (p *keyPlanner) known() resource.Keyring {
 	return resource.Keyring{}
 }
 
-// stage adds a change for each holder whose keys differ in this stage, or that is not known to have
-// loaded its file.
+// stage adds the changes of one stage. An API server gets a change if its keys differ in this
+// stage, or if it may not have loaded its file yet.
 func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource.StorageKey) []resource.StorageKey) {
 	for i := range p.holders {
 		h := &p.holders[i]
@@ -160,8 +161,8 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 }
 
 // readable adds the keys that are needed to read etcd's current data and any data written before
-// the next stage: the API servers' current and future write keys. Unless all objects are known to
-// use the desired key, any key of any API server may be needed.
+// the next stage. These are the API servers' current and future write keys. If some objects may not
+// use the desired key, every key of every API server may be needed.
 func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource.StorageKey {
 	need := []resource.StorageKey{p.key(name)}
 	for _, h := range p.holders {

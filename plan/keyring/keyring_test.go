@@ -186,9 +186,9 @@ func (w *keyWorld) reload(s *keyServer) {
 	}
 }
 
-// apply executes a plan in the order that the ordering rules give to key changes. The parameter
-// dies is the step number at which the apply is killed. The result reports whether the apply
-// finished.
+// apply executes a plan in the order that the ordering rules give to key changes. The last
+// parameter is the number of the step at which the apply is killed. The result reports whether the
+// apply finished.
 func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 	on := len(w.wanted) > 0
 	var holders []Holder

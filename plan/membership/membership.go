@@ -19,7 +19,7 @@ type Host struct {
 	LeftOut bool // -limit excludes it
 	Data    bool // it has a member's data
 	Whose   fact.EtcdData
-	Told    bool // Whose was read from the data, even if it names no member
+	Told    bool // the Whose field was read from the data; the data may still name no member
 	Runs    bool // its etcd.service is running or starting
 	// Elsewhere is the data directory that its etcd was last configured with, if that differs from
 	// the inventory's.
@@ -41,7 +41,7 @@ const (
 	ClearData     Action = iota // stop the unit and move another member's data aside
 	RemoveMember                // remove the member from the list
 	AddLearner                  // add the member to the list as a learner
-	StartMember                 // start its unit with the member list at that point
+	StartMember                 // start the member's unit with the member list as it is at that point
 	PromoteMember               // promote the learner to a voting member
 )
 
@@ -52,7 +52,7 @@ type Change struct {
 	Entry  resource.EtcdEntry
 	List   resource.EtcdList // the member list just before this change
 	Reason resource.Reason
-	// Late changes wait until no client needs the member any more.
+	// Late is true if the change waits until no client needs the member any more.
 	Late bool
 }
 
@@ -72,9 +72,10 @@ func MoveAside(directory string) string {
 // an order that always keeps a quorum. If that is impossible, it returns problems and no changes.
 //
 // Members that can no longer work are removed first: each counts towards the quorum size, and etcd
-// adds no member while one is down. Then new members join one at a time: each is added as a
-// learner, started, and promoted when it has caught up. Healthy members are removed last, because
-// clients rely on them until they have the new list. The leader is the last of those.
+// adds no member while another member is down. Then new members join one at a time: each is added
+// as a learner, started, and promoted when it has caught up. Healthy members are removed last,
+// because clients rely on them until the clients have the new list. The leader is removed after all
+// other members.
 //
 // A member that is listed but has not finished joining continues from its current state, so an
 // interrupted apply resumes.
@@ -91,8 +92,9 @@ func Plan(memberHosts []Host, found fact.EtcdMembers, etcdctl string) ([]Change,
 	return c.steps, nil
 }
 
-// hostsOf returns the index of the host of each listed member, or -1. It prefers the host with the
-// member's data, then the host with its peer URL, then the host with its name.
+// hostsOf finds the host of each member in etcd's list. The result holds indexes into memberHosts,
+// with -1 for a member that has no host. A host is matched first by the member's data, then by its
+// peer URL, and then by its name.
 func hostsOf(memberHosts []Host, found fact.EtcdMembers) []int {
 	at := make([]int, len(found.Members))
 	for i := range at {

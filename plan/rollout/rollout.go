@@ -7,16 +7,16 @@
 //
 // The machine guarantees the following, whatever the driver reports:
 //
-//   - No more running members of a group are in progress than its batch size allows. Across all
-//     groups of one program, only one member (the canary) is in progress until it has passed its
+//   - A group never updates more running members at a time than its batch size allows. Across all
+//     groups of one program, a single member (the canary) is updated first and must pass its
 //     health check.
-//   - A running member is changed only after a check that the others can take over.
-//   - Members that are down go first and all at once: there is no service to interrupt, and they
-//     may need each other. No running member is changed until all of them have ended.
+//   - A running member is changed only after a check that the other members can take over.
+//   - Members that are down are updated first and all at once: there is no service to interrupt,
+//     and they may need each other. No running member is changed until these updates have ended.
 //   - A change is recorded only after the member passes its health check.
 //   - A changed member that fails its health check is rolled back.
-//   - After a failure or a Stop, no further member is changed in the group, or in any other group
-//     of the same program.
+//   - After a failure or a Stop event, no further member is changed in the group, or in any other
+//     group of the same program.
 package rollout
 
 import (
@@ -47,8 +47,8 @@ type Member struct {
 	// and is rolled back if that fails.
 	Unchanged bool
 	// Inconclusive means that the member's checks can pass although the change is bad. Such a
-	// member can't be the canary. It waits for the canary if another member of its group can be
-	// one.
+	// member can't be the canary. If its group has a member that can be the canary, it waits for
+	// that member.
 	Inconclusive bool
 }
 
@@ -334,7 +334,7 @@ func (m *Machine) first(one *member) Command {
 	return Command{Kind: kind, Member: one.Name}
 }
 
-// Left returns the names of the members that have not ended, in the order given to New.
+// Left returns the names of the members whose update has not ended, in the order given to New.
 func (m *Machine) Left() []string {
 	var names []string
 	for _, one := range m.order {

@@ -16,7 +16,8 @@ import (
 // history shows whether the chart has changed.
 func Rendered(a *inventory.Addon) string { return a.Chart + " of " + a.Name }
 
-// ManifestsOf returns an add-on's manifests, and Rendered if it has a chart.
+// ManifestsOf returns the paths of an add-on's manifests. If the add-on has a chart, the list ends
+// with the chart's key (see Rendered).
 func ManifestsOf(a *inventory.Addon) []string {
 	if a.Chart == "" {
 		return a.Manifests
@@ -49,8 +50,8 @@ func addonFiles(inv *inventory.Inventory) []policyFile {
 	return files
 }
 
-// ObjectIdentity is an object as the API server resolves it: the API version does not matter, and
-// an empty namespace is "default".
+// ObjectIdentity identifies an object in the same way as the API server: the API version does not
+// matter, and an empty namespace is "default".
 type ObjectIdentity struct{ group, kind, namespace, name string }
 
 // Identify returns the identity of a Kubernetes object.
@@ -102,7 +103,8 @@ func (c *Compiler) addons() {
 	}
 }
 
-// manifestObjectsOf returns the objects of an add-on's manifests, and adds them to owned.
+// manifestObjectsOf returns the objects of an add-on's manifests. It also records them in the owned
+// map.
 func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentity]resource.Object) []resource.Object {
 	var objects []resource.Object
 	for _, path := range a.Manifests {

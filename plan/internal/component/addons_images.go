@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// PulledImages returns the images of add-ons that nodes have to pull from a registry. contents
-// holds the manifests and the rendered charts, by their names in ManifestsOf.
+// PulledImages returns the images of add-ons that nodes have to pull from a registry. The contents
+// map holds the manifests and the rendered charts. Its keys are the names that ManifestsOf returns.
 func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string {
 	there := map[string]bool{}
 	for _, r := range Releases(inv) {

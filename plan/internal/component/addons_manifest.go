@@ -48,7 +48,8 @@ func ManifestObjects(content []byte) (objects []manifestObject, problems []FileP
 	return objects, problems
 }
 
-// objectsOf returns a document's object, the items of a list, or nothing.
+// objectsOf returns the objects in a YAML document: a single object, or the items of a list. An
+// empty document has no objects.
 func objectsOf(document []byte) ([]object, []FileProblem) {
 	var o object
 	text, err := yaml.YAMLToJSONStrict(document)

@@ -51,9 +51,9 @@ func StaticTokens(inv *inventory.Inventory) string {
 	return ""
 }
 
-// limitsAnonymous reports whether kinstall restricts anonymous requests to the health endpoints. It
-// can't if the user configures authentication with flags, because API servers reject those flags
-// together with the configuration file.
+// limitsAnonymous reports whether kinstall restricts anonymous requests to the health endpoints.
+// The restriction needs a configuration file. API servers reject that file if the user also
+// configures authentication with flags.
 func limitsAnonymous(inv *inventory.Inventory) bool {
 	if inv.Cluster.Hardening != inventory.HardeningCIS {
 		return false

@@ -113,8 +113,8 @@ func authorizer(w *inventory.AuthorizationWebhook) apiserverv1.AuthorizerConfigu
 }
 
 // WithoutTheCluster returns CEL match conditions that exempt the cluster's own requests from a
-// webhook. Otherwise a webhook that denies them, or is down, would stop the API servers, whose
-// probes are anonymous, and the controllers that could restart the webhook.
+// webhook. Without them, a webhook that denies requests or is down would fail the API servers'
+// anonymous probes. It would also block the controllers that could restart the webhook.
 func WithoutTheCluster() []string {
 	list := func(words ...string) string { return "['" + strings.Join(words, "', '") + "']" }
 	return []string{

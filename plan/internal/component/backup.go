@@ -12,8 +12,8 @@ func OnBackedUp(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.Has(inventory.RoleEtcd) && inv.Backup.Enabled
 }
 
-// backup adds the timer with which an etcd member takes snapshots while it is the leader. Starting
-// the timer takes the first snapshot, so the timer waits until etcd is healthy.
+// backup adds the systemd timer that takes snapshots on an etcd member. Only the leader takes them.
+// The timer takes the first snapshot as soon as it starts, so its step waits until etcd is healthy.
 func (c *Compiler) backup(h inventory.Host) {
 	if !OnBackedUp(c.Inventory, h) {
 		return

@@ -24,8 +24,9 @@ func NewBuilder(inv *inventory.Inventory, lock inventory.Lock, store Authorities
 	return Builder{Inventory: inv, lock: lock, store: store, places: map[model.StepID]int{}}
 }
 
-// Add appends a step and returns its ID. It panics if the host already has the resource, unless the
-// kind is shared between components. The edges are then merged.
+// Add appends a step and returns its ID. If the host already has the resource, Add panics. The
+// exception is a resource kind that components share: Add then adds the dependencies to the
+// existing step.
 func (b *Builder) Add(host string, r resource.Resource, after ...[]model.StepID) model.StepID {
 	return b.addStep(model.Step{Host: host, Resource: r}, after...)
 }
@@ -59,10 +60,10 @@ func (b *Builder) resource(host string, id resource.ID) resource.Resource {
 type Authorities interface {
 	// Certificate returns a CA's certificate in PEM, or nil.
 	Certificate(name string) []byte
-	// Chain returns the PEM certificates that a server sends after its own: the CA's and those
-	// above it, without the root. It is nil for a root CA.
+	// Chain returns the PEM certificates that a server sends after its own certificate: the
+	// certificates of the CA and of its issuers, without the root. The result is nil for a root CA.
 	Chain(name string) []byte
-	// SHA256 returns the digest of a part's file, "" if there is none.
+	// SHA256 returns the digest of one of a CA's files, or "" if the file does not exist.
 	SHA256(name string, part resource.Part) string
 	// Encrypted reports whether a CA's private key file is encrypted.
 	Encrypted(name string) bool

@@ -76,8 +76,8 @@ type authorityRow struct {
 }
 
 // authorityTable lists the CA and service account key files on hosts. The controller manager signs
-// CSRs, so control-plane nodes get the Kubernetes CA's key unless an external signer holds it. The
-// other CAs' keys reach hosts only in the encrypted copy, see pkiCopies.
+// CSRs, so control-plane nodes get the Kubernetes CA's key unless an external signer holds it.
+// Hosts get the other CAs' keys only in the encrypted copy of the pki directory (see pkiCopies).
 func (c *Compiler) authorityTable() []authorityRow {
 	rows := []authorityRow{{layout.CAFile, AnyOf(OnNodes, onBalanced(layout.CAFile)), layout.AuthorityKubernetes, resource.PartCertificate}}
 	if c.clientCA() != layout.CAFile {
@@ -110,8 +110,8 @@ func (c *Compiler) clientCA() string {
 }
 
 // signingCA returns the path of the CA certificate that the controller manager signs with. The
-// controller manager requires a file with exactly one certificate, and clientCA has two during a CA
-// rotation.
+// controller manager requires a file with exactly one certificate, but the client CA file has two
+// certificates during a CA rotation.
 func (c *Compiler) signingCA() string {
 	if c.store.SHA256(layout.AuthorityKubernetes, resource.PartOwn) != c.store.SHA256(layout.AuthorityKubernetes, resource.PartCertificate) {
 		return layout.SigningCAFile

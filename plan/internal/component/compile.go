@@ -97,7 +97,7 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, store
 type Compiler struct {
 	Builder
 	Templates      *templates.Set
-	merges         map[string][]byte        // see merged
+	merges         map[string][]byte        // cache of the merged method
 	releases       map[string]Release       // by PinName
 	Subnets        map[string]netip.Prefix  // by host
 	subnetsV6      map[string]netip.Prefix  // by host; only with dual-stack
@@ -195,7 +195,7 @@ func (c *Compiler) digest(r Release) string {
 	return c.lock.Artifacts[r.Location]
 }
 
-// Addresses is the address plan in inventory order.
+// Addresses returns the addresses and pod subnets of the hosts, in inventory order.
 func (c *Compiler) Addresses() []model.AddressRow {
 	var rows []model.AddressRow
 	for _, h := range c.Inventory.Hosts {
@@ -221,7 +221,8 @@ func (c *Compiler) Addresses() []model.AddressRow {
 	return rows
 }
 
-// file adds the file at a path, rendered from the template of the same name.
+// file renders the template that is named after a path, and adds the result as the file at that
+// path.
 func (c *Compiler) file(host, path string, data any, after ...[]model.StepID) resource.File {
 	return c.content(host, path, c.Templates.Render(path[1:], data), after...)
 }
@@ -230,14 +231,14 @@ func (c *Compiler) content(host, path string, content []byte, after ...[]model.S
 	return c.shared(host, NewFile(path, content), after...)
 }
 
-// shared adds a prepared file. A file with a line for each host is rendered once and shared by all
-// hosts.
+// shared adds a file that is already rendered. A file that lists all hosts is rendered only once,
+// and every host gets the same content.
 func (c *Compiler) shared(host string, f resource.File, after ...[]model.StepID) resource.File {
 	f.Mode = c.mode(f.Path)
 	return c.place(host, f, after...)
 }
 
-// place adds a file that waits for its directory.
+// place adds a step that writes a file after the file's directory exists.
 func (c *Compiler) place(host string, f resource.File, after ...[]model.StepID) resource.File {
 	c.Add(host, f, append(after, c.parents(host, f.Path))...)
 	return f
@@ -248,14 +249,15 @@ func NewFile(path string, content []byte) resource.File {
 	return resource.File{Path: path, Content: string(content), SHA256: resource.SHA256(content)}
 }
 
-// script is like file, but makes the file executable.
+// script renders a template and adds the result as an executable file.
 func (c *Compiler) script(host, path string, data any, after ...[]model.StepID) resource.File {
 	f := NewFile(path, c.Templates.Render(path[1:], data))
 	f.Mode = 0o755
 	return c.place(host, f, after...)
 }
 
-// validatedFile is like file, but the daemon that reads the file validates it before it is written.
+// validatedFile renders a template and adds the result as a configuration file. The daemon that
+// reads the file must validate the content before the file is written.
 func (c *Compiler) validatedFile(host, path string, test resource.ConfigTest, data any, after ...[]model.StepID) resource.File {
 	f := NewFile(path, c.Templates.Render(path[1:], data))
 	f.Test = test
@@ -285,8 +287,9 @@ func (c *Compiler) hardeningFlags(program string) map[string]string {
 	return hardening.Flags(program, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
 }
 
-// directory adds a directory. Several components may add the same one. The step creates missing
-// parents instead of waiting for them, so one script creates all of a host's directories.
+// directory adds a directory. Several components may add the same directory. The step also creates
+// missing parent directories, so it need not wait for their steps. A single script can therefore
+// create all directories of a host.
 func (c *Compiler) directory(host, path string, mode uint32, after ...[]model.StepID) {
 	c.Add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
 }

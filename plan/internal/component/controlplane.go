@@ -19,14 +19,16 @@ import (
 // controlPlane adds the API server, controller manager and scheduler of a control-plane node as
 // static pods.
 //
-// API servers wait for etcd, and the other two wait for the API servers. Otherwise they would
-// crash, and the kubelet would back off. As with kubeadm, they connect to their own host's API
-// server, so a load balancer outage does not stop them. They still wait for all API servers,
-// because their rolling update checks their peers, which restart with their own API server.
+// API servers wait for etcd. Controller managers and schedulers wait for the API servers. Otherwise
+// the pods would crash, and the kubelet would delay their restart.
 //
-// A pod mounts each file that it reads, and restarts when one changes. The API server mounts the
-// PKI directory instead, because it reloads its certificates. The gate of its serving certificate
-// waits until it presents the new one.
+// As with kubeadm, the controller manager and scheduler connect to their own host's API server, so
+// a load balancer outage does not stop them. They still wait for all API servers: their rolling
+// update checks the instances on other hosts, and each instance restarts when its API server does.
+//
+// A pod mounts each file that it reads, and restarts when a file changes. The API server mounts the
+// PKI directory instead, because it reloads its certificates. After its serving certificate
+// changes, a health check waits until the API server presents the new certificate.
 func (c *Compiler) controlPlane(h inventory.Host) {
 	if !h.Has(inventory.RoleMaster) {
 		return
@@ -131,9 +133,9 @@ func (c *Compiler) staticPod(h inventory.Host, p staticPod) {
 		model.InputSteps(h.Name, manifest.Inputs), model.InputSteps(h.Name, p.reread), model.IDOf(h.Name, c.names), c.parents(h.Name, manifest.Path), p.after)
 }
 
-// mounts returns the pod's files, the keys of its certificates, and the system's CA bundle. A
-// mounted file keeps its old content when it is replaced, so a reloaded file is mounted through its
-// directory.
+// mounts returns the pod's mounts: its files, the keys of its certificates, and the system's CA
+// bundle. A pod keeps seeing the old content of a mounted file that is replaced. If the pod must
+// reload a file, the file's directory is therefore mounted instead.
 func (p staticPod) mounts() []mount {
 	var all []mount
 	files := p.files
@@ -220,8 +222,8 @@ func ServiceAccountIssuer(inv *inventory.Inventory) string {
 // ServiceAccountIssuerPrefix precedes the cluster domain in the issuer of service account tokens.
 const ServiceAccountIssuerPrefix = "https://kubernetes.default.svc."
 
-// featureGates returns the flag for the inventory's feature gates, if there are any. The gates in a
-// component's own flags override them one by one.
+// featureGates returns the feature-gates flag, or nil if the inventory has no feature gates. If a
+// component's own flags set the same feature gate, the component's value takes precedence.
 func (c *Compiler) featureGates(own map[string]string) map[string]string {
 	const flag = "feature-gates"
 	gates := maps.Clone(c.Inventory.Cluster.FeatureGates)
@@ -231,7 +233,7 @@ func (c *Compiler) featureGates(own map[string]string) map[string]string {
 	for _, gate := range strings.Split(own[flag], ",") {
 		name, value, ok := strings.Cut(gate, "=")
 		if !ok && gate != "" {
-			return nil // pass it on unchanged, and let the component reject it
+			return nil // leave the user's invalid flag unchanged, so that the component rejects it
 		}
 		if ok {
 			gates[strings.TrimSpace(name)] = strings.TrimSpace(value)
@@ -244,8 +246,8 @@ func (c *Compiler) featureGates(own map[string]string) map[string]string {
 	return map[string]string{flag: strings.Join(list, ",")}
 }
 
-// withFeatureGates merges the inventory's feature gates over the configuration of a
-// kubelet or kube-proxy, and the user's settings over them.
+// withFeatureGates merges the inventory's feature gates into the configuration of a kubelet or
+// kube-proxy. It then merges the user's settings, which take precedence.
 func (c *Compiler) withFeatureGates(document []byte, user map[string]any) []byte {
 	if len(c.Inventory.Cluster.FeatureGates) > 0 {
 		gates := map[string]any{}

@@ -136,7 +136,7 @@ func formatJSON(settings map[string]any) []byte {
 	return append(Must(json.MarshalIndent(settings, "", "  ")), '\n')
 }
 
-// partDigest returns a digest of the settings whose keys match has.
+// partDigest returns a digest of some of the settings. The function argument selects them by key.
 func partDigest(settings map[string]any, has func(key string) bool) string {
 	part := map[string]any{}
 	for key, value := range settings {

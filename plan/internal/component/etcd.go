@@ -69,7 +69,7 @@ func etcdDirectory(inv *inventory.Inventory) resource.Directory {
 // etcdCredential returns the path at which etcd reads a certificate or key. Keys belong to root, so
 // systemd gives the unit readable copies (LoadCredential= in systemd.exec(5)). The copies change
 // only at a restart. That matters because etcd rereads its certificate for each connection, and a
-// new one would not match the loaded key.
+// new certificate would not match the loaded key.
 func etcdCredential(file string) string {
 	return "/run/credentials/" + layout.EtcdService + "/" + path.Base(file)
 }
@@ -107,7 +107,8 @@ func etcdVersionFlags(version string) map[string]string {
 	}
 }
 
-// etcdCluster is every member by name, sorted: "emei=https://10.0.0.3:2380,…".
+// etcdCluster returns the names and peer URLs of all members, sorted:
+// "emei=https://10.0.0.3:2380,…".
 func (c *Compiler) etcdCluster() string {
 	var all []string
 	for _, m := range c.Inventory.With(inventory.RoleEtcd) {
@@ -138,7 +139,7 @@ func (c *Compiler) etcdGate() resource.Gate {
 	return resource.Gate{Check: resource.Check{Kind: resource.CheckEtcd, Text: text}, Watches: c.etcdMembers("")}
 }
 
-// etcdMembers returns the processes of all members, except the one on the host named without.
+// etcdMembers returns the processes of the etcd members. The argument names a host to leave out.
 func (c *Compiler) etcdMembers(without string) []resource.Process {
 	var members []resource.Process
 	for _, h := range c.Inventory.With(inventory.RoleEtcd) {

@@ -14,10 +14,11 @@ const EtcdClient = inventory.EtcdUserKinstall
 // EtcdUser is an etcd user. It authenticates with a certificate that has its name.
 type EtcdUser struct {
 	User string
-	// Role is either the root role or a role of its own, which has the grants below.
+	// Role is either the root role or a role for this user alone, with the grants below.
 	Role   string
 	grants []fact.EtcdGrant
-	// on reports whether an inventory needs the user. nil means always.
+	// The on function reports whether an inventory needs the user. If it is nil, the user is always
+	// needed.
 	on func(*inventory.Inventory) bool
 }
 

@@ -42,7 +42,7 @@ func flannelTunnels(inv *inventory.Inventory) []tunnel {
 }
 
 // flannelNetwork returns flannel's network configuration. It sets SubnetMin because flannel skips
-// the first subnet by default, and the address plan uses that subnet.
+// the first subnet by default, and kinstall assigns that subnet to a host.
 func (c *Compiler) flannelNetwork() []byte {
 	inv := c.Inventory
 	type backend struct {
@@ -98,8 +98,8 @@ func (c *Compiler) flannel(h inventory.Host) {
 	}
 	inputs := append([]resource.Input{
 		c.artifact(h, layout.ReleaseFlannel),
-		// A copy of the configuration in etcd, which flannel reads only at startup. As an input,
-		// the copy restarts flannel when the configuration changes.
+		// This file is a copy of the configuration in etcd, which flannel reads only at startup.
+		// The file is an input of the unit, so flannel restarts when the configuration changes.
 		c.content(h.Name, layout.FlannelConfig, append(c.flannelNetwork(), '\n')),
 		c.unitFile(h.Name, layout.FlannelUnit, c.flannelStart(h)),
 	}, c.credentials(h, layout.EtcdCAFile, layout.FlannelEtcdCert)...)
@@ -140,7 +140,7 @@ func (c *Compiler) flannelStart(h inventory.Host) map[string]any {
 }
 
 // flannelStore adds the content of flannel's store: etcd keys or Kubernetes objects. The etcd keys
-// wait for the access steps.
+// wait for the given steps, which configure etcd's access control.
 func (c *Compiler) flannelStore(access []model.StepID) {
 	switch {
 	case FlannelIn(c.Inventory, inventory.StoreEtcd):
@@ -151,8 +151,8 @@ func (c *Compiler) flannelStore(access []model.StepID) {
 }
 
 // flannelKeys adds the network configuration and a subnet reservation for each host, so that
-// flannel assigns exactly the subnets of the address plan. A running flannel completes and renews
-// its reservation.
+// flannel uses exactly the subnets that kinstall has assigned. A running flannel completes and
+// renews its reservation.
 func (c *Compiler) flannelKeys(access []model.StepID) {
 	keys := resource.EtcdKeys{Prefix: layout.FlannelPrefix, Keys: []resource.EtcdKey{
 		{Key: layout.FlannelPrefix + "config", Value: string(c.flannelNetwork())},
@@ -203,8 +203,8 @@ func (c *Compiler) flannelObjects() {
 	}
 }
 
-// onHosts sets the image of a host-network DaemonSet and points it at the load balancer, like the
-// components outside pods. The API's Service address would need kube-proxy, which may not be
+// onHosts sets the image of a host-network DaemonSet. It also configures the pods to reach the API
+// through the load balancer. The API's Service address would need kube-proxy, which may not be
 // running yet or may be disabled.
 func (c *Compiler) onHosts(o object, image string) {
 	inv := c.Inventory

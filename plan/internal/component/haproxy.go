@@ -49,8 +49,9 @@ func localBalancer() BalancerKind {
 		credentials: []string{layout.CAFile},
 		Local:       true,
 		idle:        []string{layout.HaproxyUnit},
-		// There are too many balancers to reconfigure each one. With anonymous-auth=false, a
-		// connection to a server that has just stopped is retried on another server.
+		// There are too many node-local balancers to reconfigure them all for each API server
+		// restart. With anonymous-auth=false, HAProxy may still connect to a server that has just
+		// stopped. It then retries on another server.
 		Asks: func(*inventory.Inventory) bool { return true },
 	}
 }

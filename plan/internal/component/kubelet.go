@@ -157,8 +157,8 @@ func (c *Compiler) hardenedKubelet(document []byte, user map[string]any) []byte 
 const bootstrapConfig = "/run/kinstall/bootstrap-kubelet.conf"
 
 // copiedKubeconfig is the kubeconfig of a kubelet that may have to request its first certificate. A
-// kubelet overwrites a kubeconfig whose certificate is missing, so the unit copies kinstall's file
-// here before each start and the original stays unchanged.
+// kubelet overwrites a kubeconfig whose certificate is missing. To protect kinstall's file, the
+// unit copies it to this path before each start.
 const copiedKubeconfig = "/run/kinstall/kubelet.conf"
 
 // joins reports whether a kubelet requests its first certificate from the cluster. Control-plane
@@ -185,8 +185,8 @@ func (c *Compiler) rotated(row certificateRow, h inventory.Host, file string) re
 	return resource.RotatedCertificate{Wanted: wanted, Takes: takes, Unit: layout.KubeletUnit}
 }
 
-// firstCertificate adds the client certificate that a kubelet renews itself. needs are the
-// kubelet's other dependencies.
+// firstCertificate adds the client certificate that a kubelet renews itself. The needs parameter
+// lists the kubelet's other dependencies.
 func (c *Compiler) firstCertificate(h inventory.Host, needs [][]model.StepID) []model.StepID {
 	rotated := c.rotatedCertificate(h, c.server(h))
 	after := [][]model.StepID{model.IDOf(model.Operator, resource.Authority{Name: layout.AuthorityKubernetes}), c.parents(h.Name, layout.KubeletClientPair)}

@@ -21,7 +21,8 @@ import (
 type BalancerKind struct {
 	Kind     string
 	Packages []string
-	// disables maps a package name to a link of that package to disable; see resource.Package.
+	// disables maps a package name to a symlink of that package that kinstall disables; see
+	// resource.Package.
 	disables map[string]string
 	Unit     string // systemd unit; all files and packages are its inputs
 	Program  string // process name
@@ -33,15 +34,15 @@ type BalancerKind struct {
 	Local bool
 	// Quit is the signal that makes the balancer stop listening but keep its open connections.
 	Quit string
-	// Listens captures the API's listening port from the file that lists the API servers. It is nil
-	// if no other host connects to the balancer.
+	// Listens is the pattern that finds the API's listening port in the balancer's configuration.
+	// It is nil if no other host connects to the balancer.
 	Listens *regexp.Regexp
-	// allowed are the SELinux booleans that the balancer needs to connect to API servers.
+	// allowed lists the SELinux booleans that the balancer needs to connect to API servers.
 	allowed []string
 	// webServer is true if SELinux treats the balancer as a web server, which may listen on only a
 	// few ports.
 	webServer bool
-	// idle are unwanted units that the balancer's packages start.
+	// idle lists the unwanted units that the balancer's packages start.
 	idle []string
 	// Asks reports whether the balancer polls each API server's readiness. A server that is
 	// shutting down reports that it is not ready and gets no new connections (see ShutdownDelay),
@@ -53,8 +54,8 @@ type BalancerKind struct {
 // balancerFile is a file of a load balancer, rendered from the template at its path.
 type balancerFile struct {
 	Path string
-	// Upstream is true if the file lists the API servers and listeners. Its template gets a value
-	// of type upstream.
+	// Upstream is true if the file lists the API servers and listeners. The file's template is then
+	// rendered with the upstream struct as its data.
 	Upstream bool
 	// restart is true if a change to the file needs a restart. Other files need only a reload.
 	restart bool
@@ -290,8 +291,9 @@ func anonymousAsk(inv *inventory.Inventory) bool {
 	return on || err != nil
 }
 
-// CheckInterval returns how often a balancer polls each API server's readiness. With a balancer on
-// every node, this limits a server to 500 to 1000 checks a second, each on its own connection.
+// CheckInterval returns how often a balancer polls each API server's readiness. Each poll opens a
+// connection. If every node has a balancer, the interval grows with the number of nodes, so that an
+// API server gets at most about 1000 polls a second.
 func CheckInterval(inv *inventory.Inventory) time.Duration {
 	nodes := 0
 	if b, ok := BalancerOf(inv); ok && b.Local {
@@ -308,8 +310,8 @@ func CheckInterval(inv *inventory.Inventory) time.Duration {
 }
 
 // ShutdownDelay returns how long a terminating API server keeps serving while it reports that it is
-// not ready. That is enough for the slowest balancer to check twice (the second check follows the
-// first failure by half a second), plus one second.
+// not ready. The delay covers two failed checks by the slowest balancer, plus a margin of one
+// second. A balancer repeats a failed check after half a second.
 func ShutdownDelay(inv *inventory.Inventory) time.Duration {
 	return CheckInterval(inv) + 2*time.Second
 }

@@ -14,8 +14,8 @@ import (
 )
 
 // OperatorFiles returns the distinct absolute paths of the local files whose content the plan
-// needs. Some hold secrets. For each add-on with a chart, the list also has the Rendered key, which
-// is not a file.
+// needs. Some files hold secrets. The list also has a key for each add-on's chart (see Rendered).
+// These keys are not paths.
 func OperatorFiles(inv *inventory.Inventory) []string {
 	var paths []string
 	seen := map[string]bool{"": true}
@@ -101,8 +101,8 @@ func authenticationFiles(inv *inventory.Inventory) []policyFile {
 	return append(all, policyFile{path: StaticTokens(inv), role: "the token_file of the authentication block", summary: "Token file not usable", secret: true, problems: TokenProblems})
 }
 
-// PolicyFiles maps the path of each API server configuration file and add-on manifest to whether
-// the file may hold secrets.
+// PolicyFiles returns a map whose keys are the paths of the API server configuration files and
+// add-on manifests. The value is true if the file may hold secrets.
 func PolicyFiles(inv *inventory.Inventory) map[string]bool {
 	secret := map[string]bool{}
 	for _, file := range policyFiles(inv) {

@@ -54,9 +54,9 @@ func (h holder) String() string {
 }
 
 // AllocateSubnets assigns a pod subnet to every host that runs containers. A host gets the subnet
-// that the inventory sets, or else the one in the lock file, or else the lowest free one, in order
-// of host names. The order of host blocks does not matter, and adding or removing a host never
-// changes another host's subnet.
+// that the inventory sets, or else its subnet in the lock file. The remaining hosts, sorted by
+// name, get the lowest free subnets. The order of host blocks does not matter, and adding or
+// removing a host never changes another host's subnet.
 //
 // A subnet in the lock file that is outside the pod network is ignored. It is an error if two
 // subnets overlap, if a subnet in the inventory is outside the pod network, or if there are too few
@@ -144,7 +144,7 @@ func Within(inner, outer netip.Prefix) bool {
 	return inner.Bits() >= outer.Bits() && outer.Overlaps(inner)
 }
 
-// last returns the larger of two overlapping prefixes, which is the one that ends last.
+// last returns the larger of two overlapping prefixes. The smaller prefix never ends after it.
 func last(a, b netip.Prefix) netip.Prefix {
 	if a.Bits() < b.Bits() {
 		return a

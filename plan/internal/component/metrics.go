@@ -27,9 +27,9 @@ func (e metricsEndpoint) exposedOn(inv *inventory.Inventory, h inventory.Host) b
 	return inv.Metrics.Expose && e.On(inv, h)
 }
 
-// EtcdMetricsURLs returns the value of etcd's listen-metrics-urls. These listeners serve
-// only metrics and health checks. They use HTTP because with HTTPS etcd would require a
-// client certificate from the etcd CA, which its client port accepts too.
+// EtcdMetricsURLs returns the value of etcd's listen-metrics-urls. These listeners serve only
+// metrics and health checks. They use HTTP, because with HTTPS a client would need a certificate
+// from the etcd CA. etcd would also accept that certificate on its client port.
 func EtcdMetricsURLs(inv *inventory.Inventory, h inventory.Host) string {
 	urls := "http://" + HostPort(netip.MustParseAddr("127.0.0.1"), layout.EtcdMetricsPort)
 	if inv.Metrics.Expose {
@@ -61,9 +61,9 @@ func KubeProxyMetricsAddress(inv *inventory.Inventory, h inventory.Host) string 
 	return HostPort(h.Address, layout.KubeProxyMetricsPort)
 }
 
-// AddMetricsPorts adds the exposed ports that must be free on a host. On an installed host,
-// another program can hold such a port on the host's address while the component listens on
-// loopback, so only the component itself is accepted as the owner.
+// AddMetricsPorts adds the exposed metrics ports to the ports that must be free on a host. Only the
+// component itself may already use such a port. This also applies to installed hosts: while the
+// component listens on loopback, another program can use the same port on the host's address.
 func AddMetricsPorts(need map[int]string, inv *inventory.Inventory, h inventory.Host, listening map[int]string, installed bool) {
 	for _, e := range MetricsEndpoints {
 		if e.exposedOn(inv, h) && (!installed || listening[e.Port] != e.process) {

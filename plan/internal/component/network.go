@@ -52,8 +52,8 @@ func (c *Compiler) network(h inventory.Host) {
 	if OnOpenVSwitch(c.Inventory, h) {
 		bridge = switchedBridge(c.Inventory, h)
 	}
-	// Write the boot script only after the live routes and rules have proved not to cut off the
-	// host.
+	// Write the boot script only after the routes and rules are in effect and the host is still
+	// reachable.
 	script := c.script(h.Name, layout.NetworkScript, map[string]any{
 		"AddressV6": addressV6, "Metric": resource.RouteMetric, "Rules": rules, "Routes": layout.RoutesFile, "Own": own, "PortMappings": OnCNI(c.Inventory, h), "Proxied": OnProxied(c.Inventory, h),
 		"Bridge": bridge, "Network": c.Inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.Inventory),
@@ -82,10 +82,10 @@ func (c *Compiler) network(h inventory.Host) {
 	}
 }
 
-// ForwardingV6 enables IPv6 forwarding. It is not set in /etc/sysctl.d, because enabling it makes
-// the kernel drop default routes from router advertisements, unless the interface is configured to
-// accept them anyway. Once the network is up, the boot script configures the interface and then
-// enables forwarding.
+// ForwardingV6 enables IPv6 forwarding. With forwarding on, the kernel drops default routes from
+// router advertisements, unless the interface is configured to accept them. The parameter is
+// therefore not set in /etc/sysctl.d. Instead, the boot script waits for the network, configures
+// the interface and then enables forwarding.
 const ForwardingV6 = "net.ipv6.conf.all.forwarding"
 
 // podNetworks returns the pod CIDRs of all IP families, IPv4 first.
@@ -142,8 +142,8 @@ func (c *Compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
 // dockerUserChain is the iptables chain that Docker reserves for its users.
 const dockerUserChain = "DOCKER-USER"
 
-// networkComponents returns, by kind of network, the function that adds a host's resources beyond
-// the bridge, rules and routes.
+// networkComponents maps each kind of network to a function. The function adds the resources that a
+// host needs in addition to the bridge, rules and routes.
 func networkComponents() map[string]func(*Compiler, inventory.Host) {
 	return map[string]func(*Compiler, inventory.Host){
 		inventory.NetworkFlannel:     (*Compiler).flannel,

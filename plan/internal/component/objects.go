@@ -24,7 +24,7 @@ const DNSCoreDNS = "coredns"
 // convention.
 const DNSIndex = 10
 
-// noUpstreams, as the only entry of dns.upstreams, disables forwarding.
+// noUpstreams disables DNS forwarding if it is the only entry of dns.upstreams.
 const noUpstreams = "none"
 
 // object is a Kubernetes object as decoded JSON. Inventory values are set as data and never
@@ -101,7 +101,7 @@ func (o object) at(path ...any) any {
 	return at
 }
 
-// text is the string at a path, "" if there is none.
+// text returns the string at a path, or "" if there is none.
 func (o object) text(path ...any) string {
 	s, _ := o.at(path...).(string)
 	return s

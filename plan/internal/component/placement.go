@@ -7,9 +7,10 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// PlaceSteps chooses the hosts for each user step that has a count, sorted by name. A step stays on
-// the hosts in the lock file, unless a host is drained or removed, or the spread can be more even.
-// If too few hosts match, the step gets all of them.
+// PlaceSteps chooses the hosts for each user step that has a count. The hosts are sorted by name. A
+// step keeps the hosts that the lock file lists. It moves only if a host is drained or removed, or
+// if other hosts would spread it more evenly. If too few hosts match, the step runs on all matching
+// hosts.
 func PlaceSteps(inv *inventory.Inventory, lock inventory.Lock) map[string][]string {
 	var placed map[string][]string
 	load := map[string]int{} // number of steps placed on each host
@@ -50,8 +51,8 @@ func (c *Compiler) hasStep(h inventory.Host, s *inventory.UserStep) bool {
 	return s.On(h) && (s.Count == 0 || slices.Contains(c.lock.Steps[s.Name], h.Name))
 }
 
-// checkPlacement rejects a spread label that no host has. Too few hosts are only a warning, because
-// that must not block draining a host.
+// checkPlacement rejects a spread label that no host has. If too few hosts match, it only warns,
+// because an error would prevent the user from draining a host.
 func (c *Compiler) checkPlacement(s *inventory.UserStep) {
 	if s.Spread != "" && !slices.ContainsFunc(c.Inventory.Hosts, func(h inventory.Host) bool { return h.Labels[s.Spread] != "" }) {
 		c.fail("Nothing to spread over", "The step %q at %s is spread over the label %q, which no host has. Give its hosts that label, or remove spread.", s.Name, s.Place, s.Spread)

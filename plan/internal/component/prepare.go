@@ -28,7 +28,7 @@ func settings(tables ...map[string]string) []setting {
 }
 
 // prepare adds a host's prerequisites: its hostname, /etc/hosts entries, kernel settings, packages
-// and directories. A host gets only those that its roles need.
+// and directories. A host gets only the prerequisites that its roles need.
 func (c *Compiler) prepare(h inventory.Host) {
 	inv := c.Inventory
 	if inv.Preparation.SetHostname {
@@ -56,7 +56,8 @@ func (c *Compiler) prepare(h inventory.Host) {
 	for _, s := range sysctls {
 		live = append(live, c.Add(h.Name, s, tools, loaded))
 	}
-	// Write the boot configuration only after the live values have proved not to cut off the host.
+	// Write the boot configuration only after the values are in effect and the host is still
+	// reachable.
 	for _, file := range []struct {
 		path    string
 		atLeast bool
@@ -141,8 +142,8 @@ var nodeMinimums = map[string]string{
 	"fs.inotify.max_user_watches":   "1048576",
 }
 
-// sysctls returns the kernel parameters that containers need and those that the inventory adds. The
-// inventory can't contradict the required ones.
+// sysctls returns the kernel parameters that containers need, and the additional parameters from
+// the inventory. The inventory can't override a required parameter.
 func (c *Compiler) sysctls(h inventory.Host) []resource.Sysctl {
 	var node, minimums map[string]string
 	if h.RunsContainers() {
@@ -205,7 +206,7 @@ func (c *Compiler) nodePackages() []string {
 // Condition selects the hosts that a table row applies to.
 type Condition func(*inventory.Inventory, inventory.Host) bool
 
-// directory is a row of the table that directories returns.
+// directory describes one of the directories that kinstall creates on hosts.
 type directory struct {
 	path string
 	mode uint32

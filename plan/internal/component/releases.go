@@ -57,7 +57,7 @@ func (r Release) PinName() string {
 // IsImage reports whether the release is an image archive and not software.
 func (r Release) IsImage() bool { return r.Image != "" }
 
-// Pinned reports whether the lock file stores the release's digest. It does not for a local
+// Pinned reports whether the lock file stores the release's digest. The result is false for a local
 // archive: the user may change that file, so its digest is computed on every run.
 func (r Release) Pinned() bool { return !path.IsAbs(r.Location) }
 

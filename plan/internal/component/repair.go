@@ -25,9 +25,9 @@ func (c *Compiler) repair(h inventory.Host) {
 	c.Add(h.Name, resource.Unit{Name: layout.RepairTimer, Inputs: inputs}, model.InputSteps(h.Name, inputs), model.IDOf(h.Name, script), model.IDOf(h.Name, c.names))
 }
 
-// leaveAlone configures systemd-networkd and NetworkManager not to manage the pod network. They
-// read the files at their next start, which is also when they would interfere. The files have no
-// effect on a host without these programs.
+// leaveAlone adds files that stop systemd-networkd and NetworkManager from managing the pod
+// network. These programs would interfere at their next start, and they read the files at that same
+// start. The files have no effect on a host without these programs.
 func (c *Compiler) leaveAlone(h inventory.Host) {
 	c.file(h.Name, "/etc/systemd/networkd.conf.d/kinstall.conf", nil)
 	names := podInterfaces(c.Inventory, h)

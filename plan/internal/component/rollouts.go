@@ -32,9 +32,9 @@ var groupTitles = []struct{ name, title, program string }{
 	{model.GroupProxies, "kube-proxies", ""},
 }
 
-// Groups returns an inventory's rolling update groups. Once a group's first member has passed its
-// health check, the group changes one member at a time. For components on workers, the rollout
-// block sets that number.
+// Groups returns an inventory's rolling update groups. The first member of a group must pass its
+// health check before the other members change. These then change one at a time. For components on
+// workers, the inventory's rollout block sets how many change at a time.
 func Groups(inv *inventory.Inventory) []rollout.Group {
 	workers := len(inv.Hosts) - len(inv.With(inventory.RoleMaster))
 	var groups []rollout.Group
@@ -146,8 +146,8 @@ func (c *Compiler) controllerRollout(h inventory.Host, pod string, healthz func(
 }
 
 // nodeRollout returns the rollout of a node's container runtime or kubelet. With an external
-// network a node is not Ready until the user installs a CNI plugin, so the Ready checks depend on
-// the observed state: Delta.checkExternalNetwork adds them.
+// network, a node is not Ready until the user installs a CNI plugin. In that case
+// Delta.checkExternalNetwork adds the Ready checks, based on the observed state.
 func (c *Compiler) nodeRollout(h inventory.Host, masters, workers string, after ...resource.Check) model.Rollout {
 	r := model.Rollout{Group: workers, After: after}
 	if h.IsNode() && c.Inventory.Network.Bridged() {

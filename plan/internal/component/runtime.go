@@ -78,7 +78,8 @@ func (c *Compiler) containerd(h inventory.Host) model.StepID {
 	return c.addService(h.Name, resource.Unit{Name: layout.ContainerdUnit, Inputs: inputs}, rollout, after...)
 }
 
-// containerdInputs adds all of containerd's files, and returns those whose change restarts it.
+// containerdInputs adds all of containerd's files. It returns the files that restart containerd
+// when they change.
 func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 	rt := h.Runtime
 	config := c.Templates.Render("etc/containerd/config.toml", map[string]any{

@@ -134,7 +134,7 @@ func (o outline) fieldProblems(errs field.ErrorList) []FileProblem {
 }
 
 // readStrict decodes exactly one YAML document, as strictly as API servers do, and returns all
-// problems. If there are any, the caller must not use into.
+// problems. If there are any, the caller must not use the decoded value.
 func readStrict(content []byte, into any) (outline, []FileProblem) {
 	var root yamlnode.Node
 	if line := secondDocument(content); line > 0 {
@@ -151,7 +151,8 @@ func readStrict(content []byte, into any) (outline, []FileProblem) {
 	return o, decodeStrict(text, into, o.line)
 }
 
-// decodeStrict decodes JSON and rejects unknown fields. line maps a field path to its line.
+// decodeStrict decodes JSON and rejects unknown fields. The function argument returns the line
+// number of a field path.
 func decodeStrict(text []byte, into any, line func(path string) int) []FileProblem {
 	unknown, err := kjson.UnmarshalStrict(text, into)
 	if err != nil {

@@ -84,8 +84,8 @@ func (c *Compiler) once(host string, r resource.Resource, after []model.StepID) 
 	return model.NewStepID(host, r.ID())
 }
 
-// userCertificate rejects a step's certificate if no CA can sign it, or if clients that trust the
-// CA would accept it as the API server's.
+// userCertificate rejects a step's certificate if no CA can sign it, or if it could be used to
+// impersonate the API server.
 func (c *Compiler) userCertificate(s *inventory.UserStep) {
 	if s.Certificate != "" && !c.Inventory.Kubernetes() {
 		c.fail("Certificate without a cluster", "The step %q at %s has a certificate, but the inventory has no Kubernetes cluster whose CA could sign it.", s.Name, s.Place)
@@ -123,7 +123,7 @@ func (c *Compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 	before := slices.Clone(previous)
 	var inputs []resource.Input
-	for _, name := range s.Packages { // inputs, because systemd loads their units before the step's files exist
+	for _, name := range s.Packages { // the packages are inputs of the unit, because systemd loads a package's units before the step's files exist
 		inputs = append(inputs, resource.Package{Name: name})
 		before = append(before, c.once(host, resource.Package{Name: name}, previous))
 	}

@@ -56,7 +56,7 @@ type Change struct {
 	After   string `json:"after,omitempty"`
 }
 
-// Undo is a change that an inventory would make, and the earlier apply that the change would
+// Undo pairs a change that an inventory would make with the earlier apply that this change would
 // revert.
 type Undo struct {
 	Change
@@ -82,11 +82,11 @@ func (l Log) Undone(settings map[string]string) []Undo {
 }
 
 // firstMissed returns the index of the oldest apply that the inventory's author has evidently not
-// seen, or len(l.Applies).
+// seen. It returns len(l.Applies) if there is no such apply.
 //
-// If the inventory has a value that first appeared in some apply, it was derived from that apply's
-// inventory. Its author has then seen all earlier applies too, so any revert of those is
-// deliberate.
+// If the inventory has a value that an apply introduced, the inventory was derived from that
+// apply's inventory. The author has then seen all earlier applies too, so any revert of their
+// changes is deliberate.
 func (l Log) firstMissed(settings map[string]string) int {
 	missed := len(l.Applies)
 	seen := map[[2]string]bool{}
@@ -128,7 +128,7 @@ func compare(before, after map[string]string) []Change {
 	return changes
 }
 
-// Inside reports whether a setting is nested in a block that matches.
+// Inside reports whether a setting is nested in a block for which the given function returns true.
 func Inside(setting string, matches func(block string) bool) bool {
 	for i := range len(setting) {
 		if setting[i] == '.' && matches(setting[:i]) {
@@ -138,8 +138,8 @@ func Inside(setting string, matches func(block string) bool) bool {
 	return false
 }
 
-// Append returns the log with one more apply. The settings for which pending returns true keep
-// their recorded values, and so does everything inside them.
+// Append returns the log with one more apply. If the pending function returns true for a setting,
+// that setting and the settings nested in it keep their recorded values.
 func (l Log) Append(apply Apply, settings map[string]string, pending func(setting string) bool) Log {
 	next := Log{Version: version, Cluster: l.Cluster, Serial: l.Serial + 1, Settings: map[string]string{}}
 	if l.Settings == nil {

@@ -192,7 +192,8 @@ const (
 // ContainerdConfig is the path of containerd's configuration.
 const ContainerdConfig = "/etc/containerd/config.toml"
 
-// ProxyInput is the proxy drop-in whose change restarts the runtime.
+// ProxyInput is the drop-in with the HTTP proxy settings. A change to this file restarts the
+// container runtime.
 const ProxyInput = "kinstall-proxy.conf"
 
 // ManifestPath returns the path of a static pod's manifest.

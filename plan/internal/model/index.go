@@ -81,7 +81,7 @@ func (p *Index) Has(host string, id resource.ID) bool {
 	return id != "" && slices.ContainsFunc(p.ByHost[host], func(s *Step) bool { return s.Resource.ID() == id })
 }
 
-// AddressRow returns a host's row of the address plan, which has one row per host.
+// AddressRow returns the addresses and pod subnets that are assigned to a host.
 func (p *Index) AddressRow(host string) (AddressRow, bool) {
 	i, ok := p.Positions[host]
 	if !ok || i >= len(p.Addresses) {
@@ -90,9 +90,9 @@ func (p *Index) AddressRow(host string) (AddressRow, bool) {
 	return p.Addresses[i], true
 }
 
-// OutsideOf returns the hosts that run containers and whose address of the same IP family is
-// outside a network. The result is cached: hosts on one link share a network, so there are few
-// distinct arguments.
+// OutsideOf returns the container hosts whose address is outside a network. It compares the address
+// that has the network's IP family. The result is cached, because hosts on one link pass the same
+// network.
 func (p *Index) OutsideOf(network netip.Prefix) []*inventory.Host {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,7 +108,7 @@ func (p *Index) OutsideOf(network netip.Prefix) []*inventory.Host {
 	return found
 }
 
-// AddressLike returns the host's address in the same IP family as other.
+// AddressLike returns the host's address that has the same IP family as the given address.
 func AddressLike(h *inventory.Host, other netip.Addr) netip.Addr {
 	if h.Address.IsValid() && h.Address.Is4() == other.Is4() {
 		return h.Address

@@ -37,8 +37,8 @@ func IsLeaving(leaving []Departure, host string) bool {
 	return slices.ContainsFunc(leaving, func(l Departure) bool { return l.Name == host })
 }
 
-// Item is a step with its change. The fields of both may be set. Their slices and pointers are
-// shared with the plan, and must be replaced instead of modified.
+// Item is a step with its change. Callers may assign to the fields of both. They must not modify
+// the content of a slice or pointer field, because the plan shares it.
 type Item struct {
 	Step   *Step
 	Change *resource.Change
@@ -51,8 +51,8 @@ type Problem struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// Orphans returns a deletion for each resource in a state file for which gone returns true.
-// Services are listed first. The ordering rules add the edges.
+// Orphans returns a deletion for each resource in a state file that the given function selects.
+// Services are listed first. The ordering rules add the dependencies later.
 func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
 	var ids []string
 	for id := range state.Resources {
@@ -86,7 +86,7 @@ func MemberChange(changes []membership.Change, action membership.Action, host st
 	return nil
 }
 
-// RemovesLate reports whether a removal concerns a healthy etcd member. Such a member keeps running
+// RemovesLate reports whether the etcd member to be removed is healthy. Such a member keeps running
 // until no client needs it.
 func RemovesLate(changes []membership.Change, r resource.EtcdRemoval) bool {
 	return slices.ContainsFunc(changes, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
@@ -118,8 +118,8 @@ func APIServerGates(items []Item) []StepID {
 }
 
 // Originals returns the existing files and settings that a resource takes over on its host. It
-// returns nil for a resource that can't have existed before, or whose removal already restores the
-// previous state.
+// returns nil if the resource can't have existed before kinstall, or if removing the resource
+// already restores the previous state.
 func Originals(item *Item, facts fact.Set) []fact.Original {
 	var all []fact.Original
 	add := func(kind fact.OriginalKind, names ...string) {

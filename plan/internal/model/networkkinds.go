@@ -16,8 +16,9 @@ type NetworkKind struct {
 	// programs are the daemons that carry pod traffic between hosts, for every store and mode.
 	// Their leftovers are recognized by resource kind (resource.Descriptor.CarriesPods).
 	programs []resource.ID
-	// EachHost are the resource kinds that change when nodes are added or removed, including kinds
-	// from other kinstall versions. Such a change is not a switch of networks.
+	// EachHost lists the resource kinds that change when nodes are added or removed, including
+	// kinds from other kinstall versions. Such a change does not count as a switch to another pod
+	// network.
 	EachHost []resource.Kind
 	// learnt is true if the daemon installs a route to each other host's subnet. metric is the
 	// metric of those routes.
@@ -64,9 +65,9 @@ func (n NetworkKind) Carries(id resource.ID) bool {
 	return slices.Contains(n.programs, id) || slices.Contains(n.EachHost, id.Kind())
 }
 
-// CarriesPods reports whether a resource carries pod traffic between hosts, either by its kind or
-// as a network's daemon. A network's other leftovers (files, certificates, images) are removed
-// after these resources.
+// CarriesPods reports whether a resource carries pod traffic between hosts. This is true for
+// certain resource kinds and for the networks' daemons. When a network is removed, these resources
+// are deleted before its files, certificates and images.
 func CarriesPods(id resource.ID) bool {
 	kind := Describe(id)
 	return kind.CarriesPods || kind.Program() && slices.ContainsFunc(NetworkKinds(), func(n NetworkKind) bool { return slices.Contains(n.programs, id) })

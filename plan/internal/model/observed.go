@@ -33,8 +33,8 @@ type Observed struct {
 	// Leaving holds the hosts that are being removed (Plan.Departures), except permanently lost
 	// ones.
 	Leaving map[string]Observation
-	// Cluster holds the API server's answers, and ClusterErr explains why there are none. If both
-	// are empty, no API server exists yet.
+	// Cluster holds the API server's answers. If the queries failed, ClusterErr holds the reason.
+	// If both fields are empty, no API server exists yet.
 	Cluster    fact.Set
 	ClusterErr error
 }
@@ -84,7 +84,7 @@ func FlagIn(facts fact.Set, file, name string) string {
 // SSHLogin describes the login to a host, and the sshd restrictions that kinstall found by testing.
 type SSHLogin struct {
 	Address, User string
-	// Closed are the host's own addresses to which sshd refuses to forward connections.
+	// Closed lists the host's own addresses to which sshd refuses to forward connections.
 	Closed []string
 	// Sessions is the number of sessions that sshd allows per connection, and SessionsNeeded the
 	// number that kinstall needs. Both are 0 if sshd allows enough.
@@ -100,7 +100,8 @@ type SSHSetting struct {
 	Line        int
 }
 
-// Forbids reports whether the setting blocks kinstall. needed is the required number of sessions.
+// Forbids reports whether the setting blocks kinstall. The argument is the number of SSH sessions
+// that kinstall needs.
 func (s SSHSetting) Forbids(needed int) bool {
 	value := strings.ToLower(s.Value)
 	switch s.Name {

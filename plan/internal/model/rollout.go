@@ -12,11 +12,11 @@ import (
 // members of a group change one after another. Package rollout makes the decisions.
 type Rollout struct {
 	Group string // one of the constants below
-	// Before must pass before a running member is changed. It shows that the other members can take
-	// over.
+	// Before lists the checks that must pass before a running member is changed. They show that the
+	// other members can take over.
 	Before []resource.Gate
-	// After must pass, and still pass after a short wait, before the change counts as done.
-	// Otherwise the member's files are rolled back.
+	// After lists the checks that must pass after the change, and again after a short wait. If a
+	// check fails, the member's files are rolled back.
 	After []resource.Check
 	// Drains are the load balancers that must send the member no new connections during its update.
 	// An API server that has just started listening may not have loaded its authorization rules
@@ -26,12 +26,12 @@ type Rollout struct {
 	// uncordoned after the member passes its health check or is rolled back. The plan queries the
 	// node's pods (fact.Query.Pods) if it has to show their number.
 	Evacuate string
-	// Timeout limits the wait for After; 0 for the default.
+	// Timeout limits the wait for the checks in the After field. 0 means the default.
 	Timeout time.Duration
 }
 
-// Drain holds a balancer's normal configuration and the one without the member that is being
-// updated.
+// Drain holds two configurations of a load balancer: the normal configuration, and a configuration
+// without the member that is being updated.
 type Drain struct {
 	Host    string
 	Unit    string        // the unit to reload
@@ -55,10 +55,12 @@ const (
 	GroupProxies              = "kube-proxy"
 )
 
-// NeedsRollingUpdate reports whether a member is changed by a rolling update. up means that the
-// member is running, and living that its group is in service. A running member needs a rolling
-// update if its group is in service. A stopped member that ran before needs one too, so that its
-// files are rolled back if it does not start with the new files.
+// NeedsRollingUpdate reports whether a member is changed by a rolling update. The parameter "up" is
+// true if the member is running. The parameter "living" is true if its group is in service.
+//
+// A running member needs a rolling update if its group is in service. A stopped member that ran
+// before also needs a rolling update, so that its files are rolled back if it does not start with
+// the new files.
 func NeedsRollingUpdate(step Step, facts fact.Set, up, living bool) bool {
 	if up {
 		return living
@@ -83,8 +85,8 @@ func IsRunning(r resource.Resource, facts fact.Set) bool {
 	return false
 }
 
-// isProcess distinguishes a member that is a process from a serving certificate. While its API
-// server is not running, the certificate is an ordinary file.
+// isProcess reports whether a member is a process and not a serving certificate. A serving
+// certificate is treated as an ordinary file while its API server is not running.
 func isProcess(r resource.Resource) bool {
 	_, certificate := r.(resource.Certificate)
 	return !certificate

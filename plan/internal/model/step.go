@@ -32,8 +32,8 @@ func RecordedOnControlPlane(id resource.ID) bool {
 	return scope == resource.ScopeCluster || scope == resource.ScopeControlPlane
 }
 
-// IsClusterWide reports whether a resource belongs to the cluster instead of a host. Each host of
-// ControlPlane records it.
+// IsClusterWide reports whether a resource belongs to the cluster instead of a host. Such a
+// resource is recorded on every host that ControlPlane returns.
 func IsClusterWide(id resource.ID) bool { return Describe(id).Scope == resource.ScopeCluster }
 
 // ControlPlane returns the hosts that record cluster-wide resources: the control-plane nodes or,
@@ -107,7 +107,7 @@ func (id StepID) Kind() resource.Kind {
 	return resource.ID(of).Kind()
 }
 
-// AddressRow is one host's line of the address plan.
+// AddressRow holds the addresses and pod subnets that are assigned to one host.
 type AddressRow struct {
 	Host      string `json:"host"`
 	Address   string `json:"address"`

@@ -25,7 +25,8 @@ type Versioned struct {
 	Found func(o Observed, host string) string
 }
 
-// APIServerVersion describes the API server, whose version the others are compared with.
+// APIServerVersion describes the API server. The versions of the other components are compared with
+// its version.
 func APIServerVersion() Versioned {
 	return Versioned{"API server", "API servers", 1, inManifest(layout.APIServerPod)}
 }
@@ -175,7 +176,8 @@ func (g versionGroup) State(of Versioned) string {
 	return fmt.Sprintf("the %s of %s are %s", of.Plural, g.Hosts(), g.Version)
 }
 
-// Place returns the host that a problem of the group is reported for, or Cluster.
+// Place returns the host name under which a problem with the group is reported, or the pseudo host
+// Cluster.
 func (g versionGroup) Place() string {
 	if len(g.names) == 1 {
 		return g.names[0]

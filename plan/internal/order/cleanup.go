@@ -96,8 +96,8 @@ func (g *Graph) balancersLast() {
 	}))
 }
 
-// networkKeysFirst deletes the old pod network's keys before etcd is removed. etcd's data is kept
-// and may be used again.
+// networkKeysFirst deletes the old pod network's etcd keys before etcd is removed. Otherwise they
+// would remain in etcd's data, which is kept and may be used again.
 func (g *Graph) networkKeysFirst() {
 	g.follow(model.StepsOf(g.orphans, func(item model.Item) bool { return item.Step.Resource.ID() == layout.EtcdUnit }),
 		model.StepsOf(g.networkOrphans, func(item model.Item) bool { return item.Step.Resource.ID().Kind() == resource.KindEtcdKeys }))

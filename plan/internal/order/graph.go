@@ -34,8 +34,8 @@ type Graph struct {
 	pending                 Dependencies // edges that are not yet in Step.After
 }
 
-// Edges are the steps that one rule makes a step wait for. Before is shared and must not be
-// modified.
+// Edges lists the dependencies that one rule adds to a step. The Before slice is shared and must
+// not be modified.
 type Edges struct {
 	Rule   *Rule
 	Before []model.StepID
@@ -53,7 +53,8 @@ func (g *Graph) dependencies() Dependencies {
 	return deps
 }
 
-// wait makes a step wait for other steps. The edges reach Step.After at the next commit.
+// wait makes a step wait for other steps. The next call of Graph.commit copies these edges to
+// Step.After.
 func (g *Graph) wait(id model.StepID, before ...model.StepID) {
 	if len(before) == 0 {
 		return
@@ -65,7 +66,7 @@ func (g *Graph) wait(id model.StepID, before ...model.StepID) {
 	g.record(id, before)
 }
 
-// follow makes each of the later steps wait for all the earlier ones.
+// follow makes each step in the first list wait for all steps in the second list.
 func (g *Graph) follow(later, earlier []model.StepID) {
 	for _, id := range later {
 		g.wait(id, earlier...)

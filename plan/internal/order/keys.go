@@ -61,7 +61,7 @@ func (g *Graph) changeKeys() {
 }
 
 // add adds the step for one key change. The step for a host's final configuration already exists,
-// so add only updates it.
+// so it is only updated.
 func (k *keyOrder) add(c keyring.Change) {
 	wanted := len(k.graph.Keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
@@ -156,12 +156,12 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 	k.last = []model.StepID{step.ID()}
 }
 
-// finish orders the step that writes the final configuration. It runs after all stages if there are
-// any. Otherwise it runs before its API server starts or, without a restart, on one API server at a
-// time.
+// finish orders the step that writes the final configuration. If the key change has stages, the
+// step runs after all of them. Otherwise it runs before its API server starts. If the API servers
+// don't restart, it runs on one API server at a time.
 func (k *keyOrder) finish(item *model.Item) {
 	config, ok := item.Step.Resource.(resource.EncryptionConfig)
-	if !ok || config.Read { // already ordered by add
+	if !ok || config.Read { // keyOrder.add has already ordered this step
 		return
 	}
 	if len(k.graph.Keys) > 0 {

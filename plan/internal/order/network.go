@@ -78,7 +78,7 @@ func (h *handover) gate(kind resource.CheckKind, host, text string, after []mode
 }
 
 // arrive orders the new network's steps: cluster-wide steps first, then one host at a time. It
-// returns these steps by host.
+// returns these steps, grouped by host.
 func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.StepID {
 	arriving, ahead := map[string][]model.StepID{}, map[string]model.StepID{}
 	for _, item := range g.Items {
@@ -111,8 +111,8 @@ func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.Ste
 	return arriving
 }
 
-// depart adds the gates for removing the old network one host at a time. It returns, by host, the
-// steps that the removal waits for. Cluster-wide resources are removed first.
+// depart adds the gates for removing the old network one host at a time. For each host, it returns
+// the steps that the removal waits for. Cluster-wide resources are removed first.
 func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
 	turn := map[string][]model.StepID{model.Cluster: h.last}
 	gone, pods := map[string][]model.StepID{}, map[string]bool{}
@@ -134,8 +134,8 @@ func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
 }
 
 // interimRoutes returns temporary routes for a switch to flannel's host-gw backend. flannel does
-// not add a route if an equivalent one exists. When the old network withdraws that route, flannel
-// takes ten seconds to notice.
+// not add a route while the old network has an equivalent route. When the old network withdraws its
+// route, flannel takes ten seconds to notice. The temporary routes cover that gap.
 func (g *Graph) interimRoutes(hosts []string, leaving []model.Item) []model.Item {
 	n := g.Plan.Inventory.Network
 	if n.Kind != inventory.NetworkFlannel || n.Backend != inventory.FlannelHostGW {
@@ -185,9 +185,9 @@ func (g *Graph) switches(leaving []model.Item) bool {
 	})
 }
 
-// reroutes reports whether pod traffic really takes a new path. It does not if nothing is removed
-// and flannel restarts with the same network, for example for an upgrade or a new API or etcd
-// address.
+// reroutes reports whether pod traffic really takes a new path. The path stays the same if nothing
+// is removed and flannel only restarts with the same network. Examples are an upgrade of flannel
+// and a new API or etcd address.
 func (g *Graph) reroutes(leaving []model.Item) bool {
 	if len(leaving) > 0 || g.Plan.Inventory.Network.Kind != inventory.NetworkFlannel {
 		return true
@@ -198,9 +198,9 @@ func (g *Graph) reroutes(leaving []model.Item) bool {
 	})
 }
 
-// removeOldNetwork orders the removal of a network's resources. Each removal waits for its host's
-// steps in turn[host], and for the removal of the daemons that would recreate the resource.
-// Resources that other hosts may still use wait for the steps in end.
+// removeOldNetwork orders the removal of a network's resources. Each removal waits for the steps in
+// turn[host], and for the removal of the daemons that would recreate the resource. If other hosts
+// may still use a resource, its removal waits for the steps in the "end" parameter.
 func (g *Graph) removeOldNetwork(leaving []model.Item, turn map[string][]model.StepID, end []model.StepID) {
 	programs := map[string][]model.StepID{}
 	var all []model.StepID

@@ -29,8 +29,8 @@ type Phase struct {
 	groups []string
 	gates  []resource.CheckKind
 	kinds  []resource.Kind
-	// upgrades are the Kubernetes components that this phase of an upgrade replaces, and hosts
-	// returns the hosts that run them. See upgradeInOrder.
+	// The upgrades field lists the Kubernetes components that this phase of an upgrade replaces.
+	// The hosts function returns the hosts that run these components. See upgradeInOrder.
 	upgrades []resource.ID
 	hosts    func(*inventory.Inventory) []*inventory.Host
 }
@@ -148,7 +148,8 @@ func (g *Graph) Phases() []*Phase {
 	return ChangePhases
 }
 
-// PhaseOf returns the phase of a step. The special cases take precedence over the phases' lists.
+// PhaseOf returns the phase of a step. It checks the special cases first, and then the groups,
+// checks and kinds that each phase lists.
 func (g *Graph) PhaseOf(s *model.Step) *Phase {
 	inv := g.Plan.Inventory
 	switch r := s.Resource.(type) {

@@ -36,8 +36,8 @@ func (g *Graph) removeHosts() {
 	}
 }
 
-// independent returns the steps in the list some that don't depend, even indirectly, on any step in
-// the list others. A service's inputs are written during its rolling update, so they inherit the
+// independent returns the steps of the first list that don't depend, even indirectly, on any step
+// of the second list. A service's inputs are written during its rolling update, so they inherit the
 // service's dependencies.
 func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 	if len(others) == 0 {
@@ -69,9 +69,9 @@ func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 	return slices.DeleteFunc(slices.Clone(some), func(id model.StepID) bool { return waits[id] })
 }
 
-// removeHost adds the removal of one host, in the order described at the top of model/item.go.
-// elsewhere are the steps on other hosts that must finish before the host stops. It returns the
-// steps after which nothing runs on the host.
+// removeHost adds the removal of one host, in the order described at the top of model/item.go. The
+// last parameter lists the steps on other hosts that must finish before this host stops. The result
+// lists the steps after which nothing runs on the host.
 func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped []model.StepID) {
 	here, asked := g.Observed.Leaving[l.Name]
 	if !l.Forgotten && (!asked || here.Err != nil) {
@@ -124,9 +124,9 @@ func (g *Graph) Uninstall(host string) {
 }
 
 // clearHost adds the deletion of every resource in a host's state file. It stops the kubelet, then
-// the kubelet's containers, then the other services, and then deletes the rest. A reset also
-// restores the host's original files and settings. clearHost returns all these steps, and the steps
-// after which no service runs.
+// the kubelet's containers, then the other services, and then deletes the remaining resources. A
+// reset also restores the host's original files and settings. The first result lists all these
+// steps. The second result lists the steps after which no service runs.
 func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (all, stopped []model.StepID) {
 	state, runtime := facts.Host.State, component.RuntimeKind{}
 	for _, r := range component.RuntimeKinds() {
@@ -219,7 +219,7 @@ func installedRuntime(facts fact.Set, runtime component.RuntimeKind) bool {
 	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.Data && o.Absent() })
 }
 
-// add appends a step that waits for the steps in after, and returns its ID.
+// add appends a step with the given dependencies, and returns its ID.
 func (g *Graph) add(host string, r resource.Resource, change resource.Change, after []model.StepID) model.StepID {
 	step := &model.Step{Host: host, Resource: r}
 	g.Items = append(g.Items, model.Item{Step: step, Change: &change})

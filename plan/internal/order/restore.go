@@ -64,12 +64,16 @@ func (g *Graph) restore() {
 	g.insert(slices.Concat(items, g.lostNodes(), g.restartWorkloads()))
 }
 
-// restartControlPlane restarts the control plane so that it drops its cached objects. All earlier
-// revisions are marked as compacted, so every client relists by itself. But a restored object has
-// its old resourceVersion, and some components keep the highest version that they have seen: API
-// servers for quotas (quotaAccessor.checkCache in the Kubernetes source), controller managers for
-// volumes and claims (storeObjectUpdate), and schedulers for the same objects (AssumeCache).
-// Kubelets and kube-proxy compare no versions.
+// restartControlPlane restarts the control plane so that it drops its cached objects.
+//
+// A restore marks all earlier revisions as compacted, so every client lists its objects again. But
+// a restored object has its old resourceVersion, and these components keep the cached object with
+// the higher version (the names refer to the Kubernetes source):
+//   - API servers, for quotas (quotaAccessor.checkCache)
+//   - controller managers, for volumes and claims (storeObjectUpdate)
+//   - schedulers, for volumes and claims (AssumeCache)
+//
+// Kubelets and kube-proxy do not compare versions.
 func (g *Graph) restartControlPlane(served bool) {
 	for _, item := range g.Items {
 		pod, ok := item.Step.Resource.(resource.StaticPod)
@@ -108,8 +112,9 @@ func (g *Graph) lostNodes() []model.Item {
 	return items
 }
 
-// restartWorkloads returns the step that restarts workloads. Their pods would otherwise keep the
-// backup's CA bundle, which they mount before the controller manager publishes the current one.
+// restartWorkloads returns the step that restarts workloads. After a restore, pods mount the CA
+// bundle from the backup before the controller manager publishes the current bundle. Without a
+// restart they would keep the old bundle.
 func (g *Graph) restartWorkloads() []model.Item {
 	if !g.BackupLacksCA {
 		return nil

@@ -11,12 +11,13 @@ import (
 // Rule is a reason why one step waits for another.
 type Rule struct {
 	Name   string // identifies the rule in JSON output
-	Reason string // one sentence for users, which explain, graph and the docs print
+	Reason string // one sentence for users; shown by `kinstall explain`, by `kinstall graph` and in the docs
 
 	apply func(*Graph) // nil if Arrange does not run the rule
 }
 
-// Prerequisite is the reason for an edge that no rule added: a component declared it.
+// Prerequisite is the reason that is shown for a dependency that comes from a component and not
+// from a rule.
 const Prerequisite = "a step waits for its prerequisites"
 
 // Rules returns the ordering rules in the order in which they run. A rule sees the steps that
@@ -55,8 +56,8 @@ func ruleNamed(name string) *Rule {
 	return &rules[slices.IndexFunc(rules, func(r Rule) bool { return r.Name == name })]
 }
 
-// Arrange adds the deletions to the graph and runs all rules. networkOrphans are the deletions of
-// resources that carry pod traffic, and orphans are the others.
+// Arrange adds the deletions to the graph and runs all rules. networkOrphans holds the deletions of
+// resources that carry pod traffic, and orphans holds all other deletions.
 func (g *Graph) Arrange(networkOrphans, orphans []model.Item) {
 	g.networkOrphans, g.orphans = networkOrphans, orphans
 	for _, rule := range Rules() {

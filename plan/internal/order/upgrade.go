@@ -11,7 +11,7 @@ import (
 )
 
 // upgradeInOrder enforces the Kubernetes version skew policy. The components of each phase in
-// UpgradePhases wait for the components of the two previous phases, and through them for all
+// UpgradePhases wait for the components of the two previous phases, and so indirectly for all
 // earlier phases.
 //
 // On a new control-plane node, the kubelet is installed before the API server that it runs. On a
@@ -57,7 +57,8 @@ func (g *Graph) upgradeProxies() {
 	}
 }
 
-// prepareUpgrade makes the runtimes wait for etcd, and the API servers for the runtimes and images.
+// prepareUpgrade makes the container runtimes wait for etcd. It also makes the API servers wait for
+// the runtimes and images.
 func (g *Graph) prepareUpgrade() {
 	if !g.Upgrading {
 		return

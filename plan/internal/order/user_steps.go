@@ -44,9 +44,9 @@ func (g *Graph) changesOf(s *inventory.UserStep) (own map[string][]model.StepID,
 	return own, all
 }
 
-// stepsAfterPhases makes a user step with `after` wait for that phase and all earlier phases. The
-// step waits for their changes on its own host, and for their health checks. It does not wait for
-// the Ready checks of other nodes.
+// stepsAfterPhases orders the user steps that have an `after` attribute. Such a step waits for the
+// named phase and all earlier phases: for their changes on the step's own host, and for their
+// health checks. It does not wait for the Ready checks of other nodes.
 func (g *Graph) stepsAfterPhases() {
 	for _, s := range g.Plan.Inventory.Steps {
 		if s.After == "" {
@@ -69,10 +69,10 @@ func (g *Graph) stepsAfterPhases() {
 	}
 }
 
-// stepsBeforePhases makes the phase in a user step's `before`, and all later phases, wait for that
-// step. This applies to changes on the step's hosts and to Kubernetes objects. The step's own
-// dependencies, such as its file's directory, don't wait. Finding those requires that all other
-// edges have been added.
+// stepsBeforePhases orders the user steps that have a `before` attribute. The named phase and all
+// later phases wait for such a step. This applies to changes on the step's hosts and to Kubernetes
+// objects. The step's own dependencies, such as its file's directory, don't wait. To find these
+// dependencies, the rule needs all other edges to be in the graph.
 func (g *Graph) stepsBeforePhases() {
 	for _, s := range component.StepsInOrder(g.Plan.Inventory) {
 		if s.Before == "" {

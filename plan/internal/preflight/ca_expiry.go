@@ -14,8 +14,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// CheckCAExpiry reports CAs that have expired or expire soon. Renewing leaf certificates does
-// not help, because they can't outlive their CA. rotating names the CA that the plan rotates, if any.
+// CheckCAExpiry reports CAs that have expired or expire soon. Renewing leaf certificates does not
+// help, because they can't outlive their CA. The last parameter names the CA that the plan rotates,
+// if any.
 func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []model.Problem {
 	now, ok := LocalTime(p, observed)
 	if !ok {
@@ -52,8 +53,9 @@ func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []m
 	return problems
 }
 
-// KeyToSignWith returns a shell word for a CA's key, for use in the pki directory: the file name,
-// or a process substitution that decrypts it with age.
+// KeyToSignWith returns the shell argument that supplies a CA's key to a command that runs in the
+// pki directory. This is the file name or, for an encrypted key, a process substitution that
+// decrypts the file with the age tool.
 func KeyToSignWith(inv *inventory.Inventory, a resource.Authority) string {
 	file := a.Name + "-ca.key"
 	if !a.Encrypted {

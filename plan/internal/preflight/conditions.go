@@ -18,15 +18,16 @@ type HostCondition struct {
 	// to fix the host.
 	State, Remedy string
 	on            component.Condition // nil: all hosts
-	// Script is a script for the host's sh, which may use the functions of provision/probe/probe.sh.
-	// It must only read, set its variables before using them, and print nothing if the check
-	// passes. A script that begins with beforeInstall costs nothing on an installed host.
+	// Script is a script for the host's sh, which may use the functions of
+	// provision/probe/probe.sh. It must not change the host, must set its variables before using
+	// them, and must print nothing if the check passes. A script that begins with beforeInstall
+	// exits at once on an installed host.
 	Script string
 	args   func(*model.Index, inventory.Host) []string // arguments of the script
 	// evaluate turns the script's output into problems. It is nil if the check needs the output of
 	// several hosts.
 	evaluate func(p *model.Index, host inventory.Host, lines []string, facts fact.Host) []model.Problem
-	// risk makes the result a warning, which does not block the apply.
+	// If risk is true, a failed check is only a warning and does not block the apply.
 	risk bool
 }
 

@@ -48,8 +48,9 @@ func onSharedBalancer(inv *inventory.Inventory, h inventory.Host) bool {
 	return ok && !b.Local && b.On(inv, h)
 }
 
-// maxProbedPorts limits how many other hosts a host probes for each port. It probes the next hosts in
-// the inventory. A sample is enough, because hosts behind one firewall fail together.
+// maxProbedPorts limits how many other hosts a host probes for each port. A host probes the hosts
+// that follow it in the inventory. A sample is enough, because hosts behind one firewall fail
+// together.
 const maxProbedPorts = 32
 
 // RemotePort is a port of another host.
@@ -59,7 +60,7 @@ type RemotePort struct {
 	what string
 }
 
-// Word is the port as an argument of the probe: "ADDRESS,PORT".
+// Word formats the port as an argument for the probe script: "ADDRESS,PORT".
 func (d RemotePort) Word() string { return d.Host.Address.String() + "," + strconv.Itoa(d.Port) }
 
 // RemotePorts returns the ports on other hosts that a host must be able to reach.
@@ -119,8 +120,8 @@ if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
 	}
 }
 
-// UFW lists the traffic that ufw accepts. It prints one line if ufw is enabled, and then a port (or
-// "any") and a source network for each rule.
+// UFW returns the check that lists the traffic that ufw accepts. Its script prints one line if ufw
+// is enabled, and then a port (or "any") and a source network for each rule.
 func UFW() HostCondition {
 	return HostCondition{
 		Name:   "ufw",
@@ -272,8 +273,8 @@ func opensItself(p *model.Index, host string, observed model.Observed) bool {
 	return false
 }
 
-// metricsPortNeeds requires that every node reaches the exposed endpoints, because
-// Prometheus can run on any node.
+// metricsPortNeeds returns the exposed metrics ports. Every node must be able to reach them,
+// because Prometheus can run on any node.
 func metricsPortNeeds() []portNeed {
 	var needs []portNeed
 	for _, e := range component.MetricsEndpoints {

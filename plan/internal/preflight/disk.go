@@ -67,7 +67,8 @@ done`,
 	}
 }
 
-// nearest replaces each script argument with its nearest existing directory.
+// nearest is a script fragment that replaces each path argument with its nearest existing
+// directory.
 const nearest = `for p; do
 	while [ ! -d "$p" ]; do p=${p%/*}; p=${p:-/}; done
 	set -- "$@" "$p"
@@ -138,7 +139,8 @@ func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.H
 	return found
 }
 
-// judgeMounts reads lines of "PLACE OPTIONS MOUNTPOINT".
+// judgeMounts checks the mount options in the script's output. Each line has the form "PLACE
+// OPTIONS MOUNTPOINT".
 func judgeMounts(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	var found []model.Problem
 	places := dataPlaces(p.Inventory, host)

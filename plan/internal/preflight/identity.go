@@ -90,8 +90,8 @@ func sharing(all []identity, of func(identity) string) [][]identity {
 	return shared
 }
 
-// oneMachine reports whether a group is one machine under several names and not clones. One machine
-// has a single set of addresses.
+// oneMachine reports whether a group of hosts is one machine under several names. Such hosts have
+// the same addresses, and clones do not.
 func oneMachine(group []identity) bool {
 	for _, i := range group[1:] {
 		if !slices.Equal(i.addresses, group[0].addresses) {

@@ -127,7 +127,7 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 	}
 }
 
-// existing prints each argument that is an existing path.
+// existing is a script fragment that prints each of its path arguments that exists.
 const existing = `for f; do [ -e "$f" ] && echo "$f"; done`
 
 func containers(count string) string {

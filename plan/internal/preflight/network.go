@@ -170,10 +170,10 @@ func CheckMTU(inv *inventory.Inventory, host inventory.Host, o model.Observation
 	return []model.Problem{{Host: host.Name, Summary: text, Hint: fmt.Sprintf("set `mtu = %d` in the network block", found-inv.Overhead())}}
 }
 
-// PathPeers returns the hosts that a host probes with large packets: the next host by name, so that
-// all hosts form a ring, and the first other control-plane node. Probing all pairs would cost too
-// much, and hosts behind one router fail together. Tunnels with a separate address take another
-// path, which is not checked.
+// PathPeers returns the hosts that a host probes with large packets. These are the next host in
+// name order (all hosts form a ring) and the first control-plane node other than the host itself.
+// Probing all pairs would cost too much, and hosts behind one router fail together. Tunnels with a
+// separate address take another path, which is not checked.
 func PathPeers(p *model.Index, host inventory.Host) []inventory.Host {
 	if !component.OnBridged(p.Inventory, host) || component.OnOpenVSwitch(p.Inventory, host) && host.TunnelAddress.IsValid() {
 		return nil

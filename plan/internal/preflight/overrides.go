@@ -132,8 +132,8 @@ func unitsWritten(p *model.Index, host inventory.Host) []string {
 	return units
 }
 
-// judgeDropIns reads the paths of all drop-ins, followed by their overriding lines as PATH:LINE. Of
-// two drop-ins with the same name, systemd reads the one in /etc.
+// judgeDropIns checks the script's output: the paths of all drop-ins, followed by their overriding
+// lines as PATH:LINE. If two drop-ins have the same name, systemd reads only the file in /etc.
 func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	var found []model.Problem
 	said := map[string]bool{}

@@ -72,8 +72,8 @@ func passThrough(minor, target string) string {
 	return fmt.Sprintf("upgrade to %s first: set %s in the cluster block (or another patch of %s) and apply, then set it to %q again", minor, setVersion(patch), minor, target)
 }
 
-// CheckLeftOut refuses a minor upgrade that would leave an API server behind, because components on
-// other hosts would become newer than that server.
+// CheckLeftOut refuses a minor upgrade that excludes the host of an API server. Components on other
+// hosts would become newer than that API server.
 func CheckLeftOut(p *model.Index, o model.Observed) []model.Problem {
 	target := p.Inventory.Cluster.Version
 	var left, silent []string
