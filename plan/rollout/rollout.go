@@ -8,7 +8,7 @@
 // The machine guarantees the following, whatever the driver reports:
 //
 //   - A group never updates more running members at a time than its batch size allows. Across all
-//     groups of one program, a single member (the canary) is updated first and must pass its
+//     groups of one program, only one member (the canary) is in progress until it has passed its
 //     health check.
 //   - A running member is changed only after a check that the other members can take over.
 //   - Members that are down are updated first and all at once: there is no service to interrupt,

@@ -17,8 +17,8 @@ func EncryptionKeyName(inv *inventory.Inventory, name string) string {
 }
 
 // atRest adds an API server's configuration for encryption at rest. The file is not an input of the
-// static pod, because the API server reloads it without a restart. Delta.encrypt decides the file's
-// content during a key rotation.
+// static pod, because the API server reloads it without a restart. During a key rotation, package
+// keyring decides which keys the file contains.
 func (c *Compiler) atRest(h inventory.Host, p *policies) {
 	if c.Inventory.AtRest == nil {
 		return

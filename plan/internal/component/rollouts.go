@@ -187,7 +187,7 @@ func throughBalancer(host string) resource.Check {
 }
 
 // networkRollout returns the rollout of a pod network daemon. Pod connectivity is checked by the
-// gates of Delta.switchNetwork.
+// gates of order.Graph.switchNetwork.
 func networkRollout(host, unit string) *model.Rollout {
 	return &model.Rollout{Group: model.GroupNetworks, After: []resource.Check{unitRuns(host, unit)}}
 }

@@ -78,7 +78,7 @@ func IsRunning(r resource.Resource, facts fact.Set) bool {
 	case resource.StaticPod:
 		found, err := facts.Pod(r.Name)
 		return err == nil && found.Running
-	case resource.Certificate: // the API server's, see compiler.certificates
+	case resource.Certificate: // the API server's certificate, see component.Compiler.certificates
 		found, err := facts.Pod(layout.APIServerPod)
 		return err == nil && found.Running
 	}
