@@ -22,7 +22,7 @@ func (e *Executor) claimAddons() {
 	for _, item := range e.delta.Items {
 		record, id := item.Change.Record, item.Step.Resource.ID()
 		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() {
-			record = orphan.Record // an object that is removed from a release has no other record afterwards
+			record = orphan.Record // an object that is removed from a release would otherwise have no record
 		}
 		if found, _ := e.delta.ObservedObject(item.Step.ID()); !(resource.Orphan{Record: record}).OfAddon() || found.Exists || !item.Change.Changes() {
 			continue
@@ -36,7 +36,8 @@ func (e *Executor) claimAddons() {
 	}
 }
 
-// claimHosts returns the control-plane nodes, even those that -limit leaves out. Apply holds their locks.
+// claimHosts returns the observed control-plane nodes, including nodes that -limit excludes. Apply
+// holds their locks.
 func (e *Executor) claimHosts() []*fleet.Machine {
 	var all []*fleet.Machine
 	for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
@@ -47,8 +48,8 @@ func (e *Executor) claimHosts() []*fleet.Machine {
 	return all
 }
 
-// writeClaims writes the records of claimAddons to the hosts. After the first success, it does
-// nothing.
+// writeClaims writes the records that claimAddons created to the hosts. After one call has
+// succeeded, later calls do nothing.
 func (e *Executor) writeClaims(ctx context.Context) error {
 	e.claimsMu.Lock()
 	defer e.claimsMu.Unlock()
@@ -75,7 +76,8 @@ func (e *Executor) addonTimeout(addon string) time.Duration {
 	return min(limit, cmp.Or(e.Fleet.Options.Deadlines.Step, limit))
 }
 
-// changeAddon calls change for an add-on's step. The add-on's timeout or Ctrl-C cancels the call.
+// changeAddon runs the given function for an add-on's step. The add-on's timeout or Ctrl-C cancels
+// the function.
 func (t *task) changeAddon(ctx context.Context, change func(context.Context) error) error {
 	if err := t.executor.writeClaims(ctx); err != nil {
 		return err
@@ -86,8 +88,8 @@ func (t *task) changeAddon(ctx context.Context, change func(context.Context) err
 	return stale(t.executor.untilStopped(ctx, change))
 }
 
-// untilStopped runs work that spends most of its time waiting. If the apply is interrupted,
-// untilStopped cancels the work and returns ErrInterrupted. The step then counts as skipped.
+// untilStopped runs a function that spends most of its time waiting. If the apply is interrupted,
+// untilStopped cancels the function and returns ErrInterrupted. The step then counts as skipped.
 func (e *Executor) untilStopped(ctx context.Context, work func(context.Context) error) error {
 	if e.stopping == nil {
 		return work(ctx)

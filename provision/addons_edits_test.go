@@ -33,9 +33,9 @@ var spellings = map[string][]string{
 	},
 }
 
-// randomEdits moves objects between API versions, spellings, files, add-ons, manifests and charts.
-// After each apply, exactly the desired objects must exist. An object that was also desired before
-// must keep its UID.
+// randomEdits moves objects between API versions, equivalent manifests, files, add-ons and charts.
+// After each apply, exactly the desired objects must exist. An object that is desired both before
+// and after an edit must keep its UID.
 func randomEdits(t *testing.T, w *addonWorld) {
 	for name, value := range map[string]string{"rapid.seed": "1", "rapid.checks": "4", "rapid.shrinktime": "1ms", "rapid.nofailfile": "true"} {
 		if given := flag.Lookup(name); given.Value.String() == given.DefValue {

@@ -206,7 +206,7 @@ func hiddenSecrets(t *testing.T, w *addonWorld) {
 	shows(t, d, "password: (sensitive, after)")
 	hidden(outputs(t, d))
 
-	// The API server quotes a value of the wrong type.
+	// The API server's error message quotes a value that has the wrong type.
 	template := fmt.Sprintf(secret, "{{ .Values.db.password }}") + configMap("url", `url: "db://app:{{ .Values.db.password }}@db"`)
 	for _, password := range []string{"OLD-tiger-111", "NEW-zebra-222", "98765432"} {
 		w.blocks = w.chart(t, "database", template, fmt.Sprintf("values = { db = { password = %q } }", password))

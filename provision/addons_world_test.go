@@ -301,7 +301,8 @@ func (w *addonWorld) try(ctx context.Context, t failer, notify func(Event)) (*pl
 	return d, err
 }
 
-// apply applies some addon blocks, expects success and an empty second plan, and returns the first plan.
+// apply applies the given addon blocks and returns the plan. The apply must succeed, and a second
+// plan must be empty.
 func (w *addonWorld) apply(t failer, blocks ...string) *plan.Delta {
 	t.Helper()
 	w.blocks = strings.Join(blocks, "")

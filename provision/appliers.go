@@ -112,7 +112,7 @@ type kindApplier struct {
 
 // apply turns a function into the applier for the kind of its resource parameter.
 func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record, error)) kindApplier {
-	var kind R // the ID of the zero value already has the kind
+	var kind R // the zero value is enough to find the kind
 	return kindApplier{kind.ID().Kind(), func(ctx context.Context, t *task) (fact.Record, error) {
 		r, err := resourceAs[R](t)
 		if err != nil {

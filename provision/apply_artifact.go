@@ -13,9 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// verifyScript fails if the upload has the wrong digest, and always removes the upload when the
-// script exits. It prefers OpenSSL, which uses the CPU's SHA-256 instructions; sha256sum on Debian
-// 12 does not.
+// verifyScript returns a script that fails if the uploaded file has the wrong digest. The file is
+// always removed when the script exits. The script prefers OpenSSL, which uses the CPU's SHA-256
+// instructions; sha256sum on Debian 12 does not.
 func verifyScript(remote, sha256 string) string {
 	return fmt.Sprintf(`upload=%[1]s
 trap 'if [ -e "$upload" ]; then rm -f -- "$upload"; fi; leave' EXIT

@@ -86,7 +86,7 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	const secret = "b29vb29vb29vb29vb29v" // the start of 32 × "o" in base64
+	const secret = "b29vb29vb29vb29vb29v" // the base64 encoding of a key that repeats "o" starts like this
 	if text := h.read(t, path); !strings.Contains(text, secret) || !strings.Contains(text, "name: old") {
 		t.Errorf("the file:\n%s", text)
 	}

@@ -28,8 +28,8 @@ func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, er
 }
 
 // removeHost deletes the cluster-wide records from the state of a removed host, if that host was
-// observed. The control-plane nodes' own record of the host is deleted in the usual way for
-// orphans.
+// observed. The control-plane nodes also have a record of the host. That record is deleted like the
+// record of any other removed resource.
 func removeHost(ctx context.Context, t *task, o resource.Orphan) error {
 	if !slices.Contains(t.executor.delta.Hosts(), o.Was.Name()) {
 		return nil
@@ -68,7 +68,8 @@ awk '$2 ~ "^/var/lib/kubelet/pods/" { print $2 }' /proc/mounts | while read -r a
 `
 )
 
-// These scripts remove stopped containers, which still occupy runtime processes, files and names.
+// These scripts remove stopped containers. A stopped container still has processes, files and a
+// name in the container runtime.
 const (
 	removeContainerd = `for space in $(ctr namespaces ls -q); do
 	case $space in k8s.io) ;; *) %s || continue ;; esac

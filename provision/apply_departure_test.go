@@ -169,7 +169,7 @@ func TestHostRemovalIsBlocked(t *testing.T) {
 	}
 }
 
-// remember edits the control-plane node's record of huashan.
+// remember edits the record that the control-plane node keeps of the host "huashan".
 func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 	t.Helper()
 	h := f.hosts["shaolin"]

@@ -31,7 +31,7 @@ func applyEtcdKeys(ctx context.Context, t *task, e resource.EtcdKeys) (fact.Reco
 
 func removeEtcdKeys(ctx context.Context, t *task, o resource.Orphan) error {
 	names := t.executor.Fleet.HostsWith(inventory.RoleEtcd)
-	if len(names) == 0 { // etcd is being removed too, but its data may be reused later
+	if len(names) == 0 { // etcd is being removed too; delete the keys anyway, because its data may be reused later
 		for _, host := range t.executor.Fleet.Inventory.Hosts {
 			if t.executor.facts(host.Name).Host.State.Resources[plan.EtcdUnit] != nil {
 				names = append(names, host.Name)

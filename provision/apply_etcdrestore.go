@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Snapshots opens the snapshot that a delta restores. Each call reads from the start.
+// Snapshots opens the etcd snapshot that a delta restores. Each call returns a reader at the start
+// of the snapshot.
 type Snapshots func() (io.ReadCloser, error)
 
 // applyEtcdSnapshot uploads the snapshot and builds a member's data directory from it with etcdutl.

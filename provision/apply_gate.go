@@ -65,7 +65,8 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 	return err
 }
 
-// until calls try repeatedly until it succeeds, it fails permanently, or ctx is canceled.
+// until repeats an attempt until the attempt succeeds, the attempt fails permanently, or ctx is
+// canceled.
 func (e clusterChecks) until(ctx context.Context, report func(string), try func(context.Context) error) error {
 	var last error
 	for {
@@ -95,9 +96,9 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 	}
 }
 
-// latestCause returns the reason why a wait continues, and reports the reason if it is new. After
-// ctx is done, it prefers the previous reason, because the error of a canceled attempt is not
-// informative.
+// latestCause returns the error that explains why a wait continues, and reports the error if it has
+// changed. After ctx is done, latestCause prefers the error of the previous attempt, because the
+// error of a canceled attempt is not informative.
 func latestCause(ctx context.Context, before, now error, report func(string)) error {
 	if ctx.Err() != nil {
 		return cmp.Or(before, now)
@@ -108,8 +109,8 @@ func latestCause(ctx context.Context, before, now error, report func(string)) er
 	return now
 }
 
-// await is like until, but also ends when a watched process fails permanently. Its error includes
-// any problem of the watched processes.
+// await repeats an attempt as [clusterChecks.until] does, but also stops when a process that w
+// watches fails permanently. The returned error includes any problem of the watched processes.
 func (e clusterChecks) await(ctx context.Context, w *watch, report func(string), try func(context.Context) error) error {
 	var program *ProcessError
 	because := func(err error) error { return fmt.Errorf("%w: on %s, %w", err, program.Process.Host, program) }

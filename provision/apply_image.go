@@ -36,8 +36,8 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	return t.runImport(ctx, importScript(i, remote, names))
 }
 
-// importScript imports an image from an uploaded archive and prints the digest of i.Reference.
-// names are the image's tags in the archive.
+// importScript returns a script that imports an image from an uploaded archive and prints the
+// digest of i.Reference. The names parameter lists the image's tags in the archive.
 func importScript(i resource.Image, remote string, names []string) string {
 	var b strings.Builder
 	b.WriteString(verifyScript(remote, i.SHA256))

@@ -62,7 +62,8 @@ func applyEtcdVoter(ctx context.Context, t *task, v resource.EtcdVoter) (fact.Re
 	})
 }
 
-// endOnCrashLoop calls end when etcd on the host fails permanently.
+// endOnCrashLoop watches etcd on the host. If etcd fails permanently, endOnCrashLoop passes the
+// error to the given cancel function.
 func (t *task) endOnCrashLoop(ctx context.Context, end context.CancelCauseFunc, host string) {
 	if _, ok := t.executor.Fleet.Machines[host]; !ok {
 		return

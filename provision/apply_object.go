@@ -49,7 +49,8 @@ func (t *task) seen() *fact.Object {
 	return &found
 }
 
-// stale makes cluster.ErrMoved match fleet.ErrStale.
+// stale wraps an error that matches cluster.ErrMoved, so that the error also matches
+// fleet.ErrStale.
 func stale(err error) error {
 	if errors.Is(err, cluster.ErrMoved) {
 		return staleError{err}

@@ -42,7 +42,7 @@ func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record
 	return t.item.Change.Record, cmp.Or(err, wanted.err)
 }
 
-// install installs the packages and sets err on each package that failed.
+// install installs the packages. For each package that fails, it sets the package's err field.
 func (m *packageManager) install(ctx context.Context, wanted []*wantedPackage) error {
 	m.busy.Lock()
 	defer m.busy.Unlock()
@@ -62,8 +62,8 @@ func (m *packageManager) install(ctx context.Context, wanted []*wantedPackage) e
 	return nil
 }
 
-// run installs the packages. While another program holds a package manager lock, run waits and
-// reports the holder.
+// run installs the packages. While another program holds a package manager lock, this method waits
+// and reports which program holds the lock.
 func (i installation) run(ctx context.Context) error {
 	t := i[0].task
 	var names, links []string

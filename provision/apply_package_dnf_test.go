@@ -55,7 +55,8 @@ func TestPackagesOfRHEL(t *testing.T) {
 }
 
 // RHEL's keepalived package installs a harmless configuration file after the plan was made. That
-// file does not invalidate the plan, and neither does a secret that a package generates.
+// file does not invalidate the plan. A secret that a package generates does not invalidate the plan
+// either.
 func TestPackageInstallsAManagedFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

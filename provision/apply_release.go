@@ -49,8 +49,8 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 	return r.Remembered(fingerprint), err
 }
 
-// observeRelease renders a deferred release. Call it after the release's dependencies have been
-// applied.
+// observeRelease renders a Helm release whose diff was deferred until apply. Call it after the
+// release's dependencies have been applied.
 func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r resource.Release, versions []string) (*cluster.Release, error) {
 	chart, err := t.executor.Fleet.Chart(ctx, r.ID().Name())
 	if err != nil {
@@ -73,7 +73,7 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
 	}
-	var crds []resource.ID // these CRDs have no steps if the plan could not preview the chart, as in a restore
+	var crds []resource.ID // these CRDs have no steps of their own if the plan could not render the chart, for example during a restore
 	for _, o := range release.CRDs {
 		if crd := resource.ObjectOf(o); !o.Found.Exists {
 			crd.Manifest, crd.IfOwned, crds = o.Manifest, true, append(crds, crd.ID())

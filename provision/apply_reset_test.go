@@ -46,8 +46,9 @@ func (h *testHost) contents(t *testing.T) map[string]string {
 	return found
 }
 
-// customizedFleet returns a control-plane node and a worker with existing customizations: a file that kinstall
-// replaces, a disk for etcd and a kernel parameter.
+// customizedFleet returns a control-plane node and a worker that were customized before the
+// installation. The customizations are a file that kinstall replaces, a disk for etcd and a kernel
+// parameter.
 func customizedFleet(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	t.Helper()
 	needRoot(t)
@@ -161,8 +162,8 @@ func TestResetKilled(t *testing.T) {
 	}
 }
 
-// One host is reset while its block is still in the inventory. The other host deletes its record of
-// that host.
+// One host is reset while it is still listed in the inventory. The other host deletes its record of
+// the reset host.
 func TestResetHost(t *testing.T) {
 	f, before := customizedFleet(t)
 	block := f.inventory.Hosts[1]
@@ -197,7 +198,8 @@ func TestResetHost(t *testing.T) {
 }
 
 // Originals are the copies that a reset restores. kinstall's own files are never saved as
-// originals, even if an installation died before it wrote any state and the inventory then changed.
+// originals. This is true even if an installation was killed before it wrote any state, and the
+// inventory then changed.
 func TestOriginalsAreSavedOnce(t *testing.T) {
 	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]

@@ -13,12 +13,13 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// currentPair is the suffix of the symlink to a kubelet's certificate and key. In the name of the
-// symlink's target, "first" or a timestamp replaces "current".
+// currentPair is the end of the name of the symlink to a kubelet's certificate and key. The
+// symlink's target has the same name, except that "current" is replaced by "first" or by a
+// timestamp.
 const currentPair = "current.pem"
 
-// firstPair returns the symlink target that kinstall writes. Kubelets name their targets by
-// timestamp.
+// firstPair returns the path of the certificate file that kinstall writes as the target of the
+// symlink. Files that the kubelet writes have a timestamp in their name instead.
 func firstPair(link string) string { return strings.TrimSuffix(link, currentPair) + "first.pem" }
 
 // applyRotatedCertificate provides a kubelet's first certificate, or a replacement if the kubelet
@@ -58,7 +59,7 @@ func combinePairScript(write fleet.FileWrite, taken resource.Pair, evidence stri
 		shell.Quote(fleet.StagingDirectory(write.Path)), shell.Join(taken.Path, taken.KeyPath), shell.Quote(write.Path)) + write.Then
 }
 
-// symlinkScript returns a script that atomically points link at file.
+// symlinkScript returns a script that atomically creates or replaces a symlink to the given file.
 func symlinkScript(link, file string) string {
 	return fmt.Sprintf("ln -sfn -- %[1]s %[2]s\nmv -fT -- %[2]s %[3]s\nrelabel %[3]s\nsync -- %[4]s\n",
 		shell.Quote(file), shell.Quote(link+".kinstall"), shell.Quote(link), shell.Quote(path.Dir(link)))

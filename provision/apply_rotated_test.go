@@ -137,9 +137,9 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 	}
 }
 
-// A kubelet with a certificate from kinstall keeps it until its rolling update, and then requests a
-// serving certificate. If the certificate is unusable, kinstall makes the kubelet request a new
-// one.
+// If kinstall issued a kubelet's certificate, the kubelet keeps that certificate until its rolling
+// update, and then requests a serving certificate. If the certificate is unusable, kinstall makes
+// the kubelet request a new certificate.
 func TestRequestedCertificate(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

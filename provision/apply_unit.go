@@ -26,8 +26,9 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		verb = ""
 	}
 	read := service.DaemonReload
-	// systemd loads a packaged unit before its drop-ins are written, and some versions don't notice
-	// them (https://github.com/systemd/systemd/issues/31752).
+	// If a package installs the unit, systemd loads the unit before kinstall writes the drop-ins.
+	// Some systemd versions don't notice the new drop-ins
+	// (https://github.com/systemd/systemd/issues/31752).
 	packaged := slices.ContainsFunc(u.Inputs, func(i resource.Input) bool { _, is := i.(resource.Package); return is })
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
 		read = service.DaemonReloadForNewUnit(u.Name)

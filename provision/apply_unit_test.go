@@ -198,8 +198,9 @@ exit 0
 	}
 }
 
-// A new load balancer starts while the old one still runs, if they can share the port. Otherwise
-// the old one stops first. The old one is restarted if the new one does not start.
+// A new load balancer starts while the old load balancer still runs, if they can share the port.
+// Otherwise the old load balancer stops first. It is restarted if the new load balancer does not
+// start.
 func TestReplace(t *testing.T) {
 	for _, c := range []struct {
 		name  string

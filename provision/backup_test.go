@@ -127,8 +127,8 @@ func TestBackupKeepsTheLast(t *testing.T) {
 		t.Errorf("%v, mode %v", err, info.Mode())
 	}
 
-	// If a snapshot can't be sent off the host, the backup fails, but the snapshot is kept like any
-	// other.
+	// If a snapshot can't be copied off the host, the backup fails. The snapshot stays on the host,
+	// like the snapshot of a successful backup.
 	if err := os.WriteFile(filepath.Join(h.dir, "backups", "refuse"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

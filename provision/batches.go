@@ -7,14 +7,15 @@ import (
 // batchKind groups the steps of a host that share one script, upload or package manager call.
 type batchKind int
 
-// Batch kinds in priority order. When a batch ends, the host starts the first kind that has ready
-// steps. Binaries are slow to transfer, so only batchPrograms and batchImages wait for them.
+// These are the batch kinds, in priority order. When a batch ends, the host starts a batch of the
+// first kind that has ready steps. Binaries are slow to transfer, so only batchPrograms and
+// batchImages wait for that transfer.
 const (
 	unbatched batchKind = iota // runs alone, at any time
 	batchDirectories
 	batchBinaries
 	batchPackages
-	batchRevertible // steps with automatic rollback; one new connection confirms all of them
+	batchRevertible // steps with automatic rollback; one new SSH connection confirms the whole batch
 	batchFiles
 	batchPrograms // units, and new static pods
 	batchImages
@@ -23,8 +24,8 @@ const (
 // uploadsPerBatch limits how many large files wait unused on a host. See checkDiskSpace.
 const uploadsPerBatch = 8
 
-// mayRunWith reports whether a batch of kind k may start while a batch of kind other runs on the same
-// host.
+// mayRunWith reports whether a batch of kind k may start while a batch of the given kind is running
+// on the same host.
 func (k batchKind) mayRunWith(other batchKind) bool {
 	if k == batchBinaries {
 		return other > batchBinaries && other < batchPrograms

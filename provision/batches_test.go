@@ -18,8 +18,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// joinedStep matches once for each part of a batch script. joinedMark matches once per batch
-// script, and captures the mark.
+// joinedStep matches once for each step in a batch script. joinedMark matches once per batch
+// script, and captures the script's marker string.
 var (
 	joinedStep = regexp.MustCompile(`(?m)^step\d+\(\) \{$`)
 	joinedMark = regexp.MustCompile(`echo "(kinstall_\w+) \$1"`)

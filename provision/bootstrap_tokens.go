@@ -45,20 +45,20 @@ func (e clusterTokens) remove(ctx context.Context, token cluster.Token) error {
 const (
 	// tokenLifetime is how long a token stays valid if the apply that created it is killed.
 	tokenLifetime = 15 * time.Minute
-	// tokenUse is how long the same token is given to joining nodes. Each node has the rest of the
-	// token's lifetime to get its certificate.
+	// tokenUse is how long kinstall gives the same token to joining nodes. It is shorter than
+	// tokenLifetime, so that the last node still has time to get its certificate.
 	tokenUse = 5 * time.Minute
 )
 
-// bootstrapTokens holds the bootstrap tokens of one apply. The tokens are stored only in the cluster, and
-// on each node until it has its certificate.
+// bootstrapTokens holds the bootstrap tokens of one apply. A token is stored only in the cluster
+// and on the joining nodes. It is removed from a node when the node has its certificate.
 type bootstrapTokens struct {
 	mu     sync.Mutex
 	tokens []cluster.Token // newest last
 	made   time.Time       // creation time of the newest token
 }
 
-// token returns a recent bootstrap token. Nodes that join at about the same time share one.
+// token returns a recent bootstrap token. Nodes that join at about the same time share a token.
 func (j *bootstrapTokens) token(ctx context.Context, e *Executor) (cluster.Token, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

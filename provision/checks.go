@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// tryTimeout limits one attempt of a repeated check. A query that is not repeated uses the longer
+// tryTimeout limits one attempt of a repeated check. A query that runs only once uses the longer
 // timeout for observing a host, so that a slow host does not prevent a rollback.
 const tryTimeout = 10 * time.Second
 
@@ -26,12 +26,12 @@ type checker interface {
 	processes(ctx context.Context, r plan.Rollout) (processes, error)
 	// waitBeforeChange waits until the preconditions for changing a member are met.
 	waitBeforeChange(ctx context.Context, r plan.Rollout, report func(string)) error
-	// waitAfterChange waits until a member passes its health checks and stays up. Its processes
-	// must differ from the processes in before. If the member fails permanently, waitAfterChange
-	// returns early with the host's diagnosis.
+	// waitAfterChange waits until a member passes its health checks and keeps running. The member's
+	// processes must be new, compared with the processes recorded before the change. If the member
+	// fails permanently, waitAfterChange returns early with the host's diagnosis.
 	waitAfterChange(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error)
 	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
-	// given digest. since is when the file was written.
+	// given digest. The time argument is when the file was written.
 	hasRead(ctx context.Context, host, digest string, since time.Time) error
 	// gate waits until the condition of g is met.
 	gate(ctx context.Context, g resource.Gate, report func(string)) error
@@ -91,9 +91,9 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	return fmt.Errorf("unknown check %q", c.Kind)
 }
 
-// podAdoptionTime is how long after its start a kubelet may still restart the static pods that the
-// previous kubelet started. It restarts them if it considers them changed, and does so within the
-// first seconds.
+// podAdoptionTime is how long a newly started kubelet may still restart the static pods of the
+// previous kubelet. The new kubelet restarts a pod if it considers the pod changed. This happens
+// within the first seconds.
 const podAdoptionTime = 15 * time.Second
 
 // checkPodAdopted returns nil once a new kubelet has either kept or restarted a static pod.
@@ -158,9 +158,9 @@ func (e *Executor) Look(ctx context.Context, d *plan.Delta, checks []resource.Ch
 	return failed
 }
 
-// markUnknown wraps the error of a check in a fact.UnknownError if the check could not run.
-// An API server that does not answer in time may only be slow. For a load balancer,
-// a timeout is the defect that the check looks for.
+// markUnknown wraps the error of a check in a fact.UnknownError if the check could not run. A
+// timeout of an API server counts as unknown, because the server may only be slow. A timeout of a
+// load balancer counts as a failure, because the check exists to detect it.
 func (e *Executor) markUnknown(check resource.Check, err error) error {
 	_, noCredentials := e.Fleet.ClientTLS(plan.AuthorityKubernetes)
 	if noCredentials != nil || cluster.Inconclusive(err) || check.Kind == resource.CheckAPIServer && errors.Is(err, context.DeadlineExceeded) {

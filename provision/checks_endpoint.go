@@ -43,8 +43,9 @@ func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error 
 	return errors.Join(failed...)
 }
 
-// endpoint returns the cluster endpoint, dialed from a reachable host. It prefers a control-plane
-// node that runs no load balancer, to take the same path as other clients.
+// endpoint returns the cluster endpoint, with a dialer that connects from a reachable host. It
+// prefers a control-plane node that runs no load balancer, so that the connection takes the same
+// network path as other clients' connections.
 func (e clusterChecks) endpoint() cluster.Server {
 	inv := e.Fleet.Inventory
 	hosts := slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return e.delta.Unreachable[h.Name] != nil })
@@ -64,7 +65,8 @@ func (e clusterChecks) endpoint() cluster.Server {
 	}
 }
 
-// throughBalancer returns the endpoint, dialed at the load balancer on one host.
+// throughBalancer returns a copy of the endpoint that connects to the load balancer on the given
+// host.
 func (e clusterChecks) throughBalancer(endpoint cluster.Instance, host string, port int) (cluster.Instance, error) {
 	inv := e.Fleet.Inventory
 	h, ok := inv.Host(host)

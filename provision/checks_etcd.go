@@ -77,8 +77,8 @@ func mayStopMember(health cluster.Health, host string) bool {
 	return others == 0 || health.Leader != "" && !health.Damaged()
 }
 
-// healthyWithout reports whether all members except those in without are healthy, agree on a leader and
-// form a quorum.
+// healthyWithout ignores the members on the given hosts. It reports whether the remaining members
+// are healthy, agree on a leader and form a quorum.
 func healthyWithout(health cluster.Health, without []string) bool {
 	healthy := 0
 	for _, m := range health.Members {
@@ -98,9 +98,9 @@ func memberHealthy(health cluster.Health, host string) bool {
 	return slices.ContainsFunc(health.Members, func(m cluster.MemberHealth) bool { return m.Name == host && m.Problem == "" })
 }
 
-// checkHistory compares etcd's database with the snapshots on the hosts. It runs only if etcd was
-// down at plan time, so that the plan skipped this comparison. Call it after etcd has passed its
-// health check.
+// checkHistory compares etcd's database with the snapshots on the hosts. The plan normally makes
+// this comparison, so checkHistory does so only if etcd was down at plan time. Call it after etcd
+// has passed its health check.
 func (e clusterChecks) checkHistory(ctx context.Context, report func(string)) error {
 	if e.delta == nil || !e.delta.EtcdHistoryUnchecked() {
 		return nil

@@ -21,12 +21,14 @@ const (
 	// externalTimeout limits the wait for an external load balancer to discover all API servers.
 	// Most load balancers run their health checks every few seconds.
 	externalTimeout = 2 * time.Minute
-	// externalTries is the number of connections per API server before an unreached server counts
-	// as missing. If a load balancer picks one of three servers at random, 24 connections miss a
-	// given server with a probability of 1 in 17,000.
+	// externalTries is the number of connections to try for each API server. A server that none of
+	// the connections reaches counts as missing.
+	//
+	// For example, three servers get 24 connections in total. If the load balancer picks servers at
+	// random, the chance that it never picks a given server is 1 in 17,000.
 	externalTries = 8
-	// externalAsk limits one connection. A server behind a firewall never answers, and must not use
-	// up the time for the other servers.
+	// externalAsk is the timeout for one connection. A server behind a firewall never answers, and
+	// must not use up the time for the other servers.
 	externalAsk = 3 * time.Second
 )
 
@@ -103,8 +105,9 @@ func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instanc
 	})
 }
 
-// reachAll calls ask from one host after another until it has seen every certificate digest in
-// waiting. It keeps its progress in e, so the next attempt resumes after a timeout.
+// reachAll connects to the endpoint from one host after another, until every expected API server
+// has answered. The map lists the expected servers by certificate digest. reachAll stores its
+// progress in e, so that the next attempt resumes after a timeout.
 func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting map[string]string, from []string, ask func(ctx context.Context, host string) (digest string, err error)) error {
 	e.Endpoint, e.From = endpoint, len(from)
 	for tries := e.Connections + externalTries*len(waiting); e.Connections < tries && len(waiting) > 0; {
@@ -149,9 +152,9 @@ func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, e
 	return digest, err
 }
 
-// digestOf returns the digest that a served certificate chain has as a file on the host. That file
-// contains the CA chain from the time when it was written, so a node that is not updated yet serves
-// its old chain.
+// digestOf returns the digest of a certificate chain in PEM format, which is how the chain is
+// stored on the host. The host's file contains the CA chain from the time when the file was
+// written. A node that is not updated yet therefore serves its old chain.
 func digestOf(served []*x509.Certificate) string {
 	var file []byte
 	for _, certificate := range served {

@@ -40,14 +40,14 @@ var connectivityByWord = map[string]connectivity{"nothing": connectivityNone, "s
 // podPaths records the pod connectivity between hosts before a network change, in both directions.
 // The change must preserve this connectivity. Pairs without connectivity are omitted.
 //
-// The probes use a host's bridge in place of its pods. The bridge exists once the host has a pod,
-// has an address in the pod subnet, and is reached by the same route as the pods.
+// The probes ping a host's bridge instead of its pods. The bridge has an address in the pod subnet,
+// so it is reached by the same route as the pods. The bridge exists as soon as the host has a pod.
 type podPaths struct {
 	mu     sync.Mutex
 	before map[string]map[string]connectivity
 }
 
-// of returns the recorded connectivity between a host and its peers.
+// of looks up one host and returns the recorded connectivity to its peers.
 func (p *podPaths) of(host string) map[string]connectivity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,8 +112,9 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 // timeLimit returns how long to wait for connectivity between hosts.
 func (e clusterChecks) timeLimit() time.Duration { return cmp.Or(e.reachableLimit, reachableTimeout) }
 
-// untilNoneMissing calls ask until no host is missing. On timeout, it returns the missing hosts from the
-// last answer, an error, or both.
+// untilNoneMissing repeats a query for missing hosts until the result is empty. On timeout, it
+// returns the hosts from the last successful query, and the error of the last query if that query
+// failed.
 func (e clusterChecks) untilNoneMissing(ctx context.Context, ask func() ([]string, error), report func(string)) (missing []string, err error) {
 	over := time.After(e.timeLimit())
 	for {
@@ -135,8 +136,8 @@ func (e clusterChecks) untilNoneMissing(ctx context.Context, ask func() ([]strin
 	}
 }
 
-// addressRows returns the address plan's rows for the reachable hosts that are being changed and have a
-// pod subnet.
+// addressRows returns one row of the address plan for each host that is reachable, is being
+// changed, and has a pod subnet.
 func (e clusterChecks) addressRows() []plan.AddressRow {
 	changing := e.delta.Plan.Hosts()
 	return slices.DeleteFunc(slices.Clone(e.delta.Plan.Addresses), func(row plan.AddressRow) bool {
@@ -242,8 +243,8 @@ func (e clusterChecks) waitRoutesLearned(ctx context.Context, report func(string
 	return group.Wait()
 }
 
-// missingRoutes checks the routes on of.Host. It returns the hosts whose pod subnet has no route
-// with the given metric.
+// missingRoutes checks the routing table of one host. It returns the other hosts whose pod subnet
+// has no route with the given metric in that table.
 func (e clusterChecks) missingRoutes(ctx context.Context, of plan.AddressRow, rows []plan.AddressRow, metric int) ([]string, error) {
 	m, err := e.Fleet.Connect(ctx, of.Host)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// fakePing answers from the host's file "reach", which has a line for each address with its
-// connectivity.
+// fakePing simulates ping. It reads the host's file "reach", in which each line has an address and
+// the connectivity to that address.
 const fakePing = `for target; do :; done
 found=$(sed -n "s/^$target //p" "$HOST/reach")
 case "$*" in

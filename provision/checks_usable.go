@@ -49,10 +49,12 @@ func (e *UnusableError) Hint() string {
 	return ""
 }
 
-// awaitAPIEndpoints waits until the Service "kubernetes" no longer lists the API server addresses
-// from a restored snapshot. Until their leases expire, some connections from pods fail and others
-// succeed, so one successful probe proves nothing. A timeout is not an error, because an unexpected
-// address may be an advertise-address that the user has set.
+// awaitAPIEndpoints waits until the Service "kubernetes" no longer lists the old API server
+// addresses from a restored snapshot. Until the leases of these addresses expire, only some
+// connections from pods fail, so one successful probe proves nothing.
+//
+// A timeout is not an error, because an unexpected address may be an advertise-address that the
+// user has set.
 func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string)) {
 	var addresses []string
 	for _, h := range e.Fleet.Inventory.With(inventory.RoleMaster) {

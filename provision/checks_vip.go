@@ -67,8 +67,8 @@ func vipHolder(peers []peer, vip netip.Addr) (string, error) {
 	return "", fmt.Errorf("no host holds the VIP %s", vip)
 }
 
-// tryVIP checks that a host holds the VIP and, if alone is set, that no other host does.
-// It then probes the API at the VIP, preferably from another host.
+// tryVIP checks that a host holds the VIP. If the argument is true, it also checks that no second
+// host holds the VIP. It then probes the API at the VIP, preferably from another host.
 func (e clusterChecks) tryVIP(ctx context.Context, alone bool) error {
 	inv := e.Fleet.Inventory
 	vip := inv.VirtualAddress()
@@ -105,7 +105,7 @@ func (e clusterChecks) tryVIP(ctx context.Context, alone bool) error {
 	return instance.Ready(ctx, nil)
 }
 
-// tryVIPWithout checks that another host could take over the VIP from host.
+// tryVIPWithout checks that another host could take over the VIP from the given host.
 func (e clusterChecks) tryVIPWithout(ctx context.Context, host string) error {
 	vip := e.Fleet.Inventory.VirtualAddress()
 	var others []string

@@ -40,8 +40,8 @@ func (e clusterChecks) instance(server cluster.Server) (cluster.Instance, error)
 // server.
 const patchTimeout = time.Minute
 
-// api returns a client for changing the cluster. It fails unless a majority of the control-plane
-// and etcd hosts is locked.
+// api returns a client for changing the cluster. It fails unless this run holds the locks of a
+// majority of the control-plane and etcd hosts.
 func (e *Executor) api(ctx context.Context) (*cluster.Client, error) {
 	if err := e.Fleet.MayChangeCluster(); err != nil {
 		return nil, err

@@ -31,9 +31,10 @@ func crashLoop(found map[resource.Process]processStatus, before processes, crash
 // restart; see backOff.
 func turnCrashLimit(resource.Process) int { return 2 }
 
-// newCrashLimit returns the crash limit for members that are checked but not changed. Earlier crashes
-// don't count, because their cause, such as a restarting API server, may be gone. The limit is one
-// more crash, or two for a member that is waiting to be restarted; see backOff.
+// newCrashLimit returns the crash limit for members that are checked but not changed. Earlier
+// crashes don't count, because their cause, such as a restarting API server, may be gone. The limit
+// is the current crash count plus one. For a member that is waiting to be restarted, it is the
+// count plus two, because backOff adds a crash.
 func newCrashLimit(first map[resource.Process]processStatus) func(resource.Process) int {
 	return func(p resource.Process) int {
 		s, more := first[p], 1
@@ -54,7 +55,8 @@ type backOff map[resource.Process]struct {
 	restarts int
 }
 
-// counts returns the statuses, adding the crash that the restart count does not include yet.
+// counts returns a copy of the statuses. For each pod in back-off, it adds one crash, because the
+// pod's restart count does not include the latest crash yet.
 func (b backOff) counts(found map[resource.Process]processStatus, now time.Time) map[resource.Process]processStatus {
 	counted := map[resource.Process]processStatus{}
 	for p, s := range found {
@@ -81,7 +83,7 @@ const (
 	watchInterval = 3 * time.Second
 )
 
-// watch polls the processes that a wait depends on, to detect crash loops early.
+// watch polls processes while a step waits for them, to detect crash loops early.
 type watch struct {
 	checks    clusterChecks
 	byHost    map[string][]resource.Process
@@ -122,8 +124,9 @@ func (w *watch) poll(ctx context.Context) error {
 		for _, p := range sortedProcesses(found) {
 			s := found[p]
 			if _, known := w.first[p]; !known {
-				// A pod's crash count starts when its manifest is written, and a unit's count when
-				// the unit is started. Usually that happened in this run, so all crashes count.
+				// A pod's crash count starts when its manifest is written. A unit's crash count
+				// starts when the unit is started. Usually both happened in this run, so all
+				// crashes count.
 				w.first[p] = 0
 				if s.crashes >= gateCrashes {
 					w.first[p] = s.crashes - 1

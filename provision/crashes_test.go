@@ -36,8 +36,8 @@ func TestCrashesOfThePreviousPod(t *testing.T) {
 	}
 }
 
-// A restarted container that stays down is in the kubelet's back-off, so it has one more crash than
-// restarts.
+// A restarted container that stays down is in the kubelet's back-off. Its crash count is therefore
+// its restart count plus one.
 func TestBackOffCounts(t *testing.T) {
 	p, unit := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}, resource.Process{Host: "shaolin", Unit: "etcd.service"}
 	begin := time.Now()

@@ -64,7 +64,8 @@ func (r *run) isNext(b hostBatch, ready map[hostBatch][]*graphNode) bool {
 	return true
 }
 
-// startBatch starts steps of one host and kind. They share the first step's slot.
+// startBatch starts a batch of steps that have the same host and batch kind. The whole batch uses
+// the slot of its first step.
 func (r *run) startBatch(steps []*graphNode) {
 	key := steps[0].hostBatch()
 	if key.kind == batchBinaries || key.kind == batchImages {

@@ -55,9 +55,9 @@ func (e *Executor) reconfigureBalancer(ctx context.Context, d plan.Drain, from, 
 	})
 }
 
-// reloadScript reloads a load balancer and waits until its old processes stop accepting
-// connections. They keep accepting briefly after the reload, and would send clients to the member
-// that is about to stop.
+// reloadScript returns a script that reloads a load balancer and waits until the old processes stop
+// accepting connections. The old processes keep accepting briefly after the reload, and would send
+// clients to the member that is about to stop.
 //
 // An old nginx worker shows "shutting down" in its process title; the script waits up to 5 s for
 // that title. The old HAProxy process listens until the new process has started to listen. This

@@ -11,11 +11,11 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// nodes cordons, drains and deletes Kubernetes nodes. why is one of the resource.CordonFor…
-// constants.
+// nodes is the interface for cordoning, draining and deleting Kubernetes nodes. The reason for a
+// cordon is one of the resource.CordonFor… constants.
 type nodes interface {
-	// cordon marks a node unschedulable. own is false if the node was already cordoned for another
-	// reason.
+	// cordon marks a node unschedulable. It returns false if the node was already cordoned for
+	// another reason.
 	cordon(ctx context.Context, node, why string) (own bool, err error)
 	// uncordon removes a cordon only if it was set for the same reason.
 	uncordon(ctx context.Context, node, why string) error

@@ -25,8 +25,8 @@ type Executor struct {
 
 	delta        *plan.Delta
 	originals    map[string][]fact.Original // the resources whose original state this run must save, by host
-	mirrors      map[string]*mirror         // by the host that downloads from the mirror
-	repositories map[string]neededRelease   // a bundle's package repositories, by the host that installs from them
+	mirrors      map[string]*mirror         // the mirror that each host downloads from, by host name
+	repositories map[string]neededRelease   // the bundled package repository that each host installs from, by host name
 	// reverts manages the automatic rollback of steps that may break SSH access.
 	reverts *reverts
 

@@ -33,7 +33,7 @@ type fakeHosts struct {
 	free  []func()                 // releases the blocked steps
 	began map[string]chan struct{} // closed when a step begins
 
-	active, peak map[string]int // named steps at a time, by host
+	active, peak map[string]int // current and highest number of concurrent steps, by host
 }
 
 func fakes(f *testFleet) *fakeHosts {
@@ -44,7 +44,8 @@ func fakes(f *testFleet) *fakeHosts {
 	return s
 }
 
-// block makes a step wait until release is called. began is closed when the step starts.
+// block makes a step wait until the returned function is called. The returned channel is closed
+// when the step starts.
 func (s *fakeHosts) block(name string) (began <-chan struct{}, release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,8 +58,8 @@ func (f *failpoints) count() int {
 	return f.passed
 }
 
-// watch instruments a script that changes the host with boundaries. It returns the script and a
-// function to call when the command has ended.
+// watch adds boundaries to a script that changes the host. It returns the new script and a function
+// to call when the command has ended.
 func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, func()) {
 	const fence = "trap - HUP INT TERM\n" // this line ends the lock check
 	before, behind, changes := strings.Cut(text, fence)

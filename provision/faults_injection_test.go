@@ -17,10 +17,10 @@ import (
 type injectedFault struct {
 	name   string
 	inject func(t *testing.T, w *faultWorld, h *testHost)
-	// undo reverses inject after the apply has ended.
+	// undo removes the fault after the apply has ended.
 	undo func(t *testing.T, w *faultWorld)
-	// keepAlive, if set, is the apply's keepalive interval, for faults that it must detect by
-	// itself.
+	// keepAlive, if set, is the apply's SSH keepalive interval. It is for faults that the apply can
+	// detect only by a missed keepalive.
 	keepAlive time.Duration
 	// kills means that the apply is killed, so it must run in a separate process.
 	kills bool

@@ -27,8 +27,8 @@ const (
 	founding version = "founding" // only the local files
 )
 
-// desired is the state of each host in one version. The second host has only the members:
-// member.service and the static pod.
+// desired is the state of each host in one version. The second host has only member.service and the
+// static pod.
 type desired struct {
 	text        string   // plain files
 	member      string   // configuration of member.service
@@ -113,7 +113,8 @@ func (f *testFleet) describe(t *testing.T, v version) {
 	}
 }
 
-// The etcd for scenarios that restore a backup. Test hosts remap its directory into their own.
+// These constants describe etcd in scenarios that restore a backup. Each test host remaps etcd's
+// data directory to a path below the host's own directory.
 const (
 	faultEtcd     = "etcd.service"
 	faultEtcdData = "/etc/kubernetes/etcd"

@@ -19,9 +19,11 @@ var update = flag.Bool("update", false, "write the fault injection statistics to
 // allFaults reports whether all combinations are tested, in place of a random sample.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
 
-// drawFaults returns the faults to test with a scenario, and the number of boundaries for each
-// fault. The default is three faults at one boundary. KINSTALL_FAULTS=all tests every fault at
-// every boundary, and KINSTALL_FAULTS=N tests every fault at N boundaries.
+// drawFaults returns the faults to test with a scenario, and the number of boundaries at which to
+// inject each fault. The environment variable KINSTALL_FAULTS selects them:
+//   - unset: three faults, each at one boundary
+//   - a number N: every fault, each at N boundaries
+//   - "all": every fault at every boundary
 func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, points int) {
 	kinds = slices.Clone(injectedFaults)
 	if allFaults() {

@@ -85,8 +85,9 @@ func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
 	}
 }
 
-// killAtEvent runs an apply in an empty directory, kills it at the given file system event, and
-// returns the number of events. With 0, the apply is not killed.
+// killAtEvent runs an apply in an empty directory, and kills it at the file system event with the
+// given number. If that number is 0, the apply is not killed. killAtEvent returns the number of
+// events.
 func (w *faultWorld) killAtEvent(t *testing.T, at int) int {
 	t.Helper()
 	w.Close()

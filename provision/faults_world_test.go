@@ -160,8 +160,8 @@ type faultWorld struct {
 
 	mu     sync.Mutex
 	passed map[string]map[string]bool // by host and path: every state of a file during an apply without faults
-	// Counts for one injected fault. trouble counts all failures. unexpected counts the files that
-	// were neither old nor new, or were not in the delta.
+	// These fields are counters for one injected fault. The first counts all failures. The second
+	// counts the files that had neither their old nor their new content, or were not in the delta.
 	trouble, unexpected int
 }
 
@@ -238,8 +238,9 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Errorf(format, a...)
 }
 
-// strike applies a scenario and injects a fault at the boundary with the number at. If at is 0, it
-// injects no fault and records the hosts' intermediate states. It returns when the apply has ended.
+// strike applies a scenario and injects a fault at the boundary with the given number. If the
+// number is 0, strike injects no fault and records the hosts' intermediate states. It returns when
+// the apply has ended.
 func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault) (err error) {
 	t.Helper()
 	w.Close()
@@ -279,7 +280,7 @@ func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault
 	return err
 }
 
-// begin starts an apply in a child process. wait waits for it to exit.
+// begin starts an apply in a child process. The returned function waits for the process to exit.
 func (w *faultWorld) begin(t *testing.T, a attempt) (wait func() error) {
 	t.Helper()
 	a.Hosts, a.PKI = map[string]reachedHost{}, w.inventory.PKI.Dir
@@ -363,12 +364,13 @@ func (w *faultWorld) oneAtATime(t *testing.T, s scenario) {
 	}
 }
 
-// temporary reports whether path is a temporary file. None may remain at the end.
+// temporary reports whether path is a temporary file. No temporary file may remain at the end of a
+// test.
 func temporary(path string) bool {
 	return strings.HasPrefix(filepath.Base(path), ".kinstall.") || strings.HasSuffix(path, ".new")
 }
 
-// nothing is the state of a path that does not exist.
+// nothing is the value recorded for a path that does not exist.
 const nothing = "nothing"
 
 // pass records the current state of all files on the hosts.

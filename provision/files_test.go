@@ -283,8 +283,7 @@ exec /usr/bin/sha256sum "$@"
 	}
 }
 
-// If one command writes several files, it writes none of them unless all are unchanged since the
-// plan.
+// A command that writes several files writes none of them if any has changed since the plan.
 func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 	m, h := machineOf(t)
 	key, cert := h.path("/etc/x.key"), h.path("/etc/x.crt")

@@ -45,9 +45,9 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// needs reports whether n must be skipped if its predecessor before fails. Objects and releases
-// wait for images only so that pods find the images. An image failure on one host must not block
-// them.
+// needs reports whether n must be skipped if the given predecessor fails. Kubernetes objects and
+// Helm releases wait for image imports only so that pods find the images. A failed import on one
+// host must not block these steps.
 func (n *graphNode) needs(before *graphNode) bool {
 	own, other := n.item().Step.Resource, before.item().Step.Resource
 	if release, ok := own.(resource.Release); ok && release.Prefers(other) {
@@ -57,8 +57,8 @@ func (n *graphNode) needs(before *graphNode) bool {
 	return kind != resource.KindObject && kind != resource.KindRelease || other.ID().Kind() != resource.KindImage
 }
 
-// computeHeight computes the height of a node and of its dependents. It stops at a cycle, whose nodes
-// never become ready.
+// computeHeight sets the height field of a node and of its dependents. It stops at a dependency
+// cycle; the nodes in a cycle never become ready.
 func (n *graphNode) computeHeight() int {
 	if n.measured {
 		return n.height

@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// recordingHistory calls execute. It updates the history on the hosts before the call, and again if
-// the call succeeds.
+// recordingHistory runs the given function. It updates the history on the hosts before the function
+// starts, and again if the function succeeds.
 func (e *Executor) recordingHistory(ctx context.Context, execute func() (*Report, error)) (*Report, error) {
 	inv := e.Fleet.Inventory
 	run := plan.Run{By: fleet.User(), Time: time.Now().UTC().Truncate(time.Second), Inventory: filepath.Join(inv.Dir, filepath.Base(inv.Path))}

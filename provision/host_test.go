@@ -85,8 +85,8 @@ func (h *testHost) program(t *testing.T, name, script string) {
 // sentText matches the file content embedded in a script. See withText.
 var sentText = regexp.MustCompile(`kinstall_text='(?:[^']|'\\'')*'`)
 
-// serve is the sshtest.Handler. Package ssh sends three parts on standard input: a line with a mark
-// and two sizes, the script, and the payload.
+// serve is the sshtest.Handler. Package ssh sends three parts on standard input: a header line, the
+// script, and the payload. The header has a marker string and two sizes.
 func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer) int {
 	in := bufio.NewReader(stdin)
 	header, err := in.ReadString('\n')
@@ -187,7 +187,7 @@ func withoutBootstrap(mark string, payload int, script string) string {
 	return fmt.Sprintf("echo \"%[1]s $$\"; echo %[1]s >&2; kinstall_stdin=%[2]d\nss() { :; }\n%[3]s\n# kinstall_script\n", mark, payload, script)
 }
 
-// marked writes the script's start mark before any other output.
+// marked is a writer that writes the script's start marker before any other output.
 type marked struct {
 	w    io.Writer
 	mark string
@@ -360,8 +360,8 @@ func (f *testFleet) survey(t *testing.T) *plan.Delta {
 	return delta
 }
 
-// everything returns a delta in which each step creates its resource, without observing the hosts.
-// It is for tests of the executor alone.
+// The method everything returns a delta in which each step creates its resource. It does not
+// observe the hosts, so it is for tests of the executor alone.
 func (f *testFleet) everything(t *testing.T) *plan.Delta {
 	t.Helper()
 	p := f.plan()

@@ -24,10 +24,10 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// missing is a step that every host of these tests has.
+// missing is a file resource that does not exist yet. Every host in these tests has a step for it.
 var missing = resource.File{Path: "/nonexistent/kinstall", Content: "x"}
 
-// honestAnswer returns a real host's probe output for missing.
+// honestAnswer returns the output of a real host that is probed for the file /nonexistent/kinstall.
 func honestAnswer(t *testing.T) string {
 	t.Helper()
 	f := newUnlockedFleet(t, fleet.Options{}, "template")
@@ -54,8 +54,8 @@ func replaceAnswer(t *testing.T, answer, label, text string) string {
 	return fmt.Sprintf("%s\n%s ok %d\n%s%s", before, label, len(text), text, rest[size:])
 }
 
-// peak samples the process's memory use until stop is called. stop returns the peak growth in
-// bytes.
+// peak samples the process's memory use until the returned function is called. That function
+// returns the largest increase, in bytes.
 func peak() (stop func() uint64) {
 	runtime.GC()
 	var stats runtime.MemStats
@@ -207,8 +207,8 @@ func checkRefused(t *testing.T, o plan.Observation, want string) {
 	}
 }
 
-// Memory stays bounded if all hosts send the maximum output or flood. The measurement includes the
-// test's servers.
+// Memory use stays bounded if all hosts send the maximum allowed output, or send output without
+// end. The measurement includes the test's servers.
 func TestHundredHostileHostsInMemory(t *testing.T) {
 	honest := honestAnswer(t)
 	var sysctls strings.Builder

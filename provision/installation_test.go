@@ -24,8 +24,9 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// The limits for a first installation on one host, from its first change to its last. A
-// control-plane node needs 20 scripts, and one or two more if a health check passes during a batch.
+// These are the limits for a first installation on one host, counted from the first change to the
+// last. A control-plane node normally needs 20 scripts. The limit is slightly higher, because a
+// health check that passes during a batch can add scripts.
 const (
 	mostScripts   = 22
 	mostProcesses = 720

@@ -97,8 +97,8 @@ func TestLockIsNotReacquired(t *testing.T) {
 	}
 }
 
-// After the majority of locks is lost, no host is written to, because another run may have the
-// majority.
+// After a run has lost the majority of the locks, it writes to no host, because another run may now
+// hold the majority.
 func TestMajorityLost(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})

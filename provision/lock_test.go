@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// many is more dials than any test makes.
+// many is a number of connection attempts that no test reaches.
 const many = 1 << 30
 
 // steal drops the host's connections and takes the lock before anyone can reconnect.

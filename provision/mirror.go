@@ -41,8 +41,8 @@ type mirror struct {
 // mirrorTimeout limits one download from a mirror, because other hosts wait for it.
 const mirrorTimeout = 2 * time.Minute
 
-// assignMirrors distributes the hosts among the reachable mirror hosts. The mirrors serve until ctx
-// is canceled.
+// assignMirrors assigns one of the reachable mirrors to each host. The mirrors serve files until
+// ctx is canceled.
 func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	var all []*mirror
 	byHost := map[string]*mirror{}

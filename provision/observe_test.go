@@ -36,8 +36,8 @@ func tree(t *testing.T, dir string) map[string]string {
 	return found
 }
 
-// plan uses one connection and one command per host, regardless of the number of queries, and
-// changes nothing. The sessions that probe MaxSessions run nothing.
+// Planning uses one connection and one command per host, regardless of the number of queries, and
+// changes nothing. The SSH sessions that probe MaxSessions run no command.
 func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	var names []string
 	for i := range 30 {
@@ -210,8 +210,8 @@ func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 	}
 }
 
-// A limited plan still observes each etcd member once. It observes all hosts if a member has no
-// data and etcd does not answer.
+// A plan that is limited to some hosts still observes each etcd member once. It observes all hosts
+// if a member has no data and etcd does not answer.
 func TestObserveQueriesMembersLeftOut(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "huashan", "hengshan")
 	for i := range 2 {

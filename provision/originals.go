@@ -55,8 +55,8 @@ func (e *Executor) packagesScript(host string) string {
 }
 
 // saveOriginalsScript reads lines of the form KIND NAME. It adds each new entry, with its current
-// value, to the list of originals. It replaces the list atomically after all files are copied. If
-// the script is interrupted, the next run therefore repeats the work.
+// value, to the list of originals. It replaces the list atomically after all files are copied, so
+// the next run repeats the work of an interrupted script.
 const saveOriginalsScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
 how_units_are() { # prints one line for each unit
 	systemctl show --property=ActiveState,UnitFileState -- "$@" | awk -v RS= '

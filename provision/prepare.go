@@ -107,8 +107,9 @@ func (e *Executor) checkSigners() error {
 	return nil
 }
 
-// checkWritableDir returns an error if no file can be created in dir, or in its nearest existing ancestor.
-// It uses access(2), because a killed process would leave a test file behind.
+// checkWritableDir returns an error if no file can be created in dir. If dir does not exist, it
+// checks the nearest existing ancestor. It uses access(2) instead of a test file, because a killed
+// process would leave that file behind.
 func checkWritableDir(dir string) error {
 	for above := filepath.Dir(dir); above != dir; above = filepath.Dir(dir) {
 		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -223,8 +224,8 @@ const (
 	// roomFactor is the maximum disk usage of a release as a multiple of its size: the upload, the
 	// runtime's copy and the unpacked files.
 	roomFactor = 3
-	// uploadFactor is the same multiple for the upload directory: the upload and the unpacked
-	// files.
+	// uploadFactor is the maximum disk usage of a release in the upload directory, as a multiple of
+	// its size: the upload and the unpacked files.
 	uploadFactor = 2
 )
 
@@ -252,7 +253,7 @@ func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
-		var all, atOnce int64 // atOnce counts stepsPerHost files; that also covers uploadsPerBatch files, because they are unpacked one at a time
+		var all, atOnce int64 // atOnce is the size of the stepsPerHost largest files. A batch may upload more files, but unpacks them one at a time.
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {
 				atOnce += size

@@ -37,7 +37,7 @@ func (p processes) started(step plan.Step) string {
 	return ""
 }
 
-// isNew reports whether identity can belong to the process that the change started.
+// isNew reports whether a process with the given identity counts as started by the change.
 func (p processes) isNew(process resource.Process, identity string) bool {
 	return p.any || p.reloaded || p.identity[process] == "" || p.identity[process] != identity
 }

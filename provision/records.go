@@ -60,8 +60,8 @@ func (e *Executor) recordHostList(ctx context.Context) {
 	_ = e.flush(ctx, lived)
 }
 
-// stateHosts returns the machines that store a host's records. That is the host itself or, for
-// plan.Cluster, each control-plane node whose state was observed.
+// stateHosts returns the machines that store a host's records. A host stores its own records. The
+// records of plan.Cluster are stored on each control-plane node whose state was observed.
 func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	if host == plan.Cluster {
 		var all []*fleet.Machine

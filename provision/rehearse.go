@@ -106,8 +106,8 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	return s
 }
 
-// placeholders sets placeholder digests for a service's inputs that do not exist yet, and reports
-// whether there were any.
+// placeholders sets a placeholder digest for each input of a service that does not exist yet. It
+// reports whether it set any placeholder.
 func (t *task) placeholders() bool {
 	unknown := false
 	for _, input := range resource.InputsOf(t.item.Step.Resource) {

@@ -30,7 +30,8 @@ type Event struct {
 	Text    string // "uploading 12.1 of 35.0 MB", "2 of 3 members healthy"
 	Err     error  // set for Failed, and for Skipped after an earlier member failed
 	Elapsed time.Duration
-	// Done and Total count the host's steps that make a change. Skipped steps never count as done.
+	// Total is the number of the host's steps that make a change, and Done is how many of these
+	// steps have ended. Skipped steps never count as done.
 	Done, Total int
 }
 

@@ -26,8 +26,8 @@ type UndoneError struct {
 	Host string
 	// Within is the confirmation timeout.
 	Within time.Duration
-	// Last is the error of the last new connection. It is nil if none failed, for example because
-	// the step hung until the rollback.
+	// Last is the error of the last attempt to open a new connection. It is nil if no attempt
+	// failed, for example because the step hung until the rollback.
 	Last error
 	// PutBack lists the rollback actions that the host reported.
 	PutBack []string
@@ -69,12 +69,12 @@ func (e *UndoneError) Unwrap() error { return e.Last }
 type reverts struct {
 	timeout time.Duration
 	touched map[string]*confirm.Touched // everything that revertible steps may change, by host
-	// inputs maps the step of a revertible unit to the items that write its files. writes maps the
-	// step of each such item to the file's path.
+	// inputs maps the step of a revertible unit to the items that write the unit's files. The
+	// writes field maps the step of each of these items to the path of its file.
 	inputs map[plan.StepID][]plan.Item
 	writes map[plan.StepID]string
-	// settles maps the step of a revertible unit to all its files, because an interrupted run may
-	// also have changed them.
+	// settles maps the step of a revertible unit to all of the unit's files. It includes files that
+	// this run does not write, because an interrupted run may have changed them.
 	settles map[plan.StepID][]string
 
 	run string // prefix of this run's session tokens
@@ -171,13 +171,13 @@ func (r *reverts) host(name string) *revertHost {
 	return r.hosts[name]
 }
 
-// revertible runs a step. If the step may break SSH access, it completes only after kinstall
-// confirms it over a new connection. Without confirmation, the host rolls the step back and the
-// error is an *UndoneError.
+// revertible runs a step. A step that may break SSH access completes only after kinstall confirms
+// the step over a new connection. Without confirmation, the host rolls the step back and the error
+// is an *UndoneError.
 //
-// Concurrent steps on a host share a session: the first step begins it, and the last one to finish
-// confirms it. A step that fails returns its own error. Its partial changes are confirmed if the
-// host is reachable, and the next plan detects them.
+// Concurrent steps on a host share a session. The first step begins the session, and the last step
+// to finish confirms it. A step that fails returns its own error. The partial changes of that step
+// are confirmed if the host is reachable, and the next plan detects them.
 func (t *task) revertible(ctx context.Context, do func(context.Context) error) error {
 	r := t.executor.reverts
 	switch {

@@ -66,7 +66,7 @@ func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSess
 }
 
 // leave removes a step from its session and returns the step's result. The last step to leave
-// confirms the session, and the others wait for that.
+// confirms the session. The earlier steps wait for that confirmation.
 func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSession, err error) error {
 	h.mu.Lock()
 	s.steps--

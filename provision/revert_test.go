@@ -85,8 +85,8 @@ func eventually(ctx context.Context, holds func() bool) bool {
 	return true
 }
 
-// cutOff makes the host refuse new connections, from the moment a script that contains text starts
-// until the host has rolled back.
+// cutOff makes the host refuse new connections. The refusal begins when a script that contains the
+// given text starts, and ends when the host has rolled back.
 func (h *testHost) cutOff(t *testing.T, text string) {
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, text) && !strings.Contains(script, "systemd-run") {
@@ -121,7 +121,8 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 	if n := after.Connections - before.Connections; n != 1 {
 		t.Errorf("%d new connections, not 1", n)
 	}
-	// Expected commands: save the originals, begin, the step, confirm, write the state.
+	// Expect one command each to save the originals, begin the session, run the step, confirm the
+	// session and write the state.
 	if n := after.Execs - before.Execs; n != 5 {
 		t.Errorf("%d execs, not 5", n)
 	}
@@ -263,8 +264,8 @@ func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
-	// The step ends after the timeout has been extended twice, which is later than the original
-	// deadline.
+	// The step ends only after kinstall has extended the rollback timer and the original deadline
+	// has passed.
 	puts := 0
 	h.answer = func(script string, _, _ io.Writer) (int, bool) {
 		if strings.Contains(script, "until.$$") {
@@ -363,8 +364,8 @@ func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
 	}
 }
 
-// A run that fails to get one of the locks confirms nothing. The other run may still be alive, and
-// may have lost only the lock of the host that it cut off.
+// A run that fails to get one of the locks confirms nothing. The run that holds that lock may still
+// be running. It may have lost only the lock of the host whose SSH access it broke.
 func TestRefusedRunConfirmsNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// run is one execution of a delta's graph. Only the goroutine that runs execute uses the fields.
-// Steps run in their own goroutines and send back an outcome.
+// run is one execution of a delta's graph. Only the goroutine that calls [run.execute] uses the
+// fields. Each step has its own goroutine and sends back an outcome.
 type run struct {
 	executor *Executor
 	ctx      context.Context // no step starts after it is canceled
@@ -209,7 +209,7 @@ func (r *run) skip(n *graphNode) {
 	r.settle(n, false)
 }
 
-// start runs work in a new goroutine and sends the outcome to r.done.
+// start calls the given function in a new goroutine and sends the outcome to r.done.
 func (r *run) start(n *graphNode, work func(*graphNode) error) {
 	r.running++
 	go func() {

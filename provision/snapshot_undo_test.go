@@ -43,8 +43,8 @@ func etcdData(t *testing.T, directory string, cluster uint64, revision int, name
 	}
 }
 
-// The member's current cluster ID identifies the data from before the last restore. Replaced data
-// is named after the cluster that replaced it.
+// A restore moves the old data to a directory that is named after the new cluster ID. The member's
+// current cluster ID therefore identifies the data from before the last restore.
 func TestSnapshotBeforeARestore(t *testing.T) {
 	needRoot(t)
 	const older, first, second, third = 0xa, 0xb, 0xc, 0xd // cluster IDs, oldest first

@@ -25,8 +25,8 @@ func (r *run) stageFirst() {
 	}
 }
 
-// allStaged unblocks the rolling updates that waited for stageFirst. If complete is false, all of
-// them are skipped.
+// allStaged unblocks the rolling updates that waited for stageFirst. If any transfer did not
+// complete, all rolling updates are skipped.
 func (r *run) allStaged(complete bool) {
 	for _, n := range r.nodes {
 		if n.turn == nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// failingReleases fetches each location successfully once, before the apply. Later fetches of the
-// location in the field missing fail.
+// failingReleases lets the first fetch of each location succeed; that fetch happens before the
+// first step. It fails later fetches of one chosen location.
 type failingReleases struct {
 	localReleases
 	missing string

@@ -79,7 +79,7 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 		ctx, cancel := t.withStepTimeout(ctx)
 		defer cancel()
 		record, err = apply(batch.With(ctx, t.batch), t)
-		if t.item.RevertsItself() { // this step now waits for the other steps to confirm the session, so the batch must not wait for this step
+		if t.item.RevertsItself() { // this step will now wait for other steps to confirm the rollback session, so the batch must stop waiting for this step
 			t.batch.Leave()
 		}
 		return err
@@ -181,8 +181,8 @@ func (t *task) inputDigests(inputs []resource.Input) (map[string]string, error) 
 	return digests, errors.Join(missing...)
 }
 
-// stepError prefixes an error with its host and step. It avoids repeating them, since errors from
-// package ssh already name the host and often the step.
+// stepError prefixes an error with the names of its host and step. It does not repeat these names
+// if the error already starts with them, as errors from package ssh do.
 type stepError struct {
 	host, label string
 	err         error

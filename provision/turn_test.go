@@ -24,8 +24,8 @@ type fakeChecks struct {
 	mu        sync.Mutex
 	asked     []string
 	runs      map[resource.Process]string                  // the running processes
-	unhealthy error                                        // result of the method before
-	works     func(r plan.Rollout, before processes) error // result of the method after
+	unhealthy error                                        // result of waitBeforeChange
+	works     func(r plan.Rollout, before processes) error // result of waitAfterChange
 	opens     func(g resource.Gate) error                  // result of the method gate
 	reads     func(digest string) error                    // result of the method hasRead
 }
@@ -344,7 +344,7 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 	if info, err := os.Stat(f.hosts[failed].path(rollback.BackupPath)); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("%s: backups: %v, %v", failed, info, err)
 	}
-	// The failed member was started, restarted with the new file, and restarted with the old one.
+	// The failed member was started, restarted with the new file, and restarted with the old file.
 	// The other member was never restarted.
 	if n := len(f.hosts[failed].journal(t)); n != 3 {
 		t.Errorf("%s: %v", failed, f.hosts[failed].journal(t))
@@ -373,8 +373,8 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 	}
 }
 
-// A run that dies between changing a member and its health check records nothing. The next run
-// checks the member and rolls it back if it is unhealthy.
+// A run that is killed after it changes a member, but before the health check, records nothing. The
+// next run checks the member and rolls it back if it is unhealthy.
 func TestRollBackAcrossRuns(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -594,7 +594,7 @@ func TestKeepsProcess(t *testing.T) {
 }
 
 // A member that fails its health check may have a backup of an older version. The member's current
-// file is the last one known to work, so the rollback keeps it.
+// file is the last version known to work, so the rollback keeps the current file.
 func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

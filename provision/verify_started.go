@@ -26,9 +26,10 @@ func (s *startedItems) add(item plan.Item) {
 	s.byHost[item.Step.Host] = append(s.byHost[item.Step.Host], item)
 }
 
-// verifyStarted runs last. It checks that the started processes are healthy and stay up, and records
-// that. After a failure or an interrupt, the check is left to the next run. An UnusableError is an
-// exception, because it only occurs after all processes have started.
+// verifyStarted runs after all steps. It checks that the started processes are healthy and keep
+// running, and records the result. After a failure or an interrupt, the check is left to the next
+// run. If the failure is an UnusableError, the check still runs, because that error only occurs
+// after all processes have started.
 func (r *run) verifyStarted() {
 	if r.firstErr != nil && !errors.As(r.firstErr, new(*UnusableError)) || r.ctx.Err() != nil {
 		return

@@ -15,8 +15,8 @@ import (
 // batch receives a request from each waiting step, or nil from a step that leaves.
 type batch chan *request
 
-// New starts a batch of size steps. Every step must eventually call Leave. Jobs run in the order of
-// the returned steps.
+// New starts a batch with the given number of steps. Every step must eventually call Leave. Jobs
+// run in the order of the returned steps.
 func New(size int) []*Step {
 	b, steps := make(batch, size), make([]*Step, size)
 	for i := range steps {
@@ -36,7 +36,8 @@ type Step struct {
 	Repeatable bool
 }
 
-// Leave removes a step from its batch, so that the others stop waiting for it. s may be nil.
+// Leave removes a step from its batch, so that the remaining steps stop waiting for it. s may be
+// nil.
 func (s *Step) Leave() {
 	if s != nil && !s.left.Swap(true) {
 		s.batch <- nil
@@ -77,9 +78,10 @@ type request struct {
 	done  chan error
 }
 
-// Together waits until every step of the batch has submitted a job or left. It then calls do once
-// with all jobs of type J, using the first job's context. All these jobs get the error of do.
-// Outside a batch, do is called with this job alone.
+// Together waits until every step of the batch has submitted a job or called Leave. It then calls
+// the given function once, with all jobs of type J and the first job's context. The function's
+// error is returned for each of these jobs. Outside a batch, the function is called with this job
+// alone.
 func Together[J any](ctx context.Context, job J, do func(context.Context, []J) error) error {
 	s := Of(ctx)
 	if s == nil {
@@ -106,7 +108,7 @@ func Together[J any](ctx context.Context, job J, do func(context.Context, []J) e
 	return <-own.done
 }
 
-// serve answers requests until all steps have left.
+// serve answers requests until all steps have called Leave.
 func (b batch) serve(steps int) {
 	for steps > 0 {
 		var waiting []*request

@@ -24,9 +24,10 @@ func Certificate(ctx context.Context, t *Task, c resource.Certificate) (fact.Rec
 	if err != nil {
 		return fact.Record{}, err
 	}
-	// Write the key first. A crash between the two writes then leaves a mismatched pair that the
-	// next plan detects, because the host's state has no record of this certificate. It never
-	// leaves a new certificate that looks complete.
+	// Write the key first. A crash between the two writes then leaves a key that does not match the
+	// certificate. The next plan detects this, because the host's state has no record of the new
+	// certificate. In the opposite order, a crash could leave a new certificate that looks
+	// complete.
 	err = t.Machine.WriteFiles(ctx, t.Label,
 		fleet.FileWrite{Path: c.KeyPath, Content: key, Own: c.KeyOwn(), AnyBefore: true},
 		fleet.FileWrite{Path: c.Path, Content: certificate, Own: c.Own(), Before: t.Change.Evidence})

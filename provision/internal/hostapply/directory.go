@@ -20,10 +20,11 @@ func Directory(ctx context.Context, t *Task, d resource.Directory) (fact.Record,
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, script)
 }
 
-// ChangeOwnerScript recursively changes the owner of a service's directory to the service's user.
-// It first stops the service if it runs as another user, because it would keep creating files. The
-// top directory changes last, so its owner shows that the change is complete. A numeric user or
-// group stands for an account that no longer exists, and the script does not create it.
+// ChangeOwnerScript returns a script that recursively makes a service's user the owner of the
+// service's directory. If the service runs as another user, the script stops it first, because the
+// service would keep creating files. The top directory changes last, so its owner shows that the
+// change is complete. A numeric user or group means an account that no longer exists, and the
+// script does not create that account.
 func ChangeOwnerScript(d resource.Directory) string {
 	own := d.Own()
 	return fmt.Sprintf(`dir=%[1]s user=%[2]s group=%[3]s unit=%[4]s

@@ -1,9 +1,9 @@
-// Package hostapply has the appliers that need only their own host and the CAs. They know nothing
-// of other steps, health checks or the Kubernetes API.
+// Package hostapply has the appliers that need only their own host and the CAs. These appliers
+// don't depend on other steps, health checks or the Kubernetes API.
 //
 // A function that is named after a resource type applies that resource, and returns its record for
-// the host's state. It is in the file with the same name as the type's file in package resource.
-// The table in provision/appliers.go registers the functions.
+// the host's state. The function's file has the same name as the file that declares the type in
+// package resource. The table in provision/appliers.go registers the functions.
 package hostapply
 
 import (

@@ -39,8 +39,8 @@ func StaticRoutes(ctx context.Context, t *Task, r resource.StaticRoutes) (fact.R
 	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
 }
 
-// staticRoutesScript returns a script that sets the routes from its standard input. It then deletes
-// the routes to the destinations in removes.
+// staticRoutesScript returns a script that sets the routes from its standard input. The script then
+// deletes the routes to the given destinations.
 func staticRoutesScript(removes []string) string {
 	var b strings.Builder
 	b.WriteString(fleet.ScriptHeader + setRoutes)
@@ -90,8 +90,9 @@ func RemoveDynamicRoutes(ctx context.Context, t *Task, o resource.Orphan) error 
 // removeDynamicScript deletes the routes to a network's hosts. It tolerates routes that disappear
 // because the network's tunnel is deleted concurrently.
 func removeDynamicScript(network string) string {
-	// In IPv4, routes with a metric belong to another network. In IPv6, every route has a metric. A
-	// bridge's own route has no next hop.
+	// Keep the routes of other pod networks. In IPv4, these are all routes with a metric. In IPv6,
+	// every route has a metric, so only routes with kinstall's metric are kept. A bridge's own
+	// route is kept too, because it has no next hop.
 	others := "*' metric '*"
 	if prefix, err := netip.ParsePrefix(network); err == nil && prefix.Addr().Is6() {
 		others = "*' metric " + routeMetric + " '*"

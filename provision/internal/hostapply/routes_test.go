@@ -39,7 +39,7 @@ func newNamespace(t *testing.T) namespace {
 	return n
 }
 
-// run runs a script with that standard input and returns what it prints.
+// run runs a script with the given standard input and returns the script's output.
 func (n namespace) run(script string, stdin []byte) string {
 	n.t.Helper()
 	cmd := exec.Command("ip", "netns", "exec", n.name, "sh", "-c", script)
@@ -100,8 +100,9 @@ func TestRoutesDisappearWithTheirTunnel(t *testing.T) {
 	}
 }
 
-// In a real network namespace: all routes are set at once and match by digest. Adding or removing a
-// host changes only its routes. Other routes stay, and the boot script sets the same routes.
+// This test uses a real network namespace. All routes are set at once, and their digest then
+// matches the plan. Adding or removing a host changes only that host's routes. Other routes stay,
+// and the boot script sets the same routes.
 func TestStaticRoutesInTheKernel(t *testing.T) {
 	n := newNamespace(t)
 	table := func(hosts ...int) resource.StaticRoutes {

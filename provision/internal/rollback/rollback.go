@@ -39,7 +39,7 @@ func Backup(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error 
 	return m.Write(ctx, fleet.Command("back up the files to be replaced", b.String()))
 }
 
-// Restore restores the files of a rolling update. The parameters first and then are scripts that
+// Restore restores the files of a rolling update. The two string arguments are shell scripts, which
 // run before and after the files are restored.
 func Restore(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
 	var b strings.Builder

@@ -23,12 +23,12 @@ import (
 // oldPodTimeout limits the wait for the old pod, in seconds. The pod's grace period is 30 s.
 const oldPodTimeout = 40
 
-// FindOldPodScript returns a script that finds the cgroup of a running static pod. It runs before the
-// manifest is replaced, and ReplacePodScript runs after. The process must have the same name as the pod.
-// system is the root directory.
+// FindOldPodScript returns a script that finds the cgroup of a running static pod. Run this script
+// before the manifest is replaced, and ReplacePodScript afterwards. The pod's process must have the
+// same name as the pod. The system parameter is the path of the root directory.
 //
-// Only pods with a log directory of this host's kubelet are considered, because a machine may
-// contain other hosts with their own kubelets.
+// The script considers only pods that have a log directory of this host's kubelet, because a
+// machine may contain other hosts with their own kubelets.
 func FindOldPodScript(p resource.StaticPod, system string) string {
 	return fmt.Sprintf(`# Find the running pod's cgroup, which is the parent of its container's cgroup.
 pod=
@@ -73,8 +73,9 @@ fi
 const KillOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
 `
 
-// RestartPodScript stops a static pod's process without changing the manifest, and the kubelet starts a
-// new one. It does nothing if the process has exited since it was observed.
+// RestartPodScript returns a script that stops a static pod's process without changing the
+// manifest. The kubelet then starts a new process. The script does nothing if the process has
+// exited since it was observed.
 func RestartPodScript(p resource.StaticPod, pid string) string {
 	return fmt.Sprintf(`case " $(pidof %[1]s || true) " in
 *' %[2]s '*)

@@ -34,8 +34,8 @@ func SELinuxScript(a resource.Allowed) string {
 	return b.String()
 }
 
-// DaemonReload reloads all systemd unit files. NeedDaemonReload is not reliable enough to skip this:
-// it misses a file that was restored with its old modification time.
+// DaemonReload reloads all systemd unit files. The reload is unconditional, because systemd's
+// NeedDaemonReload property misses a file that was restored with its old modification time.
 const DaemonReload = "systemctl daemon-reload || exit\n"
 
 // DaemonReloadForNewUnit is like DaemonReload, for a unit that did not exist when the host was
@@ -44,7 +44,7 @@ const DaemonReload = "systemctl daemon-reload || exit\n"
 func DaemonReloadForNewUnit(unit string) string {
 	started := ""
 	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
-		// systemd refuses to start a timer while it has the timer's service cached as not found.
+		// systemd refuses to start a timer if it has cached the timer's service as "not found".
 		started = fmt.Sprintf("[ \"$(systemctl show --property=LoadState --value -- %s)\" = loaded ] || %s", shell.Quote(name+".service"), DaemonReload)
 	}
 	return started + fmt.Sprintf(`known=0
@@ -54,10 +54,12 @@ done
 [ "$known" = 3 ] || %s`, shell.Quote(unit), DaemonReload)
 }
 
-// RestartScript returns a script that enables a unit, reloads the unit files with the script in
-// read, and runs verb on the unit. verb is "restart", "reload-or-restart", or "" for no action. The
-// script exits explicitly on errors, because set -e has no effect when the script is used as a
-// condition.
+// RestartScript returns a script that enables a unit, reloads the unit files, and runs a systemctl
+// command on the unit. The verb parameter is that command: "restart", "reload-or-restart", or ""
+// for none. The last parameter is the script that reloads the unit files.
+//
+// The returned script exits explicitly on errors, because set -e has no effect when the script is
+// used as a condition.
 func RestartScript(unit, verb string, noBlock bool, read string) string {
 	name, block := shell.Quote(unit), ""
 	if noBlock {
@@ -82,9 +84,10 @@ func DisableScript(unit string) string {
 	return fmt.Sprintf("systemctl disable --now --quiet -- %s || exit\n", shell.Quote(unit))
 }
 
-// ReplaceScript starts a unit next to an old unit that listens on the same port, then signals the
-// old unit to stop listening. If the old unit does not share the port, it is signaled first. If the
-// new unit still fails to start, the old unit is restarted.
+// ReplaceScript returns a script that replaces an old unit with a new unit on the same port. The
+// script starts the new unit, and then signals the old unit to stop listening. If the old unit does
+// not share the port, it is signaled first. If the new unit still fails to start, the old unit is
+// restarted.
 func ReplaceScript(start, unit string, old resource.Replaced) string {
 	return fmt.Sprintf(`start() {
 %[1]s}
@@ -105,8 +108,8 @@ fi
 }
 
 // These scripts stop and start Docker's containers around a restart of Docker. The stopped
-// containers are listed in a file, so that a later restart can start them if this one fails.
-// Containers that remove themselves on exit can't be started again.
+// containers are listed in a file, so that a later restart can start them if the current restart
+// fails. Containers that remove themselves on exit can't be started again.
 const (
 	StopContainers = `for container in $(docker ps --quiet --no-trunc); do running="$container ${running-}"; done # oldest first
 if [ -n "${running-}" ]; then
@@ -131,10 +134,10 @@ esac
 `
 )
 
-// DaemonReloadForDropIn returns a script that reloads systemd after writing a drop-in that restarts no unit.
-// Without the reload, systemd would report a running unit as out of date. The script tests
-// systemd's invocation symlink to see whether the unit runs, which saves a process. For other
-// files, DaemonReloadForDropIn returns "".
+// DaemonReloadForDropIn returns a script that reloads systemd after a drop-in is written without a
+// restart of its unit. Without the reload, systemd would report a running unit as out of date. To
+// find out whether the unit is running, the script tests systemd's invocation symlink, which needs
+// no extra process. If the file is not a drop-in, DaemonReloadForDropIn returns "".
 func DaemonReloadForDropIn(file string) string {
 	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn}, path.Base(file)) {
 		return ""
