@@ -68,8 +68,8 @@ func refuse(a *inventory.Addon, source, hint string, cause error) error {
 	}
 }
 
-// verified is like local, but returns a diagnostic if a download has the wrong digest or is not a
-// chart.
+// verified returns the local path of a source, as the function local does. It returns a diagnostic
+// if a download has the wrong digest or is not a chart.
 func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetch) (string, error) {
 	path, err := local(ctx, source, fetch)
 	if errors.As(err, new(*release.MismatchError)) || errors.Is(err, errNoChart) {

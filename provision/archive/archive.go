@@ -71,7 +71,7 @@ func Write(w io.Writer, passphrase string, h Header, snapshot io.Reader, size in
 	return write(w, passphrase, 0, h, snapshot, size, files)
 }
 
-// write is Write with a scrypt work factor. 0 selects age's default.
+// write implements Write. workFactor is the scrypt work factor; 0 selects age's default.
 func write(w io.Writer, passphrase string, workFactor int, h Header, snapshot io.Reader, size int64, files []File) error {
 	encrypted := io.WriteCloser(nopCloser{w})
 	if passphrase != "" {

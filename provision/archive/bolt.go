@@ -58,7 +58,7 @@ func (b *boltReader) read() error {
 	if err := b.pass(b.readMeta); err != nil {
 		return err
 	}
-	const maxDepth = 32 // only a cycle is deeper
+	const maxDepth = 32 // a greater depth means that the pages form a cycle
 	for depth := 0; len(b.next) > 0; depth++ {
 		if depth == maxDepth {
 			return errDamaged

@@ -16,8 +16,9 @@ import (
 	"github.com/kinstall/kinstall/provision/release"
 )
 
-// Pack writes the files in dir to a tar archive and returns their names. If earlier is not "", Pack
-// omits files that have the same content in the directory earlier.
+// Pack writes the files in dir to a tar archive and returns their names. The parameter earlier is
+// the directory of a previous bundle, or "". Pack omits files that have the same content in that
+// directory.
 func Pack(ctx context.Context, store *release.Store, dir, earlier, archive string) (packed []string, err error) {
 	err = localfile.ReplaceBy(archive, 0o644, func(file io.Writer) error {
 		w := tar.NewWriter(file)

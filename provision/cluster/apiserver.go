@@ -20,9 +20,9 @@ type Instance struct {
 	TLS *tls.Config
 }
 
-// Ready returns nil if /readyz succeeds and check accepts the served certificate chain, leaf first.
-// check may be nil. Every call opens a new connection, to see the certificate that a new client
-// would get.
+// Ready returns nil if /readyz succeeds and the function check accepts the server's certificate
+// chain (leaf first). That function may be nil. Every call opens a new connection, to see the
+// certificate that a new client would get.
 func (i Instance) Ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	if err := i.ready(ctx, check); err != nil {
 		return fmt.Errorf("API server %s is not ready: %w", i.Name, err)
@@ -62,7 +62,7 @@ func (i Instance) get(ctx context.Context, path string) (*http.Response, error) 
 	return response, nil
 }
 
-// ready is Ready without the server's name in the error.
+// ready implements Ready. Its error does not include the server's name.
 func (i Instance) ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	response, err := i.get(ctx, "/readyz")
 	if err != nil {

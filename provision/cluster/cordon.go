@@ -51,8 +51,8 @@ func cordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// uncordon extends a patch to remove kinstall's cordon, if that cordon has the reason why. It also
-// removes a leftover annotation from a node that kinstall no longer cordons.
+// uncordon extends a patch to remove kinstall's cordon, if the cordon's reason equals the parameter
+// why. It also removes a leftover annotation from a node that kinstall no longer cordons.
 func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	own := ownCordon(node)
 	if own != "" && own != why {
@@ -66,9 +66,9 @@ func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// Cordon marks a node unschedulable and annotates it with why (resource.CordonFor…). An existing
-// cordon is not changed. own reports whether the cordon has this reason, either from this call or
-// from an interrupted run. A missing node is not an error.
+// Cordon marks a node unschedulable and records the reason (resource.CordonFor…) in an
+// annotation. An existing cordon is not changed. The result is true if the node's cordon has this
+// reason, whether this call or an interrupted run set it. A missing node is not an error.
 func (c *Client) Cordon(ctx context.Context, name, why string) (own bool, err error) {
 	err = c.patchNode(ctx, "cordon node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
 		spec, annotations := map[string]any{}, map[string]any{}
@@ -91,8 +91,8 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	})
 }
 
-// patchNode reads a node and patches it, retrying on a conflict. If the node does not exist, it
-// returns the error given as missing.
+// patchNode reads a node and patches it, retrying on a conflict. If the node does not exist,
+// patchNode returns the value of the parameter missing.
 func (c *Client) patchNode(ctx context.Context, what, name string, missing error, patch func(*corev1.Node) ([]byte, error)) error {
 	return retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
 		var data []byte

@@ -37,9 +37,11 @@ func StoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config,
 	return VerifyStoredObjects(ctx, members, tlsConfig, name, func(string) ([]byte, error) { return nil, resource.ErrNoSecret })
 }
 
-// VerifyStoredObjects is StoredObjects, and also sets WrongKey if the secret that belongs to
-// a key's name can't decrypt an object. etcd sorts the objects by value, a page at a time to
-// bound its memory, and sends only the first and last value of each page.
+// VerifyStoredObjects is like StoredObjects. It also sets WrongKey if an object can't be decrypted
+// with the key that the object names.
+//
+// etcd sorts the objects by value and sends only the first and last value of each page. Paging
+// limits etcd's memory use.
 func VerifyStoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, name string, secrets func(name string) ([]byte, error)) (fact.Stored, error) {
 	prefix := registry + name + "/"
 	var found fact.Stored
@@ -185,7 +187,7 @@ const (
 var ErrNotRead = errors.New("the API server has not read it yet")
 
 // HasRead returns nil if an API server has loaded the encryption configuration with the given
-// digest. since is when the file was written, by the host's clock.
+// digest. The parameter since is the time at which the file was written, by the host's clock.
 func (i Instance) HasRead(ctx context.Context, digest string, since time.Time) error {
 	metrics, err := i.metrics(ctx, metricRead, metricReloads, metricStart)
 	if err != nil {

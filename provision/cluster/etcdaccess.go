@@ -72,9 +72,9 @@ func accessOf(ctx context.Context, auth pb.AuthClient) (fact.EtcdAccess, error) 
 	return found, nil
 }
 
-// WriteEtcdAccess reconciles etcd's users and roles with wanted. It removes unwanted ones only if
-// deletes is set. It is idempotent. Before it enables authentication, it verifies that kinstall's
-// own client will keep its access.
+// WriteEtcdAccess makes etcd's users and roles match the wanted configuration. It removes other
+// users and roles only if the parameter deletes is true. It is idempotent. Before it enables
+// authentication, it verifies that kinstall's own client will keep its access.
 func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, wanted resource.EtcdAccess, deletes bool) error {
 	left := func() ([]resource.EtcdAccessStep, error) {
 		found, err := EtcdAccess(ctx, members, tlsConfig)

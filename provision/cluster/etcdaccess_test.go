@@ -229,8 +229,8 @@ func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Clie
 }
 
 // gateway sends requests through etcd's HTTP gateway, with and without the header that identifies
-// the gateway. The gateway dials the member with the member's own certificate. etcd rejects any
-// client with a common name.
+// the gateway. The gateway connects to the member with the member's own certificate. etcd rejects
+// any gateway client whose certificate has a common name.
 func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) {
 	t.Helper()
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}

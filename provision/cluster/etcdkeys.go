@@ -110,8 +110,8 @@ func DeleteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config
 	return nil
 }
 
-// onFirstMember calls do on the first member that responds. An error from that member is final,
-// because every member would return the same error.
+// onFirstMember runs the callback on the first member that responds. An error from that member is
+// final, because every member would return the same error.
 func onFirstMember(ctx context.Context, members []Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) error {
 	failure, absent := ErrNoEtcd, true
 	for _, m := range members {

@@ -19,8 +19,8 @@ type permission struct{ verb, group, resource string }
 
 func (p permission) String() string { return p.verb + " " + p.resource }
 
-// controllerRolePrefix begins the name of a controller's ClusterRole and ClusterRoleBinding.
-// The rest is the name of the controller's ServiceAccount in kube-system.
+// controllerRolePrefix is the name prefix of a controller's ClusterRole and ClusterRoleBinding. It
+// is followed by the name of the controller's ServiceAccount in kube-system.
 const controllerRolePrefix = "system:controller:"
 
 // defaultClusterRBAC lists the names that exist as both a ClusterRole and a ClusterRoleBinding in
@@ -104,7 +104,7 @@ func (h *healthCheck) defaultRBAC(ctx context.Context) error {
 	return nil
 }
 
-// systemServiceAccount begins the user name of a ServiceAccount in kube-system.
+// systemServiceAccount is the user name prefix of ServiceAccounts in kube-system.
 const systemServiceAccount = "system:serviceaccount:kube-system:"
 
 // review asks the API server whether a user has a permission. The review is not stored.

@@ -197,8 +197,8 @@ func (e notYetError) Unwrap() error { return e.error }
 // default roles and namespaces a few seconds after it starts to answer.
 const startupTimeout = time.Minute
 
-// retry calls try until it succeeds, it fails permanently, or ctx ends. settling, if not nil,
-// identifies errors that occur only while a new API server initializes.
+// retry repeats a request until it succeeds, it fails permanently, or ctx ends. The optional
+// function settling identifies errors that occur only while a new API server initializes.
 func retry(ctx context.Context, what string, settling func(error) bool, try func(context.Context) error) error {
 	started := time.Now()
 	for {

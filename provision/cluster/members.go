@@ -61,8 +61,9 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 	}, nil
 }
 
-// moreCurrent reports whether a is more current than b: either only a has a leader, or a has the
-// higher revision. If a and b belong to separate clusters, this selects the restored cluster.
+// moreCurrent reports whether status a is more recent than status b. A status with a leader ranks
+// above a status without a leader. Otherwise the higher revision decides. If the statuses come from
+// separate clusters, this rule selects the restored cluster.
 func moreCurrent(a, b *pb.StatusResponse) bool {
 	if (a.Leader != 0) != (b.Leader != 0) {
 		return a.Leader != 0

@@ -19,10 +19,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Membership changes go through the leader, and only if the member list is the one that the plan
-// saw. Otherwise nothing is changed and the error matches ErrMoved. A change that was already made,
-// by an interrupted run or by an attempt whose response was lost, counts as success. Temporary
-// rejections are passed to report and retried until the context is done.
+// Membership changes are sent to the leader. If the member list has changed since the plan, nothing
+// is sent and the error matches ErrMoved. A change that was already made, by an interrupted run or
+// by an attempt whose response was lost, counts as success. Temporary rejections are passed to the
+// report callback and retried until the context is done.
 
 // AddLearner adds a non-voting member.
 func AddLearner(ctx context.Context, members []Member, tlsConfig *tls.Config, l resource.EtcdLearner, report func(string)) error {
@@ -194,8 +194,8 @@ func (s memberStatuses) lag(id uint64) (uint64, error) {
 	return s.status[s.leader].RaftIndex - min(own.RaftIndex, s.status[s.leader].RaftIndex), nil
 }
 
-// otherVoters returns the healthy voting members other than id, most up to date first. of is the
-// total number of voting members other than id.
+// otherVoters returns the healthy voting members, most up to date first, and the total number of
+// voting members. Both results exclude the member with the given ID.
 func (s memberStatuses) otherVoters(id uint64) (healthy []uint64, of int) {
 	for _, m := range s.list {
 		if m.ID == id || m.Learner {

@@ -197,9 +197,9 @@ func sameTaints(a, b []corev1.Taint) bool {
 	})
 }
 
-// NodeReadySince returns nil if a node is Ready and its kubelet has reported at or after since, by
-// the node's clock. A zero time accepts any report. Otherwise the error includes the kubelet's
-// message.
+// NodeReadySince returns nil if a node is Ready and its kubelet has reported at or after the given
+// time, by the node's clock. Otherwise the error includes the kubelet's message. A zero time
+// accepts any report.
 func (c *Client) NodeReadySince(ctx context.Context, name string, since time.Time) error {
 	node, err := c.nodes.Get(ctx, name, metav1.GetOptions{})
 	switch {

@@ -54,8 +54,9 @@ var ErrMoved = errors.New("changed on the cluster since it was planned; plan aga
 // ApplyObject performs a server-side apply and takes over conflicting fields. It retries while a
 // newly started API server lacks the namespace, the kind or the permission.
 //
-// seen is the object that the plan observed, or nil. If the apply would now change a field that the
-// plan did not show, nothing is changed. The error then matches ErrMoved and names the fields.
+// The parameter seen is the object that the plan observed, or nil. If the apply would now change a
+// field that the plan did not show, nothing is changed. The error then matches ErrMoved and names
+// the fields.
 func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *fact.Object) error {
 	want, err := decodeManifest(object.Manifest)
 	if err != nil {

@@ -48,8 +48,8 @@ func appliedBy(live *unstructured.Unstructured, manager string) bool {
 	})
 }
 
-// currentManager returns previous if manager has not yet taken over its fields. Otherwise it
-// returns manager.
+// currentManager returns the previous field manager if the new manager has not taken over its
+// fields yet. Otherwise it returns the new manager.
 func currentManager(live *unstructured.Unstructured, manager, previous string) string {
 	if previous != "" && appliedBy(live, previous) && !appliedBy(live, manager) {
 		return previous
@@ -62,10 +62,10 @@ type objectCheck struct {
 	want      *unstructured.Unstructured
 	manager   string
 	takenFrom string // the previous field manager, whose fields the apply takes over
-	// applied reports whether want is the manifest that the manager applied last.
+	// applied reports whether the wanted manifest is the one that the field manager applied last.
 	applied func(live *unstructured.Unstructured) bool
-	// adjust modifies want to suit the live object. finish modifies the result of the dry run. Both
-	// may be nil.
+	// adjust modifies the wanted object to suit the live object. finish modifies the result of the
+	// dry run. Both functions may be nil.
 	adjust func(live *unstructured.Unstructured)
 	finish func(planned *unstructured.Unstructured, again func(*unstructured.Unstructured) (*unstructured.Unstructured, error)) error
 	hide   redact.Set
@@ -195,8 +195,8 @@ func untouched(live, want *unstructured.Unstructured, manager string) bool {
 	return true
 }
 
-// contains reports whether live includes every field of want. They need not be equal, because the
-// server adds defaults and drops empty lists and maps.
+// contains reports whether the live value includes every field of the wanted value. The values need
+// not be equal, because the server adds defaults and drops empty lists and maps.
 func contains(live, want any) bool {
 	switch want := want.(type) {
 	case nil:
@@ -241,8 +241,8 @@ func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) 
 	return nil
 }
 
-// classify stores an API error in found. It shortens the error for an invalid field to one line,
-// because the server quotes the field's whole value, which may be a pod template.
+// classify records an API error in the object's facts. It shortens the error for an invalid field
+// to one line, because the server quotes the field's whole value, which may be a pod template.
 func classify(err error, found *fact.Object) {
 	status := &apierrors.StatusError{}
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.ErrStatus.Details == nil || len(status.ErrStatus.Details.Causes) == 0 {

@@ -28,8 +28,8 @@ const (
 	settling = 5 * time.Second
 )
 
-// sandboxID matches the uninformative start of a runtime's sandbox error, up to the sandbox ID,
-// which changes with every attempt.
+// sandboxID matches the start of a runtime's sandbox error, up to the sandbox ID. That part has no
+// useful information, and the ID changes with every attempt.
 var sandboxID = regexp.MustCompile(`^.*"[0-9a-f]{64}"[^:]*: `)
 
 // Pods returns the pods of a workload ("NAMESPACE/APP", see fact.KindPods), sorted by node. It

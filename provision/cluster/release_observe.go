@@ -251,8 +251,8 @@ func inNamespaceOrNil(o *unstructured.Unstructured, namespace string) *unstructu
 	return inNamespace(o, namespace)
 }
 
-// acceptInjected returns want with the live values of the fields that a chart leaves for a
-// controller to fill in. If these fields counted as drift, every apply would break webhooks.
+// acceptInjected returns the wanted object, with live values in the fields that a chart leaves for
+// a controller to fill in. If these fields counted as drift, every apply would break webhooks.
 func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 	var accept func(want, live any) any
 	accept = func(want, live any) any {

@@ -64,8 +64,8 @@ var (
 	revertScript string
 )
 
-// Touched lists what steps may change on a host. Routes, addresses and switches are always saved
-// and need not be listed.
+// Touched lists the items that steps may change on a host. Routes, addresses and Open vSwitch
+// bridges are always saved and need not be listed.
 type Touched struct {
 	Files    []string // absolute paths
 	Sysctls  []string // paths below /proc/sys: "net/ipv4/ip_forward"
@@ -93,10 +93,10 @@ type Unit struct {
 type Session struct {
 	// Token identifies the session. It is short and alphanumeric.
 	Token string
-	// Run is the prefix of all session tokens of this run. This run holds the lock, so a session
-	// with another prefix belongs to a run that has died. Such a session counts as confirmed,
-	// because this run has reached the host. If Run is empty, other sessions are never confirmed in
-	// this way.
+	// Run is the prefix of all session tokens of the current run. The current run holds the lock,
+	// so a session with another prefix belongs to a run that has died. Such a session counts as
+	// confirmed, because the current run was able to connect to the host. If Run is empty, other
+	// sessions are never confirmed in this way.
 	Run string
 	// Timeout is how long the host waits for confirmation after Begin or the last Postpone. It is
 	// rounded up to whole seconds.
@@ -161,9 +161,9 @@ done
 `, shell.Quote(Directory), shell.Quote(bootUnit), shell.Quote(bootWants), settleScript)
 }
 
-// affectedSysctls returns patterns for the kernel parameters that change as a side effect of setting
-// parameter (https://docs.kernel.org/networking/ip-sysctl.html). "all" affects each interface, and
-// ip_forward affects each interface's forwarding.
+// affectedSysctls returns patterns for the kernel parameters that change as a side effect when the
+// given parameter is set (https://docs.kernel.org/networking/ip-sysctl.html). "all" affects each
+// interface, and ip_forward affects each interface's forwarding.
 func affectedSysctls(parameter string) []string {
 	words := strings.Split(parameter, "/")
 	switch {
@@ -200,8 +200,8 @@ if [ $((end - ${up%%%%.*})) -lt %d ]; then
 `, shell.Quote(s.directory()), (s.seconds()+1)/2, s.Postpone())
 }
 
-// Confirm returns a script that confirms the session and prints the input for ParseAnswer. The
-// script also deletes the copies that Keep saved of the files in settled.
+// Confirm returns a script that confirms the session and prints the input for ParseAnswer. For each
+// of the given files, the script also deletes the copy that Keep saved.
 func (s Session) Confirm(settled []string) string {
 	return fmt.Sprintf(`umask 077
 forget() { rm -f -- "../kept/files$1" "../kept/absent$1"; }

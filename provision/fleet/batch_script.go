@@ -102,7 +102,7 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 //
 // If all parts are repeatable, the script first runs them in one shell. This starts far fewer
 // processes, and moves files into place only at the end. If that attempt fails, the script runs
-// each part separately to get its error.
+// each part separately to find out which part failed and why.
 func joinedScript(parts []*ScriptPart, mark string) string {
 	var b, names strings.Builder
 	fmt.Fprintf(&b, "begin() {\n%s}\n", ScriptHeader)

@@ -49,9 +49,9 @@ func guardEither(file, before, wanted string) string {
 	return "planned " + shell.Join(file, before, wanted) + "\n"
 }
 
-// PlaceScript returns a script that writes a file. content is a shell command that prints the
-// file's content. The script creates a private temporary file, sets its owner and mode, syncs it
-// and renames it into place.
+// PlaceScript returns a script that writes a file. The parameter content is a shell command that
+// prints the file's data. The script creates a private temporary file, sets its owner and mode,
+// syncs it and renames it into place.
 func PlaceScript(w FileWrite, content string) string {
 	var b strings.Builder
 	b.WriteString(w.First)

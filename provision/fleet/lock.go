@@ -79,7 +79,7 @@ type lockSet struct {
 	mu    sync.Mutex
 	lost  map[string]*LockLostError
 	first *LockLostError
-	ends  []context.CancelCauseFunc // called when first is set
+	ends  []context.CancelCauseFunc // called when the first lock is lost
 }
 
 // Lock locks hosts, so that only one kinstall at a time changes them. It always locks all
@@ -240,8 +240,8 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 	}
 }
 
-// takeLocks tries each lock once, and returns the errors in failed. If another run holds a lock,
-// takeLocks releases all locks that it took.
+// takeLocks tries each lock once. It returns the acquired locks and the errors, both by host. If
+// another run holds a lock, takeLocks releases all locks that it took.
 func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) (taken map[string]*ssh.Lock, failed map[string]error, err error) {
 	var mu sync.Mutex
 	taken, failed = map[string]*ssh.Lock{}, map[string]error{}
@@ -281,8 +281,8 @@ func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) 
 		return m.SSH().Hold(ctx, LockPath, claim)
 	}
 	err = each(names, dial)
-	// Take the first lock before trying the others, so that one of two simultaneous runs gets all
-	// locks.
+	// Take the first lock before trying the remaining locks. If two runs start at the same time,
+	// one of them then gets all locks.
 	left := names
 	for err == nil && len(left) > 0 && len(taken) == 0 {
 		err = each(left[:1], hold)

@@ -166,8 +166,8 @@ func (l *lockSet) lose(err *LockLostError) {
 	}
 }
 
-// end registers cancel to be called when a lock is lost. cancel is called before other code can see
-// the loss, so code that checks the context starts no new work.
+// end registers a cancel function that is called when a lock is lost. The call happens before other
+// code can see the loss, so code that checks the context starts no new work.
 func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -55,8 +55,8 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	return observed, ctx.Err()
 }
 
-// observeHosts observes the plan's hosts. It also observes the hosts in elsewhere, which are not
-// part of the plan. It skips hosts that were already observed.
+// observeHosts observes the plan's hosts and the given additional hosts, which are not part of the
+// plan. It skips hosts that were already observed.
 func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Observed, elsewhere []string) {
 	asked := hostObserver{fleet: f}
 	asked.group.SetLimit(f.Options.Parallelism)
@@ -72,8 +72,8 @@ type hostObserver struct {
 	group panics.Group
 }
 
-// start observes the named hosts in the background and stores the results in the map into. It skips
-// hosts that are already in the map.
+// start observes the named hosts in the background and stores the results in the given map. It
+// skips hosts that are already in the map.
 func (a *hostObserver) start(ctx context.Context, into map[string]plan.Observation, names []string, queries func(string) []fact.Query) {
 	for _, name := range names {
 		a.mu.Lock()
@@ -135,7 +135,7 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 	if err != nil {
 		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.Host.Name, err)
 	}
-	// The host read its clock between before and after. Only a time outside that window proves
+	// The host read its clock while the script ran. Only a time outside that interval proves clock
 	// skew.
 	var skew time.Duration
 	switch now := facts.Host.Time; {

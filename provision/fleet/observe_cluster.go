@@ -112,8 +112,8 @@ func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []stri
 	}
 }
 
-// observeForUpgrade answers the queries that are needed only for a minor version upgrade. A failure is
-// recorded in the facts, or leaves them unchanged.
+// observeForUpgrade answers the queries that are needed only for a minor version upgrade. It
+// returns no error: a failed query either records its error in the facts or adds nothing.
 func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries []fact.Query) {
 	if len(queries) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return

@@ -16,9 +16,9 @@ func (f *Fleet) ObserveEtcd(ctx context.Context, observed plan.Observed) fact.Se
 	return facts
 }
 
-// observeHistory adds etcd's snapshot counters. Call it after the hosts were observed. A snapshot
-// that is taken between the two observations then only makes etcd look newer, and is not mistaken
-// for data loss.
+// observeHistory adds etcd's snapshot counters. Call it after the hosts were observed. In that
+// order, a snapshot that is taken between the two observations only makes etcd look newer. It is
+// not mistaken for data loss.
 func (f *Fleet) observeHistory(ctx context.Context, facts fact.Set, observed plan.Observed) {
 	if found, err := facts.EtcdMembers(); err == nil && found.Quorum {
 		// The plan reports a missing answer, see Delta.EtcdHistoryUnchecked.

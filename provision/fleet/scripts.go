@@ -101,9 +101,9 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 }
 
 // outcome waits for a script whose result Run did not receive, and returns that result. The
-// parameter unseen is Run's error. If the result is unavailable, outcome returns unseen and, if
-// known, the script's state. When ctx is done, outcome kills the script so that it can't overlap
-// with later steps.
+// parameter unseen is Run's error. If the result is unavailable, this method returns that error
+// and, if known, the script's state. When ctx is done, it kills the script so that the script can't
+// overlap with later steps.
 func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
 	ask := func(ctx context.Context, kill bool) (ssh.Result, error) {
 		lock, err := m.fleet.locked(ctx, m)

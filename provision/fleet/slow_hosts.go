@@ -21,7 +21,8 @@ type hostOperation struct {
 	since       time.Time
 }
 
-// begin records an operation on a host until done is called.
+// begin records that an operation is running on a host. Call the returned function when the
+// operation ends.
 func (w *slowHostTracker) begin(host, doing string) (done func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -41,8 +42,8 @@ func (w *slowHostTracker) begin(host, doing string) (done func()) {
 // maxNamedHosts is how many hosts a notice names.
 const maxNamedHosts = 5
 
-// slow describes the operations whose duration so far is at least the parameter than. It returns ""
-// if there are none.
+// slow describes the operations that have been running for at least the given duration. It returns
+// "" if there are none.
 func (w *slowHostTracker) slow(now time.Time, than time.Duration) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

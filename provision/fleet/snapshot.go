@@ -28,8 +28,8 @@ type Snapshot struct {
 	Seen  int64 // see archive.Header.Seen
 }
 
-// Snapshot takes a snapshot of etcd. The parameter from names the host of the member to use; ""
-// selects the leader. If from lists several hosts, separated by commas, the member with the latest
+// Snapshot takes a snapshot of etcd. The string argument names the host of the member to use; ""
+// selects the leader. If it lists several hosts, separated by commas, the member with the latest
 // data is used. If a named member does not answer, its database is read from disk. No host is
 // changed.
 func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
@@ -67,9 +67,9 @@ etcdutl version | sed -n 's/^etcdutl version: //p'
 timeout 60 etcdutl snapshot status %[1]s -w fields 2>/dev/null | sed -n 's/^"Revision" : //p' || true
 `
 
-// database reads the database file of a member that does not answer. member is its data directory.
-// A member without quorum does not write to the file; a checksum after the read verifies that the
-// file did not change.
+// database reads etcd's database file from the given directory on a host. It is used when the etcd
+// member does not answer. A member without quorum does not write to the file. A checksum after the
+// read verifies that the file did not change.
 func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {

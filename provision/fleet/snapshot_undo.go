@@ -12,10 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// maxRevisionBump is an upper limit for how far a restore raises the revision above that of the
-// replaced data. Most restores add plan.RevisionBump twice. An undo adds it eleven times (this
-// limit plus one), but starts from data that is one plan.RevisionBump below the data that it
-// replaces.
+// maxRevisionBump limits how far a restore raises the revision above the revision of the replaced
+// data.
+//
+// Most restores add plan.RevisionBump twice. An undo adds this limit plus one plan.RevisionBump. It
+// still stays within the limit, because its data starts one plan.RevisionBump below the replaced
+// data.
 const maxRevisionBump = 10 * plan.RevisionBump
 
 // UndoError reports why a restore can't be undone.

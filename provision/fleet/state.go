@@ -15,8 +15,8 @@ import (
 type StateKeeper struct {
 	mu    sync.Mutex
 	state fact.State
-	// changes counts all changes to the state. written counts the changes that are stored on the
-	// host.
+	// The field changes counts all modifications of the state. The field written counts the
+	// modifications that are stored on the host.
 	changes, written int
 
 	writing sync.Mutex
@@ -100,7 +100,7 @@ func (k *StateKeeper) take() []byte {
 }
 
 // with returns a copy of the state that includes the given records. It also returns the current
-// change count, which does not include them.
+// change count, which does not count these records.
 func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -112,8 +112,8 @@ func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int
 	return next.state, k.changes
 }
 
-// recorded adds the records to the state after the result of the method with has been written to
-// the host.
+// recorded adds the records to the state in memory. Call it after the state that StateKeeper.with
+// returned has been written to the host.
 func (k *StateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -162,8 +162,8 @@ func stateWrite(data []byte) FileWrite {
 		Path:    fact.StatePath,
 		Content: data,
 		Own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
-		// No digest check is needed: the lock is held, so this process has read the existing file,
-		// or the file is lost.
+		// No digest check is needed, because this process holds the lock. Either it has read the
+		// existing file, or the file is lost.
 		AnyBefore: true,
 	}
 }

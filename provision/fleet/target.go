@@ -9,8 +9,8 @@ import (
 )
 
 // target returns the connection settings for a host. The inventory takes precedence over the user's
-// SSH configuration. That configuration is matched by the host's SSH address or, without one, by
-// its name or cluster address.
+// SSH configuration. The host is looked up in that configuration by its SSH address. If it has no
+// SSH address, its name or cluster address is used.
 func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.Options.SSHConfig, host) }
 
 func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {

@@ -49,7 +49,7 @@ func Replace(path string, content []byte, mode fs.FileMode) error {
 	return ReplaceBy(path, mode, from(bytes.NewReader(content)))
 }
 
-// Copy is Replace for a large, world-readable file. It creates the parent directories.
+// Copy is like Replace, for a large, world-readable file. It creates the parent directories.
 func Copy(path string, content io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -57,7 +57,7 @@ func Copy(path string, content io.Reader) error {
 	return ReplaceBy(path, 0o644, from(content))
 }
 
-// ReplaceBy is Replace with content from a function.
+// ReplaceBy is like Replace, but a callback writes the content.
 func ReplaceBy(path string, mode fs.FileMode, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type()&^fs.ModeSymlink != 0 {
 		return fmt.Errorf("%s is not a regular file and can't be replaced", path)

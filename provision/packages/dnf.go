@@ -86,8 +86,8 @@ var dnfCauses = []cause{
 // the next line.
 var unreadableRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
 
-// AlikeScript returns a script that gives directory the same SELinux contexts as the directory
-// named by like.
+// AlikeScript returns a script that gives the first directory the same SELinux contexts as the
+// second directory.
 func AlikeScript(directory, like string) string {
 	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
 }

@@ -54,8 +54,9 @@ func (p *pair) read(path string, text []byte) error {
 }
 
 // chainToRoot returns the shortest chain from certs[0] to a self-signed certificate. Among chains
-// of equal length, it prefers the certificates that come first. top is the last certificate of the
-// chain. If no chain reaches a root, top is the last certificate of an incomplete chain.
+// of equal length, it prefers the certificates that come first. The second result is the last
+// certificate of the chain. If no chain reaches a root, it is the last certificate of an incomplete
+// chain.
 func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
 	ways := [][]*x509.Certificate{{certs[0]}}
 	seen := map[*x509.Certificate]bool{certs[0]: true}
@@ -87,15 +88,15 @@ func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x50
 	return nil, broken
 }
 
-// isParentCA reports whether c signed another certificate in the file. No copy or version of such
-// a parent CA may be trusted for client authentication, because its other intermediates could then
-// issue client certificates.
+// isParentCA reports whether c signed another certificate in the file. No copy or version of such a
+// parent CA may be trusted for client authentication. Otherwise the parent's other intermediate CAs
+// could issue client certificates.
 func isParentCA(c *x509.Certificate, certs []*x509.Certificate) bool {
 	return slices.ContainsFunc(certs, func(other *x509.Certificate) bool { return !selfSigned(other) && signed(c, other, true) })
 }
 
-// signed reports whether c was signed by the CA certificate named by. If weakly is set, it also
-// accepts insecure signature algorithms.
+// signed reports whether the first certificate signed the second. If weakly is true, insecure
+// signature algorithms are accepted too.
 func signed(by, c *x509.Certificate, weakly bool) bool {
 	if !bytes.Equal(by.RawSubject, c.RawIssuer) || checkIsCA(by) != nil {
 		return false
@@ -139,8 +140,8 @@ func (p *pair) verify(cert *x509.Certificate, usages []string) error {
 		if usage == "server" {
 			extended = x509.ExtKeyUsageServerAuth
 		}
-		// Current validity is checked elsewhere, so use a time at which the whole chain has
-		// started.
+		// Expiry is checked elsewhere, so verify at a time when every certificate in the chain has
+		// become valid.
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{extended}, CurrentTime: begin})
 		if err != nil {
 			return fmt.Errorf("would not be accepted as a %s certificate: %w", usage, err)

@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The copy on a control-plane node is a keyset.Header line, followed by a tar.gz archive
-// that is encrypted with age. The archive has the files of the pki directory without the
-// directory's own encryption, and the lock file.
+// The copy on a control-plane node is a keyset.Header line, followed by a tar.gz archive that is
+// encrypted with age. The archive contains the lock file and the files of the pki directory. Files
+// that are encrypted in the directory are decrypted before they are archived.
 const (
 	// CopyLockFile is the name of the lock file in a copy.
 	CopyLockFile = "lock.hcl"
@@ -73,8 +73,8 @@ func (s *Store) entryOf(p *pair) entry {
 	return entry{key, files}
 }
 
-// Keys describes the directory as it is on disk, without a stage that Advance has
-// prepared and Save has not written.
+// Keys describes the directory as it is on disk. It ignores a rotation stage that Advance has
+// prepared but Save has not written yet.
 func (s *Store) Keys() keyset.Set {
 	keys := keyset.Set{}
 	for name, e := range s.entries() {

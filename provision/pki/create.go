@@ -29,10 +29,10 @@ const clockSkew = 5 * time.Minute
 
 // Create creates a CA or key pair, and the directory if necessary.
 //
-// With a common name, it creates a self-signed CA with path length 0. Without one, it creates an
-// RSA key pair for signing tokens, with 2048 bits unless a asks for more. Tokens are also verified
-// outside the cluster, and RS256 is the only algorithm that every OpenID Connect relying party must
-// support (OpenID Connect Core 1.0, section 15.1).
+// With a common name, it creates a self-signed CA with path length 0. Without a common name, it
+// creates an RSA key pair for signing tokens, with 2048 bits unless more are requested. Tokens are
+// also verified outside the cluster, and RS256 is the only algorithm that every OpenID Connect
+// relying party must support (OpenID Connect Core 1.0, section 15.1).
 //
 // If the CA or one of its files exists, nothing is changed and the error wraps fs.ErrExist.
 func (s *Store) Create(a resource.Authority) error {

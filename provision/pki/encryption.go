@@ -253,8 +253,8 @@ func (s *Store) encryptOnce(path string, plain []byte, encrypted *bool) error {
 	return nil
 }
 
-// encryptFile atomically replaces a file that holds plain with its encrypted form. Neither version
-// is ever readable by others. It fails if the file has changed.
+// encryptFile atomically replaces an unencrypted file with its encrypted form. Neither version is
+// ever readable by other users. It fails if the file no longer has the given plaintext.
 func (s *Store) encryptFile(path string, plain []byte) error {
 	unlock, err := lock(s.dir, true)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 const privateKey = "PRIVATE KEY-----"
 
-// phrase returns options with a fixed passphrase, and records each prompt in asked.
+// phrase returns options with a fixed passphrase, and appends each prompt to the given slice.
 func phrase(text string, asked *[]bool) Options {
 	return Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(isNew bool) (string, error) {
 		*asked = append(*asked, isNew)

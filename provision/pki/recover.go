@@ -65,7 +65,7 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		}
 		recovery.Restored, obsolete = append(recovery.Restored, name), append(obsolete, filesOf(name)...)
 	}
-	if foreign { // the other cluster's remaining secrets must not reach this one
+	if foreign { // secrets that remain from the other cluster must not be used for this cluster
 		for name := range local {
 			obsolete = append(obsolete, filesOf(name)...)
 		}
@@ -107,8 +107,8 @@ func (s *Store) prepareEntry(name string, files, contents map[string][]byte) err
 	return nil
 }
 
-// filesOf returns the files that an entry may have, the required one first. The name comes from a
-// host, so filesOf returns nil for an invalid one.
+// filesOf returns the files that an entry may have, starting with the required file. The entry's
+// name comes from a host, so filesOf returns nil if the name is invalid.
 func filesOf(name string) []string {
 	if l, err := layoutOf(name); err == nil {
 		files := []string{l.public, l.key, nextKeyPath(l.key)}

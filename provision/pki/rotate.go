@@ -33,8 +33,8 @@ type unsavedStage struct {
 }
 
 // Advance moves the rotation of a CA or key pair to its next stage in memory, so that the stage can
-// be planned. Save writes the stage to disk. The first stage generates the new CA with the settings
-// in a.
+// be planned. Save writes the stage to disk. The first stage generates the new CA with the given
+// settings.
 func (s *Store) Advance(a resource.Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

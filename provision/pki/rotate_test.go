@@ -109,7 +109,7 @@ func TestRotate(t *testing.T) {
 	}
 }
 
-// trusts checks that the CA file of host accepts a certificate that signer issues.
+// trusts checks that the first store's CA file accepts a certificate that the second store issues.
 func trusts(t *testing.T, host *Store, name string, signer *Store) {
 	t.Helper()
 	text, _, err := signer.Issue(t.Context(), resource.Certificate{Authority: name, CommonName: "x", Client: true, Validity: year})

@@ -94,7 +94,7 @@ func (s *Store) EncryptionKey(name string) ([]byte, error) {
 	return bytes.Clone(key.secret), nil
 }
 
-// CreateEncryptionKey writes a new key whose secret is given. If given is nil, it generates a
+// CreateEncryptionKey writes a new key with the given secret. If the secret is nil, it generates a
 // random secret.
 func (s *Store) CreateEncryptionKey(name string, given []byte) error {
 	wrap := func(err error) error { return fmt.Errorf("create encryption key %q: %w", name, err) }

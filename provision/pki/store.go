@@ -145,9 +145,9 @@ type Store struct {
 	unsavedStages map[string]unsavedStage
 }
 
-// Open reads a pki directory. A missing directory is an empty store and is not created. With
-// external signers it is an error, because their CA certificates must exist. Open reports all
-// problems at once, each as a *FileError.
+// Open reads a pki directory. A missing directory is an empty store and is not created. If external
+// signers are configured, a missing directory is an error, because their CA certificates must
+// exist. Open reports all problems at once, each as a *FileError.
 func Open(dir string, options Options) (*Store, error) {
 	s := newStore(dir, options)
 	info, err := os.Stat(dir)
@@ -189,8 +189,8 @@ func newStore(dir string, options Options) *Store {
 	return &Store{dir: dir, options: options, now: time.Now, pairs: map[string]*pair{}, storage: map[string]*storageKey{}, clients: map[string]*clientCertificate{}, unsavedStages: map[string]unsavedStage{}}
 }
 
-// load reads every entry that is valid, and reports the others. The caller holds the
-// directory's lock.
+// load reads every valid entry and reports the invalid entries. The caller holds the directory's
+// lock.
 func (s *Store) load() error {
 	var found []error
 	if err := s.finishWrite(); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) { // read-only access is enough

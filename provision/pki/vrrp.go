@@ -13,9 +13,9 @@ const vrrpAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 
 const vrrpFile = "vrrp.key"
 
-// readVRRP returns the stored password, or nil if it is still derived from a key. Earlier
-// versions stored it unencrypted next to encrypted keys, so such a directory may be in
-// version control with any mode.
+// readVRRP returns the stored password, or nil if the password is still derived from a key. The
+// file may have any mode. Earlier versions stored it unencrypted next to encrypted keys, and such a
+// directory may be in version control.
 func (s *Store) readVRRP() ([]byte, error) {
 	path := filepath.Join(s.dir, vrrpFile)
 	content, err := readFile(path, s.options.Encryption == nil)

@@ -263,7 +263,7 @@ func testStaticPods(t *testing.T, m *podMachine) {
 	m.log(t, "kube-system_kube-controller-manager-emei_"+uid("d")+"/kube-controller-manager/3.log", `{"log":"now\n","stream":"stderr"}`+"\n", time.Second)
 	m.process(t, 103, "kube-controller", "S", "12:cpu:/kubepods/burstable/pod"+uid("d")+"/0123\n0::/kubepods/burstable/pod"+uid("d")+"/0123", now-500)
 	// This pod also restarted, but its previous container ran for a long time. The last lines of
-	// the log do not show how long.
+	// the log are not enough to determine the run time.
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/1.log", "2026-11-21T10:00:00.5Z stdout F hello\n"+line("and goodbye"), time.Minute)
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/2.log", line("now"), time.Second)
 	m.process(t, 104, "etcd", "S", slice(uid("9"), "01"), now-500)

@@ -292,7 +292,7 @@ func parseAddresses(host *fact.Host, asked netip.Addr, text string) error {
 	return nil
 }
 
-// wordAfter returns the word that follows another, "" if there is none.
+// wordAfter returns the word that follows the given name, or "" if there is none.
 func wordAfter(words []string, name string) string {
 	for i := 0; i+1 < len(words); i++ {
 		if words[i] == name {

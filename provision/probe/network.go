@@ -92,8 +92,8 @@ var sysctlDirectories = []string{"/etc/sysctl.d", "/run/sysctl.d", "/usr/local/l
 var dotted = strings.NewReplacer(".", "/", "/", ".")
 
 // parseSysctlFiles parses lines of "PATH:LINE" and returns the assignments in the order of
-// sysctl.d(5). Files are sorted by base name, and of files with the same name only the one in the
-// first directory counts.
+// sysctl.d(5). Files are sorted by base name. If several files have the same name, only the file in
+// the first directory counts.
 func parseSysctlFiles(text string) []fact.SysctlLine {
 	var all []fact.SysctlLine
 	holder := map[string]string{} // directory by base name

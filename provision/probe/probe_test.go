@@ -92,8 +92,8 @@ done`,
 	"dpkg-query": `printf '%s\n' 'nginx installed 1.22.1-9+deb12u2' 'bird2 config-files 2.0.12-7'
 echo 'dpkg-query: no packages found matching socat' >&2
 exit 1`,
-	// 10.88.0.13 answers packets of up to 1400 bytes. 10.88.0.12 and fd00::12 answer all packets,
-	// and other addresses none.
+	// 10.88.0.13 answers packets of up to 1400 bytes. 10.88.0.12 and fd00::12 answer all packets.
+	// Other addresses never answer.
 	"ping": `for peer; do :; done
 case "$*" in "-n -q -M do -c "*) ;; "-n -q -c 1 -W 1 "*) exit 1 ;; *) exit 2 ;; esac
 while [ "$1" != -s ]; do shift; done

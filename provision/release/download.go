@@ -165,7 +165,7 @@ func checkRedirect(request *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// retry repeats do while it fails with a temporary network error.
+// retry repeats the callback while it fails with a temporary network error.
 func (s *Store) retry(ctx context.Context, do func(context.Context) error) error {
 	for try := 1; ; try++ {
 		err := do(ctx)

@@ -25,7 +25,8 @@ func (s *Store) Packages(ctx context.Context, system string) (sha256 string, err
 	return s.Digest(ctx, Wanted{Name: "the packages for " + system, Location: location})
 }
 
-// AddPackages is like Copy for a system's package repository, which write produces.
+// AddPackages is like Copy, for a system's package repository. The callback writes the repository's
+// content.
 func (s *Store) AddPackages(ctx context.Context, dir, system string, write func(io.Writer) error) (missing bool, err error) {
 	file := filepath.Join(dir, PackagesLocation(system))
 	before, _ := s.HashFile(ctx, file) // "" if the file is missing

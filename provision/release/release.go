@@ -248,8 +248,9 @@ func (s *Store) fromRegistry(location string) (image Image, ok bool) {
 	return image, ok
 }
 
-// once runs do, or waits for a running call with the same key and shares its result. It retries if
-// that call ended because another caller's context was canceled.
+// once runs the callback. If a call with the same key is already running, it waits for that call
+// and shares the result. It retries if that call ended because another caller's context was
+// canceled.
 func (s *Store) once(ctx context.Context, key string, do func() (string, error)) (string, error) {
 	for {
 		running := s.flights.DoChan(key, func() (any, error) { return do() })

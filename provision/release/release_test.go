@@ -103,8 +103,8 @@ func (s *server) count(name string) int {
 	return s.counts[name]
 }
 
-// mirrored returns a store that uses the server as its mirror. official returns one that reaches
-// the server as example.com.
+// mirrored returns a store that uses the server as its mirror. The method official returns a store
+// that reaches the server as example.com.
 func (s *server) mirrored(t *testing.T, change ...func(*Config)) *Store {
 	return newStore(t, append([]func(*Config){func(c *Config) { c.Source, c.CAFile = s.URL+"/mirror", s.caFile }}, change...)...)
 }
@@ -655,8 +655,8 @@ func TestFetchCancelled(t *testing.T) {
 	if _, err := s.Fetch(ctx, kubeletAt, digestOf(kubelet), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got error %v, want context.Canceled", err)
 	}
-	// A canceled download does not block a later download, even for a caller that shared the
-	// canceled one.
+	// A canceled download does not block a later download, even for a caller that was waiting for
+	// the canceled download.
 	web.handle(kubeletAt, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, kubelet) })
 	path, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil)
 	fetched(t, path, err)

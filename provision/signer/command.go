@@ -73,8 +73,8 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return out.text, nil
 }
 
-// limitedBuffer stores output up to a limit, and then calls full if it is set. It does not embed a
-// buffer, whose ReadFrom would bypass the limit in Write.
+// limitedBuffer stores output up to a limit. At the limit, it calls its optional callback. It does
+// not embed a buffer, because the buffer's ReadFrom method would bypass the limit in Write.
 type limitedBuffer struct {
 	text  []byte
 	limit int

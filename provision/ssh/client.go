@@ -42,8 +42,8 @@ type Client struct {
 	become   become
 	// prohibited is the last tunnel that sshd's configuration refused.
 	prohibited atomic.Pointer[ConnError]
-	// staging is the upload directory, or "" until it is needed. The semaphore named making guards
-	// staging. Unlike a mutex, it lets a context cancel the wait.
+	// staging is the upload directory, or "" until it is needed. It is guarded by the semaphore
+	// Client.making. Unlike a mutex, a semaphore lets a context cancel the wait.
 	staging string
 	making  *semaphore.Weighted
 

@@ -189,8 +189,8 @@ func (b configBlock) names(alias string) bool {
 	})
 }
 
-// visit calls line for every line that applies to an alias, in order. It reports whether any block
-// names the alias specifically.
+// visit runs the callback for every line that applies to an alias, in order. It reports whether any
+// block names the alias specifically.
 func (f *configFile) visit(alias string, line func(place, key, value string)) (named bool) {
 	for _, b := range f.blocks {
 		switch {
@@ -326,8 +326,8 @@ func localUser() string {
 }
 
 // Complete fills in the target's unset settings from the configuration, including its jump hosts.
-// open marks which settings are unset. aliases are the names that the configuration may use for the
-// host, the most likely first.
+// The Open argument marks which settings are unset. The aliases are the names that the
+// configuration may use for the host, the most likely first.
 func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	s := c.Lookup(aliases...)
 	t.Untaken = s.Untaken

@@ -227,8 +227,8 @@ func (d *Dialer) bastion(ctx context.Context, t Target) (*Client, error) {
 	}
 }
 
-// dial connects through via, or directly if via is nil. It retries while sshd drops the connection
-// before it presents its key.
+// dial connects through the given bastion client, or directly if that client is nil. It retries
+// while sshd drops the connection before it presents its key.
 func (d *Dialer) dial(ctx context.Context, t *Target, via *Client) (*Client, error) {
 	verifier, err := d.verifier(t)
 	if err != nil {

@@ -297,9 +297,11 @@ const (
 )
 
 // openSession opens a session, and retries while sshd is at its MaxSessions limit. Hardened hosts
-// may allow fewer sessions than maxSessions. Other hosts occasionally refuse too, because sshd
-// frees a closed session only after it has processed all data that arrived with the close message,
-// including a request for the next session.
+// may allow fewer sessions than maxSessions.
+//
+// Other hosts occasionally refuse too. A request for the next session can arrive together with the
+// message that closes the previous session. sshd then processes the request before it frees the
+// closed session.
 func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session, error) {
 	deadline := time.Now().Add(sessionTimeout)
 	for pause := sessionRetryMin; ; pause = min(2*pause, sessionRetryMax) {

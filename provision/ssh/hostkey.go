@@ -94,8 +94,8 @@ type verifier struct {
 	algorithms []string
 	// check is called for every key exchange, including rekeying.
 	check func(gossh.PublicKey) error
-	// retry is set if a server that fails check may have another key that
-	// passes, of a type not seen yet.
+	// retry is true if the server may have an acceptable key of another type after one key was
+	// rejected.
 	retry bool
 }
 
@@ -236,8 +236,8 @@ func (k *knownHosts) verifier(t *Target) (*verifier, error) {
 	if len(caKeys) > 0 {
 		algorithms = append(algorithms, hostCertAlgorithms[:]...)
 	}
-	// List the algorithms of known keys first. The others are needed for first use and to report a
-	// changed key.
+	// List the algorithms of known keys first. The remaining algorithms are needed for trust on
+	// first use and to report a changed key.
 	for _, wanted := range []bool{true, false} {
 		for _, a := range hostKeyAlgorithms {
 			known := slices.ContainsFunc(plain, func(k knownhosts.KnownKey) bool { return slices.Contains(algorithmsOf(k.Key.Type()), a) })

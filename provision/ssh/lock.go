@@ -237,8 +237,8 @@ const (
 	exitUnended = 95
 )
 
-// Standard error prefixes for exitFenced and exitUnended. fenced is followed by the lock's holder,
-// and unended by the script's state.
+// Prefixes of the messages on standard error for exitFenced and exitUnended. The first prefix is
+// followed by the lock's holder, and the second by the script's state.
 const (
 	fenced  = "kinstall: fenced: "
 	unended = "kinstall: unended: "
@@ -261,7 +261,7 @@ const (
 //
 // id must be a unique word.
 func (l *Lock) Fence(id string, cmd Command) Command {
-	// Read all input before joining the lock, because the input may never arrive.
+	// Read all input before taking the shared lock, because the input may never arrive.
 	input, before := "</dev/null", ""
 	if len(cmd.Stdin) > 0 {
 		input, before = "<&6", spoolScript

@@ -364,7 +364,8 @@ func TestFewSessions(t *testing.T) {
 }
 
 func TestBecome(t *testing.T) {
-	// A fake sudo. body handles "-n -- sh -c …".
+	// sudo starts a server with a fake sudo. The given script handles the arguments "-n -- sh -c
+	// …".
 	sudo := func(body string) *sshtest.Server {
 		bin := t.TempDir()
 		if body != "" {

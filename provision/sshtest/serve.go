@@ -103,7 +103,7 @@ func (s *Server) count(f func(*Counts)) {
 	f(&s.counts)
 }
 
-// session serves one session channel. It calls ended when the session's slot is free.
+// session serves one session channel. It runs the callback when the session's slot is free.
 func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	channel, requests, err := nc.Accept()
 	if err != nil {
@@ -171,8 +171,8 @@ func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	}
 }
 
-// command prepares a command: run runs it and reports its end to the client,
-// kill sends it a signal.
+// command prepares a command and returns two functions. The first runs the command and reports its
+// end to the client. The second sends the command a signal.
 func (s *Server) command(c *conn, channel gossh.Channel, line string) (run func(), kill func(syscall.Signal)) {
 	var stdout io.Writer = channel
 	s.mu.Lock()
