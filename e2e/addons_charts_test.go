@@ -36,11 +36,15 @@ func (r helmRelease) flags() string {
 }
 
 // TestAddonsRealCharts installs other projects' charts, which are not part of this repository.
-// KINSTALL_CHARTS names a directory with a folder for each release, in the order of installation.
-// The folder holds the chart in chart/, the namespace in a file of that name, and any *.yaml as values.
-// Its name is the release's, after an optional prefix that ends with an underscore.
 //
-// The lab has no registry, so the pods don't start. A release must be deployed all the same.
+// KINSTALL_CHARTS names a directory with one folder for each release, in the order of installation.
+// The folder's name is the release name, after an optional prefix that ends with an underscore. The
+// folder contains:
+//   - chart/: the chart
+//   - namespace: a file with the name of the namespace
+//   - *.yaml: optional values files
+//
+// The lab has no registry, so the pods don't start. Each release must still be deployed.
 func TestAddonsRealCharts(t *testing.T) {
 	partOf(t, "addons")
 	if os.Getenv("KINSTALL_CHARTS") == "" {
@@ -63,7 +67,7 @@ func TestAddonsRealCharts(t *testing.T) {
 	inMirror(t, (*components.Builder).BuildHelm)
 	w := newWorld(t, "e2e-charts", kubernetes("single")...)
 	w.apply(t)
-	w.mustKubectl(t, "cordon", "taishan") // the pods would only wait for their images
+	w.mustKubectl(t, "cordon", "taishan") // keep the pods unscheduled, because their images can't be pulled
 	w.setAddons(t, blocks...)
 	w.mustRun(t, "validate", w.inventory)
 	r := w.run(t, "apply", "-yes", "-parallelism", "4", w.inventory)
@@ -95,10 +99,12 @@ func TestAddonsRealCharts(t *testing.T) {
 	comparePlanTimes(t, w, releases)
 }
 
-// stableLines returns the lines of a manifest, blanking those in which two renderings differ.
+// stableLines returns the lines of a manifest. The arguments first and second are two renderings of
+// the same chart. Each line that differs between these renderings is returned empty.
 //
-// A chart generates a password at installation, and reads it with lookup afterwards. The two
-// renderings then differ in the password's quotes, and in the checksums of its Secret.
+// One chart generates a password at installation, and reads the password with Helm's lookup
+// function afterwards. This changes the quotes around the password and the checksums of its Secret,
+// so stableLines removes both.
 func stableLines(manifest, first, second string) []string {
 	split := func(text string) (lines []string) {
 		for line := range strings.Lines(text) {
@@ -120,7 +126,8 @@ func stableLines(manifest, first, second string) []string {
 	return lines
 }
 
-// TestBenchmarkAddons measures a plan without changes for 20 charts with 900 objects.
+// TestBenchmarkAddons measures a plan that finds no changes. The cluster has 20 charts with 900
+// objects.
 func TestBenchmarkAddons(t *testing.T) {
 	partOf(t, "bench")
 	inMirror(t, (*components.Builder).BuildHelm)
@@ -169,7 +176,8 @@ rules: [{apiGroups: [""], resources: [pods], verbs: [get]}]
 	comparePlanTimes(t, w, releases)
 }
 
-// comparePlanTimes reports the time and memory of a plan, beside helm template | kubectl diff.
+// comparePlanTimes reports the time and memory that a plan uses, compared with `helm template |
+// kubectl diff`.
 func comparePlanTimes(t *testing.T, w *world, releases []helmRelease) {
 	t.Helper()
 	command, begin := w.lab.Exec(t.Context(), w.kinstall, "plan", w.inventory), time.Now()

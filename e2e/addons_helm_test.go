@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestAddonsHelm covers what needs running pods. Package provision tests the other add-on
-// behavior against an API server alone.
+// TestAddonsHelm tests the add-on behavior that needs running pods. Package provision tests the
+// remaining behavior with only an API server.
 func TestAddonsHelm(t *testing.T) {
 	partOf(t, "addons")
 	earlier := buildEarlier(t, "0d469c76")
@@ -81,7 +81,7 @@ func (w *world) helm(t *testing.T, args string) string {
 	return r.stdout
 }
 
-// expectRun runs kinstall, and expects an exit code and some words.
+// expectRun runs kinstall, and checks its exit code and that its output contains the given text.
 func (w *world) expectRun(t *testing.T, code int, words string, args ...string) {
 	t.Helper()
 	r := w.run(t, append(args, w.inventory)...)
@@ -159,8 +159,9 @@ spec:
 	}
 }
 
-// sameAsHelm installs, upgrades and removes one chart with both tools. Each hook appends its
-// name to a file on the node, and says whether the chart's ConfigMap exists at that time.
+// sameAsHelm installs, upgrades and removes one chart with both kinstall and helm. Each hook
+// appends its name to a file on the node, and records whether the chart's ConfigMap exists at that
+// time.
 func sameAsHelm(t *testing.T, w *world) {
 	template := toolboxDeployment("app", toolboxContainer+`, env: [{name: V, value: "{{ .Values.v }}"}]`) + `---
 apiVersion: v1
@@ -207,7 +208,7 @@ spec:
 		for _, o := range list.Items {
 			metadata, _ := o["metadata"].(map[string]any)
 			name := fmt.Sprint(o["kind"], " ", metadata["name"])
-			if found[name] = nil; o["kind"] != "Job" { // whose labels hold its UID
+			if found[name] = nil; o["kind"] != "Job" { // skip a Job's content, because its labels contain its UID
 				annotations, _ := metadata["annotations"].(map[string]any)
 				delete(annotations, "deployment.kubernetes.io/revision")
 				found[name] = []any{metadata["labels"], annotations, o["spec"], o["data"]}
@@ -261,7 +262,7 @@ func selfDeletingJob(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// neverReady uses a timeout of one hour, so that any wait which is not cut short fails the test.
+// neverReady uses a timeout of one hour, so the test fails if kinstall waits for the full timeout.
 func neverReady(t *testing.T, w *world) {
 	const forever = `timeout = "1h"`
 	stuck := func(generation string) string {

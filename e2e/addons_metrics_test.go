@@ -13,7 +13,8 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// metricsServer has the add-on of that name tell what all nodes use, until it leaves.
+// metricsServer installs the metrics-server add-on and checks that `kubectl top` shows all nodes.
+// It then checks that removing the add-on deletes its APIService.
 func metricsServer(t *testing.T, w *world) {
 	w.readyAddon(t, "metrics-server", map[string]string{components.MetricsServer: w.imageArchive(components.MetricsServer)}, func() {
 		took := eventually(t, 2*time.Minute, "kubectl top shows all nodes", func() string {
@@ -30,13 +31,13 @@ func metricsServer(t *testing.T, w *world) {
 	}
 }
 
-// imageArchive is where the mirror has an image that hosts do not get by themselves.
+// imageArchive returns the path of an image's archive in the mirror.
 func (w *world) imageArchive(image string) string {
 	return filepath.Join(w.mirror.Dir, strings.Replace(image, ":", "/", 1)+".tar")
 }
 
-// readyAddon applies an add-on of inventories/addons, has it work, and takes it away. Its
-// images come from archives: the bundle was made without them.
+// readyAddon installs an add-on from inventories/addons, calls the test function, and removes the
+// add-on. The add-on's images come from archives, because the bundle does not contain them.
 func (w *world) readyAddon(t *testing.T, name string, archives map[string]string, works func()) {
 	t.Helper()
 	inMirror(t, (*components.Builder).BuildAddons)
@@ -44,7 +45,7 @@ func (w *world) readyAddon(t *testing.T, name string, archives map[string]string
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := func(v any) string { // as JSON, which HCL reads, too
+	list := func(v any) string { // JSON is also valid HCL
 		text, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestReadyAddons has the examples of docs/guides/addons.md run as they stand there.
+// TestReadyAddons runs the examples of docs/guides/addons.md unchanged.
 func TestReadyAddons(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-ready", kubernetes("addons")...)
@@ -20,7 +20,7 @@ func TestReadyAddons(t *testing.T) {
 	}
 	example := func(words string) string { return w.example(t, "guides/addons.md", words) }
 	w.edit(t, routesBlock, routesBlock+example("addons/ingress.yaml")+example("addons/team.yaml")+example("addons/node-local-dns.yaml"))
-	w.edit(t, "\nkubelet {\n  settings = {\n", strings.TrimSuffix(example("clusterDNS"), "  }\n}\n")) // beside the lab's settings
+	w.edit(t, "\nkubelet {\n  settings = {\n", strings.TrimSuffix(example("clusterDNS"), "  }\n}\n")) // merge the example with the lab's kubelet settings
 	w.apply(t)
 	w.unchanged(t)
 	w.create(t, shop)

@@ -11,11 +11,12 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// localStorage has the add-on local-path keep a pod's file on its node, until the claim is deleted.
+// localStorage checks that the local-path add-on keeps a pod's file on the node until the
+// PersistentVolumeClaim is deleted.
 func localStorage(t *testing.T, w *world) {
 	const busybox = "docker.io/library/busybox:1.37.0"
 	archive := filepath.Join(w.dir, "busybox.tar")
-	image, err := tarball.ImageFromPath(filepath.Join(w.dir, toolboxFile), nil) // has all that is needed of it
+	image, err := tarball.ImageFromPath(filepath.Join(w.dir, toolboxFile), nil) // the toolbox image can replace the busybox image here
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
-// TestAddons has objects of the user's own come, change, fail and leave.
+// TestAddons creates, changes and removes user-defined add-ons, and tests add-ons that fail.
 func TestAddons(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-addons", kubernetes("addons")...)
@@ -42,7 +42,7 @@ addon "shop" {
 }
 `
 	w.edit(t, routesBlock, routesBlock+"\n"+addon)
-	w.edit(t, `images = { "kinstall.example/toolbox:1" = "toolbox.tar" }`, "") // the bundle has it
+	w.edit(t, `images = { "kinstall.example/toolbox:1" = "toolbox.tar" }`, "") // the bundle contains this image
 	tell(t, []chapter{
 		{"a bundle has everything for an air-gapped site", func(t *testing.T) {
 			w.mustRun(t, "bundle", w.inventory, "-out", "site")
@@ -63,7 +63,7 @@ addon "shop" {
 		}},
 		{"what somebody changes on the cluster is named, and set again", func(t *testing.T) {
 			w.mustKubectl(t, "scale", "deployment", "web", "-n", "shop", "--replicas=0")
-			w.unchanged(t) // the manifest says nothing of it
+			w.unchanged(t) // the manifest does not set replicas
 			w.mustKubectl(t, "set", "image", "deployment/web", "-n", "shop", "toolbox=kinstall.example/other:1")
 			if r := w.run(t, "plan", w.inventory); !strings.Contains(r.stdout, "changed on the cluster") {
 				t.Errorf("%s", r)

@@ -38,8 +38,8 @@ import (
 // worldOutside is the address at which machines reach the simulated workstation.
 const worldOutside = "10.89.0.254"
 
-// listen starts an HTTPS server on the simulated workstation, with a certificate from o. It returns
-// the URL and a function that stops the server.
+// listen starts an HTTPS server on the simulated workstation, with a certificate from this CA. It
+// returns the URL and a function that stops the server.
 func (o *office) listen(t *testing.T, w *world, handler http.Handler) (url string, end func()) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -95,7 +95,8 @@ func newIssuer(t *testing.T, w *world, o *office) *issuer {
 	return i
 }
 
-// token returns an ID token signed by key. claims override the default claims.
+// token returns an ID token that is signed with the given key. The given claims override the
+// default claims.
 func (i *issuer) token(t *testing.T, key *rsa.PrivateKey, claims map[string]any) string {
 	t.Helper()
 	all := map[string]any{"iss": i.url, "aud": "kubernetes", "sub": "1234", "email": "jane@example.com", "email_verified": true, "hd": "example.com",

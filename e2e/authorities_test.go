@@ -22,8 +22,8 @@ type office struct {
 	key  *ecdsa.PrivateKey
 }
 
-// appoint issues an intermediate CA from o, or a root CA if o is nil. If isCA is false, it
-// issues a client certificate instead.
+// appoint issues an intermediate CA that is signed by this CA, or a root CA if the receiver is nil.
+// If isCA is false, it issues a client certificate instead.
 func (o *office) appoint(t *testing.T, subject pkix.Name, isCA bool) *office {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -170,7 +170,7 @@ host "taishan" {
 			}
 		}},
 		{"who knows the root alone", func(t *testing.T) {
-			// curl fails unless the served chain leads to the root.
+			// curl fails unless the server's certificate chain leads to the root CA.
 			if got := curl(t, "https://taishan:6443/readyz"); got != "ok" {
 				t.Errorf("API server: %s", got)
 			}

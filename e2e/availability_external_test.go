@@ -9,14 +9,14 @@ import (
 	"github.com/kinstall/kinstall/e2e/lab"
 )
 
-// porter runs the external load balancer. It is not a host in the inventory.
+// The machine named porter runs the external load balancer. It is not a host in the inventory.
 const (
 	porter        = "porter"
 	porterAddress = "10.88.0.20"
 )
 
 // TestAvailabilityExternal uses an HAProxy that kinstall does not manage. kinstall reports any API
-// server that is missing from its backends.
+// server that is missing from HAProxy's backends.
 func TestAvailabilityExternal(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "availability-external", kubernetes("external")...)
@@ -62,8 +62,8 @@ func TestAvailabilityExternal(t *testing.T) {
 	})
 }
 
-// leads sets the backends of porter's HAProxy. It checks API server readiness in the same way as
-// kinstall's own load balancers.
+// leads sets the backends of the external HAProxy. HAProxy checks API server readiness in the same
+// way as kinstall's own load balancers.
 func (w *world) leads(t *testing.T, to ...string) {
 	t.Helper()
 	var b strings.Builder

@@ -67,8 +67,8 @@ func (a asked) String() string {
 	return fmt.Sprintf("%s: %d of %d requests lost, at 10 a second; the longest time without an answer %.1f s", a.what, a.failed, a.count, a.away)
 }
 
-// from sends requests to an address until the returned function is called. It runs on the given
-// machine, or on the simulated workstation if machine is "".
+// from sends requests to an address until the returned function is called. The client runs on the
+// given machine, or on the simulated workstation if the machine name is "".
 func (p asker) from(t *testing.T, what, machine, name, address string) func() asked {
 	t.Helper()
 	var client *exec.Cmd
@@ -121,9 +121,8 @@ func (a asked) lossless(t *testing.T) {
 	}
 }
 
-// losesNoneAfter is like lossless, but only for requests that started after a power cut. Requests
-// in flight are lost with the machine, because a TCP load balancer cannot replay them to another
-// server.
+// losesNoneAfter fails the test if a request that started after the power cut failed. A few
+// requests in flight may fail, because a TCP load balancer cannot replay them to another server.
 func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 	t.Helper()
 	inFlight := 0
@@ -135,7 +134,7 @@ func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 			t.Logf("%s: in flight, begun %.3f s before: %s", a.what, cut.Sub(l.begun).Seconds(), l.cause)
 		}
 	}
-	if inFlight > 3 { // one second of requests, divided among three servers
+	if inFlight > 3 { // about the number of requests that one API server receives in a second
 		t.Errorf("%s: %d requests were in flight", a.what, inFlight)
 	}
 }
@@ -157,8 +156,8 @@ func (w *world) now(t *testing.T, machine string) string {
 	return w.ssh(t, machine, "date '+%Y-%m-%d %H:%M:%S'")
 }
 
-// back returns "" when a control-plane node serves the API again and is Ready. Otherwise it returns
-// the failed check.
+// back returns "" when a control-plane node serves the API again and is Ready. Otherwise it
+// describes the check that failed.
 func (w *world) back(t *testing.T, host string, since time.Time) string {
 	t.Helper()
 	server := "https://" + net.JoinHostPort(addresses[host], "6443")

@@ -18,7 +18,7 @@ import (
 
 const (
 	sharedAddress = "10.88.0.40"
-	// awayAtMost is the longest allowed API outage when the holder of the virtual IP loses power.
+	// awayAtMost is the longest allowed API outage when the host with the virtual IP loses power.
 	awayAtMost = 3 * time.Second
 )
 
@@ -159,7 +159,7 @@ func (w *world) whoHolds(t *testing.T) string {
 	return strings.Join(holders, " ")
 }
 
-// holder is a condition for eventually: only this host has the virtual IP.
+// holder returns "" if only this host has the virtual IP. Use it as a condition in [eventually].
 func (w *world) holder(t *testing.T, host string) string {
 	t.Helper()
 	if holders := w.whoHolds(t); holders != host {
@@ -217,8 +217,8 @@ func (w *world) losesPower(t *testing.T, host, other string) {
 	w.stays(t, other)
 }
 
-// watchResumes is the longest allowed gap in a watch. An idle client sends its next packet after 30
-// s, and only then learns that the connection is dead.
+// watchResumes is the longest allowed gap in a watch. An idle client detects a dead connection only
+// when it sends its next packet, after 30 seconds.
 const watchResumes = 50 * time.Second
 
 // watchThrough watches an object through address, and restarts the watch when it ends. The object

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestBenchmarkBackup measures backup and restore for two databases, one ten times the size of the
-// other. It only reports, and has no thresholds.
+// TestBenchmarkBackup measures backup and restore for a small database and for a database that is
+// ten times larger. It only reports, and has no thresholds.
 func TestBenchmarkBackup(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-backup", kubernetes("single")...)

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// TestBenchmarkWorker measures adding one worker to a cluster of ten hosts: the duration of the
-// apply, the bytes sent, the hosts changed and the client requests lost. It uses static routes, so
-// every host changes. The installation of the ten hosts is the baseline. It only reports, and has
-// no thresholds.
+// TestBenchmarkWorker adds one worker to a cluster of ten hosts. It measures the duration of the
+// apply, the bytes sent, the hosts changed and the client requests lost. The baseline is the
+// installation of the cluster. The cluster uses static routes, so every host changes. The test only
+// reports, and has no thresholds.
 func TestBenchmarkWorker(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-worker", append(kubernetes("cluster"), "testdata/six-workers.hcl")...)

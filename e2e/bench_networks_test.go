@@ -101,7 +101,7 @@ func measureNetwork(t *testing.T, network networkCase, stream string) (pods, hos
 	return medianWay(ofPods), medianWay(ofHosts)
 }
 
-// readWay parses the output of stream.
+// readWay parses the output of the toolbox's `stream` program.
 func readWay(t *testing.T, printed string) way {
 	t.Helper()
 	words := strings.Fields(printed)

@@ -30,8 +30,8 @@ func TestBenchmarkUpgrade(t *testing.T) {
 	ours := w.apply(t).elapsed
 	t.Log(client())
 
-	// Recreate the same machines. As in the installation benchmark, the slow preparation for
-	// kubeadm is not timed: the binaries and images of both versions.
+	// Recreate the same machines for kubeadm. As in the installation benchmark, the time to prepare
+	// the binaries and images of both versions is not measured.
 	if err := w.lab.Down(t.Context()); err != nil {
 		t.Fatal(err)
 	}

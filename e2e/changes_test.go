@@ -128,7 +128,7 @@ func (b *background) wait(t *testing.T) result {
 }
 
 // holds waits until a command succeeds on one of the machines, and returns that machine. The test
-// fails if b exits first.
+// fails if the background process exits first.
 func holds(t *testing.T, w *world, b *background, limit time.Duration, machines []string, command string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -136,8 +136,8 @@ func holds(t *testing.T, w *world, b *background, limit time.Duration, machines 
 	found := make(chan string, len(machines))
 	for _, machine := range machines {
 		go func() {
-			// The loop ends when its standard input closes with the connection, so that it does not
-			// keep polling after the wait.
+			// The loop ends when the SSH connection closes its standard input. Otherwise the loop
+			// would keep polling after this function returns.
 			ssh := w.lab.SSH(ctx, machine, "until { "+command+"; } </dev/null; do read -r -t 0.05; [ $? -gt 128 ] || exit 1; done")
 			if _, err := ssh.StdinPipe(); err == nil && ssh.Run() == nil {
 				found <- machine
@@ -156,8 +156,9 @@ func holds(t *testing.T, w *world, b *background, limit time.Duration, machines 
 	return ""
 }
 
-// hasText returns a command for holds that tests whether a file contains text. It uses only shell
-// builtins, because starting twenty processes per second would slow the machines.
+// hasText returns a shell command that tests whether a file contains the text. The function [holds]
+// runs the command twenty times per second. The command uses only shell builtins, because starting
+// so many processes would slow the machines.
 func hasText(file, text string) string {
 	return fmt.Sprintf("{ mapfile -t lines <%s; } 2>/dev/null && [[ ${lines[*]} == *'%s'* ]]", file, text)
 }
@@ -319,9 +320,9 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 	}
 	touched := restarted(before, processes(t, w))
 	if program == "kube-apiserver" {
-		// Draining the API server reloads nginx, which replaces its workers. A leading controller
-		// manager or scheduler on that host may also restart, because it could not renew its lease
-		// in time.
+		// Draining the API server reloads nginx, which replaces its workers. If the controller
+		// manager or scheduler on that host is the leader, it may also restart, because it could
+		// not renew its lease in time.
 		host := ""
 		if i := slices.IndexFunc(touched, func(process string) bool { return strings.HasSuffix(process, " "+program) }); i >= 0 {
 			host = strings.TrimSuffix(touched[i], " "+program)
@@ -398,8 +399,8 @@ func brokenBalancer(t *testing.T, w *world) {
 	}
 }
 
-// poller is the result of a client that requested a URL ten times per second, each time over a new
-// connection and without retries.
+// poller holds the results of a client that requests a URL ten times per second. Each request uses
+// a new connection and is not retried.
 type poller struct {
 	name string
 	pulse.Seen
@@ -420,7 +421,7 @@ func (w *world) poll(t *testing.T, name, address, path string) func() *poller {
 	return w.pollURL(t, name, "https://"+address+path, administrator)
 }
 
-// pollURL is poll for any URL, with optional client certificates.
+// pollURL is like [world.poll], but accepts any URL and optional client certificates.
 func (w *world) pollURL(t *testing.T, name, url string, client ...tls.Certificate) func() *poller {
 	t.Helper()
 	asks := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
@@ -468,8 +469,9 @@ func starts(t *testing.T, w *world, machines []string, program string) map[strin
 	return all
 }
 
-// startedOneAtATime checks that the processes were restarted one at a time, each after the previous one had
-// run long enough to count as healthy. It returns the start times as text.
+// startedOneAtATime checks that the processes were restarted one at a time. Each process must have
+// run long enough to count as healthy before the next process started. It returns the start times
+// as text.
 func startedOneAtATime(t *testing.T, program string, began map[string]time.Time, since time.Time) string {
 	t.Helper()
 	var order []string
@@ -503,8 +505,8 @@ func goodKubelets(t *testing.T, w *world) {
 			t.Errorf("%s: %s", host, args)
 		}
 	}
-	// The canary restarts first. Then control-plane nodes and workers follow in parallel, each
-	// group one at a time.
+	// The canary node restarts first. Then the control-plane nodes and the workers are updated as
+	// two parallel groups. Each group restarts one node at a time.
 	var order []time.Time
 	for _, at := range first {
 		order = append(order, at)
@@ -525,7 +527,7 @@ func goodAPIServers(t *testing.T, w *world) {
 	client := w.poll(t, "through the balancer", addresses["emei"]+":8443", "/version")
 	var servers []func() *poller
 	for _, host := range masters {
-		servers = append(servers, w.poll(t, host, addresses[host]+":6443", "/version")) // not /readyz: a server that is shutting down is not ready, but still serves
+		servers = append(servers, w.poll(t, host, addresses[host]+":6443", "/version")) // not /readyz, which fails during shutdown while the server still handles requests
 	}
 	begin := time.Now()
 	r := w.apply(t)
@@ -621,7 +623,7 @@ func pulledCable(t *testing.T, w *world) {
 		t.Fatal(err)
 	}
 	cut := time.Now()
-	<-time.After(65 * time.Second) // three keepalives are missed, 15 s apart, but kinstall still waits for the host
+	<-time.After(65 * time.Second) // long enough to lose the SSH connection, but kinstall still waits for the host
 	if err := w.lab.Heal(t.Context(), "wudang"); err != nil {
 		t.Fatal(err)
 	}

@@ -316,7 +316,7 @@ func secondApply(t *testing.T, w *world) {
 		t.Errorf("processes changed:\n%s", diff)
 	}
 
-	// The plan is empty only if pods can reach each other.
+	// The plan must report drift when pods cannot reach each other.
 	w.ssh(t, "huashan", "nft 'add table ip cloud; add chain ip cloud input { type filter hook prerouting priority -400; }; add rule ip cloud input iif eth0 ip saddr 10.244.0.0/16 drop'")
 	if r := w.run(t, "plan", "-detailed-exitcode", w.inventory); r.code != 2 || !strings.Contains(r.stdout, "drift: pods there ") {
 		t.Errorf("packets with pods' addresses are dropped: %s", r)
@@ -509,8 +509,8 @@ func powerCut(t *testing.T, w *world) {
 }
 
 // healthy checks a control-plane node after a power cut: its API server, etcd member, kubelet,
-// static pods and pod network. It returns the first failure, or "". Evidence from before since is
-// ignored.
+// static pods and pod network. It returns the first failure, or "". It ignores any status that is
+// older than the given time.
 func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	address := addresses[host]
 	if r := w.kubectl(t, "--server", "https://"+address+":6443", "get", "--raw", "/readyz"); r.stdout != "ok" {
@@ -548,7 +548,7 @@ func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	return ""
 }
 
-// after reports whether written, an RFC 3339 time from the API, is later than the other time.
+// after reports whether an RFC 3339 timestamp from the API is later than the given time.
 func after(written string, than time.Time) bool {
 	at, err := time.Parse(time.RFC3339, written)
 	return err == nil && at.After(than)

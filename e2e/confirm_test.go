@@ -36,14 +36,14 @@ func TestChangesConfirm(t *testing.T) {
 type confirmStory struct{ *world }
 
 const (
-	// operatorElsewhere is kinstall's source address as the machines see it. It is behind their
-	// router, in a range that the test later assigns as a pod subnet.
+	// operatorElsewhere is kinstall's source address as the machines see it. The address is behind
+	// the machines' router, in a range that the test later assigns as a pod subnet.
 	operatorElsewhere = "10.77.5.1"
 
 	goodSubnet = `pod_subnet = "10.77.20.0/24"`
 	badSubnet  = `pod_subnet = "10.77.5.0/24"` // if songshan gets this subnet, taishan routes replies for kinstall to songshan
 
-	// undoing is a command that lists the leftovers of an automatic rollback on taishan.
+	// undoing is a command that lists the leftovers of an automatic rollback on the host taishan.
 	undoing = `ls /var/lib/kinstall/revert/*/armed /var/lib/kinstall/revert/*/reverting /etc/systemd/system/kinstall-revert.service /etc/systemd/system/sysinit.target.wants/kinstall-revert.service 2>/dev/null; systemctl list-units --no-legend --state=active,activating,failed 'kinstall-revert*'`
 )
 
@@ -166,8 +166,8 @@ func (s confirmStory) crash(t *testing.T) {
 	})
 }
 
-// rule tests a firewall rule that no inventory can express. It builds the delta directly, and runs
-// the executor on the simulated workstation.
+// rule tests a firewall rule that no inventory can express. It builds a plan.Delta directly, and
+// runs the executor on the simulated workstation.
 func (s confirmStory) rule(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {

@@ -18,9 +18,13 @@ import (
 // firewallScript prints firewalld's state and its runtime and permanent configuration.
 const firewallScript = `sudo sh -c 'firewall-cmd --state; firewall-cmd --list-all-zones; firewall-cmd --list-all-policies; firewall-cmd --permanent --list-all-zones; ls /etc/firewalld/*'`
 
-// TestDistributions tests a cluster of Debian 12, Debian 13, a Rocky Linux 9 lookalike (dnf, rpm,
-// RHEL's paths and units) and an Ubuntu 26.04 lookalike (Rust tools). The firewalls of the
-// lookalikes initially allow only SSH.
+// TestDistributions tests a cluster with four operating systems:
+//   - Debian 12
+//   - Debian 13
+//   - an imitation of Rocky Linux 9 (dnf, rpm, RHEL's paths and units)
+//   - an imitation of Ubuntu 26.04 (Rust tools)
+//
+// The firewalls of the two imitations initially allow only SSH.
 func TestDistributions(t *testing.T) {
 	partOf(t, "distributions")
 	buildPrevious(t)
@@ -178,8 +182,8 @@ func (w *world) dial(t *testing.T, address string) error {
 	return err
 }
 
-// podsReachAll waits until a pod on each host reaches the pods on the other hosts, and a Service by
-// name.
+// podsReachAll waits until a pod on each host can reach the pods on the other hosts, and can reach
+// a Service by name.
 func (w *world) podsReachAll(t *testing.T, hosts []string) {
 	t.Helper()
 	eventually(t, 3*time.Minute, "pods on "+strings.Join(hosts, ", ")+" reach each other, and a service by its name", func() string {

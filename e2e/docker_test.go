@@ -215,7 +215,8 @@ type dockerStory struct {
 	subnets map[string]string // by host, as planned
 	tunnels bool              // the network uses tunnels instead of routes
 	unit    string            // the network's unit, if it has one
-	// learning is how long hosts may take to learn the route to a host that starts.
+	// learning is the time that the other hosts may take to learn the route to a newly started
+	// host.
 	learning time.Duration
 }
 
@@ -284,11 +285,11 @@ func (s *dockerStory) addresses(t *testing.T) map[string]string {
 	return found
 }
 
-// reachEachOther tests every pair of hosts in both directions. The FORWARD policy is DROP, as
-// Docker sets it when it has to enable forwarding.
+// reachEachOther tests every pair of hosts in both directions. The FORWARD policy is DROP. Docker
+// sets this policy when it has to enable forwarding.
 func (s *dockerStory) reachEachOther(t *testing.T) { s.reach(t, true) }
 
-// reach tests connectivity. If transfer is false, it skips the 50 MB download.
+// reach tests connectivity. It includes the 50 MB download only if the transfer argument is true.
 func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	t.Helper()
 	addresses := s.addresses(t)
@@ -393,8 +394,8 @@ func (s *dockerStory) reload(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// recreatedBridge restarts Docker twice, the second time after deleting docker0. When Docker recreates
-// the bridge, its link to the switch must be restored too.
+// recreatedBridge restarts Docker twice, the second time after deleting docker0. When Docker
+// recreates the bridge, the bridge must be reconnected to Open vSwitch.
 func (s *dockerStory) recreatedBridge(t *testing.T) {
 	for _, restart := range []string{
 		"systemctl restart docker.service",

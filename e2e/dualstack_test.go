@@ -140,7 +140,7 @@ func dropForwarded(t *testing.T, w *world, rows map[string]plan.AddressRow) {
 	}
 }
 
-// dualStackWorkload is networkWorkload for both families.
+// dualStackWorkload returns networkWorkload, adapted for IPv4 and IPv6.
 func dualStackWorkload() string {
 	return strings.NewReplacer(
 		"  ports: [{port: 80", "  ipFamilyPolicy: RequireDualStack\n  ports: [{port: 80",

@@ -90,7 +90,8 @@ func TestEncryption(t *testing.T) {
 		}
 		w.create(t, manifests.String())
 	}
-	// lie counts the Secrets in etcd with and without a prefix. The prefix "" means unencrypted.
+	// lie returns the number of Secrets in etcd whose stored value starts with the prefix, and the
+	// number of other Secrets. The prefix "" selects unencrypted Secrets.
 	lie := func(t *testing.T, prefix string) (under, others int) {
 		t.Helper()
 		for key, value := range w.storedSecrets(t) {
@@ -120,7 +121,7 @@ func TestEncryption(t *testing.T) {
 			}
 		}
 	}
-	// watched runs do while clients send requests, none of which may fail.
+	// watched calls do() while clients send requests. No request may fail.
 	watched := func(t *testing.T, do func()) {
 		t.Helper()
 		asked := p.from(t, "through the balancer", "", "kubernetes.default.svc", net.JoinHostPort(addresses["emei"], "8443"))
@@ -192,7 +193,8 @@ func TestEncryption(t *testing.T) {
 			since := started(t)
 			watched(t, func() {
 				b := w.begin(t, "apply", "-yes", w.inventory)
-				// The first API server writes with the new key, the second does not yet.
+				// Wait until the first API server writes with the new key, while the second still
+				// uses the old key.
 				took := eventually(t, 6*time.Minute, "an API server writes with the new key", func() string {
 					return strings.TrimPrefix(w.ssh(t, "shaolin", "grep -m1 -A8 '^resources:' "+encryptionConfig+" | grep -m1 -o 'aescbc\\|secretbox'"), "aescbc")
 				})

@@ -53,8 +53,8 @@ func leasesAndRoles(t *testing.T, w *world) {
 	w.ssh(t, "hengshan", "rm -f /root/*.db /root/*.db.part")
 }
 
-// rolesOnLivingCluster disables etcd's roles on a running cluster and enables them again, as for a
-// cluster from an older kinstall. No API request may fail.
+// rolesOnLivingCluster disables etcd's roles on a running cluster, to simulate a cluster from an
+// older kinstall. It then enables the roles again. No API request may fail.
 func rolesOnLivingCluster(t *testing.T, w *world) {
 	const network = `network "flannel"`
 	w.edit(t, network, "etcd {\n  access = \"certificates\"\n}\n\n"+network)

@@ -17,7 +17,7 @@ const quickExample = "single"
 
 // exampleVariables shrinks large examples, so that they fit on one machine.
 var exampleVariables = map[string]map[string]string{
-	"large": {"workers": "2"}, // instead of 24; eight hosts in all
+	"large": {"workers": "2"}, // instead of 24 workers
 }
 
 // TestExamples installs each example inventory on machines with the addresses that it specifies. A
@@ -61,8 +61,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// applyTwice installs a cluster, waits until all of its nodes are Ready, and expects
-// that a plan and an apply then find nothing to do.
+// applyTwice installs a cluster and waits until all nodes are Ready. A plan and a second apply must
+// then find no changes.
 func applyTwice(t *testing.T, w *world) {
 	t.Setenv("HOME", t.TempDir())
 	inv := w.load(t)

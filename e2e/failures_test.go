@@ -60,7 +60,7 @@ func fails(t *testing.T, r result, code int, texts ...string) {
 	}
 }
 
-// untouched runs f and expects that it changes no file of the machine.
+// untouched calls f and checks that no file on the machine changes.
 func untouched(t *testing.T, w *world, f func()) {
 	t.Helper()
 	before := w.ssh(t, "taishan", listing)
@@ -193,8 +193,8 @@ func digest(t *testing.T, file string) string {
 func fullDisk(t *testing.T, w *world) {
 	w.ssh(t, "taishan", "mkdir -p /opt/cni/bin && mount -t tmpfs -o size=1M tmpfs /opt/cni/bin")
 	defer w.ssh(t, "taishan", "umount /opt/cni/bin")
-	// If an earlier run already installed the artifact, the mount hides it and it is installed
-	// again.
+	// An earlier run may already have installed the artifact. The mount hides that copy, so
+	// kinstall installs the artifact again.
 	r := w.run(t, "apply", "-yes", w.inventory)
 	fails(t, r, 1, "taishan", "cni", "No space left on device")
 	if left := w.ssh(t, "taishan", "ls -A /opt/cni/bin"); strings.Contains(left, ".kinstall") {

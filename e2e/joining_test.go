@@ -13,9 +13,9 @@ host "hengshan" {
 }
 `
 
-// Settings for the kubelet block. With the setting planned, kinstall renews the kubelets'
-// certificates. With the setting renewed, kubelets renew their own serving certificates, in
-// addition to the client certificates that they renew by default.
+// Settings for the kubelet block. With the first setting, kinstall renews the kubelets'
+// certificates. With the second, kubelets renew their own serving certificates. By default,
+// kubelets renew only their client certificates.
 const (
 	planned = "  certificates = \"planned\"\n"
 	renewed = "  serving_certificates = \"requested\"\n"

@@ -32,14 +32,14 @@ import (
 // judge is a real program that validates files rendered by kinstall.
 type judge struct {
 	program string
-	// reads lists the files that the program validates together. Directories end with a slash.
-	// Hosts that lack the first entry are skipped.
+	// reads lists the files that the program validates together. Directories end with a slash. A
+	// host is skipped if it does not have the first path in the list.
 	reads []string
 	// ask returns the shell script that runs the validation.
 	ask func(files map[string]string) string
 	// last is the expected error of a program that has no validation mode. The test makes such a
-	// program fail right after it has read its configuration, for example with a missing file. last
-	// is "" for a program that exits with 0.
+	// program fail right after it has read its configuration, for example with a missing file. The
+	// field is "" for a program that exits with 0.
 	last string
 	// never is the warning that the program prints when it tolerates a mistake.
 	never string
@@ -178,8 +178,8 @@ func askKubelet(files map[string]string) string {
 		askUnit("kubelet.service", "--kubeconfig=/missing", "--bootstrap-kubeconfig=")(files)
 }
 
-// askEtcd provides the keys that systemd would pass to etcd, and an invalid WAL directory that
-// stops it.
+// askEtcd provides the keys that systemd would pass to etcd. It also sets an invalid WAL directory,
+// so that etcd exits.
 func askEtcd(files map[string]string) string {
 	return `set -ae
 mkdir -p /run/credentials/etcd.service
@@ -210,7 +210,7 @@ func askPod(arguments ...string) func(map[string]string) string {
 	}
 }
 
-// askAPIServer starts an etcd for the API server, which queries etcd's features before it reads its
+// askAPIServer also starts etcd, because the API server queries etcd's features before it reads the
 // policy files.
 func askAPIServer(files map[string]string) string {
 	const address = "http://127.0.0.1:2379"
@@ -239,7 +239,7 @@ func TestJudges(t *testing.T) {
 	t.Run("a refusal says why", func(t *testing.T) { w.refusals(t, hosts) })
 }
 
-// isShown reports whether j validates the file at path.
+// isShown reports whether this program validates the given file.
 func (j judge) isShown(path string) bool {
 	return slices.ContainsFunc(j.reads, func(read string) bool {
 		return path == read || strings.HasSuffix(read, "/") && strings.HasPrefix(path, read)
@@ -271,8 +271,8 @@ func everyFileHasJudge(t *testing.T, hosts []rendered) {
 // digits matches numbers. Files that differ only in numbers and host names are validated once.
 var digits = regexp.MustCompile(`[0-9]+`)
 
-// refusals checks that the load balancers explain an invalid configuration, because their message
-// is all that the user sees.
+// refusals checks that each load balancer explains why a configuration is invalid. The user sees
+// only this explanation.
 func (w *world) refusals(t *testing.T, hosts []rendered) {
 	for _, j := range judges() {
 		if !slices.Contains([]string{"/etc/nginx/", "/etc/haproxy/kinstall.cfg", "/etc/haproxy/kinstall-local.cfg", "/etc/keepalived/"}, j.reads[0]) {
@@ -350,7 +350,7 @@ func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 		t.Fatalf("%d answers to %d questions:\n%s", len(lines), len(asked), lines)
 	}
 	var answers []answer
-	for i, line := range lines { // in the order of asked
+	for i, line := range lines { // in the same order as the slice "asked"
 		code, packed, _ := strings.Cut(line, " ")
 		number, err := strconv.Atoi(code)
 		if err != nil {
@@ -436,8 +436,8 @@ func credentials(t *testing.T, ca *office, hosts []rendered) map[string][]byte {
 	return files
 }
 
-// installPackages installs the packaged programs without starting them. Programs that come from
-// neither a package nor a release get a stub at the path that their units use.
+// installPackages installs the packaged programs without starting them. If a program comes from
+// neither a package nor a release, it creates a stub at the path that the program's unit uses.
 func (w *world) installPackages(t *testing.T) {
 	t.Helper()
 	w.ssh(t, judgesMachine, `set -e

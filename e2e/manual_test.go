@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// example returns the first code block in a docs page that contains words. Blocks that start with a
-// file name in a comment are written next to the inventory.
+// example returns the first code block of a docs page that contains the given text. If a block
+// starts with a comment that names a file, the block is written to that file, next to the
+// inventory.
 func (w *world) example(t *testing.T, page, words string) string {
 	t.Helper()
 	manual, err := os.ReadFile("../docs/" + page)
@@ -33,7 +34,8 @@ func (w *world) example(t *testing.T, page, words string) string {
 	return found
 }
 
-// with adds blocks to the inventory, applies them, calls works, and removes the blocks again.
+// with adds blocks to the inventory, applies them, calls the test function, and removes the blocks
+// again.
 func (w *world) with(t *testing.T, blocks string, works func()) {
 	t.Helper()
 	w.edit(t, routesBlock, routesBlock+"\n"+blocks)
@@ -63,7 +65,7 @@ func (w *world) request(t *testing.T, method, url, body string) (*http.Response,
 	return response, string(said)
 }
 
-// answers waits until the page at url contains words.
+// answers waits until the page at the URL contains the given text.
 func (w *world) answers(t *testing.T, url, words string) {
 	t.Helper()
 	eventually(t, 2*time.Minute, url+" says "+words, func() string {

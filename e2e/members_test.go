@@ -188,8 +188,8 @@ func (m *members) even(t *testing.T) {
 	}
 }
 
-// killed starts an apply for each etcdctl command in moments, and kills the apply as soon as that
-// command succeeds on the machine. It then runs a complete apply.
+// killed interrupts one apply for each of the given etcdctl commands. It kills the apply as soon as
+// the command succeeds on the machine. Finally it runs a complete apply.
 func (m *members) killed(t *testing.T, on string, moments ...string) {
 	t.Helper()
 	for _, moment := range moments {
@@ -234,7 +234,7 @@ func (m *members) wiped(t *testing.T) {
 	m.settled(t, "shaolin", "wudang", "emei")
 }
 
-// returns adds a former member again, which still has its old data.
+// returns adds a former member back to the cluster. The member still has its old data.
 func (m *members) returns(t *testing.T) {
 	if m.ssh(t, "huashan", "ls -d /var/lib/etcd/member") == "" {
 		t.Fatal("huashan has no data any more")
@@ -300,9 +300,9 @@ func (s *traffic) note(list *[]string, format string, args ...any) {
 	*list = append(*list, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
-// write runs one client that writes ten times per second and one that does linearizable reads,
-// until the returned function is called. Like Kubernetes, the clients try the known members one
-// after the other.
+// write runs two clients until the returned function is called. One client writes ten times per
+// second, and the other does linearizable reads. Like Kubernetes, the clients try the known members
+// in sequence.
 func (m *members) write(t *testing.T) (end func() string) {
 	t.Helper()
 	const dir = "/etc/kubernetes/pki/"

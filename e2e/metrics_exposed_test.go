@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// scraperAccounts are a service account that may read metrics, and one without permissions.
+// scraperAccounts defines two service accounts. The first may read metrics, and the second has no
+// permissions.
 const scraperAccounts = `apiVersion: v1
 kind: ServiceAccount
 metadata: {name: prometheus}
@@ -114,7 +115,7 @@ func TestAddonsComponentMetrics(t *testing.T) {
 			w.create(t, onEachNode("scraper", `[sleep, "1000000"]`))
 			for _, e := range endpoints {
 				if e.authenticates {
-					continue // the toolbox's fetch can't send a token
+					continue // the toolbox's HTTP client can't send a token
 				}
 				eventually(t, 2*time.Minute, "a pod reads "+e.url, func() string {
 					if r := w.kubectl(t, "exec", "daemonset/scraper", "--", "fetch", e.url); !strings.Contains(r.stdout, e.metric) {
@@ -133,8 +134,8 @@ func TestAddonsComponentMetrics(t *testing.T) {
 	})
 }
 
-// scrape requests a URL of the lab from the workstation's address, with a bearer token unless
-// token is empty. If the request fails, the status is 0 and the body is the error.
+// scrape requests a URL in the lab from the simulated workstation. It sends the bearer token if one
+// is given. If the request fails, the status is 0 and the body is the error message.
 func (w *world) scrape(t *testing.T, url, token string) (status int, body string) {
 	t.Helper()
 	// The controller manager and the scheduler serve self-signed certificates.

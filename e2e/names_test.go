@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// namesForPods checks that pods resolve host names, and a domain served by an external DNS server.
-// It also checks that CoreDNS runs on several nodes.
+// namesForPods checks that pods resolve the names of hosts, and names in a domain that an external
+// DNS server serves. It also checks that CoreDNS runs on several nodes.
 func namesForPods(t *testing.T, w *world) {
 	t.Helper()
 	server := w.dnsServer(t, map[string]string{"intranet.corp.example.": "10.91.0.11"})
@@ -20,7 +20,8 @@ func namesForPods(t *testing.T, w *world) {
 	w.apply(t)
 	w.settles(t, time.Minute, "once CoreDNS is ready with it")
 	pod := podsByNode(t, w, "noise")["yandang"].name
-	// Nothing listens on that port, so fetch prints the resolved address in its error.
+	// Nothing listens on that port, so the toolbox's HTTP client prints the resolved address in its
+	// error.
 	for name, address := range map[string]string{"lushan": "10.91.0.12", "hengshan": "10.91.0.11", "intranet.corp.example": "10.91.0.11"} {
 		took := eventually(t, 3*time.Minute, "a pod resolves "+name, func() string {
 			r := w.kubectl(t, "exec", pod, "--", "fetch", "http://"+name+":1/")

@@ -26,7 +26,7 @@ type networkCase struct {
 	// daily marks the network that `make test` covers.
 	daily bool
 	proxy string // kube_proxy.mode, if not the default
-	// also runs additional checks for this network.
+	// also is an optional function with additional checks for this network.
 	also func(*testing.T, *world)
 }
 
@@ -61,7 +61,7 @@ func networkHosts() map[string]string {
 }
 
 // TestNetworks builds a cluster with each network on fresh machines. `make test` runs only the
-// daily one.
+// network whose field "daily" is true.
 func TestNetworks(t *testing.T) {
 	for _, network := range networkCases() {
 		t.Run(network.name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func networkWorld(t *testing.T, lab, block string) *world {
 }
 
 // outside is an address beyond the machines' default gateway, from a documentation range (RFC
-// 5737). It has no route to pods.
+// 5737). A server at this address has no route to pods.
 const outside = "192.0.2.1"
 
 // serveOutside starts a server on the simulated workstation that returns the client's address.
@@ -116,7 +116,7 @@ func withFlannel(t *testing.T) {
 	inMirror(t, (*components.Builder).BuildFlannel)
 }
 
-// inMirror adds a component that only some tests need to the mirror.
+// inMirror adds an optional component to the mirror, for the tests that need it.
 func inMirror(t *testing.T, build func(*components.Builder, context.Context) (components.Mirror, error)) {
 	t.Helper()
 	cache, err := components.DefaultCacheDir()
@@ -204,7 +204,7 @@ func proveNetwork(t *testing.T, network networkCase) {
 		return ""
 	})
 
-	// Remove a host. The others drop their routes to it and keep their subnets.
+	// Remove a host. The remaining hosts delete their routes to it and keep their own subnets.
 	w.write(t, two)
 	if err := w.lab.Stop(t.Context(), "lushan"); err != nil {
 		t.Fatal(err)
@@ -293,8 +293,8 @@ func networkPreflightProblems(t *testing.T, w *world) {
 	}
 }
 
-// newHostChanges returns the changes on an existing host when lushan joins, as
-// docs/guides/networks.md lists them. It returns nil for a network without such a guarantee. The
+// newHostChanges returns the changes on an existing host when the host lushan joins, as listed in
+// docs/guides/networks.md. It returns nil if the page guarantees no such list for the network. The
 // hosts file always changes.
 func newHostChanges(network string) []string {
 	const copied, name = "~ file /etc/kinstall/hosts", "~ block /etc/hosts#hosts"
@@ -326,8 +326,9 @@ spec:
           periodSeconds: 1
 `
 
-// reach waits for a pod on each node. Each pod must ping the others, download their data, call the
-// Service, and call an external server, which must see the node's address.
+// reach waits for a pod on each node. Each pod must ping the other pods, download their data, and
+// call the Service. Each pod also calls an external server, which must see the node's address as
+// the source.
 func reach(t *testing.T, w *world, mtu string) {
 	t.Helper()
 	subnets := podCIDRs(t, w)
@@ -399,8 +400,9 @@ func podCIDRs(t *testing.T, w *world) map[string]string {
 	return subnets
 }
 
-// openVSwitch damages the switch on one host in several ways. The plan must detect each, and apply
-// must repair it. After a restart of the switch daemon, the flows must return without an apply.
+// openVSwitch damages the switch on one host in several ways. The plan must detect each fault, and
+// apply must repair it. After a restart of the switch daemon, the flows must be restored without an
+// apply.
 func openVSwitch(t *testing.T, w *world) {
 	const flows = "ovs-ofctl -O OpenFlow14 --names --no-stats dump-flows br0 | sort"
 	want := w.ssh(t, "yandang", flows)

@@ -91,9 +91,9 @@ etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 1
 	})
 }
 
-// TestOperationsEtcdMember damages one of three members, and then all of them. It also checks that
-// etcd-guard.sh, which keeps etcd from starting without its data, does not block kinstall's own
-// changes.
+// TestOperationsEtcdMember damages one of three members, and then all members. It also checks that
+// etcd-guard.sh does not block kinstall's own changes. That script prevents etcd from starting
+// without its data.
 func TestOperationsEtcdMember(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-etcd-member", "testdata/etcd.hcl", operatorPart, containersPart)
@@ -216,8 +216,8 @@ func (w *world) etcdHealthy(t *testing.T) {
 	})
 }
 
-// etcdApplyFails expects that apply refuses to run or fails, and that the reason contains the
-// texts. It returns the plan that apply printed.
+// etcdApplyFails checks that apply fails or refuses to run, with a reason that contains the texts.
+// It returns the plan that apply printed.
 func (w *world) etcdApplyFails(t *testing.T, texts ...string) string {
 	t.Helper()
 	r := w.run(t, "apply", "-yes", w.inventory)
@@ -233,7 +233,8 @@ func (w *world) etcdApplyFails(t *testing.T, texts ...string) string {
 	return printed
 }
 
-// etcdRestoreAsHinted copies the snapshot that a hint names from a host, and restores it.
+// etcdRestoreAsHinted finds the snapshot's path in a hint, copies the snapshot from the host, and
+// restores it.
 func (w *world) etcdRestoreAsHinted(t *testing.T, host, hint string) {
 	t.Helper()
 	_, command, _ := strings.Cut(etcdCommand(t, hint, "ssh "), " cat ")
@@ -248,7 +249,7 @@ func (w *world) etcdRestoreAsHinted(t *testing.T, host, hint string) {
 	w.mustRun(t, append(strings.Fields(etcdCommand(t, hint, "kinstall restore"))[1:], "-yes")...)
 }
 
-// etcdCommand extracts from a hint the command that begins with prefix.
+// etcdCommand returns the command in a hint that begins with the given prefix.
 func etcdCommand(t *testing.T, hint, prefix string) string {
 	t.Helper()
 	match := regexp.MustCompile("`(" + regexp.QuoteMeta(prefix) + "[^`]*)`").FindStringSubmatch(hint)

@@ -82,8 +82,8 @@ func newRecoveryWorld(t *testing.T, name, story string) *world {
 	return w
 }
 
-// recoveryStep runs a command of docs/guides/disaster-recovery.md and expects an exit code. It adds
-// only the flags that the page recommends to answer prompts in scripts.
+// recoveryStep runs a command from docs/guides/disaster-recovery.md and checks its exit code. It
+// adds only the flags that answer prompts, as the page recommends for scripts.
 func (w *world) recoveryStep(t *testing.T, code int, command string) result {
 	t.Helper()
 	if !slices.Contains(recoveryCommands(t), command) {

@@ -128,8 +128,8 @@ func (s settingsStory) endpoint(t *testing.T) {
 	s.expect(t, s.run(t, "plan", s.inventory), 0, `cluster.endpoint changes from "10.89.0.11:6443" to "api.example.com:6443"`)
 }
 
-// brokenKubelet sets a content type in which the kubelet can't encode requests. The process
-// keeps running, but never reports its node's status.
+// brokenKubelet configures a content type that the kubelet can't use to encode requests. The
+// kubelet keeps running, but never reports its node's status.
 func (s settingsStory) brokenKubelet(t *testing.T) {
 	s.settles(t, time.Minute, "before the change")
 	const pid = "systemctl show --property MainPID kubelet"

@@ -39,7 +39,8 @@ func TestOperationsStatus(t *testing.T) {
 // statusOneLine returns the output as one line.
 func statusOneLine(r result) string { return strings.Join(strings.Fields(r.stdout), " ") }
 
-// statusHealthy expects, without waiting, that status and plan find nothing.
+// statusHealthy checks that `kinstall status` and `kinstall plan` report no problems. It does not
+// wait or retry.
 func statusHealthy(t *testing.T, w *world) {
 	t.Helper()
 	if r := w.run(t, "status", w.inventory); r.code != 0 || !strings.HasPrefix(r.stdout, "healthy: ") {
@@ -48,8 +49,8 @@ func statusHealthy(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// statusFinds waits until status shows the first text. It then expects all texts in status
-// and in plan, and returns both outputs.
+// statusFinds waits until `kinstall status` shows the first text. It then checks that both status
+// and plan print all the texts, and returns both outputs.
 func statusFinds(t *testing.T, w *world, want ...string) string {
 	t.Helper()
 	var status result
@@ -73,7 +74,7 @@ func statusFinds(t *testing.T, w *world, want ...string) string {
 	return status.stdout + plan.stdout
 }
 
-// statusWebhook is a webhook for new pods whose Service has no endpoints.
+// statusWebhook returns an admission webhook for new pods. The webhook's Service has no endpoints.
 func statusWebhook(kind, selectors string) string {
 	return fmt.Sprintf(`apiVersion: v1
 kind: Service
@@ -244,7 +245,8 @@ func statusImageLayersAndReboot(t *testing.T, w *world) {
 	w.settles(t, time.Minute, "after the repair")
 }
 
-// The restart of the API server ends the watches of CoreDNS, which then needs its token again.
+// Restarting the API server closes CoreDNS's watches, so CoreDNS must authenticate with its token
+// again.
 func statusRBACAndToken(t *testing.T, w *world) {
 	w.mustKubectl(t, "delete", "clusterrolebinding", "system:controller:replicaset-controller")
 	w.mustKubectl(t, "patch", "clusterrole", "system:controller:job-controller", "--type=merge", "-p", `{"rules":[]}`)

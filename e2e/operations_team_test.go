@@ -87,7 +87,7 @@ func TestOperationsTeam(t *testing.T) {
 		unused[block[1]] = true
 	}
 	documented := maps.Clone(unused)
-	// follow runs the page's shortest code block that contains words.
+	// follow runs the page's shortest code block that contains the given text.
 	follow := func(t *testing.T, in *world, words string) result {
 		t.Helper()
 		script := ""

@@ -42,8 +42,8 @@ func workflowJobs(t *testing.T, file string) map[string]workflowJob {
 	return map[string]workflowJob{"review": workflow.Review, "plan": workflow.Plan, "apply": workflow.Apply, "drift": workflow.Drift}
 }
 
-// TestOperationsWorkflows runs the scripts of the workflows in docs/ci, from the first
-// apply on. Each job has a fresh clone, and nothing is ever committed back.
+// TestOperationsWorkflows runs the scripts of the workflows in docs/ci, starting with the first
+// apply. Each job has a fresh clone, and no job commits to the repository.
 func TestOperationsWorkflows(t *testing.T) {
 	partOf(t, "operations")
 	for _, c := range []struct{ file, settings string }{{"github.yaml", ""}, {"gitlab.yaml", encryptionBlock(t)}} {

@@ -10,8 +10,9 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 )
 
-// overlay merges the blocks of parts into an inventory and returns the text. A part overrides
-// single values. When two maps (settings) are merged, the inventory's keys win.
+// overlay merges the blocks of the given fragments into an inventory, and returns the merged text.
+// A fragment overrides the inventory's single values. When two maps (settings) have the same key,
+// the inventory's value is kept.
 func overlay(t *testing.T, inventory string, parts ...string) []byte {
 	t.Helper()
 	parse := func(path string) *hclwrite.File {

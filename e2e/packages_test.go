@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestPackages tests kinstall as users get it, from the .deb and with `go install`. It runs on a
-// Debian 13 machine without a checkout, and installs a cluster on that machine.
+// TestPackages installs kinstall in the ways that users do: from the .deb and with `go install`. It
+// runs on a Debian 13 machine without a checkout, and installs a cluster on that machine.
 func TestPackages(t *testing.T) {
 	partOf(t, "packages")
 	t.Setenv("KINSTALL_LAB_RELEASE", "trixie")

@@ -27,14 +27,15 @@ func TestRestore(t *testing.T) {
 		t.Helper()
 		w.create(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: "+name+", labels: {story: told}}\n")
 	}
-	// follows checks that controllers, schedulers and kubelets still receive changes. They would
-	// not if they remembered a higher revision than etcd's.
+	// follows checks that controllers, schedulers and kubelets still receive changes. These
+	// components miss changes if they remember a revision that is higher than etcd's.
 	follows := func(t *testing.T) {
 		t.Helper()
 		w.mustKubectl(t, "rollout", "restart", "-n", "kube-system", "deployment/coredns")
 		w.mustKubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m", "--request-timeout=0")
 	}
-	// says waits for a status with this exit code, whose first line contains the text.
+	// says waits until `kinstall status` exits with this code and prints the text in its first
+	// line.
 	says := func(t *testing.T, code int, first string) {
 		t.Helper()
 		eventually(t, 2*time.Minute, "status says "+first, func() string {

@@ -16,8 +16,8 @@ func TestRotate(t *testing.T) {
 	_, fewer := w.without(t, "hengshan")
 	w.write(t, fewer)
 	p := newAsker(t, w)
-	// watched runs do while a client sends API requests. The client trusts the CAs that are in pki/
-	// at the start.
+	// watched calls do() while a client sends API requests. The client trusts the CAs that are in
+	// pki/ at the start.
 	watched := func(t *testing.T, do func()) {
 		t.Helper()
 		asked := p.from(t, "the API through the balancer", "", "kubernetes.default.svc", net.JoinHostPort(addresses["shaolin"], "8443"))
@@ -30,9 +30,9 @@ func TestRotate(t *testing.T) {
 		t.Logf("rotate %s took %s", strings.Join(args, " "), r.elapsed.Round(100*time.Millisecond))
 		return r
 	}
-	// interrupted kills kinstall in each stage, as soon as the first control-plane node has that
-	// stage's file: the bundle with both CAs, a certificate from the new CA, and the bundle with
-	// only the new CA.
+	// interrupted kills kinstall in each stage of a rotation, as soon as the first control-plane
+	// node has that stage's file. The files are, in order: the bundle with both CAs, a certificate
+	// from the new CA, and the bundle with only the new CA.
 	interrupted := func(t *testing.T, ca string, files ...string) {
 		t.Helper()
 		for _, file := range files {

@@ -75,7 +75,7 @@ func (w *secretWatch) end(t *testing.T) secretReport {
 	return report
 }
 
-// decoded returns words, plus the decoded form of each word that is base64.
+// decoded returns the given strings, plus the decoded form of each string that is valid base64.
 func decoded(words []string) []string {
 	all := slices.Clone(words)
 	for _, word := range words {
@@ -92,9 +92,9 @@ const (
 	privateKey  = "PRIVATE KEY-----"
 )
 
-// TestSecrets tracks two registry passwords and all final private keys through real runs. None may
-// ever be readable by other users, or appear in process arguments, environments, kinstall's output,
-// logs or leftover files.
+// TestSecrets searches for exposed secrets during real runs. The secrets are two registry passwords
+// and all private keys that exist at the end. No secret may ever be readable by other users, or
+// appear in process arguments, environments, kinstall's output, logs or leftover files.
 func TestSecrets(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-secrets", kubernetes("single")...)

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// yearsLater reissues a cluster's certificates as if years had passed: all have expired except the
-// CAs.
+// yearsLater reissues a cluster's certificates as if years had passed. All certificates except the
+// CAs are then expired.
 type yearsLater struct {
 	issuers map[string]*x509.Certificate // by their subjects
 	keys    map[string]crypto.Signer
@@ -58,7 +58,7 @@ func decodePEM(t *testing.T, path string) []byte {
 
 var embedded = regexp.MustCompile(`(client-certificate-data: )(\S+)`)
 
-// file returns the content of a host's file with its certificates expired.
+// file returns the content of a host's file, with each certificate replaced by an expired copy.
 func (y *yearsLater) file(t *testing.T, content []byte) []byte {
 	t.Helper()
 	content = embedded.ReplaceAllFunc(content, func(line []byte) []byte {

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// hostLeftovers are leftovers to create on machines before an installation, with the problem that
-// the plan must report.
+// hostLeftovers lists the leftovers that the test creates on machines before an installation. Each
+// entry includes the problem that the plan must report.
 var hostLeftovers = []struct {
 	host, command, problem string
 }{

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// askers is a pod on each node that queries the other node's pod, the API and the cluster DNS ten
-// times per second, over the pod network. It logs failures to files on the host.
+// askers defines a client pod on each node. Ten times per second, each pod queries the other node's
+// pod, the API and the cluster DNS over the pod network. The pods log failures to files on the
+// host.
 const askers = `
 apiVersion: v1
 kind: Service
@@ -49,7 +50,7 @@ spec:
         readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
 `
 
-// asks are the askers' targets, which are also the names of their log files.
+// asks lists the targets that the client pods query. Each target has a log file with the same name.
 var asks = []string{"pods", "API", "DNS"}
 
 // hostileHour applies a series of disturbances to the host huashan.
@@ -118,7 +119,8 @@ func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)
 }
 
 // TestStateHostileHour applies a series of disturbances to a node of a running cluster. It prints
-// the outages of the pods on both nodes, as the table in docs/concepts/reliability.md.
+// the outages of the pods on both nodes, in the format of the table in
+// docs/concepts/reliability.md.
 func TestStateHostileHour(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-hostile", kubernetes("hosts")...)

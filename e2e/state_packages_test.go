@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// stateWorld boots emei, a control-plane node with the load balancer, and huashan, a worker. The
-// tests add leftovers from earlier use.
+// stateWorld boots two machines: emei is a control-plane node with the load balancer, and huashan
+// is a worker. The tests add leftovers from earlier use.
 func stateWorld(t *testing.T, balancer string) *world {
 	t.Helper()
 	partOf(t, "states")
@@ -28,8 +28,13 @@ func nodesReady(t *testing.T, w *world) {
 	})
 }
 
-// TestStatePackages installs a cluster on hosts with a dead package source, a busy apt, an
-// interrupted dpkg, IPv6 disabled for nginx, a default proxy for services, and a swap unit.
+// TestStatePackages installs a cluster on hosts that have these problems:
+//   - an unavailable package repository
+//   - a running apt process
+//   - an interrupted dpkg run
+//   - IPv6 disabled, which affects nginx
+//   - a default proxy for services
+//   - a swap unit
 func TestStatePackages(t *testing.T) {
 	w := stateWorld(t, "nginx")
 	for _, host := range []string{"emei", "huashan"} {
@@ -67,8 +72,8 @@ systemctl show -p ConditionResult --value var-missing.swap | grep -x no`)
 	}
 }
 
-// TestStateBalancerOfOnesOwn checks that the plan detects a port conflict in the user's own
-// configuration of the same HAProxy that kinstall would use.
+// TestStateBalancerOfOnesOwn uses a host where the user has already configured HAProxy. The plan
+// must detect a port conflict between the user's configuration and kinstall's.
 func TestStateBalancerOfOnesOwn(t *testing.T) {
 	w := stateWorld(t, "haproxy")
 	w.ssh(t, "emei", `set -e

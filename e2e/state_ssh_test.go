@@ -10,9 +10,13 @@ import (
 	"time"
 )
 
-// TestStateSSH installs a machine with a realistic SSH setup: a separate management address, a user
-// whose sudo needs a password, two jump hosts that only ~/.ssh/config names, and a name that
-// differs from the host block. Its sshd is hardened before and after the installation.
+// TestStateSSH installs a machine with a realistic SSH setup:
+//   - a separate management address
+//   - a user whose sudo needs a password
+//   - two jump hosts that are listed only in ~/.ssh/config
+//   - a name that differs from the name in the host block
+//
+// The test hardens the machine's sshd before and after the installation.
 func TestStateSSH(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-ssh", append(kubernetes("single"), "testdata/gates.hcl")...)

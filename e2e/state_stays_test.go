@@ -14,8 +14,9 @@ type disturbance struct {
 	again string // the expected repair message; "" if no setting is lost
 }
 
-// networkd hands the machine's interface to systemd-networkd, with its current address. networkd
-// needs udev data, so the script fakes it: lab machines have no udev.
+// networkd is a script that lets systemd-networkd manage the machine's interface, with the current
+// address. The script fakes the udev data that systemd-networkd needs, because lab machines have no
+// udev.
 const networkd = `address=$(ip -o -4 addr show dev eth0 scope global | tr -s ' ' | cut -d ' ' -f 4)
 gateway=$(ip -4 route show default | cut -d ' ' -f 3)
 mkdir -p /etc/systemd/network /etc/systemd/system/systemd-networkd.service.d
@@ -50,8 +51,8 @@ systemctl enable --quiet systemd-networkd.service
 systemctl restart systemd-networkd.service
 `
 
-// networkManager hands the interface from networkd to NetworkManager, with its current address and
-// the same fake udev data.
+// networkManager is a script that moves the interface from systemd-networkd to NetworkManager. It
+// keeps the current address and the fake udev data.
 const networkManager = `set -e
 apt-get -qq update
 apt-get -qq -y install --no-install-recommends network-manager >/dev/null 2>&1

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// TestStateUsable uses leftovers and later faults to prevent pods from starting, reaching each
-// other and resolving names. Plan and apply must report each fault until it is fixed.
+// TestStateUsable creates faults before and after installation. The faults prevent pods from
+// starting, reaching each other or resolving names. Plan and apply must report each fault until it
+// is fixed.
 func TestStateUsable(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-usable", kubernetes("usable")...)

@@ -37,8 +37,7 @@ type world struct {
 	hosts      string // file that replaces /etc/hosts for programs; "" for the real one
 }
 
-// preparedDir is the temporary directory that the function prepared creates. It is "" until that
-// function has run.
+// preparedDir is the temporary directory that prepared() creates. It is "" before the first call.
 var preparedDir string
 
 // prepared builds the mirror and the kinstall binary once per process. All worlds share them.
@@ -109,7 +108,8 @@ const toolboxFile = "toolbox.tar"
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	// Do not call prepared here, because that would build everything if no test needed it.
+	// Do not call prepared() here. It would build the mirror and the binary even if no test needed
+	// them.
 	if preparedDir != "" {
 		os.RemoveAll(preparedDir)
 	}
@@ -128,15 +128,15 @@ func kubernetes(story string) []string {
 	return []string{"testdata/" + story + ".hcl", operatorPart, containersPart, nodesPart}
 }
 
-// newWorld concatenates parts into an inventory and boots fresh machines for it. They are removed
-// when the test ends. KINSTALL_E2E_KEEP keeps them after a failure.
+// newWorld concatenates the fragments into an inventory and boots fresh machines for it. The
+// machines are removed when the test ends. If KINSTALL_E2E_KEEP is set, they are kept after a
+// failure.
 func newWorld(t *testing.T, name string, parts ...string) *world {
 	t.Helper()
 	return newMixedWorld(t, name, nil, parts...)
 }
 
-// newMixedWorld is like newWorld, with releases that override the operating system of some
-// machines.
+// newMixedWorld is like newWorld, but can set the operating system release of individual machines.
 func newMixedWorld(t *testing.T, name string, releases map[string]string, parts ...string) *world {
 	t.Helper()
 	if testing.Short() {
@@ -225,7 +225,7 @@ func (w *world) write(t *testing.T, content string) {
 	}
 }
 
-// edit replaces text in the inventory; the old text must be there.
+// edit replaces text in the inventory. The test fails if the old text is missing.
 func (w *world) edit(t *testing.T, old, replacement string) {
 	t.Helper()
 	content, err := os.ReadFile(w.inventory)
@@ -413,8 +413,8 @@ func (w *world) create(t *testing.T, manifest string) {
 	w.mustKubectl(t, "apply", "-f", file)
 }
 
-// eventually waits until condition returns "". A failing condition must describe the failure
-// itself, because a program's output may be empty.
+// eventually waits until condition() returns "". On failure, condition() must return its own
+// description, and not only a program's output, which may be empty.
 func eventually(t *testing.T, limit time.Duration, what string, condition func() string) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -434,7 +434,8 @@ func eventually(t *testing.T, limit time.Duration, what string, condition func()
 
 var signs = regexp.MustCompile(`(?m)^  ([+~±↻?-]) (\S+) (\S+)`)
 
-// changed lists the resources that a printed plan changes, "HOST SIGN KIND NAME".
+// changed lists the resources that a printed plan changes. Each entry has the form "HOST SIGN KIND
+// NAME".
 func changed(printed string) []string {
 	var all []string
 	host := ""

@@ -39,8 +39,8 @@ func helmPiece() piece {
 	})
 }
 
-// addonPiece builds an image that contains one Go program. The version in tag is also the version
-// of the program's module.
+// addonPiece builds an image that contains one Go program. The version in the image tag is also the
+// version of the program's module.
 func addonPiece(tag, dir, module, below string) piece {
 	_, version, _ := strings.Cut(tag, ":")
 	build := goModule{Require: []moduleVersion{{module, version}}, Programs: []string{module + below}}

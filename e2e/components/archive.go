@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// entry is one entry of a tar archive. A file sets one of from, data and link. writeTar uses a
-// fixed owner, time and order, so that archives are reproducible.
+// entry is one entry of a tar archive. A file sets one of the fields "from", "data" and "link".
+// writeTar uses a fixed owner, time and order, so that archives are reproducible.
 type entry struct {
 	name string // path in the archive; a directory ends with "/"
 	mode int64  // permission bits

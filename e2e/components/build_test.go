@@ -75,7 +75,7 @@ func TestUpstreamVersion(t *testing.T) {
 	}
 }
 
-// TestBuildOwnProgram takes a program without dependencies from source to image.
+// TestBuildOwnProgram builds an image from the source of a program without dependencies.
 func TestBuildOwnProgram(t *testing.T) {
 	var log bytes.Buffer
 	w := &workshop{dir: t.TempDir(), files: t.TempDir(), log: &log}
@@ -120,7 +120,8 @@ func TestRunKillsTheProcessGroup(t *testing.T) {
 	defer cancel()
 	w := &workshop{log: onOutput{text: "started\n", then: cancel}}
 	start := time.Now()
-	// The sleep keeps the output open, so run returns promptly only if the sleep is killed too.
+	// The sleep process keeps the output pipe open, so w.run returns promptly only if that process
+	// is killed too.
 	_, err := w.run(ctx, command{argv: []string{"sh", "-c", "sleep 60 & echo started; wait"}})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want context.Canceled", err)

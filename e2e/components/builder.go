@@ -47,7 +47,7 @@ type Builder struct {
 
 	Versions Versions
 
-	// Log receives one progress line per call, without a newline. Calls are never concurrent. Log
+	// Log is called once for each progress line, without a newline. Calls are never concurrent. Log
 	// may be nil.
 	Log func(format string, args ...any)
 
@@ -156,7 +156,7 @@ func (b *Builder) fill(ctx context.Context, pieces []piece) (_ Mirror, err error
 		}
 		group.Go(func() error {
 			if ctx.Err() != nil {
-				return ctx.Err() // another piece failed, so start no more
+				return ctx.Err() // another piece failed, so do not start this build
 			}
 			return b.build(ctx, s, p)
 		})

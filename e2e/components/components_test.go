@@ -15,7 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fakePiece builds three files that start with content, and counts its builds.
+// fakePiece returns a piece that creates three files and counts its builds. Each file starts with
+// the given content.
 func fakePiece(version, recipe, content string, builds *int) piece {
 	return piece{
 		name: "fake", version: version, recipe: recipe,

@@ -25,7 +25,7 @@ func (d *debian) unpack(ctx context.Context, w *workshop, name string) (dir, ver
 	if err := d.download(ctx, w, packages, name); err != nil {
 		return "", "", err
 	}
-	// The file's name holds the version and the architecture.
+	// The file name includes the version and the architecture.
 	found, err := filepath.Glob(filepath.Join(packages, name+"_*.deb"))
 	if err != nil {
 		return "", "", err

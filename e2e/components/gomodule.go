@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// goModule builds programs in a temporary module that requires their modules. It is plain data, so
-// it is also used as the piece's recipe.
+// goModule builds Go programs in a temporary module that depends on the programs' modules. The
+// struct is plain data, so it is also used as the piece's recipe.
 //
 // Require lists only the programs' own modules. Each of these modules determines the versions of
 // its dependencies, as if it were the main module. `go build -mod=mod` adds the dependencies to
@@ -23,7 +23,7 @@ type goModule struct {
 	Require  []moduleVersion
 	Replace  []replacement
 	Main     string            // source of main.go, for a lab-specific program
-	Programs []string          // import paths; empty means Main
+	Programs []string          // import paths; if empty, the source in Main is built
 	Tests    string            `json:",omitempty"` // import path of a package to build as a test binary
 	Names    map[string]string // file names by import path, where the default name is wrong
 	X        map[string]string // string variables set by the linker
@@ -41,12 +41,12 @@ type replacement struct {
 	New moduleVersion
 }
 
-// ownModule is the path of the temporary module, which is also the import path of the program in
-// Main. The module is never published.
+// ownModule is the path of the temporary module. It is also the import path of the program in
+// goModule.Main. The module is never published.
 const ownModule = "kinstall.example/program"
 
-// goLanguage is the Go language version of Main. The go command raises it if a dependency needs a
-// newer version.
+// goLanguage is the Go language version of goModule.Main. The go command raises it if a dependency
+// needs a newer version.
 const goLanguage = "1.26.0"
 
 func (m goModule) goMod() string {
@@ -101,8 +101,8 @@ func (m goModule) build(ctx context.Context, w *workshop) (string, error) {
 	return bin, nil
 }
 
-// env detaches the build from the caller's own module, workspace and flags. The
-// proxy and checksum database stay as the user has set them.
+// env returns an environment that isolates the build from the caller's module, workspace and flags.
+// It keeps the user's proxy and checksum database settings.
 func (m goModule) env() []string {
 	cgo := "0"
 	if m.CGO {
@@ -126,8 +126,8 @@ func (m goModule) ldflags() string {
 	return strings.Join(flags, " ")
 }
 
-// programName is the file name `go build -o DIR/` gives a program: the last
-// element of its import path that is not a major version.
+// programName returns the file name that `go build -o DIR/` gives a program. This is the last
+// element of the import path that is not a major version.
 func programName(importPath string) string {
 	base := path.Base(importPath)
 	if majorVersion.MatchString(base) {
@@ -138,9 +138,9 @@ func programName(importPath string) string {
 
 var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
 
-// stagedModules returns the replace directives needed to build the module outside its repository.
-// Each module that its go.mod replaces with a directory in ./staging is mapped to its published
-// version.
+// stagedModules returns the replace directives that are needed to build the module outside its
+// repository. The module's go.mod replaces some dependencies with directories in ./staging. The
+// directives use the published versions of these dependencies instead.
 func stagedModules(ctx context.Context, w *workshop, module moduleVersion, published string) ([]replacement, error) {
 	dir, err := w.mkdir("download")
 	if err != nil {

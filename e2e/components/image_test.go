@@ -27,7 +27,8 @@ func writeFile(t *testing.T, content string) string {
 	return file
 }
 
-// listTar describes each entry in a line: mode, name, content or target.
+// listTar returns one line for each archive entry, with its mode, its name, and its content or link
+// target.
 func listTar(t *testing.T, r io.Reader) []string {
 	t.Helper()
 	var lines []string

@@ -62,9 +62,10 @@ func coreDNSPiece(v Versions) piece {
 	}
 }
 
-// Toolbox is the image for test workloads. It contains Debian's static BusyBox with its applets
-// (sh, ping, nc, httpd, sha256sum, dd, sleep and others), the HTTP client fetch, and stream, which
-// measures the network between two pods.
+// Toolbox is the image for test workloads. It contains:
+//   - Debian's static BusyBox with its applets (sh, ping, nc, httpd, sha256sum, dd, sleep and more)
+//   - fetch, an HTTP client
+//   - stream, a program that measures the network between two pods
 const Toolbox = "kinstall.example/toolbox:1"
 
 // toolboxPiece makes the Toolbox image.

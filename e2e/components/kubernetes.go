@@ -34,7 +34,7 @@ func kubernetesPiece(v Versions) piece {
 	for _, i := range images {
 		add(i + ".tar")
 	}
-	// The official archives carry the architecture in the repository's name.
+	// In the official archives, the repository name includes the architecture.
 	imageOf := func(program, bin string) image {
 		return binaryImage("registry.k8s.io/"+program+"-"+goarch+":"+version,
 			"/usr/local/bin/", program, filepath.Join(bin, program))

@@ -14,7 +14,7 @@ import (
 
 // File is one download of the mirror.
 type File struct {
-	Path     string // below Mirror.Dir, slash-separated: host, then the path of the official URL
+	Path     string // slash-separated path below Mirror.Dir: the host and path of the official URL
 	Checksum string // path of the file with its SHA-256; several files may share one
 
 	// bare is true if the checksum file holds only the hex digest, as on dl.k8s.io, instead of
@@ -32,8 +32,8 @@ type Mirror struct {
 	Files []File // in a fixed order
 }
 
-// Check reads every file and compares it with its checksum file. The error
-// joins one error for each file that is missing or differs.
+// Check reads every file and compares it with its checksum file. The result contains one error for
+// each file that is missing or differs.
 func (m Mirror) Check() error {
 	var errs []error
 	for _, f := range m.Files {

@@ -19,13 +19,13 @@ import (
 type piece struct {
 	name    string
 	version string
-	files   []File // the files that build must create; the store writes their checksum files
+	files   []File // the files that the build must create; the store writes their checksum files
 
 	// recipe holds all inputs of the build as JSON-encodable data: module requirements, sources,
 	// flags and image configuration.
 	recipe any
 
-	// revision must be incremented when a code change in build alters the output.
+	// revision must be incremented when a change to the piece's build function alters the output.
 	revision int
 
 	build func(context.Context, *workshop) error
@@ -101,7 +101,8 @@ type store struct {
 	lock *os.File
 }
 
-// openStore creates and locks the store. It calls waiting once if the lock is busy.
+// openStore creates and locks the store. If the lock is busy, it calls waiting() once and waits for
+// the lock.
 func openStore(ctx context.Context, dir string, waiting func()) (*store, error) {
 	s := &store{dir: dir}
 	for _, d := range []string{s.mirror(), s.own("pieces"), s.own("logs")} {
@@ -153,8 +154,7 @@ func (s *store) own(elements ...string) string {
 	return filepath.Join(append([]string{s.dir, "components"}, elements...)...)
 }
 
-// piece returns the directory of a piece. The caller must have checked that its key can be
-// computed.
+// piece returns the directory of a piece. The caller must have checked that p.key() succeeds.
 func (s *store) piece(p piece) string {
 	key, err := p.key()
 	if err != nil {

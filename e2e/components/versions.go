@@ -16,7 +16,7 @@ type Versions struct {
 	Runc       string // must be the upstream version of Debian's package, see Builder
 	Flannel    string
 	KubeRouter string
-	Docker     string // must be the upstream version of Debian's package, too
+	Docker     string // must also be the upstream version of Debian's package
 }
 
 // PreviousKubernetes is a Kubernetes release that is one minor version older than the default.

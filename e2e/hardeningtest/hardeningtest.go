@@ -26,11 +26,11 @@ type Seen struct {
 	// Kubelet and Proxy are the parsed configuration files of the kubelet and kube-proxy. Each is
 	// nil if the host does not have the file.
 	Kubelet, Proxy map[string]any
-	// Anonymous is the anonymous part of the API server's AuthenticationConfiguration,
-	// nil where there is none.
+	// Anonymous is the "anonymous" section of the API server's AuthenticationConfiguration. It is
+	// nil if there is no such section.
 	Anonymous map[string]any
-	// Authorizers are the types in the API server's AuthorizationConfiguration, in
-	// their order; nil where there is none.
+	// Authorizers lists the authorizer types in the API server's AuthorizationConfiguration, in
+	// order. It is nil if there is no such configuration.
 	Authorizers []string
 }
 
@@ -255,7 +255,8 @@ func AuthorizersOf(document map[string]any) []string {
 }
 
 // FlagsOf parses a component's flags from its command line. For etcd it also parses the environment
-// ("ETCD_KEY_FILE=…"); pass nil for other components. A flag without a value is "true".
+// ("ETCD_KEY_FILE=…"). Pass a nil environment for other components. A flag without a value gets
+// the value "true".
 func FlagsOf(commandLine, environment []string) map[string]string {
 	flags := map[string]string{}
 	for _, variable := range environment {

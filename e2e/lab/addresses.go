@@ -19,7 +19,7 @@ type subnet struct {
 	Gateway netip.Addr   `json:"gateway"`
 }
 
-// held returns an address with the prefix length that its interface uses.
+// held returns the address together with the prefix length of its network.
 func held(a netip.Addr) netip.Prefix {
 	if a.Is6() {
 		return netip.PrefixFrom(a, prefixBitsV6)
@@ -119,7 +119,7 @@ func freeGateway(prefix netip.Prefix, taken map[netip.Addr]string) (netip.Addr, 
 	return netip.Addr{}, false
 }
 
-// gatewayOf returns the gateway of the subnet that contains a.
+// gatewayOf returns the gateway of the subnet that contains the address.
 func gatewayOf(a netip.Addr, subnets []subnet) (netip.Addr, error) {
 	for _, s := range subnets {
 		if s.Prefix.Contains(a) {

@@ -103,9 +103,10 @@ func legacy(hs []hierarchy) bool {
 	return slices.ContainsFunc(hs, func(h hierarchy) bool { return !h.V2 })
 }
 
-// machineCgroups returns a machine's cgroup in each hierarchy. With cgroup v1, it is below the
-// caller's cgroup, so that the caller's limits apply to the lab. With only cgroup v2, it is below
-// the root. The caller's cgroup has processes, and such a cgroup cannot delegate controllers.
+// machineCgroups returns a machine's cgroup in each hierarchy. With cgroup v1, the machine's cgroup
+// is below the caller's cgroup, so that the caller's limits apply to the lab. With only cgroup v2,
+// it is below the root, because the caller's cgroup contains processes and therefore cannot
+// delegate controllers.
 func machineCgroups(hs []hierarchy, lab, machine string) []string {
 	var dirs []string
 	for _, h := range hs {
@@ -157,7 +158,7 @@ func createCgroup(dir string, handDown bool) error {
 	return nil
 }
 
-// cgroupPIDs lists the processes in dirs and below, each once, in order.
+// cgroupPIDs returns the sorted, unique PIDs in the given cgroups and their descendants.
 func cgroupPIDs(dirs []string) []int {
 	found := map[int]bool{}
 	for _, dir := range dirs {

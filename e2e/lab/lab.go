@@ -58,8 +58,8 @@ type Lab struct {
 	// DebianMirror is the URL that the root file system is built from; empty means
 	// debootstrap's default.
 	DebianMirror string
-	// For is the owner that Up records. If it names a checkout, Up fails with a TakenError when
-	// another checkout owns the lab. For.Since is ignored.
+	// For is the owner that Up records. If For.Checkout is set and another checkout owns the lab,
+	// Up fails with a TakenError. For.Since is ignored.
 	For Owner
 
 	name  string
@@ -253,7 +253,7 @@ func (l *Lab) updateNetwork(ctx context.Context, machines []Machine) ([]subnet, 
 	return subnets, writeJSON(file, labState{Owner: before.Owner, Subnets: subnets})
 }
 
-// ensureRunning boots or reconnects the existing machine m, and waits for its sshd.
+// ensureRunning boots or reconnects an existing machine, and waits for its sshd.
 func (l *Lab) ensureRunning(ctx context.Context, m Machine, subnets []subnet, modules string) error {
 	if p, err := readProcess(filepath.Join(l.machineDir(m.Name), "pid")); err == nil && p.alive() {
 		if l.isCut(m.Name) {

@@ -17,10 +17,15 @@ type limit struct {
 // hostLimits are the limits that labs have reached in practice. kinstall sets the same values on
 // nodes, so a machine that applies them at boot changes nothing on the host.
 //
-// Four Kubernetes machines use about 110 inotify instances, which the kernel counts per user across
-// all machines. Debian allows 128, and a kubelet without an inotify instance starts no static pod.
-// The same lab stays far below the other shared limits: it uses 35 of 1,024 neighbor entries, 107
-// of 1,000,000 keys, 4 of 4,096 terminals and 620 of 32,768 process IDs.
+// The kernel counts inotify instances per user, across all machines. Four Kubernetes machines use
+// about 110 instances, and Debian allows only 128. A kubelet without an inotify instance starts no
+// static pod.
+//
+// The same lab stays far below the other shared limits:
+//   - neighbor entries: 35 of 1,024
+//   - keys: 107 of 1,000,000
+//   - terminals: 4 of 4,096
+//   - process IDs: 620 of 32,768
 var hostLimits = []limit{
 	{"fs.inotify.max_user_instances", 8192},
 	{"fs.inotify.max_user_watches", 1048576},

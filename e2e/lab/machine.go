@@ -67,8 +67,8 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey
 		return err
 	}
 	// Container runtimes and the kubelet cannot work on an overlay, so /var/lib is a plain
-	// directory. One bind mount for all of /var/lib lets them rename and remove their own
-	// directories.
+	// directory. A single bind mount covers all of /var/lib, so that these programs can rename and
+	// remove their own directories.
 	if _, err := run(ctx, "", "cp", "--archive", "--reflink=auto", filepath.Join(root, "var/lib"), filepath.Join(partial, "var-lib")); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ type diskFile struct {
 	path    string
 	content []byte
 	mode    fs.FileMode
-	owner   string // directory in the root whose owner the file gets; empty for root
+	owner   string // directory in the root file system to copy the owner from; empty for the root user
 }
 
 // identityFiles returns the files that are unique to a machine.
@@ -121,7 +121,8 @@ func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 }
 
 // write stores the file in the overlay's upper layer. It copies the mode and owner of the parent
-// directories from root, because an overlay uses the mode and owner from the upper layer.
+// directories from the shared root file system, because an overlay uses the mode and owner from the
+// upper layer.
 func (f diskFile) write(upper, root string) error {
 	parent := ""
 	for _, part := range strings.Split(filepath.Dir(f.path), "/") {
@@ -299,7 +300,8 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 	return nil
 }
 
-// awaitSSH waits for the machine's SSH banner. It fails after bootTimeout, or when ended is closed.
+// awaitSSH waits for the machine's SSH banner. It fails after bootTimeout, or when the channel
+// "ended" is closed.
 func (l *Lab) awaitSSH(ctx context.Context, m Machine, ended <-chan struct{}) error {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()

@@ -36,8 +36,8 @@ func removeNamespace(ctx context.Context, name string) error {
 }
 
 // ensureNetwork creates the lab's namespace and bridges if they are missing. It adds the gateway
-// addresses of subnets, removes the obsolete gateway addresses of before, and enables forwarding
-// between the subnets.
+// addresses of the current subnets, and enables forwarding between these subnets. The argument
+// "before" lists the previous subnets, whose obsolete gateway addresses are removed.
 func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error {
 	ns := l.namespace()
 	if !namespaceExists(ns) {
@@ -84,8 +84,8 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 	return inNamespace(ns, func() error {
 		for _, s := range []struct{ name, value string }{
 			{"ipv4/ip_forward", "1"},
-			// Routed traffic leaves through the interface that it arrived on. Do not send ICMP
-			// redirects for it, or drop it as martian.
+			// Routed traffic leaves through the interface that it arrived on. The kernel must not
+			// send ICMP redirects for this traffic, or drop it as martian packets.
 			{"ipv4/conf/all/send_redirects", "0"},
 			{"ipv4/conf/" + bridge + "/send_redirects", "0"},
 			{"ipv4/conf/all/rp_filter", "0"},

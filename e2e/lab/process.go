@@ -13,14 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process identifies a process across reuse of its pid: Start is its start time
-// in clock ticks since boot (field 22 of /proc/PID/stat, proc(5)).
+// process identifies a process even if its PID is later reused. Start is the start time in clock
+// ticks since boot (field 22 of /proc/PID/stat, proc(5)).
 type process struct {
 	PID   int
 	Start uint64
 }
 
-// readProcess reads a file holding "PID START". A missing file yields fs.ErrNotExist.
+// readProcess reads a file that contains "PID START". It returns fs.ErrNotExist if the file is
+// missing.
 func readProcess(file string) (process, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -80,7 +81,7 @@ func (p process) signal(sig syscall.Signal) error {
 	return nil
 }
 
-// poll calls done about every interval until it returns true or ctx ends.
+// poll calls done() at about the given interval, until the result is true or ctx is canceled.
 func poll(ctx context.Context, interval time.Duration, done func() bool) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()

@@ -56,7 +56,7 @@ func recipeOf(name string) recipe {
 func (r recipe) key() string {
 	data, err := json.Marshal(r)
 	if err != nil {
-		panic(err) // strings only
+		panic(err) // unreachable: a recipe contains only strings
 	}
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])[:12]
@@ -161,8 +161,8 @@ func (t *tailBuffer) Write(p []byte) {
 	}
 }
 
-// moduleTable maps each module that software on the machines may modprobe to its kernel
-// configuration symbol. It is used for kernels without loadable modules.
+// moduleTable lists the kernel modules that software on the machines may load, with their kernel
+// configuration symbols. It is used for kernels without loadable modules.
 var moduleTable = []struct{ symbol, path string }{
 	{"CONFIG_BRIDGE", "kernel/net/bridge/bridge.ko"},
 	{"CONFIG_BRIDGE_NETFILTER", "kernel/net/bridge/br_netfilter.ko"},

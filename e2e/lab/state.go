@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile takes an exclusive lock on file, and creates the file if necessary. If the lock is busy,
-// lockFile calls the function waiting once, and retries until ctx is canceled. The returned
-// function releases the lock. The lock is also released when the process exits.
+// lockFile takes an exclusive lock on a file, and creates the file if necessary. If the lock is
+// busy, lockFile calls waiting() once, and retries until ctx is canceled. The returned function
+// releases the lock. The lock is also released when the process exits.
 func lockFile(ctx context.Context, file string, waiting func()) (unlock func(), err error) {
 	var f *os.File
 	var failure error

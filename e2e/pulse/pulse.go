@@ -39,13 +39,13 @@ func (s Seen) Away() time.Duration {
 	return longest
 }
 
-// Start calls ask repeatedly until the returned function is called. That function waits for the
-// outstanding requests.
+// Start calls ask() repeatedly until the returned function is called. The returned function waits
+// for the outstanding requests.
 func Start(ask func() error) (stop func() Seen) {
 	var seen Seen
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	answered, lost := time.Now(), false // answered is the start of the last successful request; lost is true if a later request failed
+	answered, lost := time.Now(), false // the start of the last successful request, and whether a later request failed
 	once := func(begun time.Time) {
 		err := ask()
 		mu.Lock()

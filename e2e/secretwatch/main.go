@@ -40,7 +40,7 @@ type Report struct {
 	Readable []string `json:"readable"`
 	// Processes lists the arguments and environment variables of all processes, without duplicates.
 	Processes []string `json:"processes"`
-	// Files counts the file checks, and Samples counts the scans of all processes.
+	// Files is the number of file checks. Samples is the number of scans of all processes.
 	Files   int `json:"files"`
 	Samples int `json:"samples"`
 	// Errors lists the checks that failed to run.
