@@ -303,3 +303,18 @@ func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	ordered(t, d)
 	keepsPhases(t, d, d.Graph())
 }
+
+// ca.crt is an input of the control plane, which a restore starts without a rolling update, and of
+// kube-proxy. If kube-proxy's rolling update wrote the file, the two would wait for each other.
+func TestRestoreWritesSharedFilesFirst(t *testing.T) {
+	inv := loadDraft(t, draft{masters: 1, workers: 1, runtime: "containerd", network: `"routes" {}`})
+	w := living(t, inv)
+	inv.KubeProxy.Settings = map[string]any{"oomScoreAdj": int64(-998)}
+	p := compileWith(t, inv, modelCA())
+	delete(w.host("master-0").files, layout.CAFile)
+	d := p.Restore(backup).Diff(w.observe(p))
+	if len(d.Problems) > 0 {
+		t.Fatalf("problems: %v", d.Problems)
+	}
+	keepsPhases(t, d, d.Graph())
+}

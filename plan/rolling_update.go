@@ -72,7 +72,7 @@ func (d *Delta) turns() []Turn {
 	}
 	items := d.byStep()
 	dropInsOf := model.DropIns(d.Items)
-	claimed := d.restoreInputs()
+	claimed := d.inputsWithoutTurn()
 	var turns []Turn
 	for i := range d.Items {
 		if d.Items[i].Step.Rollout == nil || !d.Items[i].Change.Changes() || d.restartsTogether(d.Items[i]) {
@@ -110,17 +110,26 @@ func (d *Delta) turns() []Turn {
 	return turns
 }
 
-// restoreInputs returns the input files of etcd during a restore, in which etcd has no rolling
-// update. An API server shares the CA file with etcd. The file must not become part of the API
-// server's rolling update, or etcd and the API server would wait for each other.
-func (d *Delta) restoreInputs() map[StepID]bool {
+// inputsWithoutTurn returns the input files of members that restart without a rolling update: etcd
+// during a restore, and the control plane while the API is down. Such a member can share a file,
+// such as a CA certificate, with a member that depends on it. If the file became part of that
+// member's rolling update, the two members would wait for each other.
+func (d *Delta) inputsWithoutTurn() map[StepID]bool {
 	inputs := map[StepID]bool{}
+	add := func(s *Step) {
+		for _, id := range model.InputSteps(s.Host, resource.InputsOf(s.Resource)) {
+			inputs[id] = true
+		}
+	}
+	for _, item := range d.Items {
+		if item.Step.Rollout != nil && d.restartsTogether(item) {
+			add(item.Step)
+		}
+	}
 	for _, member := range d.restores {
 		for _, s := range d.Plan.index().ByHost[member.Name] {
 			if s.Resource.ID() == EtcdUnit {
-				for _, id := range model.InputSteps(s.Host, resource.InputsOf(s.Resource)) {
-					inputs[id] = true
-				}
+				add(s)
 			}
 		}
 	}
