@@ -107,7 +107,8 @@ type DNSService struct {
 	// Wrong is true if the Service is missing or has another address than the wanted one.
 	// The remaining fields are only set in that case.
 	Wrong bool
-	// APIAddress is the address of Service kubernetes, the first one of the real service range.
+	// APIAddress is the address of the Service "kubernetes". It is the first address of the service
+	// range that the cluster uses.
 	APIAddress string
 	// Holder is the Service that has a wanted address: "NAMESPACE/NAME".
 	Holder string

@@ -361,7 +361,7 @@ type EtcdGrant struct {
 	Key, End string
 }
 
-// SameKeys reports whether another grant is about the same keys.
+// SameKeys reports whether both grants cover the same keys.
 func (g EtcdGrant) SameKeys(other EtcdGrant) bool { return g.Key == other.Key && g.End == other.End }
 
 // String is "readwrite /coreos.com/network/*" for all keys with a prefix, "read
@@ -553,7 +553,7 @@ func (s Set) Answer(key Key) any { return s.answers[key] }
 // Len is the number of answers.
 func (s Set) Len() int { return len(s.answers) }
 
-// get takes the answers instead of the Set, to avoid copying the large Host for each lookup.
+// get takes the map of answers instead of the Set, to avoid copying the large Host for each lookup.
 func get[T any](answers map[Key]any, kind Kind, name string) (T, error) {
 	var zero T
 	value := answers[Key{kind, name}]
@@ -582,7 +582,7 @@ func (s Set) Sysctl(key string) (Value, error) { return get[Value](s.answers, Ki
 // Path returns which packet sizes reach another host.
 func (s Set) Path(address string) (Path, error) { return get[Path](s.answers, KindPath, address) }
 
-// Neighbor tells which machine of a link has an address.
+// Neighbor returns which machine on the host's local networks has an IP address.
 func (s Set) Neighbor(address string) (Neighbor, error) {
 	return get[Neighbor](s.answers, KindNeighbor, address)
 }
@@ -604,7 +604,7 @@ func (s Set) Routes(name string) (Routes, error) { return get[Routes](s.answers,
 // Switch returns the answer about a bridge of Open vSwitch.
 func (s Set) Switch(name string) (Switch, error) { return get[Switch](s.answers, KindSwitch, name) }
 
-// Firewall tells whether a rule is there.
+// Firewall returns whether an iptables rule exists.
 func (s Set) Firewall(name string) (Value, error) { return get[Value](s.answers, KindFirewall, name) }
 
 // DockerImage returns the answer about an image of Docker.

@@ -123,7 +123,7 @@ func (r *rules) withoutDNS() {
 	}
 }
 
-// within reports whether domain is other or a subdomain of it.
+// within reports whether the first domain equals the second domain or is a subdomain of it.
 func within(domain, other string) bool {
 	return domain == other || strings.HasSuffix(domain, "."+other)
 }
