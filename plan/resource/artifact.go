@@ -21,7 +21,8 @@ type Artifact struct {
 	Location string // HOST/PATH of the official download; a mirror uses the same path
 	SHA256   string // digest of the download, in lower-case hex
 	Members  []Member
-	// Replaceable lets other software overwrite the members. Only a missing member is drift.
+	// Replaceable allows other software to overwrite the installed files. Only a missing file then
+	// counts as drift.
 	Replaceable bool `json:",omitempty"`
 }
 

@@ -153,8 +153,8 @@ const keysComment = "# keys: "
 // ErrNoSecret means that a key's secret is not available.
 var ErrNoSecret = errors.New("is not known")
 
-// Render returns the EncryptionConfiguration for the keyring. It calls secrets to look up each
-// key's secret by name.
+// Render returns the EncryptionConfiguration for the keyring. It calls the function secrets with
+// the name of each key that needs a secret.
 func (r Keyring) Render(secrets func(name string) ([]byte, error)) ([]byte, error) {
 	config := apiserverv1.EncryptionConfiguration{TypeMeta: metav1.TypeMeta{Kind: "EncryptionConfiguration", APIVersion: apiserverv1.SchemeGroupVersion.String()}}
 	told := Keyring{}
@@ -303,8 +303,8 @@ func (k EncryptionKey) Diff(fact.Set) (Change, error) {
 type EncryptionConfig struct {
 	Path    string
 	Keyring Keyring
-	// Before is the keyring that the file must contain before it is overwritten during a staged key
-	// rotation. If nil, the file must be as the plan observed it.
+	// Before is set during a staged key rotation. The file is overwritten only if it still contains
+	// this keyring. If Before is nil, the file must be unchanged since the plan was made.
 	Before Keyring
 	// Read is true if a running API server uses the file. Apply must then verify that the server
 	// has reloaded it.
@@ -320,8 +320,9 @@ func (c EncryptionConfig) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindFile, Name: c.Path}, {Kind: fact.KindKeyring, Name: c.Path}}
 }
 
-// FoundKeyring returns the keyring in a host's file. exists is false if the file is missing. seen
-// is true if an apply verified that the API server loaded the current content.
+// FoundKeyring returns the keyring in a host's file. The result exists is false if the file is
+// missing. The result seen is true if an apply verified that the API server loaded the file's
+// current content.
 func FoundKeyring(facts fact.Set, path string) (ring Keyring, exists, seen bool, err error) {
 	file, err := facts.File(path)
 	if err != nil || !file.Exists {
@@ -376,8 +377,8 @@ func (c EncryptionConfig) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Changes returns a field for each resource whose keys differ from before. before is nil if there
-// was no file.
+// Changes returns a field for each resource whose keys in r differ from its keys in the previous
+// keyring. The previous keyring is nil if there was no file.
 func (r Keyring) Changes(before Keyring) []Field {
 	var fields []Field
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(before.Resources(), r.Resources())))) {

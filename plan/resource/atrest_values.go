@@ -54,7 +54,8 @@ func (k StorageKey) Decrypt(secret, value []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// decryptAESCBC recognizes the right key by the result, because CBC is not authenticated.
+// decryptAESCBC decrypts data. CBC has no authentication, so a wrong key can be detected only by
+// checking the decrypted bytes.
 func decryptAESCBC(secret, data []byte) ([]byte, bool) {
 	block, err := aes.NewCipher(secret)
 	if err != nil || len(data) < 2*aes.BlockSize || len(data)%aes.BlockSize != 0 {

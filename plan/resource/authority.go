@@ -26,8 +26,8 @@ type Authority struct {
 	Certificate []byte
 	// Remote is true if an external signer holds the private key.
 	Remote bool
-	// Encrypt is true if the private key file should be encrypted. Encrypted is true if it already
-	// is.
+	// Encrypt is true if the private key file should be encrypted. Encrypted is true if the file is
+	// already encrypted.
 	Encrypt, Encrypted bool
 	// Stage is the rotation stage to reach, or "" for none.
 	Stage Stage
@@ -168,7 +168,8 @@ func (f AuthorityFile) Own() Ownership {
 }
 
 func (f AuthorityFile) Queries() []fact.Query {
-	// Fetch a certificate or public key that differs: it shows which keys the host trusts.
+	// Fetch the content of a certificate or public key that differs, to learn which keys the host
+	// trusts.
 	return []fact.Query{{Kind: fact.KindFile, Name: f.Path, WantSHA256: f.SHA256, Content: !f.Secret()}}
 }
 

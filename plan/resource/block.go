@@ -20,7 +20,8 @@ type Block struct {
 
 func (b Block) ID() ID { return NewID(KindBlock, b.Path+"#"+b.Name) }
 
-// WithDigests returns the block with its digests computed, so that many hosts can share them.
+// WithDigests returns the block with its digests filled in, so that they are not computed again for
+// each host.
 func (b Block) WithDigests() Block {
 	begin, end := b.Markers()
 	b.SHA256, b.LinesSHA256 = SHA256([]byte(b.Content)), SHA256([]byte(begin+"\n"+b.Content+end+"\n"))
@@ -103,9 +104,9 @@ func (b Block) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// cutBlock splits content at the marker lines begin and end, which it omits from the results. An
-// unterminated block is an error, because guessing its end could delete lines that kinstall does
-// not own.
+// cutBlock splits content at the two marker lines, which it omits from the results. A block without
+// an end marker is an error, because guessing its end could delete lines that kinstall does not
+// own.
 func cutBlock(content, begin, end string) (before, inside, after string, found bool, err error) {
 	const (
 		outside = iota

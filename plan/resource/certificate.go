@@ -14,8 +14,8 @@ import (
 )
 
 // Certificate is the specification of a leaf certificate. Diff compares the certificate on the host
-// with it. Apply generates a new key and certificate, writes the key first, and stores them only on
-// the host.
+// with the specification. An apply generates a new key and certificate, and writes the key first.
+// Both are stored only on the host.
 type Certificate struct {
 	Path         string // of the PEM certificate
 	KeyPath      string // of the PEM private key
@@ -61,7 +61,8 @@ func (c Certificate) Queries() []fact.Query {
 	}
 }
 
-// InputDigest is known only if the certificate on the host does not need to be issued or reissued.
+// InputDigest returns a digest only if the certificate on the host does not need to be issued or
+// reissued.
 func (c Certificate) InputDigest(facts fact.Set) (string, bool) {
 	change, err := c.Diff(facts)
 	if err != nil || change.Action == Create || change.Action == Replace {
@@ -166,8 +167,8 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 	case record.Files[c.KeyPath] != "" && record.Files[c.KeyPath] != key.SHA256:
 		change.because(Drift, "private key changed on the host")
 	case record.Files[c.Path] != "" && record.Files[c.Path] != found.SHA256:
-		// The certificate may match the specification, but kinstall did not issue it last, so it
-		// may not match the private key.
+		// The certificate may match the specification. But it is not the last certificate that
+		// kinstall issued, so it may not match the private key.
 		change.because(Drift, "certificate changed on the host")
 	case !known && len(change.Reasons) == 0:
 		change.because(Missing, "exists, but was not issued by kinstall")
@@ -207,9 +208,10 @@ func ended(content []byte, facts fact.Set) bool {
 	return err == nil && cert.NotAfter.Before(facts.Host.Time)
 }
 
-// judge returns the reasons to reissue cert at the given time. issuedHere means that cert is
-// exactly the certificate that kinstall recorded. Its issuer is then checked by key ID only,
-// because with thousands of hosts, verifying signatures takes longer than the rest of the plan.
+// judge returns the reasons to reissue cert at the given time. issuedHere is true if cert is
+// exactly the certificate that kinstall recorded. In that case judge compares the issuer's key ID
+// and does not verify the signature. With thousands of hosts, verifying signatures would take
+// longer than the rest of the plan.
 func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere bool) []Reason {
 	var reasons []Reason
 	if cert.Subject.CommonName != c.CommonName {

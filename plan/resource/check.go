@@ -14,21 +14,21 @@ const (
 	// CheckProcess passes if Process is running, started after the change, and has not restarted
 	// since.
 	CheckProcess CheckKind = "process"
-	// CheckEtcd with a host passes if that member is healthy and the members have one leader.
-	// Without a host, every member must be healthy, and there must be no alarm.
+	// CheckEtcd passes if the member on Host is healthy and the members have one leader. If Host is
+	// "", every member must be healthy, and there must be no alarm.
 	CheckEtcd CheckKind = "etcd"
 	// CheckEtcdWithout passes if etcd keeps its quorum while the member on Host is down.
 	CheckEtcdWithout CheckKind = "etcd-without"
-	CheckAPIServer   CheckKind = "apiserver" // /readyz of the instance on Host, serving the wanted certificate
+	CheckAPIServer   CheckKind = "apiserver" // the API server on Host passes /readyz and presents the desired certificate
 	CheckHealthz     CheckKind = "healthz"   // the component on Host reports at URL that it is healthy
 	CheckDocker      CheckKind = "docker"    // Docker on Host answers
 	CheckContainerd  CheckKind = "containerd"
-	// CheckEndpoint passes if /readyz answers through the cluster's endpoint or, with a host,
-	// through the load balancer on that host.
+	// CheckEndpoint passes if /readyz answers through the cluster's endpoint. If Host is set, the
+	// request goes through the load balancer on Host instead.
 	CheckEndpoint CheckKind = "endpoint"
 	// CheckVirtualAddress passes if exactly one load balancer host has the virtual IP, and /readyz
-	// answers there. With a host, in a rolling update, several hosts may have the address, because
-	// that can happen until all hosts are updated.
+	// answers there. Host is set during a rolling update. Several hosts may then have the virtual
+	// IP, because that can happen until all hosts are updated.
 	CheckVirtualAddress CheckKind = "virtual-address"
 	// CheckVirtualAddressWithout passes if a host other than Host could take over the virtual IP.
 	CheckVirtualAddressWithout CheckKind = "virtual-address-without"
@@ -38,14 +38,15 @@ const (
 	// CheckNode passes if the node is Ready, and its kubelet has reported that since its last
 	// start.
 	CheckNode CheckKind = "node"
-	// CheckReachable without a host records which hosts' pods reach each other before the network
-	// changes. With a host, it passes if that host's pods have the same connectivity again.
+	// CheckReachable compares pod connectivity before and after a network change. If Host is "", it
+	// records which hosts' pods reach each other. If Host is set, it passes when the pods on Host
+	// have the recorded connectivity again.
 	CheckReachable CheckKind = "reachable"
 	// CheckLearnt passes if the network's daemon has installed a route from every host to the pods
 	// of every other host.
 	CheckLearnt CheckKind = "learnt"
-	// CheckStillReachable is CheckReachable after the previous network is removed. It uses packets
-	// of the pods' full size.
+	// CheckStillReachable repeats CheckReachable after the previous network is removed. It sends
+	// packets as large as the pods' MTU.
 	CheckStillReachable CheckKind = "still-reachable"
 	// CheckUsable passes if pods start on every node and reach the API, each other and the cluster
 	// DNS, and no node is short of resources.

@@ -18,8 +18,8 @@ const (
 )
 
 // configTests maps each test to its command. A command must change nothing, and must exit with 0
-// for a valid configuration. For an invalid one it must print the error (so HAProxy runs without
-// -q).
+// for a valid configuration. For an invalid configuration it must print the error, so HAProxy runs
+// without -q.
 var configTests = map[ConfigTest][]string{
 	NginxTest:      {"nginx", "-t", "-q"},
 	KeepalivedTest: {"/usr/local/lib/kinstall/keepalived.sh", "test"},

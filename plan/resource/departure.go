@@ -10,8 +10,8 @@ func (h Host) ID() ID { return NewID(KindHost, h.Name) }
 
 func (h Host) Queries() []fact.Query { return nil }
 
-// Diff never reports a change. The record holds the host's connection settings, and the plan
-// supplies them.
+// Diff never reports a change. The plan itself fills in the record, which holds the host's
+// connection settings.
 func (h Host) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }
 
 // Drain evicts the pods from a node that is being removed. The node stays cordoned.
@@ -49,7 +49,7 @@ func (d Drain) Diff(facts fact.Set) (Change, error) {
 type Containers struct {
 	Runtime string
 	Removed bool // also delete the containers
-	All     bool // include all other containers, because kinstall installed the runtime
+	All     bool // also include containers that the kubelet did not start, because kinstall installed the runtime
 }
 
 func (c Containers) ID() ID { return NewID(KindContainers, "kubernetes") }

@@ -10,15 +10,16 @@ import (
 type Directory struct {
 	Path string
 	Ownership
-	// Unit is the service that stores its data here, or "". The service runs as Owner, a system
-	// user with a group of the same name, which is created if it is missing. Owner must own
-	// everything in the directory, but Diff checks only Inner, the subdirectories that the service
-	// creates. The directory is an input of the unit: its owner changes during the unit's rolling
-	// update, while the service is stopped.
+	// Unit is the service that stores its data here, or "". The service runs as the system user
+	// Owner. That user and a group of the same name are created if they are missing.
+	//
+	// Owner must own everything in the directory, but Diff checks only the subdirectories in Inner,
+	// which the service creates. The directory is an input of the unit, so its owner is changed
+	// during the unit's rolling update, while the service is stopped.
 	Unit  string
 	Inner []string // "/var/lib/etcd/member"
-	// Like is the service's default data directory. The SELinux policy covers that path, and Path
-	// is labeled in the same way.
+	// Like is the service's default data directory. Path gets the SELinux labels that the policy
+	// defines for that default directory.
 	Like string
 }
 

@@ -20,8 +20,8 @@ type EtcdKey struct {
 	Fields []string
 }
 
-// satisfied reports whether the found value matches. It compares parsed JSON, because another
-// writer may order the fields differently.
+// satisfied reports whether the value in etcd matches k.Value. It compares parsed JSON, because
+// another writer may order the fields differently.
 func (k EtcdKey) satisfied(found string) bool {
 	var want, have map[string]any
 	if json.Unmarshal([]byte(k.Value), &want) != nil || json.Unmarshal([]byte(found), &have) != nil {

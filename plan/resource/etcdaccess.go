@@ -66,8 +66,9 @@ const (
 	EtcdAuthDisable EtcdAccessAction = "AuthDisable"
 )
 
-// Steps returns the requests that turn found into the desired state. The order is: disable
-// authentication, add missing entries, remove extra entries, enable authentication.
+// Steps returns the requests that change the observed access control to the desired state. The
+// order is: disable authentication, add missing entries, remove extra entries, enable
+// authentication.
 func (a EtcdAccess) Steps(found fact.EtcdAccess) []EtcdAccessStep {
 	var steps []EtcdAccessStep
 	if found.Enabled && !a.Enabled {

@@ -145,8 +145,9 @@ func (r EtcdRestore) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// WorkloadRestart restarts the workloads whose pods were started with an outdated CA bundle.
-// Many clients read the bundle only once, and could never reach the API server.
+// WorkloadRestart restarts the workloads whose pods were started with an outdated CA bundle. Many
+// clients read the bundle only at startup, so they can't reach the API server until they are
+// restarted.
 type WorkloadRestart struct{}
 
 // ID implements Resource.

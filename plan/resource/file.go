@@ -50,8 +50,8 @@ func (o Ownership) fields(found fact.File) []Field {
 	return fields
 }
 
-// digest encodes the ownership for the host's state. The record lets Diff distinguish a change in
-// the inventory from a change on the host.
+// digest encodes the ownership for the host's state. Diff uses the recorded value to distinguish a
+// change in the inventory from a change on the host.
 func (o Ownership) digest() string {
 	mode := strconv.FormatUint(uint64(o.Mode), 8)
 	return "0000"[min(len(mode), 4):] + mode + " " + o.Owner + ":" + o.Group
@@ -63,7 +63,7 @@ func (o Ownership) Record(digests map[string]string) fact.Record {
 	return fact.Record{Digest: o.digest(), Files: digests}
 }
 
-// compareOwnership adds any differences in mode and owner to change.
+// compareOwnership records any differences in mode and owner in the given Change.
 func compareOwnership(change *Change, facts fact.Set, id ID, want Ownership, found fact.File) {
 	fields := want.fields(found)
 	if len(fields) == 0 {
@@ -89,9 +89,9 @@ type File struct {
 	Ownership
 	// Sensitive content is neither fetched nor shown.
 	Sensitive bool
-	// Test validates the new file before it replaces the old one. If the configuration has several
-	// files, the test uses the others as they are on the host at that time. The test is skipped if
-	// the program is not installed yet.
+	// Test validates the new file before it replaces the old file. If the configuration has several
+	// files, the test reads the other files from the host. The test is skipped if the program is
+	// not installed yet.
 	Test ConfigTest
 	// Packages lists packages that may install their own file at Path. The apply that installs such
 	// a package also replaces that file.
@@ -151,7 +151,7 @@ func (f File) Diff(facts fact.Set) (Change, error) {
 }
 
 // diffContent compares the file at path with the desired content and ownership. digest is the
-// SHA-256 of want.
+// SHA-256 of the desired content.
 func diffContent(facts fact.Set, id ID, path, want, digest string, own Ownership, sensitive bool) (Change, error) {
 	found, err := facts.File(path)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// FirewallRule is a rule at the top of an iptables chain. It keeps a DROP policy, such as the one
-// that dockerd sets, from blocking pod traffic.
+// FirewallRule is a rule at the top of an iptables chain. The rule allows pod traffic even if the
+// chain's policy is DROP, which dockerd sets.
 type FirewallRule struct {
 	Table string   // "filter"
 	Chain string   // "FORWARD"

@@ -9,7 +9,8 @@ import (
 )
 
 // FirewalldZone allows the cluster's traffic through firewalld. It uses a separate zone and policy,
-// so that the user's own stay unchanged. It has no effect on hosts where firewalld is not running.
+// so that the user's zones and policies stay unchanged. It has no effect on hosts where firewalld
+// is not running.
 type FirewalldZone struct {
 	Sources []string // addresses and prefixes from which all traffic is allowed, sorted
 	Ports   []int    // TCP ports that are open to any client, sorted

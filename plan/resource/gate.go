@@ -8,13 +8,14 @@ import (
 // runs only if one of its dependencies changes.
 type Gate struct {
 	Check
-	// Watches are the processes whose failure ends the wait early.
+	// Watches lists processes to monitor during the wait. If one of them fails, the wait ends
+	// early.
 	Watches []Process
-	// Without are the etcd members on skipped hosts, which CheckEtcd does not query. A quorum must
-	// still be healthy.
+	// Without lists the etcd members on skipped hosts. CheckEtcd does not query these members, but
+	// still requires a healthy quorum.
 	Without []string
-	// Asks are cluster queries. Their answers show at plan time whether the check would currently
-	// fail.
+	// Asks lists queries to the cluster. Their answers show at plan time whether the check would
+	// currently fail.
 	Asks []fact.Query
 }
 

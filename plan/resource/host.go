@@ -30,7 +30,8 @@ func (h Hostname) Diff(facts fact.Set) (Change, error) {
 // persist across reboots.
 type Sysctl struct {
 	Key, Value string
-	// AtLeast makes Value, an integer, a minimum. A higher value is accepted and never lowered.
+	// AtLeast is true if Value is an integer minimum. A higher value on the host is accepted and
+	// never lowered.
 	AtLeast bool
 }
 
@@ -68,8 +69,8 @@ func (s Sysctl) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// compareRecord notes why a resource changes: the host has changed (Drift), or the inventory has
-// (Intent). It is for kinds whose record is a single value.
+// compareRecord adds the reason for the change: Drift if the host has changed, or Intent if the
+// inventory has changed. It is for resource kinds whose record is a single value.
 func (c *Change) compareRecord(facts fact.Set, id ID, wanted string) {
 	switch record, known := recorded(facts, id); {
 	case !known:

@@ -28,7 +28,7 @@ func KeyAlgorithms() []KeyAlgorithm {
 	return []KeyAlgorithm{KeyECDSAP256, KeyECDSAP384, KeyRSA2048, KeyRSA3072, KeyRSA4096}
 }
 
-// Or returns the algorithm, KeyDefault for "".
+// Or returns the algorithm, or KeyDefault if the algorithm is "".
 func (a KeyAlgorithm) Or() KeyAlgorithm {
 	if a == "" {
 		return KeyDefault
@@ -57,8 +57,8 @@ type Subject struct {
 	Organization, OrganizationalUnit, Country, Province, Locality string
 }
 
-// String formats the fields to follow a common name, in the order of OpenSSL and RFC 4514. Each
-// field starts with a comma. An empty subject yields "".
+// String formats the fields as a suffix for a common name, in the order of OpenSSL and RFC 4514.
+// Each field starts with a comma. An empty subject yields "".
 func (s Subject) String() string {
 	var b strings.Builder
 	for _, part := range []struct{ name, value string }{

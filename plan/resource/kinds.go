@@ -88,32 +88,35 @@ const (
 // Descriptor holds the properties of a kind. Package provision applies and removes resources.
 type Descriptor struct {
 	Scope Scope
-	// Removable kinds are deleted when the inventory no longer has them. Other kinds are never
-	// recorded, or only lose their record. They are kept because the host may now rely on them
-	// (packages, kernel parameters, the hostname), or because they may hold data (directories).
+	// Removable is true if a resource is deleted when the inventory no longer has it. Resources of
+	// other kinds are never recorded, or only lose their record. They are kept because the host may
+	// now rely on them (packages, kernel parameters, the hostname), or because they may hold data
+	// (directories).
 	Removable bool
-	// Shared kinds may be added by several components of one host. Their edges are merged.
+	// Shared is true if several components of one host may add the same resource. Their
+	// dependencies are then merged.
 	Shared bool
-	// RecordAtOnce kinds are too slow or too disruptive to repeat after a crash, so the state file
-	// is written right after each step.
+	// RecordAtOnce is true if the state file is written right after each step of this kind. Such
+	// steps are too slow or too disruptive to repeat after a crash.
 	RecordAtOnce bool
-	// StartedBy is the action that restarts a daemon. Daemons are deleted before the resources that
-	// they use or would recreate. It is "" for all other kinds, including static pods, which the
-	// kubelet stops when their manifest is deleted.
+	// StartedBy is the action that restarts a daemon of this kind. Daemons are deleted before the
+	// resources that they use or would recreate. StartedBy is "" for kinds that are not daemons. It
+	// is also "" for static pods, which the kubelet stops when their manifest is deleted.
 	StartedBy Action
 
-	// CutsOff kinds may cut kinstall off from the host, so their steps have an automatic rollback
-	// (see plan.Item.RevertsItself). Daemons that may do so are recognized by name.
+	// CutsOff is true if a change may make the host unreachable for kinstall. Such steps have an
+	// automatic rollback (see plan.Item.RevertsItself). Daemons with this risk are recognized by
+	// name instead.
 	CutsOff bool
 
-	// CarriesPods kinds carry pod traffic between hosts, in any pod network. Daemons that do so are
-	// recognized by name.
+	// CarriesPods is true if the resources carry pod traffic between hosts, in any pod network.
+	// Daemons that carry pod traffic are recognized by name instead.
 	CarriesPods bool
-	// Remade kinds are recreated by a running daemon, so they are deleted after that daemon. For a
-	// cluster-wide kind, the daemon may be on any host.
+	// Remade is true if a running daemon would recreate the resource, which is therefore deleted
+	// after that daemon. For a cluster-wide kind, the daemon may be on any host.
 	Remade bool
-	// Outlasts kinds may still be used by other hosts after their own host has switched networks.
-	// They are deleted when all hosts have switched.
+	// Outlasts is true if other hosts may still use the resource after its own host has moved to a
+	// new pod network. The resource is deleted when all hosts have moved.
 	Outlasts bool
 }
 

@@ -2,11 +2,11 @@ package resource
 
 import "slices"
 
-// fieldLayers is the field of an Image's change that also repairs containerd's snapshots.
+// fieldLayers names the field that marks an Image's change as a repair of containerd's snapshots.
 const fieldLayers = "layers"
 
-// RepairLayers extends the change of an Image: before the import, containerd's snapshots
-// with deleted directories are removed, so that containerd unpacks those layers again.
+// RepairLayers adds a repair to the change of an Image. Before the import, the repair removes the
+// containerd snapshots whose directories were deleted. containerd then unpacks those layers again.
 func (c *Change) RepairLayers() {
 	if c.Action == NoOp {
 		c.Action = Replace

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Link is a network interface that a network daemon creates. The daemon does not remove it, so
-// kinstall tracks the interface and deletes it when it leaves the plan.
+// Link is a network interface that a network daemon creates. The daemon never removes the
+// interface, so kinstall deletes it when the plan no longer has the Link.
 type Link struct{ Name string }
 
 func (l Link) ID() ID { return NewID(KindLink, l.Name) }

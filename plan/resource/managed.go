@@ -9,10 +9,10 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// These annotations record the labels, taints and annotations that kinstall last set on a node.
-// They are written in the same patch, so they are correct no matter who applied last, or from which
-// machine. They let kinstall distinguish inventory changes from drift, and remove its own entries
-// without touching those set by others.
+// These annotations record the labels, taints and annotations that kinstall last set on a node. The
+// record is written in the same patch as the entries, so it is correct no matter who applied last,
+// or from which machine. kinstall uses the record to distinguish inventory changes from drift, and
+// to remove only its own entries.
 //
 // Each value is a sorted, comma-separated list: KEY=VALUE for labels, KEY=VALUE:EFFECT for taints,
 // and KEY=DIGEST for annotations, whose values may contain any character. Older versions of
@@ -53,8 +53,8 @@ func joinPairs(pairs map[string]string) string {
 // annotationDigest returns a short digest, long enough to detect a changed value.
 func annotationDigest(value string) string { return SHA256([]byte(value))[:16] }
 
-// setting is the value that kinstall set last. known is false if an older version recorded only the
-// key.
+// setting is the value that kinstall last set for a key. The field known is false if an older
+// version recorded only the key.
 type setting struct {
 	value string
 	known bool
@@ -121,7 +121,8 @@ func (n Node) Stale(found fact.Node) (labels, taints []string) {
 	return labels, taints
 }
 
-// differences adds the label, taint and annotation changes of an existing node to change.
+// differences compares the labels, taints and annotations of an existing node with the desired
+// ones, and records each difference in the given Change.
 func (n Node) differences(change *Change, found fact.Node) {
 	last := readSettings(found.Annotations[ManagedLabelsAnnotation])
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// EtcdEntry is an entry that a membership change expects in etcd's member list.
+// EtcdEntry describes a member that must be in etcd's member list before a membership change.
 type EtcdEntry struct {
 	// ID is 0 for a member that is added earlier in the same plan, because etcd assigns the ID.
 	ID       uint64
@@ -38,8 +38,8 @@ func (e EtcdEntry) String() string {
 // EtcdList is the member list that is expected just before a membership change.
 type EtcdList []EtcdEntry
 
-// Differs describes how the found list differs from the planned one, or returns "" if they match.
-// It ignores names, because a member has no name until it starts.
+// Differs describes how the observed member list differs from the planned list, or returns "" if
+// they match. It ignores names, because a member has no name until it starts.
 func (l EtcdList) Differs(found []fact.EtcdMember) string {
 	var extra, missing []string
 	left := slices.Clone(found)
@@ -136,8 +136,8 @@ func (r EtcdRemoval) Diff(facts fact.Set) (Change, error) {
 	return judgeMember(facts, Change{Action: Delete, Reasons: []Reason{r.Reason}}, r.Done)
 }
 
-// judgeMember returns change, or a no-op if the member list already reflects it. If etcd is
-// unreachable, the change is deferred.
+// judgeMember returns the given Change, or a no-op if etcd's member list shows that the change is
+// already made. If etcd is unreachable, the change is deferred.
 func judgeMember(facts fact.Set, change Change, done func([]fact.EtcdMember) bool) (Change, error) {
 	found, err := facts.EtcdMembers()
 	switch {

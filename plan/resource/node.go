@@ -45,10 +45,9 @@ func pair(key, value string) string {
 	return key + "=" + value
 }
 
-// SetsPodCIDRs reports whether the node's pod CIDRs need to be set, given the ones it has. Pod
-// CIDRs are immutable
-// (https://kubernetes.io/docs/reference/kubernetes-api/cluster-resources/node-v1/), so different
-// ones are an error.
+// SetsPodCIDRs reports whether the node's pod CIDRs need to be set. It returns an error if the node
+// already has different pod CIDRs, because they are immutable
+// (https://kubernetes.io/docs/reference/kubernetes-api/cluster-resources/node-v1/).
 func (n Node) SetsPodCIDRs(found []string) (bool, error) {
 	switch {
 	case len(n.PodCIDRs) == 0 || slices.Equal(found, n.PodCIDRs):
@@ -108,7 +107,8 @@ func (n Node) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// describe adds all desired settings to the change of a deferred node.
+// describe lists all desired settings in the Change. It is used when the comparison with the node
+// is deferred.
 func (n Node) describe(change *Change) {
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 		change.Fields = append(change.Fields, Field{Name: "label", After: key + "=" + n.Labels[key]})

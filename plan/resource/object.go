@@ -29,7 +29,8 @@ type Object struct {
 	// the release's step applies the object, and the object's step only shows the change.
 	Release string
 	ByHelm  bool
-	// IfOwned objects are created if they are missing, and updated only if kinstall applied them.
+	// IfOwned is true if an existing object is updated only if kinstall applied it before. A
+	// missing object is still created.
 	IfOwned bool
 	// SelfDeleting is true for a Job with ttlSecondsAfterFinished.
 	SelfDeleting bool
@@ -82,7 +83,7 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 	case found.Failed != "":
 		change.Text.Before = found.Live
 		change.because(Unknown, "could not be checked: "+found.Failed)
-	case found.Refused != "" && (found.Exists || o.Addon): // kinstall's own new objects are valid for the API servers that earlier steps install
+	case found.Refused != "" && (found.Exists || o.Addon): // a rejection of kinstall's own new objects is ignored: earlier steps install API servers that accept them
 		refusal := found.Refused
 		if o.Place != "" {
 			refusal += " (" + o.Place + ")"
@@ -160,7 +161,7 @@ func (o Object) Title() string { return o.Kind + " " + strings.TrimPrefix(o.Name
 // OfAddon reports whether the orphan was an object or the release of an add-on.
 func (o Orphan) OfAddon() bool { return o.Record.Digest == addonRecord }
 
-// holding lists the kinds whose deletion also deletes other objects or data.
+// holding lists the Kubernetes kinds whose deletion also deletes other objects or data.
 var holding = []string{"Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"}
 
 // Stays reports whether an object is kept in the cluster after it is removed from its add-on. Such

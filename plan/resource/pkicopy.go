@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// The paths of a control-plane node's copy of the pki directory and of the key that decrypts it.
-// They are in different trees, so that an archive of one tree discloses no additional secrets.
+// The paths of a control-plane node's copy of the pki directory and of the key that decrypts the
+// copy. They are in different directory trees, so that an archive of one tree never contains both.
 const (
 	PKICopyPath    = "/var/lib/kinstall/pki-copy"
 	PKICopyKeyPath = "/etc/kubernetes/pki/recovery.key"
@@ -25,14 +25,14 @@ type PKICopy struct {
 	// rotates a key. The copy's content is then known only during the apply.
 	Keys    keyset.Set
 	Pending bool
-	// Forgets reports that the apply is the last stage of a rotation.
+	// Forgets is true if the apply is the last stage of a rotation.
 	Forgets bool
-	// Secrets names the step secrets that the inventory uses. Others are not copied.
+	// Secrets names the step secrets that the inventory uses. Other step secrets are not copied.
 	Secrets []string
 	// EncryptionKey is the name of the key that the inventory selects, or "".
 	EncryptionKey string
 	Lock          []byte
-	// Latest is the current record among all control-plane nodes.
+	// Latest is the newest key record that any control-plane node has.
 	Latest keyset.Record
 }
 
@@ -62,8 +62,8 @@ func (c PKICopy) ChangesKeys() bool {
 	return c.Pending || !maps.EqualFunc(c.Next(c.Keys).Keys, c.Latest.Keys, func(a, b keyset.Key) bool { return a.Digest == b.Digest })
 }
 
-// FoundPKICopy returns the header of a host's copy. decryptable reports whether the
-// host also has the key that the header names.
+// FoundPKICopy returns the header of a host's copy. The result decryptable is true if the host also
+// has the key that the header names.
 func FoundPKICopy(facts fact.Set) (header keyset.Header, decryptable bool, err error) {
 	line, err := facts.Keyring(PKICopyPath)
 	if err != nil {

@@ -27,8 +27,9 @@ func (r Release) Remembered(fingerprint string) fact.Record {
 	return fact.Record{Digest: addonRecord, Content: fingerprint, Addon: r.Name}
 }
 
-// Prefers reports whether the dependency on before only affects order: the release runs even if
-// that step fails. This applies to another add-on's CRD, which the chart may not use.
+// Prefers reports whether the release's dependency on the given resource only affects the order of
+// steps. The release then runs even if that resource's step fails. This applies to another add-on's
+// CRD, which the chart might not use.
 func (r Release) Prefers(before Resource) bool {
 	o, ok := before.(Object)
 	return ok && o.Kind == "CustomResourceDefinition" && o.Owner != r.Name

@@ -44,8 +44,8 @@ func (r Reset) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// undone describes what the reset does with an original. It returns "" if there is nothing to show,
-// because another step removes the original or it is inside a removed directory.
+// undone describes how the reset restores the item o. It returns "" if there is nothing to show,
+// because another step removes the item or the item is inside a removed directory.
 func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) {
 	switch {
 	case o.Kind == fact.OriginalDirectory && (o.Absent() || o.WasEmpty()):
@@ -69,8 +69,9 @@ func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) 
 	return "", ""
 }
 
-// Originals returns the originals that the host saved. Older versions of kinstall saved none. On
-// such hosts, a recorded directory counts as created by kinstall if only the cluster uses it.
+// Originals returns the host's record of its state before installation. Older versions of kinstall
+// kept no such record. On those hosts, a directory in the state file counts as created by kinstall
+// if only the cluster uses it.
 func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	list, err := facts.File(fact.OriginalsPath)
 	if err != nil {

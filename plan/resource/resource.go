@@ -113,7 +113,7 @@ type Change struct {
 	// detect a file that changed after the plan was made.
 	Evidence string `json:"-"`
 	// Removes lists every element to delete from a composite resource, such as route destinations.
-	// Fields may show only some of them.
+	// The list in c.Fields may show only some of them.
 	Removes []string `json:"-"`
 	// Record is the entry to store in the host's state after the change, as far as it is known at
 	// plan time.
@@ -157,8 +157,8 @@ func InputsOf(r Resource) []Input {
 	return nil
 }
 
-// inputDigests returns the digest of each input by ID and the IDs whose digest
-// can't be known yet, sorted.
+// inputDigests returns the digest of each input, by ID. It also returns the sorted IDs of the
+// inputs whose digest is not known yet.
 func inputDigests(inputs []Input, facts fact.Set) (digests map[string]string, unknown []string) {
 	digests = map[string]string{}
 	for _, input := range inputs {
@@ -192,8 +192,8 @@ func recorded(facts fact.Set, id ID) (fact.Record, bool) {
 	return facts.Host.State.Record(string(id))
 }
 
-// cause distinguishes drift from an inventory change. It compares the wanted and found digests of
-// path with the digest that kinstall recorded at its last write.
+// cause distinguishes drift from an inventory change. It compares the file's desired digest and its
+// observed digest with the digest that kinstall recorded when it last wrote the file.
 func cause(facts fact.Set, id ID, path, wanted, found string) Reason {
 	record, ok := recorded(facts, id)
 	written := record.Files[path]

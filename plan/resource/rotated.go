@@ -18,24 +18,24 @@ type RotatedCertificate struct {
 	// ignored.
 	Wanted Certificate
 	// Takes is the location of the certificate that kinstall managed before rotation was enabled.
-	// If that certificate is still valid, it becomes the first one, so that a running node keeps
+	// If that certificate is still valid, the kubelet starts with it, so that a running node keeps
 	// its credentials.
 	Takes Pair
 	// Unit is the service that reads the certificate at startup.
 	Unit string
-	// Join, if not nil, makes the kubelet request its first certificate with a bootstrap token when
-	// Takes has no valid one. Otherwise kinstall issues the certificate.
+	// Join applies if there is no valid certificate at c.Takes. The kubelet then requests its first
+	// certificate with a bootstrap token. If Join is nil, kinstall issues the certificate.
 	Join *Join
-	// Requested is true if the kubelet requests its first certificate with its node credentials
-	// when Takes has no valid one.
+	// Requested also applies if there is no valid certificate at c.Takes. If it is true, the
+	// kubelet requests its first certificate with its node credentials.
 	Requested bool
 }
 
 // Pair holds the paths of a PEM certificate and its private key.
 type Pair struct{ Path, KeyPath string }
 
-// taken returns the specification of the certificate at Takes. Its renewal margin is short, because
-// the kubelet will renew it before it expires.
+// taken returns the specification of the certificate at c.Takes. RenewBefore is only an hour,
+// because the kubelet will renew the certificate before it expires.
 func (c RotatedCertificate) taken() Certificate {
 	taken := c.Wanted
 	taken.Path, taken.KeyPath, taken.RenewBefore = c.Takes.Path, c.Takes.KeyPath, time.Hour
@@ -62,8 +62,8 @@ func (c RotatedCertificate) Queries() []fact.Query {
 	return append(c.taken().Queries(), fact.Query{Kind: fact.KindCertificates, Name: c.Wanted.Path})
 }
 
-// late is the divisor of a certificate's lifetime: a renewal is overdue in the last 5%. Kubelets
-// renew after 70 to 90% of the lifetime (client-go's certificate manager).
+// A renewal is overdue when less than 1/late (5%) of the certificate's lifetime remains. Kubelets
+// normally renew after 70 to 90% of the lifetime (client-go's certificate manager).
 const late = 20
 
 // rotatedRecord returns the state record of a rotated certificate. It is constant, so it stays
@@ -89,8 +89,8 @@ func (c RotatedCertificate) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// judge parses the found certificate and returns the reasons to replace it. cert is nil if parsing
-// fails.
+// judge parses the certificate on the host and returns the reasons to replace it. cert is nil if
+// parsing fails.
 func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert *x509.Certificate, reasons []Reason) {
 	cert, err := ParseCertificate(found.PEM)
 	if err != nil {

@@ -104,8 +104,9 @@ func (r StaticRoutes) Routes() []Route {
 	return routes
 }
 
-// Queries passes the routes to the host itself as arguments. The host adds them to its installed
-// routes, so that the digest is comparable with the table's.
+// Queries asks for the digest of the host's routes. The shared table also has routes to the host's
+// own subnets, which the host does not install. The query passes those routes as arguments, and the
+// host includes them in the digest, so that the digest can match the table's.
 func (r StaticRoutes) Queries() []fact.Query {
 	q := fact.Query{Kind: fact.KindRoutes, Name: fact.RoutesOfMetric(RouteMetric)}
 	if r.Table == nil {
@@ -120,8 +121,8 @@ func (r StaticRoutes) Queries() []fact.Query {
 	return []fact.Query{q}
 }
 
-// namedRoutes is the maximum number of routes that a change lists. Removed routes are counted
-// separately.
+// namedRoutes is the maximum number of added or changed routes that a Change lists. The same limit
+// applies separately to removed routes.
 const namedRoutes = 12
 
 // Diff removes an extra route only if its destination is within the ranges that the host's state
@@ -225,8 +226,9 @@ func (r InterimRoutes) Diff(fact.Set) (Change, error) { return Change{Action: No
 // other's routes during a migration.
 const RouteMetric = 64
 
-// Route is a single static route with metric RouteMetric. Its network's unit restores it at boot.
-// Other versions of kinstall recorded one Route per peer instead of StaticRoutes.
+// Route is a single static route with metric RouteMetric. The pod network's systemd unit restores
+// the route at boot. Other versions of kinstall recorded one Route per peer instead of
+// StaticRoutes.
 type Route struct {
 	Destination string // prefix: "10.244.1.0/24"
 	Via         string // next hop; "" for a network directly attached to Device

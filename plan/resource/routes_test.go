@@ -131,7 +131,7 @@ func TestManyStaticRoutes(t *testing.T) {
 	}
 }
 
-// A host gets no route to itself, and its query names that route.
+// A host gets no route to its own subnet. The query passes that route as an argument instead.
 func TestHostGetsNoRouteToItself(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(3), Own: []string{"10.0.0.1"}}
 	var got []string

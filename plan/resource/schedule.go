@@ -16,9 +16,9 @@ const (
 	Drained  Schedule = "drained"  // cordoned, and existing pods are evicted
 )
 
-// CordonAnnotation marks a node that kinstall cordoned. Its value is the reason. It is set in the
-// same patch as the cordon, so that after an interrupted run the next one knows which nodes it may
-// uncordon.
+// CordonAnnotation marks a node that kinstall cordoned. Its value is the reason. The annotation is
+// set in the same patch as the cordon, so that an apply knows which nodes it may uncordon, even if
+// the previous apply was interrupted.
 const CordonAnnotation = "kinstall.io/cordoned"
 
 // The values of CordonAnnotation.

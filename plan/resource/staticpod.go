@@ -19,8 +19,9 @@ type StaticPod struct {
 	// Manifest is the pod as YAML, with Placeholder as the annotation's value.
 	Manifest string
 	Inputs   []Input
-	// WithKubelet replaces the pod by restarting the kubelet. A kubelet that has not reached
-	// an API server since it started never removes a static pod, and so can't replace it.
+	// WithKubelet is true if the kubelet must be restarted to replace the pod. A kubelet that has
+	// not reached an API server since it started never removes a static pod, and so can't replace
+	// the pod.
 	WithKubelet bool
 }
 
@@ -46,8 +47,8 @@ func (p StaticPod) Queries() []fact.Query {
 	return queries
 }
 
-// Render returns the manifest with the digest of its inputs. known is false if an input's digest is
-// not known yet.
+// Render returns the manifest with the digest of its inputs. The second result is false if an
+// input's digest is not known yet.
 func (p StaticPod) Render(facts fact.Set) (manifest string, known bool) {
 	digests, unknown := inputDigests(p.Inputs, facts)
 	if len(unknown) > 0 {

@@ -54,8 +54,8 @@ func (s SwapOff) Diff(facts fact.Set) (Change, error) {
 	return change, s.compareUnits(&change, facts)
 }
 
-// compareUnits adds the units that turn swap on to change. Services are disabled. Other units are
-// blocked by SwapDropIn.
+// compareUnits lists the units that enable swap in the given Change. Services among them are
+// disabled. SwapDropIn blocks the other units.
 func (s SwapOff) compareUnits(change *Change, facts fact.Set) error {
 	var units []string
 	for _, unit := range facts.Host.SwapUnits {

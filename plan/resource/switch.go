@@ -28,7 +28,7 @@ type Switch struct {
 	Address string
 	Cable   *Cable
 	Script  string // path of the script
-	// Device is a file that preflight checks require to exist.
+	// Device is the path of a file that must exist. A preflight check verifies that.
 	Device string `json:"-"`
 }
 

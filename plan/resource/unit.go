@@ -11,9 +11,9 @@ import (
 )
 
 // Unit is the state of a systemd unit. The unit file is a separate File and one of the inputs. The
-// unit is restarted when an input's digest differs from the one recorded at its last successful
-// start. A crash between writing a file and restarting the unit therefore does not lose the
-// restart.
+// unit is restarted when an input's digest differs from the digest recorded at the unit's last
+// successful start. So if kinstall crashes after it writes a file, the next apply still restarts
+// the unit.
 type Unit struct {
 	Name   string
 	Inputs []Input
@@ -192,9 +192,10 @@ func (u Unit) Diff(facts fact.Set) (Change, error) {
 const startMargin = 100 * time.Millisecond
 
 // compareProcess checks that a running unit still uses the inputs that kinstall started it with.
-// That is true if its process is the recorded one. A different process (after a crash, a reboot or
-// a manual restart) read the files when it started. It is restarted or reloaded if a file was
-// written after that, or differs from the recorded content.
+// That is true if the state records the unit's current process. After a crash, a reboot or a manual
+// restart, the unit has a different process, which read the files when it started. The unit is then
+// restarted or reloaded if a file was written after that start, or differs from the recorded
+// content.
 func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, record fact.Record) error {
 	if record.Started != "" && found.Started != "" && record.Started != found.Started {
 		var stale []string
@@ -225,8 +226,8 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 	return nil
 }
 
-// notAsStarted returns the reason why a process that started at began may have read a wrong version
-// of input, or "" if it read the right one.
+// notAsStarted checks an input's files against a process that started at the given time. It returns
+// the reason why the process may have read a wrong version of a file, or "" if there is none.
 func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) {
 	record, _ := recorded(facts, input.ID())
 	for _, q := range input.Queries() {
@@ -249,7 +250,8 @@ func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) 
 	return "", nil
 }
 
-// diff adds a restart of all containers to change if docker0 must be reconfigured.
+// diff sets change.Action to Restart if docker0 must be reconfigured. It also records that all
+// containers on the host will restart.
 func (d Docker) diff(change *Change, facts fact.Set, changed []string) {
 	found := facts.Host.Interfaces[DockerBridge]
 	wrong := d.Bridge != "" && !slices.Contains(found, d.Bridge)
