@@ -18,7 +18,7 @@ const (
 // every member refused the connection, because that shows that etcd is down.
 var EtcdErrorKey = Key{Kind: "etcderror"}
 
-// Health is the evidence for whether a new pod would start. It is empty for a
+// Health lists the observed problems that could keep a new pod from starting. It is empty for a
 // healthy cluster. All ages are measured with the API server's clock.
 type Health struct {
 	Webhooks    []BrokenWebhook
@@ -30,7 +30,7 @@ type Health struct {
 	DNSDenied string
 	// DNSRejected lists the CoreDNS pods whose credentials don't work.
 	DNSRejected []RejectedPod
-	// Denials are the messages with which admission denied a test pod on purpose.
+	// Denials holds the messages of admission controllers that deliberately rejected a test pod.
 	Denials []string
 	// Unchecked lists the checks that could not run.
 	Unchecked []Unchecked
@@ -95,7 +95,7 @@ type RejectedPod struct {
 // Unchecked is a check that could not run.
 type Unchecked struct {
 	What, Why string
-	// Nodes are set if the check depends on the kubelets of these nodes.
+	// Nodes lists the nodes whose kubelets the check depends on, if any.
 	Nodes []string
 }
 
@@ -104,8 +104,8 @@ type DNSService struct {
 	Exists    bool
 	Addresses []string
 	Wanted    []string // the Args of the query
-	// Wrong is true if the Service is missing or has another address than the wanted one.
-	// The remaining fields are only set in that case.
+	// Wrong is true if the Service is missing or does not have the desired address. The remaining
+	// fields are set only in that case.
 	Wrong bool
 	// APIAddress is the address of the Service "kubernetes". It is the first address of the service
 	// range that the cluster uses.
@@ -123,7 +123,7 @@ type UnknownError struct{ Err error }
 func (e *UnknownError) Error() string { return e.Err.Error() }
 func (e *UnknownError) Unwrap() error { return e.Err }
 
-// Health returns the evidence for whether a new pod would start.
+// Health returns the observed problems that could keep a new pod from starting.
 func (s Set) Health() (Health, error) { return get[Health](s.answers, KindHealth, "") }
 
 // DNSService returns the state of Service kube-dns.

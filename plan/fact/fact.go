@@ -41,7 +41,7 @@ const (
 	// KindKeyring's Name is the path of a file with encryption keys. The answer describes the keys,
 	// and never contains them.
 	KindKeyring Kind = "keyring"
-	// KindCondition's Name is the name of a preflight check's host condition.
+	// KindCondition's Name identifies a script that tests a condition on the host.
 	KindCondition Kind = "condition"
 	// KindStaticPod's Name is the pod's name in its manifest: "kube-apiserver".
 	KindStaticPod Kind = "staticpod"
@@ -71,10 +71,10 @@ type Query struct {
 	Kind Kind
 	Name string
 	// WantSHA256 is the lower-case hex digest of the desired content. The content is returned only
-	// if its digest differs. For routes, it covers the sorted lines "DESTINATION via GATEWAY", each
-	// with a newline, including those in Args.
+	// if its digest differs. For routes, the digest covers the sorted lines "DESTINATION via
+	// GATEWAY", each with a newline. The lines in Args are included.
 	WantSHA256 string
-	// Content (file) asks for the content. Never set for a secret.
+	// Content (file) requests the file's content. It must never be set for a secret.
 	Content bool
 	// Block (file) makes WantSHA256 apply to kinstall's block in the file, including its marker
 	// lines, instead of the whole file.
@@ -97,7 +97,7 @@ type Query struct {
 	Script string
 	// Size (path) is the packet size in bytes, including the IP header.
 	Size int
-	// Pods (node) asks for the pods on it that a drain would evict.
+	// Pods (node) requests the list of pods that a drain would evict from the node.
 	Pods bool
 	// Manifest (object) is the wanted object as JSON, for the server-side dry run.
 	Manifest []byte
@@ -141,8 +141,8 @@ type Package struct {
 	Version   string
 }
 
-// Path is the answer to a path query, which sends pings that must not be fragmented. Answers is
-// false if the other host answers none of them, or if they can't be sent.
+// Path is the answer to a path query, which pings another host with packets that must not be
+// fragmented. All fields are zero if no ping gets a reply, or if the pings can't be sent.
 type Path struct {
 	Answers bool // small packets come back
 	Fits    bool // packets of the requested size come back
@@ -165,8 +165,8 @@ type Value struct {
 // Loadable is the value of a module that is available but not loaded.
 const Loadable = "loadable"
 
-// Unlisted is the value of a module that was not found, on a host without a list of its kernel's
-// built-in modules.
+// Unlisted is the value of a module that was not found but may be built into the kernel. The host
+// has no list of built-in modules to check.
 const Unlisted = "unlisted"
 
 // Route is the answer to a route query, from `ip route show exact PREFIX`.
@@ -216,7 +216,7 @@ type Image struct {
 	// Observable is false when containerd or Docker does not answer yet.
 	Observable bool
 	Exists     bool
-	Digest     string // target digest or, of Docker, the image's ID: "sha256:…"
+	Digest     string // "sha256:…": the target digest in containerd, or the image ID in Docker
 }
 
 // Taint of a node.
@@ -331,14 +331,17 @@ type Etcd struct {
 // EncryptedPrefix begins all values in etcd that an API server encrypted.
 const EncryptedPrefix = "k8s:enc:"
 
-// Stored describes how the objects of an API resource are stored in etcd: their number, and the
-// prefixes of the smallest and the largest value. A prefix ends with the name of the encryption
-// key. For an unencrypted value it is "", or "{" for JSON. If the two prefixes are equal, all
-// values have that prefix.
+// Stored describes how the objects of an API resource are stored in etcd. It holds the number of
+// objects, and the prefixes of the first and the last entry when the entries are sorted by value.
+// If the two prefixes are equal, all values have that prefix.
+//
+// The prefix of an encrypted value ends with the name of the encryption key. The prefix of an
+// unencrypted value is "", or "{" for JSON.
 type Stored struct {
 	Count       int64
 	First, Last string
-	// WrongKey is the prefix of a value that the key of that name in pki.dir can't decrypt.
+	// WrongKey is the prefix of a value that can't be decrypted, although pki.dir has a key with
+	// the name in that prefix.
 	WrongKey string
 }
 
@@ -364,8 +367,8 @@ type EtcdGrant struct {
 // SameKeys reports whether both grants cover the same keys.
 func (g EtcdGrant) SameKeys(other EtcdGrant) bool { return g.Key == other.Key && g.End == other.End }
 
-// String is "readwrite /coreos.com/network/*" for all keys with a prefix, "read
-// health" for a single one.
+// String formats the grant: "readwrite /coreos.com/network/*" for all keys with a prefix, or "read
+// health" for a single key.
 func (g EtcdGrant) String() string {
 	switch {
 	case g.End == "":
@@ -455,8 +458,8 @@ type Certificates struct {
 	PEM    []byte
 }
 
-// EtcdData identifies the owner of a data directory by the first records of its write-ahead log.
-// Both IDs are 0 if there is no log.
+// EtcdData identifies the member and the cluster that a data directory belongs to. The IDs come
+// from the first records of the write-ahead log. Both are 0 if there is no log.
 type EtcdData struct {
 	MemberID, ClusterID uint64
 	// Damaged reports a log whose first records can't be parsed. Both IDs are 0 then.
@@ -598,7 +601,8 @@ func (s Set) Route(destination string) (Route, error) {
 // Pod returns the answer about a static pod.
 func (s Set) Pod(name string) (Pod, error) { return get[Pod](s.answers, KindStaticPod, name) }
 
-// Routes returns the answer about all routes of a metric.
+// Routes returns all routes that have a given metric. Call RoutesOfMetric to build the name
+// argument from the metric.
 func (s Set) Routes(name string) (Routes, error) { return get[Routes](s.answers, KindRoutes, name) }
 
 // Switch returns the answer about a bridge of Open vSwitch.
@@ -634,7 +638,7 @@ func (s Set) Deprecated(host string) (Deprecated, error) {
 	return get[Deprecated](s.answers, KindDeprecated, host)
 }
 
-// EtcdData returns the owner of a directory of write-ahead logs.
+// EtcdData returns the member and the cluster that a directory of write-ahead logs belongs to.
 func (s Set) EtcdData(directory string) (EtcdData, error) {
 	return get[EtcdData](s.answers, KindEtcdData, directory)
 }

@@ -146,8 +146,9 @@ type Pod struct {
 	// Before is how long the previous container ran, according to its log. It is set only if the
 	// current container started less than Settling ago, and is 0 if unknown.
 	Before time.Duration
-	// Log holds the last log lines of the container if it is not running, of the previous container
-	// after a recent restart, or of the kubelet if there is no container.
+	// Log holds the last lines of the container's log if the container is not running. After a
+	// recent restart, the lines are from the previous container. If there is no container, they are
+	// from the kubelet.
 	Log string
 }
 

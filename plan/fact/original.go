@@ -12,7 +12,8 @@ const OriginalsPath = "/var/lib/kinstall/originals/list"
 // OriginalKind is the type of an Original. Its values are stored on hosts.
 type OriginalKind string
 
-// The kinds. Each comment gives the Value of an Original that existed.
+// The kinds. Each trailing comment shows Original.Value for an item that existed before
+// installation.
 const (
 	OriginalFile      OriginalKind = "file"      // "kept": a copy is in the subdirectory "files"
 	OriginalDirectory OriginalKind = "directory" // "0755 0:0", followed by " empty" if it was empty

@@ -48,13 +48,14 @@ type Release struct {
 	Chart  string   // the chart in the inventory, as NAME-VERSION
 	Groups []string // API groups whose CRDs the chart may need
 	// Invalid describes an error in the chart or its values. Failed is why the chart could not be
-	// rendered for the cluster in its current state. Objects then holds a preview, if one exists.
+	// rendered for the cluster in its current state. If Failed is set, the field Objects holds a
+	// preview, if one exists.
 	Invalid, Failed string
 
 	CRDs    []ReleaseObject // of the chart's crds folders
 	Objects []ReleaseObject
-	// HookObjects names the objects of all hooks. Removed names the objects that the action removes
-	// from the release. Each removed object also has a LiveObject answer.
+	// HookObjects lists the objects of all hooks. Removed lists the objects that the Helm action
+	// removes from the release. The Set also has a LiveObject answer for each removed object.
 	HookObjects, Removed []string
 	Moved                bool // another release has taken over some of its objects
 }
@@ -62,7 +63,7 @@ type Release struct {
 // ReleaseObject is an object of a chart.
 type ReleaseObject struct {
 	APIVersion, Kind, Namespace, Name string
-	// Manifest and YAML, which has no secrets, are empty if the object is up to date.
+	// Manifest and YAML are empty if the object is up to date. YAML contains no secrets.
 	Manifest []byte
 	YAML     string
 	Found    *Object // nil in a preview

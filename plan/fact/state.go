@@ -52,8 +52,8 @@ type Record struct {
 	// Inputs (units, static pods) maps each input's resource ID to its digest at the last
 	// successful start.
 	Inputs map[string]string `json:"inputs,omitempty"`
-	// Started (units) is Unit.Started of the last successful start. It identifies the process that
-	// is known to run with Inputs.
+	// Started (units) is the value of Unit.Started at the last successful start. It identifies the
+	// process that read the inputs recorded in the field Inputs.
 	Started string `json:"started,omitempty"`
 	// Unproven is true from the start of a service until it passes its health check. If an apply is
 	// interrupted in between, the next apply runs the check.
