@@ -98,8 +98,8 @@ func (r *rules) addons() {
 	}
 }
 
-// taggedImage requires a tag. An imported archive does not keep the image's registry digest, so
-// pods could not find it by digest.
+// taggedImage accepts only image references with a tag. An imported archive does not keep the
+// image's registry digest, so pods could not find the image by digest.
 func taggedImage(s string) *problem {
 	if problem := imageReference(s); problem != nil {
 		return problem

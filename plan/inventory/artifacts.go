@@ -14,7 +14,8 @@ type Artifacts struct {
 	// Source is a directory (absolute path or file:// URL), the https:// URL of a mirror, or "" for
 	// the official locations. A mirror has the layout HOST/PATH, as `wget -x` creates it.
 	Source string
-	// CAFile verifies an https mirror; "" means the system's roots.
+	// CAFile holds the CA certificates that verify an https mirror. If it is "", the system's CAs
+	// are used.
 	CAFile string
 	// HostsDownload makes each host download binaries itself, if it can.
 	HostsDownload bool

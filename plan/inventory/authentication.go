@@ -229,7 +229,8 @@ func namePrefix(s string) *problem {
 	return anyText(s)
 }
 
-// optionalText stores a pointer, to distinguish "" from an unset attribute.
+// optionalText is the kind of a string that is stored as a pointer, to distinguish "" from an unset
+// attribute.
 func optionalText(g grammar) kind {
 	return written("text", func(_ env, s string) (*string, *problem) { return &s, g(s) })
 }

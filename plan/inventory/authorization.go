@@ -141,7 +141,8 @@ func (r *rules) authorization() {
 	}
 }
 
-// maxConditions is the API server's limit minus the conditions that kinstall adds.
+// maxConditions is the API server's limit on match conditions, minus the conditions that kinstall
+// adds.
 const maxConditions = 60
 
 // matchConditions compiles expressions as an API server of the cluster's version
@@ -181,8 +182,8 @@ func ExpressionEnvironment(kubernetes string) *environment.EnvSet {
 	return environment.MustBaseEnvSet(version.MajorMinor(v.Major(), v.Minor()-1))
 }
 
-// maxWebhookName keeps the volume name, which contains the webhook's file name, within its length
-// limit.
+// maxWebhookName limits the length of a webhook's name. The name becomes part of a volume name,
+// whose length Kubernetes limits.
 const maxWebhookName = 32
 
 // webhookName accepts an authorizer name other than the built-in ones.

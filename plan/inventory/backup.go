@@ -58,7 +58,8 @@ func (r *rules) backup() {
 	}
 }
 
-// backupDirectory accepts a dedicated directory, because kinstall restricts it to root.
+// backupDirectory accepts only a dedicated directory, because kinstall makes the directory
+// accessible only to root.
 func backupDirectory(s string) *problem {
 	if f := hostPath(s); f != nil {
 		return f

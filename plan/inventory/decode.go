@@ -24,9 +24,9 @@ type decoder struct {
 	// givenUnknown is true if a variables file could not be read.
 	givenUnknown bool
 
-	// src and bad are keyed by a pointer to a field. src holds the field's source position. bad
-	// marks a value whose error was already reported. Cross-field rules skip bad fields, so that
-	// each problem is reported once.
+	// Both maps are keyed by a pointer to a field. The map src holds the field's source position.
+	// The map bad marks the fields whose error was already reported. Cross-field rules skip those
+	// fields, so that each problem is reported once.
 	src map[any]origin
 	bad map[any]bool
 	// headers holds the source range of each block's header, by the block's target struct.
@@ -34,7 +34,8 @@ type decoder struct {
 	// functionNames are the functions that expressions may call, in the order of the reference. A
 	// lock file has none.
 	functionNames []string
-	// forKubernetes are missing attributes that are reported only if the inventory has Kubernetes.
+	// forKubernetes holds errors about missing attributes. They are reported only if the inventory
+	// has Kubernetes.
 	forKubernetes []*problem
 	// hostsUnknown is true if a host block could not be expanded. Rules that count or look up hosts
 	// are then skipped, because they would mislead.
@@ -197,7 +198,8 @@ func unknownBlockIn(b *block, blk *hclsyntax.Block) *problem {
 	return p
 }
 
-// instead returns a hint for a name that the block does not have, or "".
+// instead returns a hint for an attribute or block name that is not valid in b, or "" if there is
+// no hint.
 func (b *block) instead(name string) string {
 	if say := otherName(name, b); say != "" {
 		return say
@@ -316,7 +318,7 @@ func (d *decoder) attribute(b *block, a attr, at *hclsyntax.Attribute, target an
 	}
 	d.src[ptr] = origin{rng: at.Expr.Range(), expr: at.Expr, ctx: sc.ctx}
 	if !ok || !v.IsWhollyKnown() {
-		d.bad[ptr] = true // already reported, here or where the value comes from
+		d.bad[ptr] = true // the error is already reported, for this expression or for a value that it refers to
 		return
 	}
 	d.store(a.kind, v, ptr)
@@ -410,8 +412,8 @@ func (d *decoder) defaults(b *block, target any) {
 	}
 }
 
-// fallback stores an attribute's default. A default fails to decode only if the home directory is
-// unknown, or through a bug in this package.
+// fallback stores an attribute's default. Decoding a default can fail only if the home directory is
+// unknown, or if this package has a bug.
 func (d *decoder) fallback(a attr, ptr any) {
 	expr, diags := hclsyntax.ParseExpression([]byte(a.fallback), "default", hcl.InitialPos)
 	if diags.HasErrors() {

@@ -29,8 +29,8 @@ func newClass(severity hcl.DiagnosticSeverity, summary, meaning, hint string) *p
 	return c
 }
 
-// problem is a diagnostic of this package. A problem from a grammar has no subject yet. Its path
-// holds the keys and indices that lead to the invalid element of the value.
+// problem is a diagnostic of this package. A problem that a grammar returns has no source range
+// yet. Its field path holds the keys and indices that lead to the invalid element of the value.
 type problem struct {
 	hcl.Diagnostic
 	path []any
@@ -59,8 +59,8 @@ func (p *problem) at(subject *hcl.Range) *problem {
 	return &located
 }
 
-// from adds the values of the expression's variables to the message. In a host group, those values
-// identify the host.
+// from adds the values of the expression's variables to the message. In a host group, these values
+// show which host has the problem.
 func (p *problem) from(o origin) *problem {
 	if o.expr != nil {
 		p.Expression, p.EvalContext = o.expr, o.ctx
@@ -74,7 +74,7 @@ func (p *problem) advise(format string, args ...any) *problem {
 	return p
 }
 
-// suggest sets a "Did you mean" hint if a known word is close to word.
+// suggest sets a "Did you mean" hint if the given word is spelled like one of the known words.
 func (p *problem) suggest(word string, known []string) *problem {
 	if near := spelling.Nearest(word, known); near != "" {
 		p.advise("Did you mean %q?", near)
@@ -128,7 +128,7 @@ func adviceOf(diag *hcl.Diagnostic) Advice {
 const maxDiagnostics = 50
 
 // finish sorts the diagnostics by source position, with the inventory file first. It merges
-// duplicates at one position, because an error in a host group is reported once for each host.
+// duplicates at the same position, because an error in a host group is reported once for each host.
 func (d *decoder) finish(path string) {
 	subject := func(diag *hcl.Diagnostic) hcl.Range {
 		switch {

@@ -32,9 +32,10 @@ func WriteDiagnostics(w io.Writer, files map[string]*hcl.File, diags hcl.Diagnos
 	return nil
 }
 
-// printer replaces hcl.NewDiagnosticTextWriter, which shows the value of every variable in an
-// expression. It prints the hint separately, hides sensitive source lines and values, escapes
-// terminal control sequences, and truncates long lines around the problem.
+// printer formats diagnostics. It replaces hcl.NewDiagnosticTextWriter, which would show the value
+// of every variable in an expression. printer hides sensitive source lines and values, and prints
+// the hint separately. It also escapes terminal control sequences, and truncates long lines around
+// the problem.
 type printer struct {
 	out   *bytes.Buffer
 	width int
@@ -150,8 +151,8 @@ func lineOf(file *hcl.File, subject hcl.Range) (line string, start, end int, ok 
 	return line, start, end, true
 }
 
-// paragraph wraps and writes text. lead is the prefix of the first line, and taken is the width of
-// lead without its indentation.
+// paragraph wraps and writes text. The argument lead is the prefix of the first line. The argument
+// taken is the width of that prefix without its indentation.
 func (p printer) paragraph(lead string, taken int, text string) {
 	if text == "" {
 		return
@@ -169,8 +170,8 @@ func (p printer) paragraph(lead string, taken int, text string) {
 	}
 }
 
-// wrap splits a line at spaces. Words longer than width are not split. taken is the number of
-// columns already used on the first line.
+// wrap splits a line at spaces. Words longer than width are not split. The argument taken is the
+// number of columns already used on the first line.
 func wrap(line string, width, taken int) []string {
 	if width <= 10 || utf8.RuneCountInString(line)+taken <= width {
 		return []string{line}

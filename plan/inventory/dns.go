@@ -15,14 +15,14 @@ type DNS struct {
 	// default is the servers in /etc/resolv.conf of the node that runs the CoreDNS pod. The single
 	// element "none" turns off forwarding.
 	Upstreams []string
-	// Nodes lets pods resolve the names that kinstall adds to /etc/hosts on the hosts.
+	// Nodes is true if pods can resolve the names that kinstall adds to /etc/hosts on the hosts.
 	Nodes bool
 	// Stubs are the stub domains, in file order.
 	Stubs []*Stub
 	// Replicas is the number of CoreDNS pods. 0 means two, or one in a single-node cluster.
 	Replicas int
-	// Spread lists node labels that serve as topology keys. The pods are spread across their
-	// values, and always across nodes.
+	// Spread lists node labels that serve as topology keys. The pods are spread across the values
+	// of these labels, and always across nodes.
 	Spread []string
 }
 

@@ -71,8 +71,8 @@ func parseEndpoint(s string) (Endpoint, *problem) {
 	return e, nil
 }
 
-// endpoint fills in the default endpoint and its address. It then checks that something listens
-// there, and that the API server certificates cover it.
+// endpoint fills in the default endpoint and its address. It then checks that the inventory has a
+// server on the endpoint's port, and that the API server certificates are valid for the endpoint.
 func (r *rules) endpoint() {
 	c := &r.inv.Cluster
 	balancers, known := r.balancers()
@@ -165,8 +165,8 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	return false
 }
 
-// endpointFree checks that the endpoint's name is not that of a registry or proxy, which the entry
-// in /etc/hosts would shadow.
+// endpointFree checks that no registry or proxy has the same name as the endpoint. The endpoint's
+// entry in /etc/hosts would redirect their traffic.
 func (r *rules) endpointFree() bool {
 	e, rt := &r.inv.Cluster.Endpoint, &r.inv.Runtime
 	taken := map[string]string{}
@@ -204,9 +204,9 @@ func (r *rules) endpointFree() bool {
 	return true
 }
 
-// endpointResolves rejects in-cluster names of the API, such as kubernetes.default.svc, if no load
-// balancer host or single control-plane node gives them an address. Other names are assumed to
-// resolve if the user lists them in cert_sans.
+// endpointResolves checks the endpoint's name if neither a load balancer host nor a single
+// control-plane node provides its address. It rejects in-cluster names of the API, such as
+// kubernetes.default.svc. Other names are assumed to resolve if the user lists them in cert_sans.
 func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	c := &r.inv.Cluster
 	if c.Endpoint.Address.IsValid() || !r.good(&c.Domain) {

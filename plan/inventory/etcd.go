@@ -110,8 +110,8 @@ func (r *rules) etcd() {
 	}
 }
 
-// etcdAccess warns if clients would have too many permissions. It also rejects members whose name
-// etcd would mistake for a user's.
+// etcdAccess warns if clients would have too many permissions. It also rejects a member that has
+// the same name as an etcd user.
 func (r *rules) etcdAccess(members []*hostDecl) {
 	n, e := &r.inv.Network, &r.inv.Etcd
 	if !r.good(&e.Access, &n.Kind, &n.Store) {

@@ -19,13 +19,13 @@ const Present = "(set)"
 // DigestPrefix begins the fingerprint of a value that is recorded only as a digest.
 const DigestPrefix = "sha256:"
 
-// Fingerprints describes the resolved inventory as a flat map, for example
-// `host "db".labels.zone` to `"north"`. Two checkouts that differ only in comments, formatting,
-// local paths or SSH access have equal fingerprints.
+// Fingerprints describes the resolved inventory as a flat map, for example `host "db".labels.zone`
+// to `"north"`. Two checkouts that differ only in comments, formatting, local paths or SSH access
+// have equal fingerprints.
 //
-// A fingerprint is the value, a digest of it, or Present. Anything that may be a secret is
-// Present, because a short secret can be guessed from its digest. Local files are Present too,
-// unless public has their content by path.
+// A fingerprint is the value itself, its digest, or the constant Present. Present is used for any
+// value that may be a secret, because a short secret can be guessed from its digest. It is also
+// used for a local file, unless the map public has the file's content under its path.
 func Fingerprints(inv *Inventory, public map[string][]byte) map[string]string {
 	f := fingerprinter{all: map[string]string{}, public: public}
 	for _, b := range schema().blocks {
@@ -127,7 +127,8 @@ func (f fingerprinter) body(path string, b *block, target any) {
 	}
 }
 
-// differences returns the fingerprints in which a host's block differs from the cluster's.
+// differences returns the fingerprints of the settings in a host's block that differ from the
+// top-level block.
 func (f fingerprinter) differences(b *block, target any) map[string]string {
 	own := fingerprinter{all: map[string]string{}, public: f.public}
 	own.body(b.name, b, target)
@@ -139,7 +140,8 @@ func (f fingerprinter) differences(b *block, target any) map[string]string {
 	return own.all
 }
 
-// flatten calls leaf for each value below nested maps. A list is one value.
+// flatten walks nested maps and calls the function leaf for each value in them. A list counts as
+// one value.
 func flatten(path string, v cty.Value, leaf func(string, cty.Value)) {
 	if v.IsNull() {
 		return

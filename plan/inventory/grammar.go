@@ -12,8 +12,8 @@ import (
 // grammar validates one string. It returns nil if the string is valid.
 type grammar func(s string) *problem
 
-// matching returns a grammar that accepts strings that match pattern. For other strings, the
-// message is the quoted string followed by the argument what. hint may be empty.
+// matching returns a grammar that accepts strings that match pattern. The error message for another
+// string is that string in quotes, followed by the third argument. The hint may be empty.
 func matching(pattern string, class *problemClass, what, hint string) grammar {
 	form := regexp.MustCompile(pattern)
 	return func(s string) *problem {

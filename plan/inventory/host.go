@@ -90,7 +90,8 @@ func (h Host) IsNode() bool { return h.Has(RoleMaster) || h.Has(RoleWorker) }
 // for nodes and for hosts with the role "container".
 func (h Host) RunsContainers() bool { return h.IsNode() || h.Has(RoleContainer) }
 
-// matches reports whether a host has one of the roles, if there are any, and all labels.
+// matches reports whether the host has all of the labels and at least one of the roles. An empty
+// list of roles matches any host.
 func (h Host) matches(roles []string, labels map[string]string) bool {
 	if len(roles) > 0 && !slices.ContainsFunc(roles, h.Has) {
 		return false
@@ -103,8 +104,8 @@ func (h Host) matches(roles []string, labels map[string]string) bool {
 	return true
 }
 
-// hostDecl is a host block during decoding. Until defaults are filled in, SSH holds only the host's
-// overrides. A label in Own may be null.
+// hostDecl is a host block during decoding. Until defaults are filled in, the field SSH holds only
+// the host's overrides. A label in the field Own may be null.
 type hostDecl struct {
 	Host   // labels, taints, kubelet and runtime are filled in last
 	Own    nodeSettings
@@ -216,7 +217,7 @@ func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 			continue
 		}
 		if len(blk.Labels) != 1 {
-			d.hostsUnknown = true // reported with the labels
+			d.hostsUnknown = true // the check of the block's labels has reported the error
 			continue
 		}
 		members, ok := d.members(blk, sc)
@@ -265,8 +266,8 @@ func (h *hostDecl) resolve(d *decoder) Host {
 	return h.Host
 }
 
-// declare is the inverse of resolve. It returns the declaration that yields host without a pool,
-// except for kubelet and runtime overrides.
+// declare is the inverse of resolve. It returns a declaration without a pool that resolves to the
+// given host. The declaration omits kubelet and runtime overrides.
 func declare(host Host) *hostDecl {
 	h := &hostDecl{Host: host, Own: nodeSettings{Labels: make(map[string]*string), Taints: host.Taints}}
 	for key, value := range host.Labels {

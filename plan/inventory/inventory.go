@@ -111,9 +111,9 @@ func (inv *Inventory) Kubernetes() bool {
 	return false
 }
 
-// Without returns a copy of the inventory without the named hosts, which it also removes from the
-// load balancer. It fails if that would remove the last host, control-plane node, etcd member or
-// load balancer, or leave a VIP with one host.
+// Without returns a copy of the inventory that omits the named hosts, also from the load balancer's
+// host list. It fails if that would remove the last host, control-plane node, etcd member or load
+// balancer. It also fails if only one host would remain for a VIP.
 func (inv *Inventory) Without(names []string) (*Inventory, error) {
 	gone := func(h Host) bool { return slices.Contains(names, h.Name) }
 	rest := *inv

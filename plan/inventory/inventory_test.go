@@ -326,7 +326,7 @@ func TestSchemaExamples(t *testing.T) {
 			mustLoad(t, base(b.example))
 			for _, a := range b.attrs {
 				if a.refusal != nil || a.name == "token_file" || a.name == "abac_policy_file" {
-					continue // these need their allow_ attribute
+					continue // these blocks are valid only together with an allow_ attribute
 				}
 				label := ""
 				if b.label != nil {

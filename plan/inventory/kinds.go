@@ -21,7 +21,7 @@ import (
 type kind struct {
 	name string // as shown in the reference: "list of names"
 	want cty.Type
-	// set stores a known, non-null value of type want.
+	// set stores v in dst. v must be known, must not be null, and must have the type k.want.
 	set func(e env, v cty.Value, dst any) []*problem
 }
 
@@ -86,7 +86,7 @@ func written[T any](name string, read func(e env, s string) (T, *problem)) kind 
 	}
 }
 
-// text is a string that g accepts.
+// text is the kind of a string that the grammar g accepts.
 func text(name string, g grammar) kind {
 	return written(name, func(_ env, s string) (string, *problem) { return s, g(s) })
 }
@@ -229,7 +229,7 @@ func addressV6() kind {
 	})
 }
 
-// single is a string that is stored as a list with one element.
+// single is the kind of a string that is stored as a list with one element.
 func single(name string, read func(e env, s string) (string, *problem)) kind {
 	return written(name, func(e env, s string) ([]string, *problem) {
 		element, f := read(e, s)
@@ -237,7 +237,8 @@ func single(name string, read func(e env, s string) (string, *problem)) kind {
 	})
 }
 
-// list is a list of strings that g accepts, in the order of the file or sorted.
+// list is the kind of a list of strings that the grammar g accepts. The list keeps the order of the
+// file, unless the argument sorted is true.
 func list(name string, g grammar, sorted bool) kind {
 	return listOf(name, sorted, func(_ env, s string) (string, *problem) { return s, g(s) })
 }
@@ -257,8 +258,8 @@ func listOf(name string, sorted bool, read func(e env, s string) (string, *probl
 	}
 }
 
-// setList converts each element of v and stores the list in dst. Duplicates are errors unless
-// repeats is true.
+// setList converts each element of v and stores the list in dst. Duplicates are errors unless the
+// argument repeats is true.
 func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (string, *problem)) []*problem {
 	var problems []*problem
 	var items []string
@@ -282,7 +283,7 @@ func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (stri
 }
 
 // mapOf is the kind of a map. The function read parses each value from a string. Null values are
-// dropped, or stored as the zero value if nulls is true.
+// dropped, or stored as the zero value if the argument nulls is true.
 func mapOf[T any](name string, key grammar, nulls bool, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,

@@ -14,10 +14,11 @@ const (
 	CertificatesRequested = "requested"
 )
 
-// Kubelet is the `kubelet` block. Inventory has the top-level settings, and Host the merged
-// settings of one host.
+// Kubelet is the `kubelet` block. Inventory.Kubelet holds the top-level settings. Host.Kubelet
+// holds the merged settings of one host.
 type Kubelet struct {
-	// Certificates: CertificatesRotated (default, unless a signer has the key) | CertificatesPlanned.
+	// Certificates is CertificatesRotated or CertificatesPlanned. The default is
+	// CertificatesRotated, unless an external signer holds the CA's key.
 	Certificates string
 	// ServingCertificates: CertificatesPlanned (default) | CertificatesRequested.
 	ServingCertificates string

@@ -51,8 +51,8 @@ func (h *hostDecl) labels() map[string]string {
 	return labels
 }
 
-// taints returns the host's own taints if they are set, otherwise the pool's, otherwise the
-// default.
+// taints returns the host's own taints if they are set. Otherwise it returns the pool's taints or,
+// if those are not set either, the default.
 func (h *hostDecl) taints(d *decoder) []Taint {
 	switch {
 	case d.isSet(&h.Own.Taints):

@@ -10,8 +10,8 @@ type Listener struct {
 	Port int    // where the load balancer listens
 	// TargetPort is the port on the targets; default: Port.
 	TargetPort int
-	// The targets are the hosts that have one of Roles (any role, if it is empty) and all of
-	// Labels. If both are empty, all nodes are targets.
+	// Roles and Labels select the target hosts. A target has all of the labels and, if any roles
+	// are listed, at least one of the roles. If both fields are empty, all nodes are targets.
 	Roles  []string
 	Labels map[string]string
 }

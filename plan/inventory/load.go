@@ -99,7 +99,7 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 // complete fills in all defaults except the endpoint, which needs validated hosts (see
 // rules.endpoint).
 func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
-	// Set the kinds first, because other defaults depend on them.
+	// Set the Kind fields first, because other defaults depend on them.
 	if d.good(&inv.Runtime.Kind) {
 		inv.Runtime.Kind = cmp.Or(inv.Runtime.Kind, RuntimeContainerd)
 	}

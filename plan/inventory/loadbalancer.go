@@ -23,11 +23,11 @@ func BalancerKinds() []string { return append(installedBalancers(), BalancerExte
 // installedBalancers are the kinds that kinstall installs.
 func installedBalancers() []string { return append(sharedBalancers(), BalancerLocal) }
 
-// sharedBalancers are the kinds that run on the hosts that the block lists and serve all other
-// hosts.
+// sharedBalancers returns the kinds of load balancers that run only on the hosts listed in the
+// block. All other hosts connect through those hosts.
 func sharedBalancers() []string { return []string{BalancerNginx, BalancerHAProxy} }
 
-// LocalAddress is where each node's own balancer listens, with the kind local.
+// LocalAddress is the address on which each node's own load balancer listens (BalancerLocal).
 const LocalAddress = "127.0.0.1"
 
 // LoadBalancer is the `load_balancer "KIND"` block.
@@ -101,11 +101,12 @@ func loadBalancerBlock() *block {
 	}
 }
 
-// localFrom is the minimum number of control-plane nodes for which the default kind is local.
+// localFrom is the number of control-plane nodes at which BalancerLocal becomes the default.
 const localFrom = 3
 
-// completeBalancer fills in the load balancer's defaults. Without a block, a cluster with localFrom
-// or more control-plane nodes gets the kind local. Users still connect to cluster.endpoint.
+// completeBalancer fills in the load balancer's defaults. If the inventory has no load_balancer
+// block and at least localFrom control-plane nodes, the kind is BalancerLocal. Users still connect
+// to cluster.endpoint.
 func (d *decoder) completeBalancer(inv *Inventory, hosts []*hostDecl) {
 	lb := inv.LoadBalancer
 	if lb == nil {
@@ -159,7 +160,8 @@ func (r *rules) loadBalancer() {
 	}
 }
 
-// lookUp returns the host that an element of an attribute names, and reports an unknown name.
+// lookUp returns the host with the given name. If there is no such host, it reports an error at the
+// attribute element that contains the name.
 func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 	h := r.named(name)
 	if h != nil || r.hostsUnknown || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Name) }) {
@@ -175,8 +177,8 @@ func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 	return nil
 }
 
-// balancerPort reports a conflict on the load balancer's port on h. It returns false if it found
-// one.
+// balancerPort checks that the load balancer's port is free on h. If the port is in use, it reports
+// the conflict and returns false.
 func (r *rules) balancerPort(h *hostDecl) bool {
 	lb := r.inv.LoadBalancer
 	if !r.good(&lb.Port, &h.Roles, &h.SSH.Port) {
@@ -189,7 +191,8 @@ func (r *rules) balancerPort(h *hostDecl) bool {
 	return true
 }
 
-// balancers returns the load balancer's hosts. ok is false if an error left them unknown.
+// balancers returns the load balancer's hosts. ok is false if an earlier error makes it impossible
+// to determine them.
 func (r *rules) balancers() (hosts []*hostDecl, ok bool) {
 	lb := r.inv.LoadBalancer
 	if lb == nil || r.good(&lb.Kind) && (lb.Kind == BalancerLocal || lb.Kind == BalancerExternal) {
@@ -216,15 +219,15 @@ func (r *rules) balancerAddress(balancers []*hostDecl) netip.Addr {
 	return balancers[0].Address
 }
 
-// carriesBalancer reports whether h runs the load balancer. It also returns true if an error left
-// that unknown.
+// carriesBalancer reports whether h runs the load balancer. It also returns true if an earlier
+// error makes it impossible to tell.
 func (r *rules) carriesBalancer(h *hostDecl) bool {
 	lb := r.inv.LoadBalancer
 	return lb != nil && (!r.good(&lb.Kind, &lb.Hosts, &h.Name) || slices.Contains(lb.Hosts, h.Name))
 }
 
-// silence is the kind of the idle timeout. HAProxy stores the milliseconds in 31 bits, which sets
-// the maximum.
+// silence is the kind of the idle timeout. The maximum is 24 days, because HAProxy stores the
+// timeout as a 31-bit number of milliseconds.
 func silence() kind { return durationWithin(time.Minute, 24*24*time.Hour) }
 
 // weights is the kind of a map from host names to weights.

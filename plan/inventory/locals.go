@@ -62,7 +62,8 @@ type localValues struct {
 // maxLocalChain limits the length of a dependency chain of locals, and thus the recursion depth.
 const maxLocalChain = 1000
 
-// value evaluates one local. trail holds the locals that are being evaluated and depend on it.
+// value evaluates the named local. The argument trail lists the locals whose evaluation is waiting
+// for this result.
 func (l *localValues) value(name string, trail []string) {
 	if _, done := l.values[name]; done {
 		return

@@ -31,8 +31,8 @@ type Lock struct {
 	Steps map[string][]string
 }
 
-// lockHeader must not change: hosts record the lock file's digest, so every checkout with the
-// previous text would count as outdated.
+// lockHeader must not change. Hosts record the lock file's digest, so every checkout with the
+// previous header would count as outdated.
 const lockHeader = `# Written by kinstall apply; commit it.
 #
 # What has been decided and shall stay so when hosts come and go: each node's

@@ -216,7 +216,8 @@ func mutableSettings() []ChangeRule {
 	)
 }
 
-// changeRules repeats a rule for each of a block's settings, which are separated by spaces.
+// changeRules returns a copy of the rule for each of the block's settings in names, a
+// space-separated list.
 func changeRules(block, names string, rule ChangeRule) []ChangeRule {
 	var rules []ChangeRule
 	for _, name := range strings.Fields(names) {

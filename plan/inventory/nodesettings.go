@@ -16,8 +16,8 @@ type nodeSettings struct {
 	Runtime Runtime
 }
 
-// nodeBlocks returns the kubelet and runtime blocks of a pool or host. field is the prefix of their
-// path in its struct.
+// nodeBlocks returns the kubelet and runtime blocks of a pool or host. The argument field is the
+// path to the nodeSettings within the pool's or host's struct.
 func nodeBlocks(whose, field string) []*block {
 	return []*block{
 		overridable(kubeletBlock(), "Kubelet settings for "+whose+".", field+"Kubelet"),
@@ -107,8 +107,8 @@ func Merged[V any](wide, narrow map[string]V) map[string]V {
 	return merged
 }
 
-// difference is the inverse of Merged. It returns the entries that must be merged into wide to get
-// narrow.
+// difference is the inverse of Merged. It returns the map d for which Merged(wide, d) equals the
+// map narrow.
 func difference[V any](wide, narrow map[string]V) map[string]V {
 	rest := map[string]V{}
 	for key, value := range narrow {

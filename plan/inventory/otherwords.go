@@ -10,8 +10,8 @@ import (
 // The tables in this file map the terms of other installers to hints. Package spelling handles
 // typos.
 
-// otherValues are values from other tools. A row applies to an attribute if the attribute accepts
-// the value in the row's means field.
+// otherValues lists values that other tools use. The field means is kinstall's equivalent value. A
+// row applies to every attribute that accepts that equivalent.
 var otherValues = []struct{ words, means, say string }{
 	{"controlplane controller kube-control-plane kube-master server", RoleMaster,
 		`Write "control-plane". Add the role "etcd" if the host is also an etcd member.`},
@@ -23,8 +23,8 @@ var otherValues = []struct{ words, means, say string }{
 	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip. keepalived moves the virtual IP between those hosts.`},
 }
 
-// otherNames are attributes and blocks from other tools. A row's in field lists the blocks where
-// the row applies; "top" is the top level of the file.
+// otherNames lists attribute and block names that other tools use. The first field of a row lists
+// the blocks where the row applies. There, "top" is the top level of the file.
 var otherNames = []struct{ in, words, say string }{
 	{"host", "internal_address private_address private_ip internal_ip node_ip ip access_ip ansible_host ansible_ssh_host public_address public_ip external_ip ssh_address",
 		`Use address for the IP address that other hosts connect to. To use another address for SSH, add ssh { address = "…" } to the host block.`},
@@ -81,8 +81,8 @@ func otherFile(src []byte) string {
 	return ""
 }
 
-// otherValue returns the hint for another tool's value, or "". allowed are the attribute's valid
-// values.
+// otherValue returns the hint for another tool's value, or "". The second argument lists the
+// attribute's valid values.
 func otherValue(s string, allowed []string) string {
 	for _, row := range otherValues {
 		if slices.Contains(allowed, row.means) && isWord(s, row.words) {
@@ -132,8 +132,8 @@ func elsewhere(name string, b *block) string {
 	return "It belongs in another block: " + at + "."
 }
 
-// placeIn returns the nesting of blocks below b in which the name is valid, as HCL. It returns ""
-// unless there is exactly one.
+// placeIn searches the blocks nested in b for the block where the name is valid, and returns the
+// path to that block as HCL. It returns "" unless exactly one block matches.
 func placeIn(b *block, name string) string {
 	found := ""
 	for _, n := range b.blocks {

@@ -6,7 +6,8 @@ import (
 )
 
 // owned is a flag or setting that kinstall manages, with the reason and a hint. One row holds both
-// the flag and the equivalent setting, so that neither can bypass the check of the other.
+// the flag and the equivalent setting, so that a user can't bypass the check by using the other
+// form.
 type owned struct {
 	flag    string   // without dashes; "" if there is no flag
 	setting []string // path in the configuration file; nil if there is no setting
@@ -14,8 +15,8 @@ type owned struct {
 	instead string
 }
 
-// ownedBy returns rows that share a reason. Each word of names is FLAG, FLAG=SETTING or =SETTING.
-// Slashes separate the keys of a setting's path.
+// ownedBy returns rows that share a reason. The last argument is a space-separated list of FLAG,
+// FLAG=SETTING or =SETTING. Slashes separate the keys of a setting's path.
 func ownedBy(why, instead, names string) []owned {
 	var rows []owned
 	for _, name := range strings.Fields(names) {

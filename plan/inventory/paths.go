@@ -73,8 +73,8 @@ func hostPath(s string) *problem {
 	return nil
 }
 
-// dataDirectory accepts a directory that is dedicated to one service, because kinstall sets its
-// owner and mode. own is the service's default directory in /var/lib.
+// dataDirectory accepts a directory that is dedicated to one service, because kinstall sets the
+// directory's owner and mode. The argument is the service's default directory in /var/lib.
 func dataDirectory(own string) grammar {
 	return func(s string) *problem {
 		if f := hostPath(s); f != nil {
@@ -98,7 +98,7 @@ func dataDirectory(own string) grammar {
 	}
 }
 
-// inTree reports whether the clean path s is tree or is below it.
+// inTree reports whether the clean path s is the given directory or is below it.
 func inTree(s, tree string) bool {
 	return s == tree || strings.HasPrefix(s, tree+"/")
 }

@@ -74,7 +74,7 @@ func (d *decoder) pools(body *hclsyntax.Body, sc scope) []*poolDecl {
 			d.src[&p.Name] = origin{rng: blk.LabelRanges[0]}
 			d.store(b.label.kind, cty.StringVal(blk.Labels[0]), &p.Name)
 		} else {
-			d.bad[&p.Name] = true // reported with the labels
+			d.bad[&p.Name] = true // the check of the block's labels has reported the error
 		}
 		d.body(b, blk.Body, blk.DefRange(), p, sc)
 	}

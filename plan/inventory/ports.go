@@ -63,8 +63,8 @@ const (
 )
 
 // nodePorts warns if the NodePort range contains ports that nodes use. kube-proxy redirects a
-// NodePort on every node even if a process listens there, so a Service that gets 6443 makes the API
-// unreachable.
+// NodePort on every node, even if a process listens on that port. For example, a Service with
+// NodePort 6443 makes the API unreachable.
 func (r *rules) nodePorts() {
 	server, lb := &r.inv.APIServer, r.inv.LoadBalancer
 	if !r.good(&r.inv.Cluster.Version) || r.inv.Cluster.Version == "" {

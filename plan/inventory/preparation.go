@@ -53,8 +53,8 @@ func (inv *Inventory) ContainerSysctls() []Sysctl {
 	}
 	if inv.Network.Kind == NetworkOpenVSwitch {
 		// Packets leave through the bridge on which they arrived, so the kernel would send ICMP
-		// redirects that let pods bypass the firewall. Redirects are off only if both this setting
-		// and the bridge's own are 0.
+		// redirects that let pods bypass the firewall. To turn redirects off, send_redirects must
+		// be 0 both for "all" and for the bridge.
 		needed = append(needed, Sysctl{"net.ipv4.conf.all.send_redirects", "0"})
 	}
 	return needed

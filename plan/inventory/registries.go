@@ -22,7 +22,7 @@ func (p *Proxy) orNone() *Proxy {
 	return p
 }
 
-// DockerHub is the registry of image references that name none.
+// DockerHub is the default registry, for image references that do not name a registry.
 const DockerHub = "docker.io"
 
 // Registry is a `registry "HOST"` block of the runtime.

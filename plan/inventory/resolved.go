@@ -129,7 +129,8 @@ func sameBastion(a, b *Bastion) bool {
 	return reflect.DeepEqual(mine, theirs)
 }
 
-// writeOverrides writes the attributes in which a host's block differs from the top-level block.
+// writeOverrides writes the attributes of a host's block whose values differ from the top-level
+// block.
 func writeOverrides(b *block, mine, common any) *hclwrite.Block {
 	written := hclwrite.NewBlock(b.name, nil)
 	for _, a := range b.attrs {
@@ -152,8 +153,8 @@ func writeOverrides(b *block, mine, common any) *hclwrite.Block {
 	return written
 }
 
-// writeSources writes the proxy and registries in which a host's runtime differs from the top-level
-// block.
+// writeSources writes the proxy and registries of a host's runtime, if they differ from the
+// top-level block.
 func writeSources(body *hclwrite.Body, mine, common *Runtime) {
 	first := len(body.Attributes()) == 0
 	if !reflect.DeepEqual(mine.Proxy, common.Proxy) {

@@ -31,7 +31,8 @@ host "b" {
 }
 `
 
-// Plans and the files on hosts are computed from the Inventory, so they are equal too.
+// Both spellings of the role give the same Inventory. Plans and the files on hosts are computed
+// from the Inventory, so they are equal too.
 func TestControlPlaneRoleEqualsMaster(t *testing.T) {
 	want := mustLoad(t, strings.ReplaceAll(rolesInventory, "ROLE", `"master"`))
 	for _, roles := range []string{`"control-plane"`, `"control-plane", "master"`} {

@@ -8,8 +8,8 @@ import (
 
 // Rollout is the `rollout` block, which configures rolling updates.
 type Rollout struct {
-	// Workers is the number of workers that are updated at a time, after the first one has passed
-	// its health check. Default: 10%.
+	// Workers is the number of workers that are updated at a time, after the first worker has
+	// passed its health check. Default: 10%.
 	Workers Batch
 	// Drain is whether a node is drained before a minor upgrade of its kubelet. Default: true.
 	Drain bool

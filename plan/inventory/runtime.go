@@ -22,8 +22,8 @@ const (
 	CgroupFS      = "cgroupfs"
 )
 
-// Runtime is the `runtime "KIND"` block. Inventory has the top-level settings, and Host the merged
-// settings of one host.
+// Runtime is the `runtime "KIND"` block. Inventory.Runtime holds the top-level settings.
+// Host.Runtime holds the merged settings of one host.
 type Runtime struct {
 	Kind         string // RuntimeContainerd | RuntimeDocker
 	Version      string // the version of containerd or Docker, without v; "" installs Docker from Package

@@ -13,8 +13,8 @@ import (
 // (resolved.go) and the reference documentation (reference_test.go), so these always agree.
 
 // schema returns the root of the tree, with the blocks in the order of the canonical form. Blocks
-// decode into *Inventory, except host, which decodes into *hostDecl. variable and locals are
-// decoded first (variables.go, locals.go).
+// are decoded into *Inventory, except that `host` blocks are decoded into *hostDecl. `variable` and
+// `locals` blocks are decoded first (variables.go, locals.go).
 func schema() *block {
 	return &block{
 		place: "at the top of an inventory",
@@ -54,25 +54,29 @@ func schema() *block {
 
 type block struct {
 	name string
-	// place replaces the name in messages, for the top level of a file.
+	// place, if set, is used in messages instead of the block's name. Only the top level of a file
+	// has it.
 	place string
 	label *label // nil: the block has no label
 	doc   string
 	// example is a whole block, as the reference shows it.
 	example  string
 	required bool
-	// many allows several blocks of this type. unique requires their labels to differ.
+	// The field many is true if several blocks of this type are allowed. The field unique is true
+	// if their labels must differ.
 	many, unique bool
-	// apart marks blocks that have their own decoder, so nestedBlocks skips their bodies.
+	// apart is true if the block has its own decoder, so that nestedBlocks skips its body.
 	apart bool
-	// overrides is the top-level block that this block of a pool or host overrides.
+	// overrides is set for a block inside a pool or host. It points to the top-level block whose
+	// settings are overridden.
 	overrides *block
 	// attrs are the block's attributes, in their conventional order.
 	attrs []attr
 	// blocks nested in this one.
 	blocks []*block
-	// field names the field of the outer struct that this block fills, if the names differ; see
-	// fieldOf. The field is a struct, a pointer for an optional block, or a slice of pointers.
+	// field is the name of the struct field that stores this block, if it differs from the block's
+	// name; see fieldOf. That struct field is a struct, a pointer for an optional block, or a slice
+	// of pointers.
 	field string
 }
 
@@ -87,14 +91,15 @@ type label struct {
 type attr struct {
 	name string
 	kind kind
-	// field names the struct field, if it differs from name; see fieldOf.
+	// field is the name of the struct field that stores the attribute, if it differs from the
+	// attribute's name; see fieldOf.
 	field string
 	// fallback is the default as HCL, or "" if there is no fixed default. The field computed then
 	// describes how the default is derived.
 	fallback string
 	computed string
 	required bool
-	// kubernetes makes a required attribute optional in inventories without Kubernetes.
+	// kubernetes is true if a required attribute is optional in inventories without Kubernetes.
 	kubernetes bool
 	// alias marks a second spelling of a field, which the canonical form does not use.
 	alias bool
@@ -119,8 +124,8 @@ func (a attr) at(target any) any {
 	return fieldOf(target, a.name, a.field).Addr().Interface()
 }
 
-// fieldOf returns the struct field for a schema name, such as KeyFiles for key_files. A non-empty
-// path, such as "Own.Labels", selects the field instead.
+// fieldOf returns the struct field for a schema name, such as KeyFiles for key_files. If path is
+// not empty, fieldOf ignores the name and returns the field at that path, such as "Own.Labels".
 func fieldOf(target any, name, path string) reflect.Value {
 	v := reflect.ValueOf(target).Elem()
 	if path != "" {
@@ -172,7 +177,7 @@ func (b *block) labelOf(target any) *string {
 	return fieldOf(target, b.label.name, b.label.field).Addr().Interface().(*string)
 }
 
-// has reports whether the attribute is valid for the label of target's block.
+// has reports whether the attribute is valid in a block that has the label stored in target.
 func (b *block) has(a attr, target any) bool {
 	if len(a.labels) == 0 || b.label == nil {
 		return true // foreignToRuntime checks the blocks of pools and hosts, which have no label
@@ -180,8 +185,8 @@ func (b *block) has(a attr, target any) bool {
 	return slices.Contains(a.labels, *b.labelOf(target))
 }
 
-// overridable derives the form of a top-level block inside a pool or host, which has no label and
-// no defaults.
+// overridable returns the schema that a top-level block has inside a pool or host. There, the block
+// has no label and no defaults.
 func overridable(b *block, doc, field string) *block {
 	n := &block{name: b.name, overrides: b, doc: doc, field: field, blocks: b.blocks}
 	for _, a := range b.attrs {
@@ -203,8 +208,8 @@ func (b *block) attr(name string) (attr, bool) {
 	return attr{}, false
 }
 
-// attrOf returns the named attribute for target's label. Attributes for different labels can share
-// a name.
+// attrOf returns the named attribute that is valid for the label stored in target. Blocks with
+// different labels can have different attributes of the same name.
 func (b *block) attrOf(name string, target any) (attr, bool) {
 	for _, a := range b.attrs {
 		if a.name == name && b.has(a, target) {

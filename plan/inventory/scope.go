@@ -63,8 +63,9 @@ func tooLarge(v cty.Value, at hcl.Range) *problem {
 	return tooMuch.at(&at, "The result has more than %d MiB, more than %d elements in a list, or more than %d levels of nesting.", maxValue>>20, maxElements, maxNesting)
 }
 
-// fits subtracts a value's size from *left, and stops as soon as that is negative. Values that
-// share elements can be much larger than the memory they use, so a full walk could take too long.
+// fits subtracts a value's size from *left, and stops as soon as *left is negative. Visiting the
+// whole value could take too long, because a value with shared elements can be much larger than the
+// memory it uses.
 func fits(v cty.Value, left *int, depth int) bool {
 	*left -= 64
 	if *left < 0 || depth > maxNesting {

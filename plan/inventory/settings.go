@@ -105,8 +105,8 @@ func checkSettings(m map[string]any, t reflect.Type, owned []owned) []*problem {
 	return append(problems, checkType(m, t, nil)...)
 }
 
-// ownedProblems reports the settings in m that kinstall manages. It also reports a parent of such a
-// setting that is not an object, because that value would replace the whole subtree.
+// ownedProblems reports the settings in m that kinstall manages. It also reports a non-object value
+// at the parent key of such a setting, because that value would replace the whole subtree.
 func ownedProblems(m map[string]any, table []owned) []*problem {
 	var problems []*problem
 	replaced := make(map[string]bool)

@@ -84,7 +84,7 @@ func signerBlock() *block {
 	}
 }
 
-// signers checks that each signer is complete, and that each CA has at most one.
+// signers checks that each signer is complete, and that each CA has at most one signer.
 func (r *rules) signers() {
 	taken := map[string]*Signer{}
 	for _, s := range r.inv.PKI.Signers {

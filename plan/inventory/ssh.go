@@ -142,9 +142,9 @@ func bastionBlock() *block {
 	}
 }
 
-// completeSSH fills in the top-level ssh block and each host's. A host's own values override the
-// top-level block, which overrides the defaults. Values that depend on other fields (agent, become,
-// bastion) are set last.
+// completeSSH fills in the top-level ssh block and the ssh block of each host. A host's own values
+// override the top-level block, which overrides the defaults. Values that depend on other fields
+// (agent, become, bastion) are set last.
 func (d *decoder) completeSSH(common *SSH, hosts []*hostDecl) {
 	b := sshBlock(false)
 	for _, h := range hosts {

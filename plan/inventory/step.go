@@ -13,30 +13,32 @@ type UserStep struct {
 	Hosts  []string // by name; if Hosts, Roles and Labels are empty, the step is for all hosts
 	Roles  []string
 	Labels map[string]string
-	// Count limits the step to that many of the selected hosts; 0 means all. Spread is a label, or
-	// "". The chosen hosts are spread evenly across the label's values.
+	// Count limits the step to that many of the selected hosts; 0 means all. Spread is a node
+	// label, or "". If it is set, the chosen hosts are spread evenly across the label's values.
 	Count  int
 	Spread string
-	// Before or After is one of Phases, or both are "".
+	// Before and After name a phase (see Phases). At most one of them is set.
 	Before, After string
-	// Packages have Debian's names. Files maps a path on the hosts to an absolute local path, and
-	// Mode applies to all of them.
+	// Packages lists Debian package names. Files maps a path on the hosts to an absolute local
+	// path. Mode applies to all of these files.
 	Packages []string
 	Files    map[string]string
 	Mode     uint32
-	// Secret is the path on the hosts of a random value that they share, or "".
+	// Secret is the path of a file with a random value that is the same on all of the step's hosts,
+	// or "".
 	Secret string
 	// Certificate is the path on the hosts of a server certificate, or "". It is valid for the host
 	// and CertSANs.
 	Certificate string
 	CertSANs    []string
 	// Directory holds the unit's data, or is "". User owns the directory, the secret and the
-	// certificate's key. root owns Files, because they may include systemd units.
+	// certificate's key. The files in the field Files belong to root, because they may include
+	// systemd units.
 	Directory, User string
 	Unit            string
 	Sysctls         map[string]string
-	// Run is a shell script, or "". It is skipped if the script Unless succeeds or the path Creates
-	// exists.
+	// Run is a shell script, or "". It is skipped if the script in the field Unless succeeds, or if
+	// the path in the field Creates exists.
 	Run, Unless, Creates string
 
 	Place string // of the block, as FILE:LINE

@@ -38,8 +38,8 @@ func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.good(s.pods
 func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.good(s.services) }
 
 // families checks that host addresses, the pod network and the service network have the same IP
-// family. An API server advertises its host's address for a Service, and routes to pods use host
-// addresses as next hops.
+// family. They must match because an API server advertises its host's address as a Service
+// endpoint, and because routes to pods use host addresses as next hops.
 func (r *rules) families() {
 	c := &r.inv.Cluster
 	if !r.good(&c.ServiceCIDR) {
@@ -58,9 +58,11 @@ func (r *rules) families() {
 	}
 }
 
-// networkSizes checks the limits of Kubernetes. A service network needs 4 to 20 host bits: cluster
-// DNS uses the tenth address, and kube-apiserver rejects larger networks. kube-controller-manager
-// allows node subnets with a prefix at most 16 bits longer than the pod network's.
+// networkSizes checks the network sizes against these limits:
+//   - A service network needs at least 4 host bits, because cluster DNS uses the tenth address.
+//   - kube-apiserver rejects a service network with more than 20 host bits.
+//   - kube-controller-manager rejects node subnets whose prefix is more than 16 bits longer than
+//     the pod network's prefix.
 func (r *rules) networkSizes() {
 	c := &r.inv.Cluster
 	for _, s := range r.stacks() {

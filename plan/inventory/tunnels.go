@@ -44,7 +44,8 @@ func (r *rules) tunnels() {
 }
 
 // tunnelNetwork checks the requirements of the userspace datapath. Every host that runs containers
-// needs a tunnel address, all in one network that contains no host's address.
+// needs a tunnel address. All tunnel addresses must be in one network, and that network must not
+// contain any host's main address.
 func (r *rules) tunnelNetwork() {
 	var first *hostDecl
 	for _, h := range r.hosts {

@@ -60,8 +60,8 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.steps()
 }
 
-// subject returns the range of a field's value, or of the element at path. For an unset field it
-// returns the header of target's block.
+// subject returns the source range of a field's value, or of the element at path. If the field is
+// unset, it returns the range of the header of the block that target was decoded from.
 func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
 	if o, ok := r.src[ptr]; ok {
 		return o.at(path...)
@@ -80,7 +80,8 @@ func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 	return h.header.Ptr()
 }
 
-// eitherOf returns the range of the first of two cluster attributes that is set.
+// eitherOf takes two cluster attributes. It returns the source range of the first if that is set,
+// and otherwise the range of the second.
 func (r *rules) eitherOf(first, second any) *hcl.Range {
 	if r.isSet(first) {
 		return r.subject(first, &r.inv.Cluster)

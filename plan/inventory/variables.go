@@ -71,8 +71,8 @@ type variable struct {
 	misspelt    bool // an unknown attribute may be a misspelling of default
 }
 
-// given is a variable's input: text from the command line or the environment, or a value from a
-// variables file.
+// given is the value supplied for a variable: text from the command line or the environment, or a
+// value from a variables file.
 type given struct {
 	text  string
 	value *cty.Value
@@ -241,7 +241,7 @@ func (d *decoder) variablesFile(file string) map[string]given {
 	return values
 }
 
-// parseVariables parses a variables file; nil when it has errors, which are reported.
+// parseVariables parses a variables file. If the file has errors, it reports them and returns nil.
 func (d *decoder) parseVariables(file string) *hcl.File {
 	src, err := d.read(file)
 	p := unreadable(file, src, err)
