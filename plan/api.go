@@ -131,6 +131,7 @@ const (
 const (
 	DirectDropIn = layout.DirectDropIn
 	ProxyDropIn  = layout.ProxyDropIn
+	OOMDropIn    = layout.OOMDropIn
 )
 
 // Pseudo hosts, for steps that run on no host. A host name can't contain parentheses.

@@ -320,6 +320,8 @@ func parse(path string, content []byte) error {
 		return lines(content, `^ETCD_[A-Z0-9_]+="([^"\\]|\\.)*"$`)
 	case strings.HasSuffix(path, "kinstall-proxy.conf"), strings.HasSuffix(path, "/"+DirectDropIn):
 		return lines(content, `^(\[Service\]|Environment="[A-Z_]+=[^"\\%]+"|UnsetEnvironment=[A-Za-z_ ]+)$`)
+	case strings.HasSuffix(path, "/"+OOMDropIn):
+		return lines(content, `^(\[Service\]|OOMScoreAdjust=-[0-9]{3})$`)
 	case strings.HasSuffix(path, "/"+EtcdGuardDropIn):
 		return lines(content, `^(\[Service\]|ExecStart(Pre|Post)=-?\+/[a-z/ -]+ "[a-z/.-]+")$`)
 	case strings.HasSuffix(path, "/ca.crt"):
@@ -412,7 +414,7 @@ func parseUnit(content []byte) error {
 	sections := map[string]map[string]bool{
 		"Unit": {"Description": true, "Documentation": true, "After": true, "Wants": true, "Before": true, "StartLimitIntervalSec": true, "Requires": true, "PartOf": true},
 		"Service": {"Type": true, "ExecStart": true, "ExecStartPre": true, "ExecReload": true, "RuntimeDirectory": true, "Delegate": true, "KillMode": true, "Restart": true, "RestartSec": true, "TasksMax": true, "TimeoutStartSec": true, "Nice": true, "IOSchedulingClass": true, "EnvironmentFile": true, "NoNewPrivileges": true, "ProtectSystem": true, "RemainAfterExit": true, "SuccessExitStatus": true,
-			"User": true, "Group": true, "LoadCredential": true, "SyslogLevel": true, "LogLevelMax": true},
+			"User": true, "Group": true, "LoadCredential": true, "SyslogLevel": true, "LogLevelMax": true, "OOMScoreAdjust": true},
 		"Install": {"WantedBy": true},
 	}
 	section := ""

@@ -40,5 +40,5 @@ func (c *Compiler) bird(h inventory.Host) {
 		Resource:  resource.Unit{Name: layout.BirdUnit, Inputs: inputs, ReloadOn: []resource.ID{config.ID()}},
 		Successor: true,
 		Rollout:   networkRollout(h.Name, layout.BirdUnit),
-	}, model.InputSteps(h.Name, inputs))
+	}, model.InputSteps(h.Name, inputs), c.oomDropIn(h.Name, layout.BirdUnit))
 }

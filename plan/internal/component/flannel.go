@@ -107,6 +107,7 @@ func (c *Compiler) flannel(h inventory.Host) {
 		Host:     h.Name,
 		Resource: resource.Unit{Name: layout.FlannelUnit, Inputs: inputs}, Successor: true, Rollout: networkRollout(h.Name, layout.FlannelUnit),
 	},
+		c.oomDropIn(h.Name, layout.FlannelUnit),
 		model.InputSteps(h.Name, inputs), model.IDOf(h.Name, c.names), model.IDOf(model.Cluster, resource.EtcdKeys{Prefix: layout.FlannelPrefix}),
 		model.IDOf(h.Name, resource.Module{Name: "br_netfilter"}), // flannel does not start without this module
 	)

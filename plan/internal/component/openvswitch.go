@@ -68,7 +68,7 @@ func (c *Compiler) openVSwitch(h inventory.Host) {
 	for _, m := range OpenVSwitchModules(n) {
 		after = append(after, model.IDOf(h.Name, resource.Module{Name: m}))
 	}
-	after = append(after, c.sysctlSteps(h))
+	after = append(after, c.sysctlSteps(h), c.oomDropIn(h.Name, layout.SwitchDaemon))
 	c.Add(h.Name, software, after...)
 
 	type remote struct{ Name, Subnet, Address string }

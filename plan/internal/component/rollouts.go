@@ -75,7 +75,7 @@ func ProgramTitle(name string) string {
 
 // addService adds a unit that is changed by a rolling update.
 func (c *Compiler) addService(host string, u resource.Unit, r model.Rollout, after ...[]model.StepID) model.StepID {
-	return c.addStep(model.Step{Host: host, Resource: u, Rollout: &r}, after...)
+	return c.addStep(model.Step{Host: host, Resource: u, Rollout: &r}, append(after, c.oomDropIn(host, u.Name))...)
 }
 
 // unitRuns returns the first check after a unit starts: its process is running.

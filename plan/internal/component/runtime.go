@@ -91,7 +91,8 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 		c.artifact(h, layout.ReleaseContainerd),
 		c.artifact(h, layout.ReleaseRunc),
 		c.content(h.Name, layout.ContainerdConfig, c.merged(config, rt.Settings, MergedTOML)),
-		c.unitFile(h.Name, layout.ContainerdUnit, nil),
+		// Without a kubelet, containers would inherit containerd's OOM score.
+		c.unitFile(h.Name, layout.ContainerdUnit, map[string]any{"Node": h.IsNode()}),
 	}
 	inputs = append(inputs, c.proxy(h, layout.ContainerdUnit)...)
 	// CNI plugins are executed for each pod, so changing them needs no restart.

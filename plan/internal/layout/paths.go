@@ -78,6 +78,8 @@ const (
 	DirectDropIn = "kinstall-direct.conf"
 	// ProxyDropIn sorts last, so the inventory's proxy overrides host-wide settings.
 	ProxyDropIn = "zz-kinstall-proxy.conf"
+	// OOMDropIn protects a daemon from the kernel's OOM killer.
+	OOMDropIn = "kinstall-oom.conf"
 )
 
 // Docker's configuration, and cri-dockerd's units and socket.

@@ -62,6 +62,7 @@ const NginxUnit = "nginx.service"
 // Open vSwitch's unit, files and interfaces.
 const (
 	SwitchUnit    = "kinstall-openvswitch.service"
+	SwitchDaemon  = "ovs-vswitchd.service"
 	SwitchScript  = "/usr/local/lib/kinstall/openvswitch.sh"
 	SwitchFlows   = "/etc/kinstall/openvswitch.flows"
 	SwitchNoKmod  = "/etc/modprobe.d/kinstall-openvswitch.conf"

@@ -139,7 +139,7 @@ esac
 // find out whether the unit is running, the script tests systemd's invocation symlink, which needs
 // no extra process. If the file is not a drop-in, DaemonReloadForDropIn returns "".
 func DaemonReloadForDropIn(file string) string {
-	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn}, path.Base(file)) {
+	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn, plan.OOMDropIn}, path.Base(file)) {
 		return ""
 	}
 	unit := shell.Quote(strings.TrimSuffix(path.Base(path.Dir(file)), ".d"))

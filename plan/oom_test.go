@@ -1,0 +1,59 @@
+package plan
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Every daemon has a low OOM score from its first start. A new unit fails this test until it gets
+// a score or an exemption.
+func TestDaemonsHaveOOMScores(t *testing.T) {
+	exempt := map[string]string{
+		layout.KubeletUnit: "sets its own", layout.KubeProxyUnit: "sets its own",
+		layout.NetworkUnit: "oneshot", layout.SwitchUnit: "oneshot",
+	}
+	for _, name := range []string{"lab", "local", "haproxy", "virtual-address", "cri-dockerd", "docker-release", "docker-bird", "docker-flannel"} {
+		p := compile(t, load(t, name))
+		scored := map[StepID]StepID{} // unit → the file with its score
+		for _, s := range p.Steps {
+			if f, ok := s.Resource.(resource.File); ok && strings.Contains(f.Content, "\nOOMScoreAdjust=-") {
+				unit := strings.TrimSuffix(f.Path, ".d/"+OOMDropIn)
+				scored[NewStepID(s.Host, layout.UnitID(path.Base(unit)))] = s.ID()
+			}
+		}
+		for _, s := range p.Steps {
+			unit, ok := s.Resource.(resource.Unit)
+			if !ok || !strings.HasSuffix(unit.Name, ".service") || exempt[unit.Name] != "" {
+				continue
+			}
+			if !slices.Contains(s.After, scored[s.ID()]) {
+				t.Errorf("%s: %s does not wait for a file with OOMScoreAdjust", name, s.ID())
+			}
+			for _, input := range unit.Inputs {
+				if path.Base(input.ID().Name()) == OOMDropIn {
+					t.Errorf("%s: the drop-in would restart %s", name, s.ID())
+				}
+			}
+		}
+	}
+}
+
+// Without a kubelet, nothing sets the score of a container, so it would inherit containerd's.
+func TestContainersInheritNoOOMScore(t *testing.T) {
+	inv := loadText(t, `cluster "c" {}
+host "a" {
+  address = "10.1.0.1"
+  roles   = ["`+inventory.RoleContainer+`"]
+}`)
+	for _, s := range compile(t, inv).Steps {
+		if f, ok := s.Resource.(resource.File); ok && strings.Contains(f.Content, "OOMScoreAdjust") {
+			t.Errorf("%s sets an OOM score", f.Path)
+		}
+	}
+}
