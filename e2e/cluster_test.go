@@ -35,7 +35,9 @@ func TestCluster(t *testing.T) {
 	tell(t, []chapter{
 		{"a plan changes nothing", told(planChangesNothing)},
 		{"preflight checks report leftovers and how to remove them", told(earlierLife)},
+		{"the plan names another installer's static pod", told(foreignManifest)},
 		{"bare machines become a cluster", told(fromBare)},
+		{"daemons start with an OOM score", told(oomScores)},
 		{"masters run with leader election", told(controlPlane)},
 		{"pods run where they belong and reach each other", told(workload)},
 		{"every API server presents its own certificate", told(certificates)},

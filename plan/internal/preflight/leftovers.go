@@ -58,15 +58,10 @@ func leftovers() []HostCondition {
 			Remedy: "move it out of that directory",
 			on:     component.OnControlPlane,
 			Script: `cd ` + layout.ManifestDirectory + ` || exit
-grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|kube-scheduler)["'\'']?[[:blank:]]*$' -- *`,
+grep -s -l -E ` + controlPlanePod + ` -- *`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				var found []model.Problem
-				for _, name := range lines {
-					switch name {
-					case "kube-apiserver.yaml", "kube-controller-manager.yaml", "kube-scheduler.yaml":
-						continue // kinstall's own manifests, or files that they overwrite
-					}
-					file := layout.ManifestDirectory + "/" + name
+				for _, file := range foreignManifests(lines) {
 					found = append(found, model.Problem{
 						Host: host.Name, Summary: fmt.Sprintf("the kubelet would start a duplicate control-plane pod from %s", file),
 						Hint: "move it out of that directory:\nmv " + model.ShellWord(file) + " /root/",
@@ -74,6 +69,26 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 				}
 				return found
 			},
+		},
+		{
+			Name:   "other-static-pods",
+			State:  "a control-plane node has another manifest in " + layout.ManifestDirectory + ", such as kube-vip's, and the kubelet runs that pod",
+			Remedy: "the plan names each file in a warning; move it out of that directory unless you need the pod",
+			on:     component.OnControlPlane,
+			// Like the pattern *, the kubelet skips names that begin with a dot.
+			Script: `cd ` + layout.ManifestDirectory + ` || exit
+for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && printf '%s\n' "$f"; done`,
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+				var found []model.Problem
+				for _, file := range foreignManifests(lines) {
+					found = append(found, model.Problem{
+						Host: host.Name, Summary: fmt.Sprintf("the kubelet will run the static pod in %s, which kinstall does not manage", file),
+						Hint: "unless you need that pod, move the file out of that directory:\nmv " + model.ShellWord(file) + " /root/",
+					})
+				}
+				return found
+			},
+			risk: true,
 		},
 		{
 			Name:   "cni",
@@ -125,6 +140,23 @@ grep -s -l -E '^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|ku
 			risk: true,
 		},
 	}
+}
+
+// controlPlanePod is a quoted pattern for grep -E. It matches the name in a control-plane pod's
+// manifest.
+const controlPlanePod = `'^  name: *["'\'']?(etcd|kube-apiserver|kube-controller-manager|kube-scheduler)["'\'']?[[:blank:]]*$'`
+
+// foreignManifests returns the paths of the named manifests, except those that kinstall writes.
+func foreignManifests(names []string) []string {
+	var files []string
+	for _, name := range names {
+		switch file := layout.ManifestDirectory + "/" + name; file {
+		case layout.ManifestPath(layout.APIServerPod), layout.ManifestPath(layout.ControllerPod), layout.ManifestPath(layout.SchedulerPod):
+		default:
+			files = append(files, file)
+		}
+	}
+	return files
 }
 
 // existing is a script fragment that prints each of its path arguments that exists.
