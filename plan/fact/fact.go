@@ -484,6 +484,7 @@ type Host struct {
 	MemoryBytes  int64
 	SwapActive   []string         // devices and files in use, from /proc/swaps
 	SwapUnits    []string         // swap units, and services that are known to turn swap on at boot
+	CgroupV1     bool             // /sys/fs/cgroup is the legacy or hybrid hierarchy
 	CgroupV2     bool             // /sys/fs/cgroup is the unified hierarchy
 	DiskFree     map[string]int64 // bytes free at /, /var/tmp, /var/lib and data directories that have their own file system
 	DiskUsed     map[string]int   // percentage of disk space used at the same paths

@@ -29,7 +29,7 @@ func (p *parser) host() fact.Host {
 		{"address", func(text string) (err error) { address, err = netip.ParseAddr(text); return err }},
 		{"uname", func(text string) error { return parseUname(&host, text) }},
 		{"files", func(text string) error { return parseHostFiles(&host, text) }},
-		{"cgroup", func(text string) error { host.CgroupV2 = text == "v2"; return nil }},
+		{"cgroup", func(text string) error { host.CgroupV1, host.CgroupV2 = text == "v1", text == "v2"; return nil }},
 		{"disk", func(text string) error { return parseDisk(&host, text) }},
 		{"listen", func(text string) error { return parseListening(host.Listening, text) }},
 		{"listen_udp", func(text string) error { return parseListening(host.ListeningUDP, text) }},

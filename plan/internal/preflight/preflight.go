@@ -22,6 +22,7 @@ var checks = []Check{
 	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
 	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
 	checkAddresses, checkOverrides, checkPackages,
+	ByInventory(checkCgroups),
 }
 
 // ByInventory adapts a check that needs only the inventory.
