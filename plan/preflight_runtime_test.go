@@ -36,3 +36,17 @@ func TestPreflightDockerPackages(t *testing.T) {
 		}
 	}
 }
+
+// A pinned containerd may be a static build, but only the pin of the host's architecture counts.
+func TestPreflightContainerdPinOfArchitecture(t *testing.T) {
+	for pin, refused := range map[string]bool{"containerd": true, "containerd-arm64": false} {
+		inv := load(t, "lab")
+		inv.Artifacts.SHA256 = map[string]string{pin: strings.Repeat("a", 64)}
+		host, _ := inv.Host("huashan")
+		host.Architecture = inventory.ArchitectureARM64
+		got := preflight.CheckRuntime(inv, host, Observation{Facts: fact.NewSet(fact.Host{OS: "debian", OSVersion: "11"})})
+		if (len(got) > 0) != refused || refused && !strings.Contains(got[0].Hint, `"containerd-arm64"`) {
+			t.Errorf("with the pin %s: %+v", pin, got)
+		}
+	}
+}

@@ -102,7 +102,7 @@ func immutableSettings() []ChangeRule {
 		rule("host.architecture", "", "it must match the machine", revert+readdHost),
 		rule("host.pod_subnet", ImpactDisruption, keepsSubnet+", and pods keep their addresses", "restore the previous value, or the lock file if the host block sets none. "+newSubnet),
 		rule("host.pod_subnet_v6", ImpactDisruption, keepsSubnet+", and pods keep their addresses", "restore the previous value, or the lock file if the host block sets none. "+newSubnet),
-		rule("runtime.kind", "", "running containers belong to the old runtime", revert+readdHost),
+		rule("runtime.kind", "", "running containers belong to the old runtime", revert+reinstall),
 		rule("runtime.cgroup_driver", ImpactDisruption, keepsCgroups, stopNode+". kubelet.settings.cgroupDriver sets the same value"),
 		rule("kubelet.settings.cgroupRoot", ImpactDisruption, keepsCgroups, stopNode),
 		rule("kubelet.settings.cgroupsPerQOS", ImpactDisruption, keepsCgroups, stopNode),

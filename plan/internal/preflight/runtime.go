@@ -23,7 +23,7 @@ func CheckRuntime(inv *inventory.Inventory, host inventory.Host, o model.Observa
 		installed := o.Facts.Host.State.Resources[string(layout.UnitID(r.Unit))] != nil
 		if installed && r.Kind != inv.Runtime.Kind {
 			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its containers run in %s, but the inventory specifies runtime %q", r.Kind, inv.Runtime.Kind),
-				Hint: "set the previous runtime again; to change the runtime, remove the host from the inventory, reinstall it, and add it again"}}
+				Hint: "set the previous runtime again; all hosts use the same runtime, so another runtime needs a new cluster"}}
 		}
 	}
 	if inv.Runtime.Kind == inventory.RuntimeDocker {
@@ -46,11 +46,12 @@ func checkLibrary(inv *inventory.Inventory, host inventory.Host, o model.Observa
 	}
 	release, _ := distribution.Of(&o.Facts.Host)
 	installed, _ := o.Facts.Host.State.Record(string(resource.NewID(resource.KindArtifact, layout.ReleaseContainerd)))
-	if release.Runs(containerdGlibc) || inv.Artifacts.SHA256[layout.ReleaseContainerd] != "" || installed.Version == version {
+	pin := component.Release{Name: layout.ReleaseContainerd, Architecture: host.Arch()}.PinName()
+	if release.Runs(containerdGlibc) || inv.Artifacts.SHA256[pin] != "" || installed.Version == version {
 		return nil
 	}
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its C library is glibc %s, and containerd %s needs %s or newer", release.Glibc, version, containerdGlibc),
-		Hint: "upgrade it to " + distribution.Choice() + "; or put containerd's static release into a mirror (artifacts.source) and pin it in artifacts.sha256 as \"" + layout.ReleaseContainerd + "\""}}
+		Hint: "upgrade it to " + distribution.Choice() + "; or put containerd's static release into a mirror (artifacts.source) and pin it in artifacts.sha256 as \"" + pin + "\""}}
 }
 
 // checkDockerSource refuses to install a second Docker on a host. The two daemons would share one
@@ -62,7 +63,7 @@ func checkDockerSource(rt inventory.Runtime, host inventory.Host, o model.Observ
 		}
 		if o.Facts.Host.State.Resources[string(resource.NewID(resource.KindArtifact, layout.ReleaseDocker))] != nil {
 			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its Docker was installed from a release, but the inventory specifies package %q", rt.Package),
-				Hint: "set `version` again; to switch to the package, remove the host from the inventory, reinstall it, and add it again"}}
+				Hint: "set `version` again; all hosts get Docker from the same source, so a switch to the package needs a new cluster"}}
 		}
 		return nil
 	}
