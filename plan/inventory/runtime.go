@@ -144,8 +144,9 @@ func (r *rules) runtime() {
 	if rt.Kind == RuntimeDocker && r.isSet(&rt.Version) && r.good(&rt.Version, &rt.CRIDockerdVersion) && slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) &&
 		CompareVersions(rt.Version, rt.DockerNeeded()) < 0 {
 		r.report(unsupportedVersion.at(r.subject(&rt.Version, rt), "cri-dockerd %s%s, which connects kubelets to Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
-			advise("Choose a newer version, or cri_dockerd_version = %q.", lastForDocker20))
+			advise("Choose Docker Engine %s or newer.", rt.DockerNeeded()))
 	}
+	r.dockerStreaming()
 	r.oneCgroupDriver()
 	for _, said := range r.runtimesSaid() {
 		r.proxy(said)

@@ -50,7 +50,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	c.staticPod(h, staticPod{
 		name:    layout.APIServerPod,
 		release: layout.ReleaseAPIServer,
-		args:    withNodeRestriction(settings(c.apiServerArgs(h), c.hardeningFlags(hardening.APIServer), policies.flags, inv.APIServer.Args, c.featureGates(inv.APIServer.Args))),
+		args:    withNodeRestriction(settings(c.apiServerArgs(h), c.hardeningFlags(hardening.APIServer), policies.flags, inv.APIServer.Args, c.featureGates(inv.APIServerGates(), inv.APIServer.Args))),
 		files:   append(c.credentials(h, append(c.apiAuthorityFiles(), layout.FrontProxyCAFile, layout.SaKeyFile, layout.SaPublicFile, layout.EtcdCAFile)...), policies.files...),
 		alone:   policies.files,
 		mounted: policies.mounts,
@@ -65,7 +65,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	c.staticPod(h, staticPod{
 		name:    layout.ControllerPod,
 		release: layout.ReleaseControllerManager,
-		args:    settings(c.controllerManagerArgs(h), c.hardeningFlags(hardening.ControllerManager), inv.ControllerManager.Args, c.featureGates(inv.ControllerManager.Args)),
+		args:    settings(c.controllerManagerArgs(h), c.hardeningFlags(hardening.ControllerManager), inv.ControllerManager.Args, c.featureGates(nil, inv.ControllerManager.Args)),
 		files: append(c.credentials(h, append(signing, layout.FrontProxyCAFile, layout.SaKeyFile, layout.ControllerCert)...),
 			c.kubeconfig(h, layout.ControllerConfig, own, userController, layout.ControllerCert)),
 		address:   probeAddress(h, inv.ControllerManager.Args),
@@ -78,7 +78,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	c.staticPod(h, staticPod{
 		name:    layout.SchedulerPod,
 		release: layout.ReleaseScheduler,
-		args:    settings(c.schedulerArgs(h), c.hardeningFlags(hardening.Scheduler), inv.Scheduler.Args, c.featureGates(inv.Scheduler.Args)),
+		args:    settings(c.schedulerArgs(h), c.hardeningFlags(hardening.Scheduler), inv.Scheduler.Args, c.featureGates(nil, inv.Scheduler.Args)),
 		files: append(c.credentials(h, layout.CAFile, layout.SchedulerCert),
 			c.kubeconfig(h, layout.SchedulerConfig, own, userScheduler, layout.SchedulerCert)),
 		address:   probeAddress(h, inv.Scheduler.Args),
@@ -222,11 +222,13 @@ func ServiceAccountIssuer(inv *inventory.Inventory) string {
 // ServiceAccountIssuerPrefix precedes the cluster domain in the issuer of service account tokens.
 const ServiceAccountIssuerPrefix = "https://kubernetes.default.svc."
 
-// featureGates returns the feature-gates flag, or nil if the inventory has no feature gates. If a
-// component's own flags set the same feature gate, the component's value takes precedence.
-func (c *Compiler) featureGates(own map[string]string) map[string]string {
+// featureGates returns the flag for a component's feature gates, if there are any. The cluster's
+// gates override the defaults one by one, and the gates in the component's own flags override both.
+func (c *Compiler) featureGates(defaults, own map[string]string) map[string]string {
 	const flag = "feature-gates"
-	gates := maps.Clone(c.Inventory.Cluster.FeatureGates)
+	gates := map[string]string{}
+	maps.Copy(gates, defaults)
+	maps.Copy(gates, c.Inventory.Cluster.FeatureGates)
 	if len(gates) == 0 {
 		return nil
 	}

@@ -1,0 +1,40 @@
+package plan
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// kubectl exec works with cri-dockerd only if API servers don't pass WebSockets to kubelets.
+func TestCRIDockerdFeatureGate(t *testing.T) {
+	const off = "ExtendWebSocketsToKubelet=false"
+	for _, tt := range []struct{ inventory, version, own, want string }{
+		{"cri-dockerd", "1.35.4", "", ""},
+		{"cri-dockerd", "1.36.3", "", off},
+		{"cri-dockerd", "1.37.3", "", off},
+		{"cri-dockerd", "1.38.0-rc.0", "", ""},
+		{"cri-dockerd", "1.36.3", "WatchList=true", off + ",WatchList=true"},
+		{"cri-dockerd", "1.36.3", "ExtendWebSocketsToKubelet=true", "ExtendWebSocketsToKubelet=true"},
+		{"single", "1.36.3", "", ""},
+	} {
+		inv := load(t, tt.inventory)
+		inv.Cluster.Version = tt.version
+		if tt.own != "" {
+			inv.APIServer.Args = map[string]string{"feature-gates": tt.own}
+		}
+		got := ""
+		for _, s := range compile(t, inv).Steps {
+			if pod, ok := s.Resource.(resource.StaticPod); ok && pod.Name == layout.APIServerPod {
+				if flag := regexp.MustCompile(`--feature-gates=([^"\n]*)`).FindStringSubmatch(pod.Manifest); flag != nil {
+					got = flag[1]
+				}
+			}
+		}
+		if got != tt.want {
+			t.Errorf("%+v: the API server's gates are %q", tt, got)
+		}
+	}
+}

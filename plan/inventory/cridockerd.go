@@ -1,0 +1,48 @@
+package inventory
+
+import (
+	"slices"
+
+	"github.com/hashicorp/hcl/v2"
+)
+
+// With webSocketsGate, the kubelet itself translates WebSocket streams for the runtime. It then
+// uses HTTPS for cri-dockerd's streaming URL, which has no scheme and serves HTTP
+// (https://github.com/Mirantis/cri-dockerd/issues/569).
+const (
+	webSocketsGate   = "ExtendWebSocketsToKubelet"
+	webSocketsSince  = "1.36" // on by default
+	webSocketsLocked = "1.38" // can't be turned off
+)
+
+var brokenStreaming = newClass(hcl.DiagWarning, "kubectl exec fails with cri-dockerd",
+	"cri-dockerd, at least up to 0.4.4, does not work with the feature gate "+webSocketsGate+". `kubectl exec` and `kubectl attach` fail.",
+	"Keep the gate off, which needs a Kubernetes version before "+webSocketsLocked+". Use containerd for new clusters.")
+
+// APIServerGates returns the feature gates that the runtime needs on API servers. The inventory's
+// gates override them.
+func (inv *Inventory) APIServerGates() map[string]string {
+	gates, minor := map[string]string{}, MinorOf(inv.Cluster.Version)
+	if inv.Runtime.Kind == RuntimeDocker && CompareVersions(minor, webSocketsSince) >= 0 && CompareVersions(minor, webSocketsLocked) < 0 {
+		gates[webSocketsGate] = "false"
+	}
+	return gates
+}
+
+// dockerStreaming warns if webSocketsGate stays on in a cluster with cri-dockerd. That is no error,
+// because pods still run, and a later cri-dockerd may work with the gate.
+func (r *rules) dockerStreaming() {
+	cluster := &r.inv.Cluster
+	if r.inv.Runtime.Kind != RuntimeDocker || !r.good(&cluster.Version, &cluster.FeatureGates) || !slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) {
+		return
+	}
+	const effect = "With that gate, `kubectl exec` and `kubectl attach` fail on cri-dockerd, at least up to 0.4.4."
+	switch minor := MinorOf(cluster.Version); {
+	case CompareVersions(minor, webSocketsLocked) >= 0:
+		r.report(brokenStreaming.at(r.subject(&cluster.Version, cluster), "Kubernetes %s can't turn off the feature gate %s. %s", minor, webSocketsGate, effect).
+			advise("Use a Kubernetes version before %s, or a new cluster with containerd.", webSocketsLocked))
+	case cluster.FeatureGates[webSocketsGate] == "true":
+		r.report(brokenStreaming.at(r.subject(&cluster.FeatureGates, cluster, webSocketsGate), "The inventory turns on the feature gate %s. %s", webSocketsGate, effect).
+			advise("Remove the gate. kinstall then turns it off."))
+	}
+}
