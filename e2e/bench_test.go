@@ -3,10 +3,13 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +22,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 
 	"github.com/kinstall/kinstall/e2e/components"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // TestBenchmarkInstall measures the installation time of kinstall and of kubeadm, on the same
@@ -27,23 +33,22 @@ func TestBenchmarkInstall(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench", kubernetes("cluster")...)
 
+	busy := processorTime(t)
 	first := w.apply(t, "-json")
-	ours := first.elapsed
+	ours, ourWork := first.elapsed, busy()
 	noop := w.apply(t)
 	report := lastReport(t, w.apply(t, "-json").stdout)
 
+	placeReleases := saveReleases(t, w)
+
 	// Recreate the same machines. The slow preparation for kubeadm is not timed: binaries, images,
 	// a running containerd and the CNI configuration.
-	if err := w.lab.Down(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.lab.Up(t.Context(), w.machines(t)); err != nil {
-		t.Fatal(err)
-	}
+	recreateMachines(t, w)
 	k := kubeadm{w: w, version: components.Default().Kubernetes}
 	for i, host := range masters {
 		k.prepare(t, host, i)
 	}
+	busy = processorTime(t)
 	theirs := []time.Duration{k.init(t), k.join(t, "wudang"), k.join(t, "emei")}
 	total := theirs[0] + theirs[1] + theirs[2]
 	begin := time.Now()
@@ -54,16 +59,97 @@ func TestBenchmarkInstall(t *testing.T) {
 		}
 		return "the nodes: " + out
 	})
-	settling := time.Since(begin)
+	settling, theirWork := time.Since(begin), busy()
 
 	seconds := func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 	t.Logf("kinstall: four bare machines to pods that reach each other, binaries and images uploaded on the way: %s, %d execs",
 		seconds(ours), lastReport(t, first.stdout).Execs)
 	t.Logf("kubeadm: three prepared machines, init + join + join: %s + %s + %s = %s; all Ready %s later",
 		seconds(theirs[0]), seconds(theirs[1]), seconds(theirs[2]), seconds(total), seconds(settling))
-	t.Logf("ratio kinstall/kubeadm: %.2f", ours.Seconds()/(total+settling).Seconds())
+	compare := func(start string, took, work time.Duration) {
+		t.Logf("ratio kinstall/kubeadm from %s: %.2f (%s against %s); processor time: %.2f (%s against %s)", start,
+			took.Seconds()/(total+settling).Seconds(), seconds(took), seconds(total+settling),
+			work.Seconds()/theirWork.Seconds(), seconds(work), seconds(theirWork))
+	}
+	compare("bare machines", ours, ourWork)
 	t.Logf("kinstall, second apply without changes: %s, %d connections, %d execs (the lock's included)",
 		seconds(noop.elapsed), report.Connections, report.Execs)
+
+	recreateMachines(t, w)
+	placeReleases()
+	busy = processorTime(t)
+	prepared := w.apply(t, "-json")
+	compare("binaries and images in place", prepared.elapsed, busy())
+	if strings.Contains(prepared.stdout, `"uploading `) {
+		t.Errorf("kinstall uploaded files that were in place:\n%s", prepared.stdout)
+	}
+}
+
+func recreateMachines(t *testing.T, w *world) {
+	t.Helper()
+	if err := w.lab.Down(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.lab.Up(t.Context(), w.machines(t)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// processorTime returns a function that reports how long the processors have been busy since the
+// call. That includes the lab's machines, the workstation, and any unrelated process.
+func processorTime(t *testing.T) func() time.Duration {
+	read := func() time.Duration {
+		var user, nice, system, idle, waiting, hard, soft time.Duration
+		if _, err := fmt.Sscanf(string(must(os.ReadFile("/proc/stat"))), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &waiting, &hard, &soft); err != nil {
+			t.Fatal(err)
+		}
+		return (user + nice + system + hard + soft) * 10 * time.Millisecond // USER_HZ is 100
+	}
+	begin := read()
+	return func() time.Duration { return read() - begin }
+}
+
+// saveReleases saves the binaries and images of an installed cluster, with their records in each
+// host's state. The returned function puts only those on empty machines.
+func saveReleases(t *testing.T, w *world) (place func()) {
+	t.Helper()
+	dir, k := t.TempDir(), kubeadm{w: w}
+	states := map[string]fact.State{}
+	for _, host := range nodes {
+		state := must(fact.ParseState([]byte(w.ssh(t, host, "cat "+fact.StatePath))))
+		var files, images []string
+		for id, record := range state.Resources {
+			switch id := resource.ID(id); id.Kind() {
+			case resource.KindArtifact:
+				files = slices.AppendSeq(files, maps.Keys(record.Files))
+			case resource.KindImage:
+				images = append(images, id.Name())
+			default:
+				delete(state.Resources, string(id))
+			}
+		}
+		states[host] = state
+		archive := must(os.Create(filepath.Join(dir, host)))
+		save := w.lab.SSH(t.Context(), host, "ctr -n k8s.io images export /root/images.tar "+shell.Join(images...)+" >&2 && tar -cPf - /root/images.tar "+shell.Join(files...))
+		save.Stdout, save.Stderr = archive, t.Output()
+		if err := errors.Join(save.Run(), archive.Close()); err != nil {
+			t.Fatalf("%s: %v", host, err)
+		}
+	}
+	return func() {
+		for host, state := range states {
+			k.send(t, host, filepath.Join(dir, host), "/root/releases.tar")
+			k.write(t, host, fact.StatePath, string(must(json.Marshal(state))))
+			w.ssh(t, host, `set -e
+tar -xPf /root/releases.tar
+containerd </dev/null >/dev/null 2>&1 &
+timeout 60 sh -c 'until ctr version; do sleep 0.1; done' >/dev/null 2>&1
+ctr -n k8s.io images import --local /root/images.tar >/dev/null
+kill $! && wait
+rm /root/releases.tar /root/images.tar
+sync`)
+		}
+	}
 }
 
 // lastReport parses the report at the end of the output of apply -json.
