@@ -54,7 +54,8 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 	t.report("installing")
 	var b strings.Builder
 	b.WriteString(verifyScript(remote, a.SHA256))
-	if len(a.Members) != 1 || a.Members[0].From != "" {
+	packed := len(a.Members) != 1 || a.Members[0].From != ""
+	if packed {
 		var members []string
 		for _, m := range a.Members {
 			members = append(members, m.From)
@@ -79,6 +80,9 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 	}
 	b.WriteString(queueRenameFunction + strings.Join(moves, "") + "rename\n")
 	remember, err := probe.RecordDigests(paths)
+	if !packed {
+		remember, err = probe.RecordDigest(paths[0], a.SHA256)
+	}
 	if err != nil {
 		return fact.Record{}, err
 	}

@@ -25,11 +25,17 @@ var recordBody string
 // the prefix record_digests and changes no variables. Fragments may run concurrently.
 func RecordDigests(paths []string) (string, error) { return recordDigests(paths, DigestsPath) }
 
-func recordDigests(paths []string, digestsPath string) (string, error) {
+// RecordDigest is like RecordDigests for one file that the script has already verified. It does not
+// read the file again.
+func RecordDigest(path, sha256 string) (string, error) {
+	return recordDigests([]string{path}, DigestsPath, sha256)
+}
+
+func recordDigests(paths []string, digestsPath string, known ...string) (string, error) {
 	for _, path := range paths {
 		if err := checkPath(path); err != nil {
 			return "", fmt.Errorf("record digest of %q: %w", path, err)
 		}
 	}
-	return recordBody + "record_digests " + shell.Quote(digestsPath) + " " + shell.Quote(strings.Join(paths, "\n")) + " </dev/null\n", nil
+	return recordBody + "record_digests " + shell.Join(append([]string{digestsPath, strings.Join(paths, "\n")}, known...)...) + " </dev/null\n", nil
 }

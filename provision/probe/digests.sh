@@ -1,5 +1,5 @@
-# record_digests FILE PATHS: PATHS has one path a line. A subshell, so that the
-# script around it keeps its settings.
+# record_digests FILE PATHS [SHA256]: PATHS has one path a line. SHA256 is the known digest of a
+# single path. A subshell, so that the script around it keeps its settings.
 record_digests() (
 	set -u -f
 	LC_ALL=C TZ=UTC0
@@ -7,12 +7,12 @@ record_digests() (
 	nl='
 '
 	IFS=$nl
-	file=$1 paths=$2 lines=
+	file=$1 paths=$2 sums=${3-} lines=
 	umask 077
 	[ -d "${file%/*}" ] || mkdir -p "${file%/*}" || exit 1
 	# Hashing takes long, and others wait for the lock: it comes first.
 	before=$(stat -c '%i %s %y %z' $paths) || exit 1
-	sums=$(openssl dgst -sha256 -r $paths 2>/dev/null) || sums=$(sha256sum $paths) || exit 1
+	[ -n "$sums" ] || sums=$(openssl dgst -sha256 -r $paths 2>/dev/null) || sums=$(sha256sum $paths) || exit 1
 	after=$(stat -c '%i %s %y %z' $paths) || exit 1
 	set -- $before
 	for path in $paths; do
