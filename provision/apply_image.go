@@ -25,6 +25,14 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	if len(names) == 0 {
 		return fact.Record{}, fmt.Errorf("the archive %s contains no image name", i.Location)
 	}
+	// Replace means that the host has an image of this name.
+	if t.item.Change.Action == resource.Replace && !t.item.Change.RepairsLayers() && len(names) == 1 {
+		if id := release.ArchiveImageID(local); id != "" {
+			if record, err := t.runImport(ctx, adoptScript(i, id)); err != nil || record.Content != "" {
+				return record, err
+			}
+		}
+	}
 	remote, err := t.transferRelease(ctx, neededRelease{i.Location, i.SHA256})
 	if err != nil {
 		return fact.Record{}, err
@@ -51,16 +59,36 @@ func importScript(i resource.Image, remote string, names []string) string {
 		b.WriteString("docker image inspect --format '{{.Id}}' -- " + shell.Quote(i.Reference) + "\n")
 		return b.String()
 	}
-	const ctr = "ctr -n k8s.io images "
 	b.WriteString(ctr + "import --local \"$upload\" >/dev/null\n")
 	if renamed {
 		b.WriteString(ctr + "tag --force " + shell.Join(names[0], i.Reference) + " >/dev/null\n")
 	}
-	// Pin the image: a host without a registry can't pull it again after the kubelet's garbage
-	// collection.
-	b.WriteString(ctr + "label " + shell.Quote(i.Reference) + " io.cri-containerd.pinned=pinned >/dev/null\n")
+	b.WriteString(pinScript(i))
 	b.WriteString(ctr + "ls | awk -v name=" + shell.Quote(i.Reference) + " '$1 == name { print $3 }'\n")
 	return b.String()
+}
+
+// ctr starts a command for the kubelet's images in containerd.
+const ctr = "ctr -n k8s.io images "
+
+// pinScript protects an image from the kubelet's garbage collection. A host without a registry
+// can't pull it again.
+func pinScript(i resource.Image) string {
+	return ctr + "label " + shell.Quote(i.Reference) + " io.cri-containerd.pinned=pinned >/dev/null\n"
+}
+
+// adoptScript prints the digest of i.Reference if the host has that image completely and with the
+// given ID. Otherwise it prints nothing. The ID covers the digests of all layers.
+func adoptScript(i resource.Image, id string) string {
+	name := shell.Quote(i.Reference)
+	if i.Docker {
+		return fmt.Sprintf("docker image inspect --format '{{.Id}}' -- %s | grep -x -F %s || true\n", name, shell.Quote(id))
+	}
+	return fmt.Sprintf(`digest=$(%scheck | awk -v name=%s '$1 == name && $4 == "complete" && $NF == "true" { print $3 }')
+if [ -n "$digest" ] && ctr -n k8s.io content get "$digest" | grep -q -F %s; then
+	%s	echo "$digest"
+fi
+`, ctr, name, shell.Quote(id), pinScript(i))
 }
 
 // runImport runs an import script and returns a state record with the digest that the script

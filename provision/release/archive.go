@@ -43,6 +43,21 @@ func ArchiveTags(archivePath string) ([]string, error) {
 	return tags, nil
 }
 
+// ArchiveImageID returns the ID ("sha256:…") of the only image in an uncompressed docker-archive.
+// It returns "" for any other file.
+func ArchiveImageID(archivePath string) string {
+	manifest, err := tarball.LoadManifest(func() (io.ReadCloser, error) { return os.Open(archivePath) })
+	if err != nil || len(manifest) != 1 {
+		return ""
+	}
+	// The configuration is stored as HEX.json, sha256:HEX or blobs/sha256/HEX.
+	id := strings.TrimPrefix(strings.TrimSuffix(path.Base(manifest[0].Config), ".json"), "sha256:")
+	if !isDigest(id) {
+		return ""
+	}
+	return "sha256:" + id
+}
+
 func archiveTags(f io.ReadSeeker) ([]string, error) {
 	var archive io.Reader = f // tar seeks over the layers if it can
 	magic := make([]byte, 2)
