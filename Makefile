@@ -182,6 +182,7 @@ $(GOLANGCI):
 bench: export KINSTALL_TESTS = bench
 bench: build ## measure a plan of 5,000 hosts, installation time against kubeadm, a rolling update, adding a worker, an upgrade, and each pod network's throughput (45 minutes)
 	$(GO) test -run '^$$' -bench Plan ./plan
+	$(E2E) -run '^TestBenchmark' ./provision/ssh
 	$(E2E) -run '^TestBenchmark' ./e2e
 
 .PHONY: clean

@@ -177,11 +177,6 @@ func killedInstallation(t *testing.T, w *world) {
 	}
 	r := w.apply(t, "-lock-timeout", "2m")
 	t.Logf("first installation: the third apply took %s; in all %s", r.elapsed.Round(100*time.Millisecond), time.Since(begin).Round(100*time.Millisecond))
-	for _, host := range nodes {
-		// kinstall removes a killed run's temporary files only after a day, when they can no longer
-		// belong to a running apply. Remove them here.
-		w.ssh(t, host, "rm -rf /var/tmp/kinstall.*")
-	}
 	soundCluster(t, w)
 }
 

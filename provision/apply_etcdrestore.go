@@ -46,12 +46,7 @@ func (t *task) sendSnapshot(ctx context.Context, s resource.Snapshot) (remote st
 	if t.executor.Snapshots == nil {
 		return "", errors.New("there is no snapshot to restore")
 	}
-	content, err := t.executor.Snapshots()
-	if err != nil {
-		return "", err
-	}
-	defer content.Close()
-	return t.sendFrom(ctx, content, s.Size, "etcd-snapshot.db")
+	return t.upload(ctx, t.executor.Snapshots, s.Size, t.uploadName(s.SHA256, "etcd-snapshot.db"))
 }
 
 // applyEtcdRestore replaces the member's data with the restored data, using two renames. If the

@@ -165,6 +165,7 @@ func TestProgramHangsInABatch(t *testing.T) {
 func TestUploadFailsInABatch(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
+	f.hosts["shaolin"].NoSFTP(true)
 	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {
 		return 1, strings.Contains(script, "receive()") && strings.Contains(script, "-huge'")
 	}

@@ -127,5 +127,7 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	ctx, stop := e.Fleet.WhileLocked(ctx)
 	defer stop()
 	e.stopping = ctx
-	return e.recordingHistory(ctx, newRun(ctx, e).execute)
+	report, err := e.recordingHistory(ctx, newRun(ctx, e).execute)
+	e.Fleet.DiscardUploads(err == nil) // after a failure, the next apply resumes them
+	return report, err
 }

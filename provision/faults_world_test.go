@@ -429,7 +429,7 @@ func (w *faultWorld) trees(t *testing.T) map[string]map[string]string {
 
 var uploadDirectory = regexp.MustCompile(`/var/tmp/kinstall\.[A-Za-z0-9]{10}`)
 
-// tidy removes the uploads of a killed apply, which a later apply would remove after a day. It also
+// tidy removes the uploads of a killed apply, which the next successful apply would remove. It also
 // clears the recorded script output.
 func (w *faultWorld) tidy(t *testing.T) {
 	for _, h := range w.hosts {

@@ -60,7 +60,7 @@ func newHost(t *testing.T) *testHost {
 	}
 	// A test must not start real timers on the local machine.
 	h.program(t, "systemd-run", `echo "$*" >>"$HOST/timers"`)
-	h.Server = sshtest.New(t, sshtest.Options{Handler: h.serve})
+	h.Server = sshtest.New(t, sshtest.Options{Handler: h.serve, SFTP: true})
 	return h
 }
 
@@ -73,6 +73,9 @@ func hostAt(dir string) *testHost {
 
 // path returns the local path for a path on the host.
 func (h *testHost) path(p string) string { return h.dir + p }
+
+// stagingPrefix starts the names of the host's staging directories. All test hosts share /var/tmp.
+func (h *testHost) stagingPrefix() string { return "kinstall." + resource.SHA256([]byte(h.dir))[:6] }
 
 // program installs a shell script as a program on the host.
 func (h *testHost) program(t *testing.T, name, script string) {
@@ -123,6 +126,8 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		}
 	}
 	moved := strings.NewReplacer(
+		"kinstall.XXXXXXXXXX", h.stagingPrefix()+"XXXX",
+		"kinstall.??????????", h.stagingPrefix()+"????",
 		"/var/lib/kinstall", h.path("/var/lib/kinstall"),
 		fleet.LockPath, h.path(fleet.LockPath),
 		"/etc/kubernetes", h.path("/etc/kubernetes"),

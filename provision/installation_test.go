@@ -55,7 +55,7 @@ mount -t proc proc proc
 mount -t tmpfs tmpfs proc/sys
 mount --bind /sys sys
 mount --bind /dev dev
-mount --bind /var/tmp var/tmp # where uploads go
+mount -t tmpfs tmpfs var/tmp # where uploads go
 rm -f usr/bin/systemctl bin/systemctl
 exec chroot . sh -c 'echo up; exec sleep infinity'
 `

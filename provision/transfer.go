@@ -28,14 +28,19 @@ type Releases interface {
 // transferRelease transfers a release to a private directory on the host and returns its path. The script
 // that uses the file must verify it; see verifyScript.
 func (t *task) transferRelease(ctx context.Context, n neededRelease) (remote string, err error) {
-	// Two steps of one host may need the same file; each has its own copy.
-	name := resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(n.location)
+	name := t.uploadName(n.sha256, n.location)
 	if m := t.executor.mirrors[t.machine.Host.Name]; m != nil {
 		if remote, ok := m.downloadTo(ctx, t, n, name); ok {
 			return remote, nil
 		}
 	}
 	return t.transferWithoutMirror(ctx, n, name)
+}
+
+// uploadName returns the name of a file in the staging directory. The next apply derives the same
+// name, and resumes the upload. Two steps of one host may need the same file; each has its own copy.
+func (t *task) uploadName(sha256, location string) string {
+	return sha256 + "-" + resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(location)
 }
 
 // transferWithoutMirror uploads a release. If the inventory enables downloads on hosts, it tries a download
@@ -52,8 +57,18 @@ func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name 
 	if err != nil {
 		return "", err
 	}
+	info, err := os.Stat(local)
+	if err != nil {
+		return "", err
+	}
+	return t.upload(ctx, func() (io.ReadCloser, error) { return os.Open(local) }, info.Size(), name)
+}
+
+// upload uploads size bytes to a named file in a private directory on the host. If the connection
+// breaks, it reconnects and resumes.
+func (t *task) upload(ctx context.Context, open func() (io.ReadCloser, error), size int64, name string) (remote string, err error) {
 	for attempt := 1; ; attempt++ {
-		remote, err = t.send(ctx, local, name)
+		remote, err = t.uploadOnce(ctx, open, size, name)
 		// If a shared upload failed, this file may still succeed alone.
 		shared := err != nil && ctx.Err() == nil && batch.Of(ctx).Size() > 1
 		if shared {
@@ -62,8 +77,8 @@ func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name 
 		if !shared && !ssh.IsConnectionLost(err) || attempt == fleet.Attempts {
 			return remote, err
 		}
-		// Remove the partial upload to free its name and disk space.
-		if again := t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(remote)+"\n"); again != nil {
+		// Connect waits for the host's lock, because only its holder may take over a partial file.
+		if _, again := t.executor.Fleet.Connect(ctx, t.machine.Host.Name); again != nil {
 			return "", fmt.Errorf("%w; on retry: %w", err, again)
 		}
 	}
@@ -109,22 +124,13 @@ exit 1
 `, shell.Quote(file), shell.Quote(url), sha256)
 }
 
-// send uploads a local file to a private directory of the host.
-func (t *task) send(ctx context.Context, local, name string) (remote string, err error) {
-	file, err := os.Open(local)
+// uploadOnce is one attempt of upload.
+func (t *task) uploadOnce(ctx context.Context, open func() (io.ReadCloser, error), size int64, name string) (remote string, err error) {
+	content, err := open()
 	if err != nil {
 		return "", err
 	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return "", err
-	}
-	return t.sendFrom(ctx, file, info.Size(), name)
-}
-
-// sendFrom uploads size bytes to a named file in a private directory on the host.
-func (t *task) sendFrom(ctx context.Context, content io.Reader, size int64, name string) (remote string, err error) {
+	defer content.Close()
 	client := t.machine.SSH()
 	staging, err := client.StagingDir(ctx)
 	if err != nil {

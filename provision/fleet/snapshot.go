@@ -5,15 +5,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"strings"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/shell"
-	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // Snapshot streams etcd's data from a host, in the format of `etcdctl snapshot save`.
@@ -88,63 +87,28 @@ func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, e
 	}
 	s.Taken, s.Version = time.Unix(written, 0).UTC(), lines[1]
 	_, _ = fmt.Sscan(lines[2], &s.Revision) // on error, the revision stays unknown
-	s.ReadCloser = io.NopCloser(&database{ctx: ctx, machine: m, path: path, left: s.Size, sum: sha256.New()})
-	s.Size += sha256.Size
+	reader, writer := io.Pipe()
+	size := s.Size
+	go func() {
+		writer.CloseWithError(panics.Recover(func() error { return m.readDatabase(ctx, path, size, writer) }))
+	}()
+	s.ReadCloser, s.Size = reader, size+sha256.Size
 	return s, nil
 }
 
-// databaseBlock is how much of a database is read at a time.
-const databaseBlock = 8 << 20
-
-// database reads a file from a host and appends its checksum.
-type database struct {
-	ctx     context.Context //nolint:containedctx // of a reader that is used up in one call
-	machine *Machine
-	path    string
-	next    int // index of the next block
-	left    int64
-	block   []byte
-	sum     hash.Hash
-	ended   bool
-}
-
-// Read implements io.Reader.
-func (d *database) Read(p []byte) (int, error) {
-	if len(d.block) == 0 {
-		if err := d.fetch(); err != nil {
-			return 0, err
-		}
+// readDatabase writes a database file of a host to w, followed by its checksum.
+func (m *Machine) readDatabase(ctx context.Context, path string, size int64, w io.Writer) error {
+	sum := sha256.New()
+	if err := m.download(ctx, path, size, io.MultiWriter(w, sum)); err != nil {
+		return err
 	}
-	n := copy(p, d.block)
-	d.block = d.block[n:]
-	return n, nil
-}
-
-func (d *database) fetch() error {
-	switch {
-	case d.ended:
-		return io.EOF
-	case d.left == 0:
-		d.ended, d.block = true, d.sum.Sum(nil)
-		said, err := d.machine.Look(d.ctx, "verify etcd's database", "sha256sum <"+shell.Quote(d.path)+"\n")
-		if err != nil {
-			return err
-		}
-		if !strings.HasPrefix(said, fmt.Sprintf("%x ", d.block)) {
-			return errors.New(d.machine.Host.Name + ": etcd's database changed while it was being read: stop etcd on that host first (systemctl stop etcd)")
-		}
-		return nil
-	}
-	size := min(d.left, databaseBlock)
-	result, err := d.machine.read(d.ctx, ssh.Command{Label: "read etcd's database", Root: true, MaxOutput: databaseBlock + 1,
-		Script: fmt.Sprintf("dd if=%s bs=%d skip=%d count=1 iflag=fullblock status=none\n", shell.Quote(d.path), databaseBlock, d.next)})
+	said, err := m.Look(ctx, "verify etcd's database", "sha256sum <"+shell.Quote(path)+"\n")
 	if err != nil {
 		return err
 	}
-	if int64(len(result.Stdout)) != size {
-		return fmt.Errorf("%s: %s: %w", d.machine.Host.Name, d.path, io.ErrUnexpectedEOF)
+	if !strings.HasPrefix(said, fmt.Sprintf("%x ", sum.Sum(nil))) {
+		return errors.New(m.Host.Name + ": etcd's database changed while it was being read: stop etcd on that host first (systemctl stop etcd)")
 	}
-	d.sum.Write(result.Stdout)
-	d.block, d.left, d.next = result.Stdout, d.left-size, d.next+1
-	return nil
+	_, err = w.Write(sum.Sum(nil))
+	return err
 }

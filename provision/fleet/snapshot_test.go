@@ -19,7 +19,7 @@ func TestDatabaseIsReadFromDisk(t *testing.T) {
 	f := oneHost(t, Options{}, sshtest.Options{Env: []string{"PATH=" + bin + ":/usr/local/bin:" + os.Getenv("PATH")}})
 	f.Inventory.Etcd.DataDir = t.TempDir()
 	path := f.memberDirectory() + "/snap/db"
-	content := bytes.Repeat([]byte("etcd"), databaseBlock/3) // more than a block
+	content := bytes.Repeat([]byte("etcd"), 8<<20/3) // more than one block of the stream
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
 	if err == nil {
 		err = os.WriteFile(path, content, 0o600)

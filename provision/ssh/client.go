@@ -45,7 +45,12 @@ type Client struct {
 	// staging is the upload directory, or "" until it is needed. It is guarded by the semaphore
 	// Client.making. Unlike a mutex, a semaphore lets a context cancel the wait.
 	staging string
+	earlier []string // the staging directories that other connections left; guarded like staging
 	making  *semaphore.Weighted
+	// interrupted means that staging holds a partial file, which Close must keep.
+	interrupted atomic.Bool
+	// noSFTP means that sshd has no working SFTP subsystem.
+	noSFTP atomic.Bool
 
 	closing   sync.Once
 	closeErr  error
@@ -181,8 +186,8 @@ func (c *Client) keepAlives() {
 	}
 }
 
-// Close removes the staging directory, if there is one, and closes the connection. Running
-// operations fail.
+// Close closes the connection. It removes the staging directory, unless an upload into it was
+// interrupted. Running operations fail.
 func (c *Client) Close() error {
 	c.closing.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -191,7 +196,7 @@ func (c *Client) Close() error {
 			staging := c.staging
 			c.staging = ""
 			c.making.Release(1)
-			if staging != "" {
+			if staging != "" && !c.interrupted.Load() {
 				// Privileged steps may have left root-owned files in it.
 				_, c.closeErr = c.Run(ctx, Command{
 					Label:  "remove staging directory",

@@ -1,5 +1,5 @@
-// Package ssh provides one verified connection per host. It runs scripts, uploads files, tunnels
-// TCP connections and holds a lock.
+// Package ssh provides one verified connection per host. It runs scripts, transfers files,
+// tunnels TCP connections and holds a lock.
 //
 // The package guarantees:
 //

@@ -10,6 +10,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	gossh "golang.org/x/crypto/ssh"
@@ -35,7 +36,14 @@ type Lock struct {
 	found   bool
 	path    string
 	token   string // from the Claim
+	client  *Client
+	discard atomic.Bool // see DiscardUploads
 }
+
+// DiscardUploads sets whether Release removes all staging directories on the host, including those
+// of other connections and users. The host removes them before it frees the lock, so the uploads of
+// the next holder are safe.
+func (l *Lock) DiscardUploads(discard bool) { l.discard.Store(discard) }
 
 // Found reports whether a file matched Claim.Find when the lock was taken.
 func (l *Lock) Found() bool { return l.found }
@@ -48,8 +56,12 @@ func (l *Lock) Lost() <-chan struct{} { return l.lost }
 func (l *Lock) Release() {
 	l.once.Do(func() {
 		close(l.stop)
+		lines := releaseLine + "\n"
+		if l.discard.Load() && l.client.forgetStaging() {
+			lines = discardLine + "\n" + lines
+		}
 		go func() { // the write can block if the network drops all packets
-			_, _ = io.WriteString(l.stdin, releaseLine+"\n")
+			_, _ = io.WriteString(l.stdin, lines)
 			_ = l.stdin.Close()
 		}()
 		timer := time.NewTimer(releaseTimeout)
@@ -125,7 +137,7 @@ func (c *Client) acquireLock(ctx context.Context, path string, claim Claim, agai
 		if err != nil {
 			c.sessions.Release(1)
 		} else {
-			lock.path, lock.token = path, claim.Token
+			lock.path, lock.token, lock.client = path, claim.Token, c
 		}
 		ended <- outcome{lock, err}
 	}()
@@ -159,8 +171,11 @@ func (c *Client) acquireLock(ctx context.Context, path string, claim Claim, agai
 // ID.err hold the output. The script and Outcome race to create the file ID. If Outcome wins, the
 // script never runs.
 
-// releaseLine is the line that releases a lock. Heartbeats are empty lines.
-const releaseLine = "release"
+// The lines that a lock's holder process reads. Heartbeats are empty lines.
+const (
+	releaseLine = "release"
+	discardLine = "discard" // see Lock.DiscardUploads
+)
 
 // holderTimeout limits the wait for the holder process of a lost connection to exit. writersTimeout
 // limits the wait for a previous holder's scripts and for the host's periodic repair, which runs
@@ -220,15 +235,16 @@ for file in %[7]s; do
 done
 echo "$found"
 while :; do
-	timeout %.3[5]f sh -c 'IFS= read -r line || exit 1; [ -z "$line" ] || exit 3' 9>&-
+	timeout %.3[5]f sh -c 'IFS= read -r line || exit 1; [ "$line" != %[9]s ] || exit 4; [ -z "$line" ] || exit 3' 9>&-
 	case $? in
 	0) ;;
 	3) : >"$lock"; rm -rf -- "$lock.runs"; exit 0 ;;
+	4) for dir in %[10]s; do [ ! -d "$dir" ] || rm -rf -- "$dir"; done ;;
 	*) exit 0 ;;
 	esac
 done
 `, shell.Quote(path), shell.Quote(clean.Text(strings.ReplaceAll(claim.Holder, "\n", " "))), shell.Quote(claim.Token), shell.Quote(again),
-		(maxMissedHeartbeats * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()))
+		(maxMissedHeartbeats * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()), discardLine, stagingPattern)
 }
 
 // Exit codes for a script that Fence wrapped, if the script has no exit code of its own.

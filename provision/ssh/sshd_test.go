@@ -39,8 +39,8 @@ func (b *syncBuffer) String() string {
 }
 
 // startSSHD runs OpenSSH's sshd as the test's own user on a loopback port. The settings that affect
-// the tests keep their defaults.
-func startSSHD(t *testing.T) (ssh.Target, *syncBuffer) {
+// the tests keep their defaults, unless settings has a line for them.
+func startSSHD(t *testing.T, settings ...string) (ssh.Target, *syncBuffer) {
 	t.Helper()
 	sshd, err := exec.LookPath("sshd")
 	if err != nil {
@@ -76,7 +76,7 @@ StrictModes no
 PermitRootLogin yes
 UsePAM no
 LogLevel VERBOSE
-`, port, path("host_ecdsa"), path("host_ed25519"), path("id.pub"))
+`, port, path("host_ecdsa"), path("host_ed25519"), path("id.pub")) + strings.Join(settings, "\n") + "\n"
 	if err := os.WriteFile(path("config"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ type faults struct {
 	dropAfter    int  // bytes of output before the connection drops; -1 means never
 	dropArmed    bool
 	noExitStatus bool
+	noSFTP       bool
 	frozen       chan struct{} // closed by Thaw; nil unless the network is frozen
 }
 
@@ -52,6 +53,13 @@ func (s *Server) NoExitStatus(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults.noExitStatus = on
+}
+
+// NoSFTP makes the server refuse the SFTP subsystem, regardless of Options.SFTP.
+func (s *Server) NoSFTP(on bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.faults.noSFTP = on
 }
 
 // Freeze blocks all traffic in both directions without closing anything, like a cut cable. Thaw

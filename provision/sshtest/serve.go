@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/pkg/sftp"
 	gossh "golang.org/x/crypto/ssh"
 )
 
@@ -160,6 +161,21 @@ func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 				run()
 				closeChannel()
 			})
+		case "subsystem":
+			var p struct{ Name string }
+			s.mu.Lock()
+			offered := s.opts.SFTP && !s.faults.noSFTP
+			s.mu.Unlock()
+			offered = offered && gossh.Unmarshal(r.Payload, &p) == nil && p.Name == "sftp"
+			_ = r.Reply(offered, nil)
+			if offered {
+				wg.Go(func() {
+					defer closeChannel()
+					if server, err := sftp.NewServer(channel); err == nil {
+						_ = server.Serve()
+					}
+				})
+			}
 		case "signal":
 			var p struct{ Signal string }
 			if gossh.Unmarshal(r.Payload, &p) == nil && p.Signal == string(gossh.SIGKILL) {

@@ -55,6 +55,8 @@ type Options struct {
 	MaxAuthTries int
 	// NoForwarding refuses to forward TCP connections.
 	NoForwarding bool
+	// SFTP serves the local file system over the SFTP subsystem.
+	SFTP bool
 }
 
 // Counts holds a Server's statistics.

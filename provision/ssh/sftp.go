@@ -1,0 +1,229 @@
+package ssh
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/pkg/sftp"
+	gossh "golang.org/x/crypto/ssh"
+
+	"github.com/kinstall/kinstall/plan/clean"
+	"github.com/kinstall/kinstall/plan/panics"
+)
+
+// sftpTransfer moves files over SFTP, with concurrent requests.
+type sftpTransfer struct{ *Client }
+
+// errNoSFTP means that SFTP can't be used for a transfer, and that no content was read or written.
+var errNoSFTP = errors.New("SFTP is unavailable")
+
+const (
+	// sftpRequests is the number of concurrent requests. They fill SSH's window of 2 MiB, even with
+	// the 32 KiB that every server must accept in one request.
+	sftpRequests = 128
+	// largeRequest is the size of a request to OpenSSH 8.6 and later. It saves processor time.
+	largeRequest = 128 << 10
+)
+
+// rootServerScript starts a read-only SFTP server. The subsystem can't replace it, because sshd
+// starts the subsystem as the login user.
+const rootServerScript = `for server in /usr/lib/openssh/sftp-server /usr/libexec/openssh/sftp-server; do
+	if [ -x "$server" ]; then exec "$server" -R; fi
+done
+`
+
+// session calls do with a client in a new SSH session. When ctx is done, it closes the session and
+// returns without waiting for do.
+func (c sftpTransfer) session(ctx context.Context, label string, root bool, do func(*sftp.Client) error) error {
+	var server *request // nil selects the subsystem
+	if root && c.target.User != "root" {
+		err := c.readyToBecome(ctx, true)
+		if err == nil {
+			server, err = c.request(Command{Root: true, Script: rootServerScript})
+		}
+		if err != nil {
+			return err
+		}
+		c.dialer.execs.Add(1)
+	}
+	if err := c.sessions.Acquire(ctx, 1); err != nil {
+		return contextError(ctx, c.Host(), label)
+	}
+	ended := make(chan error, 1)
+	go func() {
+		defer c.sessions.Release(1)
+		ended <- panics.Recover(func() error {
+			session, err := c.openSession(ctx, label)
+			if err != nil {
+				return err
+			}
+			defer session.Close()
+			defer context.AfterFunc(ctx, func() { session.Close() })()
+			client, err := startSFTP(session, server)
+			if err == nil {
+				err = do(client)
+			}
+			switch {
+			case err == nil || ctx.Err() != nil:
+				return err
+			case c.ended():
+				return c.lost(label)
+			case client == nil:
+				if server == nil {
+					c.noSFTP.Store(true)
+				}
+				return errNoSFTP
+			}
+			return fmt.Errorf("%s: %s: %w", c.Host(), label, serverError{err})
+		})
+	}()
+	select {
+	case err := <-ended:
+		if err == nil || ctx.Err() == nil {
+			return err
+		}
+	case <-ctx.Done():
+	}
+	return contextError(ctx, c.Host(), label)
+}
+
+// serverError neutralizes control characters in an error, which may quote the server.
+type serverError struct{ error }
+
+func (e serverError) Error() string { return clean.Text(e.error.Error()) }
+func (e serverError) Unwrap() error { return e.error }
+
+// startSFTP starts the subsystem or the given server. It also fails if a login script writes to the
+// subsystem's output.
+func startSFTP(session *gossh.Session, server *request) (*sftp.Client, error) {
+	defer time.AfterFunc(sessionTimeout, func() { session.Close() }).Stop()
+	stdin, err := session.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	stdout, err := session.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	replies := bufio.NewReader(stdout)
+	if server == nil {
+		err = session.RequestSubsystem("sftp")
+	} else if err = session.Start(server.line); err == nil {
+		_, err = stdin.Write(server.header)
+		for skipped := 0; err == nil; {
+			var line []byte
+			if line, err = replies.ReadSlice('\n'); strings.Contains(string(line), server.mark) {
+				break
+			}
+			if skipped += len(line); skipped > maxLogin {
+				err = errNoSFTP
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	client, err := sftp.NewClientPipe(replies, stdin, sftp.MaxConcurrentRequestsPerFile(sftpRequests))
+	if err != nil {
+		return nil, err
+	}
+	if _, large := client.HasExtension("limits@openssh.com"); large {
+		err = sftp.MaxPacketUnchecked(largeRequest)(client)
+	}
+	return client, err
+}
+
+func (c sftpTransfer) upload(ctx context.Context, label string, files []*outgoing) error {
+	return c.session(ctx, label, false, func(client *sftp.Client) error {
+		// Open and close the files concurrently, because each request takes a round trip.
+		remote := make([]*sftp.File, len(files))
+		each := func(do func(i int) error) error {
+			var group panics.Group
+			for i := range files {
+				group.Go(func() error { return do(i) })
+			}
+			return group.Wait()
+		}
+		err := each(func(i int) (err error) {
+			remote[i], err = openRemote(client, files[i])
+			return err
+		})
+		opened := err == nil
+		for i := 0; i < len(files) && err == nil; i++ {
+			err = writeRemote(client, remote[i], files[i])
+		}
+		if err == nil {
+			err = each(func(i int) error { return remote[i].Close() })
+		}
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		for i, f := range files {
+			if (opened || remote[i] != nil && !f.resumed) && client.Remove(f.Path) != nil {
+				c.interrupted.Store(true) // the session has ended, so the next upload resumes the file
+			}
+		}
+		if !opened {
+			return errNoSFTP // the server may be read-only; otherwise the stream reports the cause, which SFTP omits
+		}
+		return err
+	})
+}
+
+// openRemote opens a file at the offset where its upload continues. The file may be open although
+// the error is not nil.
+func openRemote(client *sftp.Client, f *outgoing) (*sftp.File, error) {
+	if !f.resumed {
+		remote, err := client.OpenFile(f.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
+		if err != nil {
+			return nil, err
+		}
+		return remote, remote.Chmod(0o600)
+	}
+	remote, err := client.OpenFile(f.Path, os.O_WRONLY)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := remote.Seek(f.sent, io.SeekStart); err != nil {
+		return remote, err
+	}
+	return remote, remote.Truncate(f.sent)
+}
+
+// writeRemote writes the rest of a file.
+func writeRemote(client *sftp.Client, remote *sftp.File, f *outgoing) error {
+	_, err := remote.ReadFromWithConcurrency(f, sftpRequests)
+	if _, refused := errors.AsType[*sftp.StatusError](err); refused {
+		// SFTP version 3 has no status code for a full disk.
+		dir := path.Dir(f.Path)
+		if disk, err := client.StatVFS(dir); err == nil && disk.Bavail*disk.Frsize < largeRequest {
+			return fmt.Errorf("%s: No space left on device", dir)
+		}
+		return fmt.Errorf("the host can't write the file, check its disk and the user's quota: %w", err)
+	}
+	if err == nil && f.sent < f.Size {
+		return fmt.Errorf("read the source: it ended after %d of %d bytes", f.sent, f.Size)
+	}
+	return err
+}
+
+func (c sftpTransfer) download(ctx context.Context, label, path string, offset int64, w io.Writer) error {
+	return c.session(ctx, label, true, func(client *sftp.Client) error {
+		remote, err := client.Open(path)
+		if err != nil {
+			return errNoSFTP // see upload
+		}
+		if _, err := remote.Seek(offset, io.SeekStart); err != nil {
+			return err
+		}
+		_, err = remote.WriteTo(w)
+		return err
+	})
+}

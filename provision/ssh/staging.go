@@ -1,0 +1,147 @@
+package ssh
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// stagingPattern matches all staging directories. They are in /var/tmp, because /tmp is often a
+// tmpfs that is too small for images.
+const stagingPattern = "/var/tmp/kinstall.??????????"
+
+// stagingScript creates a staging directory and prints it, followed by the login user's other
+// staging directories. It removes those that were last changed more than a day ago.
+const stagingScript = `umask 077
+others=$(find /var/tmp -xdev -maxdepth 1 -type d -name 'kinstall.??????????' -user "$(id -u)" \( -mtime +0 -exec rm -rf -- {} + -o -perm 700 -print \) 2>/dev/null)
+mktemp -d /var/tmp/kinstall.XXXXXXXXXX && echo "$others"
+`
+
+// StagingDir returns a directory for uploads that only the login user can access. Each connection
+// has its own, with a random name. It is created on first use, and removed by Close or through
+// Lock.DiscardUploads.
+func (c *Client) StagingDir(ctx context.Context) (string, error) {
+	const label = "make staging directory"
+	if err := c.making.Acquire(ctx, 1); err != nil {
+		return "", contextError(ctx, c.Host(), label)
+	}
+	defer c.making.Release(1)
+	if c.staging != "" {
+		return c.staging, nil
+	}
+	result, err := c.Run(ctx, Command{Label: label, Script: stagingScript})
+	if err != nil {
+		return "", err
+	}
+	// These directories are removed recursively, so verify their names.
+	invalid := func(dir string) bool { ok, _ := path.Match(stagingPattern, dir); return !ok }
+	dirs := strings.Split(string(result.Stdout), "\n")
+	if invalid(dirs[0]) {
+		return "", fmt.Errorf("%s: %s: mktemp answered %q", c.Host(), label, dirs[0])
+	}
+	c.staging, c.earlier = dirs[0], slices.DeleteFunc(dirs[1:], invalid)
+	return c.staging, nil
+}
+
+// forgetStaging makes the next upload create a new staging directory. It reports false, and does
+// nothing, while another call uses the directory's name.
+func (c *Client) forgetStaging() bool {
+	if !c.making.TryAcquire(1) {
+		return false
+	}
+	defer c.making.Release(1)
+	c.staging, c.earlier = "", nil
+	c.interrupted.Store(false)
+	return true
+}
+
+// resumeBlock is the number of bytes that each digest of a partial file covers.
+const resumeBlock = 4 << 20
+
+// resumeScript takes over partial files from staging directories. For each file it prints one line:
+// "found" and the digest of each block, or nothing.
+//
+// It copies the file instead of renaming it, because the SFTP server of a lost connection may keep
+// the old file open for hours. That server could still write to the file, and Linux refuses to
+// execute a file that is open for writing.
+const resumeScript = `umask 077
+for file in %s; do
+	for dir in %s; do
+		old=$dir/${file##*/}
+		[ -O "$dir" ] && [ ! -L "$dir" ] && [ -f "$old" ] || continue
+		[ "$old" = "$file" ] || [ ! -e "$file" ] || continue
+		cp -- "$old" "$file.copy" || rm -f -- "$file.copy"
+		rm -f -- "$old"
+		mv -- "$file.copy" "$file" || continue
+		printf found
+		size=$(stat -c %%s -- "$file") block=0
+		while [ "$((block * %[3]d))" -lt "$size" ]; do
+			sum=$(dd if="$file" bs=%[3]d skip="$block" count=1 iflag=fullblock status=none | sha256sum)
+			printf ' %%s' "${sum%%%% *}"
+			block=$((block + 1))
+		done
+		break
+	done
+	echo
+done
+`
+
+// resume takes over the partial files of interrupted uploads, and skips the content that they hold.
+func (c *Client) resume(ctx context.Context, label string, files []*outgoing) error {
+	if err := c.making.Acquire(ctx, 1); err != nil {
+		return contextError(ctx, c.Host(), label)
+	}
+	staging, dirs := c.staging, c.earlier
+	c.making.Release(1)
+	if c.interrupted.Load() {
+		dirs = append([]string{staging}, dirs...)
+	}
+	files = slices.DeleteFunc(slices.Clone(files), func(f *outgoing) bool { return path.Dir(f.Path) != staging })
+	if len(dirs) == 0 || len(files) == 0 {
+		return nil
+	}
+	var paths []string
+	for _, f := range files {
+		paths = append(paths, f.Path)
+	}
+	result, err := c.Run(ctx, Command{Label: label, Script: fmt.Sprintf(resumeScript, shell.Join(paths...), shell.Join(dirs...), resumeBlock)})
+	if err != nil {
+		return err
+	}
+	lines := strings.Split(string(result.Stdout), "\n")
+	for i, f := range files[:min(len(files), len(lines))] {
+		var digests string
+		if digests, f.resumed = strings.CutPrefix(lines[i], "found"); !f.resumed {
+			continue
+		}
+		if err := f.skipMatching(strings.Fields(digests)); err != nil {
+			return fmt.Errorf("%s: %s: read the source: %w", c.Host(), label, err)
+		}
+	}
+	return nil
+}
+
+// skipMatching skips the leading blocks of the content that have the given digests. The size of a
+// partial file proves nothing, because concurrent writes or a power loss can leave holes.
+func (f *outgoing) skipMatching(digests []string) error {
+	buffer := make([]byte, min(resumeBlock, f.Size))
+	for _, digest := range digests {
+		block := buffer[:min(resumeBlock, f.Size-f.sent)]
+		if _, err := io.ReadFull(f.Content, block); err != nil {
+			return err
+		}
+		if fmt.Sprintf("%x", sha256.Sum256(block)) != digest {
+			f.Content = io.MultiReader(bytes.NewReader(block), f.Content)
+			break
+		}
+		f.sent += int64(len(block))
+	}
+	return nil
+}

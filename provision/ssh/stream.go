@@ -1,0 +1,100 @@
+package ssh
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// streamTransfer moves files through the standard input and output of scripts.
+type streamTransfer struct{ *Client }
+
+// abortTimeout limits the removal of a partial file after ctx is done.
+const abortTimeout = 5 * time.Second
+
+// uploadScript takes PATH OFFSET SIZE for each file as arguments, and the concatenated contents as
+// input. OFFSET is empty for a new file. The dd flags prevent it from reading into the next file.
+const uploadScript = `umask 077
+set -C
+receive() {
+	if [ -n "$2" ]; then dd of="$1" bs=1 seek="$2" count=0 status=none; else true >"$1"; fi || return
+	if [ "$#" -gt 3 ]; then
+		dd bs=1048576 count="$(($3 - ${2:-0}))" iflag=count_bytes,fullblock status=none >>"$1" && others "$@" && return
+	elif cat >>"$1"; then
+		came=$(stat -c %s -- "$1")
+		if [ "$came" -eq "$3" ]; then return; fi
+		echo "$came of $3 bytes arrived" >&2
+	fi
+	rm -f -- "$1"
+	return 1
+}
+others() { shift 3; receive "$@"; }
+receive`
+
+func (c streamTransfer) upload(ctx context.Context, label string, files []*outgoing) error {
+	source := &source{ctx: ctx, files: files}
+	var arguments []string
+	for _, f := range files {
+		offset := ""
+		if f.resumed {
+			offset = strconv.FormatInt(f.sent, 10)
+		}
+		source.size += f.Size - f.sent
+		arguments = append(arguments, f.Path, offset, strconv.FormatInt(f.Size, 10))
+	}
+	// When ctx is done, the source ends and the script removes the files. The script is killed only
+	// if it does not exit in time.
+	running, kill := context.WithCancel(context.WithoutCancel(ctx))
+	defer kill()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, kill) })()
+	_, err := c.Run(running, Command{Label: label, upload: source, Script: uploadScript + " " + shell.Join(arguments...) + "\n"})
+	if err != nil && ctx.Err() == nil && len(source.files) > 0 && source.files[0].err != nil {
+		return fmt.Errorf("%s: %s: read the source: %w", c.Host(), label, source.files[0].err)
+	}
+	return err
+}
+
+// source concatenates the files to upload. It ends at a file that is too short, and fails when ctx
+// is done.
+type source struct {
+	ctx   context.Context
+	size  int64       // of the input
+	files []*outgoing // the remaining files
+}
+
+func (s *source) Read(b []byte) (int, error) {
+	for len(s.files) > 0 && s.files[0].sent == s.files[0].Size {
+		s.files = s.files[1:]
+	}
+	if len(s.files) == 0 || s.ctx.Err() != nil {
+		return 0, cmp.Or(s.ctx.Err(), io.EOF)
+	}
+	f := s.files[0]
+	n, err := f.Read(b)
+	if errors.Is(err, io.EOF) && f.sent == f.Size {
+		err = nil
+	}
+	return n, err
+}
+
+// downloadBlock is how many bytes one script of a download reads.
+const downloadBlock = 8 << 20
+
+func (c streamTransfer) download(ctx context.Context, label, path string, offset int64, w io.Writer) error {
+	for ; ; offset += downloadBlock {
+		result, err := c.Run(ctx, Command{Label: label, Root: true, MaxOutput: downloadBlock + 1,
+			Script: fmt.Sprintf("dd if=%s bs=%d skip=%d count=1 iflag=fullblock,skip_bytes status=none\n", shell.Quote(path), downloadBlock, offset)})
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(result.Stdout); err != nil || len(result.Stdout) < downloadBlock {
+			return err
+		}
+	}
+}
