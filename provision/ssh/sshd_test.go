@@ -39,7 +39,8 @@ func (b *syncBuffer) String() string {
 }
 
 // startSSHD runs OpenSSH's sshd as the test's own user on a loopback port. The settings that affect
-// the tests keep their defaults, unless settings has a line for them.
+// the tests keep their defaults, unless settings has a line for them. The user's login scripts,
+// which can be slow, do not run.
 func startSSHD(t *testing.T, settings ...string) (ssh.Target, *syncBuffer) {
 	t.Helper()
 	sshd, err := exec.LookPath("sshd")
@@ -76,7 +77,8 @@ StrictModes no
 PermitRootLogin yes
 UsePAM no
 LogLevel VERBOSE
-`, port, path("host_ecdsa"), path("host_ed25519"), path("id.pub")) + strings.Join(settings, "\n") + "\n"
+SetEnv HOME=%s
+`, port, path("host_ecdsa"), path("host_ed25519"), path("id.pub"), dir) + strings.Join(settings, "\n") + "\n"
 	if err := os.WriteFile(path("config"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
