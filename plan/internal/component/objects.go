@@ -208,7 +208,9 @@ func (c *Compiler) dns() {
 				conditional = true
 			}
 		case "Deployment":
-			o.set(cmp.Or(inv.DNS.Replicas, min(2, len(inv.Nodes()))), "spec", "replicas")
+			replicas := cmp.Or(inv.DNS.Replicas, min(2, len(inv.Nodes())))
+			o.set(replicas, "spec", "replicas")
+			separateDNSPods(inv, o, replicas)
 			spread(o, inv.DNS.Spread)
 			tolerateUninitializedNodes(inv, o)
 			o.set(c.reference(layout.ReleaseCoreDNS), "spec", "template", "spec", "containers", 0, "image")
