@@ -21,7 +21,8 @@ func (a *app) kubeconfigCommand() *cli.Command {
 		Description: `
 Print a kubeconfig for a cluster administrator. Keep it secret: it contains a
 new private key and a certificate signed by the CA in pki/. The kubeconfig
-points to the cluster's endpoint.
+points to the cluster's endpoint. If the endpoint is one machine, the kubeconfig
+also has a context CONTEXT@NODE for each control-plane node.
 
 kinstall first checks over SSH that pki/ is current. If no control-plane node
 responds, it prints a warning and continues.

@@ -333,5 +333,19 @@ func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase
 		host = address.String()
 	}
 	server := "https://" + net.JoinHostPort(host, strconv.Itoa(inv.Cluster.Endpoint.Port))
-	return pki.Kubeconfig(inv.Cluster.Name, server, who.user, who.namespace, bundle, certificate, key), nil
+	return pki.KubeconfigWithNodes(inv.Cluster.Name, server, fallbackServers(inv), who.user, who.namespace, bundle, certificate, key), nil
+}
+
+// fallbackServers returns the URL of each API server by node name, if the endpoint is one machine
+// and the cluster can outlive it. Otherwise it returns nil.
+func fallbackServers(inv *inventory.Inventory) map[string]string {
+	nodes := inv.With(inventory.RoleMaster)
+	if len(nodes) < 2 || !slices.ContainsFunc(inv.Hosts, func(h inventory.Host) bool { return h.Address == inv.Cluster.Endpoint.Address }) {
+		return nil
+	}
+	servers := map[string]string{}
+	for _, h := range nodes {
+		servers[h.Name] = "https://" + net.JoinHostPort(h.Address.String(), strconv.Itoa(inventory.APIPort))
+	}
+	return servers
 }
