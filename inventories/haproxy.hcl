@@ -1,7 +1,6 @@
 # Three control-plane nodes behind HAProxy on dedicated hosts. HAProxy checks each
-# API server's readiness once a second. The endpoint's name points to the first
-# load balancer. If that host fails, point the name to the second one. For automatic
-# failover, see virtual-address.hcl.
+# API server's readiness once a second. The endpoint's name points to a virtual
+# IP, which moves to the other load balancer if its host fails.
 
 cluster "production" {
   version  = "1.36.3"
@@ -16,6 +15,7 @@ ssh {
 
 load_balancer "haproxy" {
   hosts = ["balancer-1", "balancer-2"]
+  vip   = "192.168.10.40" # an unused address in the hosts' network
 
   # master-1 gets twice as many connections as each of the others.
   weights = { master-1 = 2 }

@@ -1,6 +1,6 @@
 # The four machines that `make lab` boots: three control-plane nodes, one of them
-# with the load balancer, and a worker. The other settings are needed only in the
-# lab. For your own cluster, start from three-masters.hcl.
+# with the load balancer, and a worker. Both are single points of failure, and the
+# other settings suit only the lab. For your own cluster, run `kinstall init`.
 
 variable "lab" {
   type        = string

@@ -7,10 +7,9 @@ cluster "production" {
   version  = "1.36.3"
   pod_cidr = "10.244.0.0/16"
 
-  # The endpoint for users; nodes don't use it. For failover, use a DNS name with
-  # several addresses or your own load balancer, and add that name to
-  # cert_sans.
-  endpoint = "master-1:6443"
+  # kubectl connects to master-1, and its kubeconfig has a context for each
+  # control-plane node. For automatic failover, set endpoint to a DNS name with
+  # several addresses or to your own load balancer, and add that name to cert_sans.
 }
 
 ssh {

@@ -1,11 +1,11 @@
-# Three control-plane nodes and two workers. etcd and the control plane survive
-# the loss of one machine. `kinstall validate -resolved` shows the defaults of
-# all omitted attributes.
+# Three control-plane nodes and two workers. The cluster survives the loss of any
+# one machine. `kinstall validate -resolved` shows the defaults of all omitted
+# attributes.
 
 cluster "production" {
   version = "1.36.3"
 
-  # The API endpoint. kinstall points this name to the load balancer in each
+  # The API endpoint. kinstall points this name to the virtual IP in each
   # host's /etc/hosts, and adds it to the API server certificates. For your
   # workstation, add the name to your DNS.
   endpoint = "api.k8s.example.com:8443"
@@ -27,8 +27,9 @@ ssh {
 network "routes" {}
 
 load_balancer "nginx" {
-  hosts = ["master-3"]
+  hosts = ["master-1", "master-2", "master-3"]
   port  = 8443
+  vip   = "192.168.10.40" # an unused address in the hosts' network
 }
 
 # Long-running nodes need more inotify watches than the kernel's default.
@@ -64,10 +65,10 @@ host "worker-1" {
   labels  = { "topology.kubernetes.io/zone" = "a" }
 }
 
-# Only pods that tolerate the taint run here.
+# The scheduler avoids this node for pods that don't tolerate the taint.
 host "worker-2" {
   address = "192.168.10.22"
   roles   = ["worker"]
   labels  = { "topology.kubernetes.io/zone" = "b", disk = "ssd" }
-  taints  = ["dedicated=database:NoSchedule"]
+  taints  = ["dedicated=database:PreferNoSchedule"]
 }

@@ -59,3 +59,9 @@ host "worker-1" {
   roles   = ["worker"]
   labels  = { ingress = "public" }
 }
+
+host "worker-2" {
+  address = "192.168.10.22"
+  roles   = ["worker"]
+  labels  = { ingress = "public" }
+}

@@ -35,6 +35,8 @@ func TestListeners(t *testing.T) {
 upstream listen-https {
     # worker-1
     server 192.168.10.21:30443 max_fails=1 fail_timeout=5s;
+    # worker-2
+    server 192.168.10.22:30443 max_fails=1 fail_timeout=5s;
 }
 
 server {

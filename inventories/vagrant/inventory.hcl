@@ -13,12 +13,12 @@ variable "provider" {
 
 locals {
   masters = ["master-1", "master-2", "master-3"]
+  workers = ["worker-1", "worker-2"]
   network = "192.168.56.0/24"
 }
 
 cluster "vagrant" {
   version  = "1.36.3"
-  endpoint = "kubernetes.default.svc:8443"
 }
 
 # Vagrant's user may use sudo without a password.
@@ -29,10 +29,8 @@ ssh {
 
 network "routes" {}
 
-load_balancer "nginx" {
-  hosts = ["master-3"]
-  port  = 8443
-}
+# Each node reaches the API servers through its own load balancer.
+load_balancer "local" {}
 
 # Set each machine's hostname to the name of its host block.
 preparation {
@@ -51,11 +49,13 @@ host "master" {
   }
 }
 
-host "worker-1" {
-  address = cidrhost(local.network, 21)
-  roles   = ["worker"]
+host "worker" {
+  for_each = { for i, name in local.workers : name => cidrhost(local.network, 21 + i) }
+  name     = each.key
+  address  = each.value
+  roles    = ["worker"]
 
   ssh {
-    key_file = ".vagrant/machines/worker-1/${var.provider}/private_key"
+    key_file = ".vagrant/machines/${each.key}/${var.provider}/private_key"
   }
 }

@@ -1,4 +1,5 @@
-# A highly available Kubernetes cluster: three control-plane nodes, one worker.
+# A highly available Kubernetes cluster: three control-plane nodes, two workers.
+# It survives the loss of any one machine.
 #
 # Change the addresses below to those of your machines (Debian 12 or later,
 # reachable by SSH), then:
@@ -12,8 +13,13 @@
 cluster "my-cluster" {
   version = "1.36.3"
 
-  # The address for API clients. The default is the load balancer below.
-  # endpoint = "api.example.com:8443"
+  # kubectl connects to master-1. If that machine is down, use another context:
+  #
+  #   kubectl --context my-cluster@master-2 get nodes
+  #
+  # For automatic failover, set your own load balancer or a DNS name with the
+  # addresses of all control-plane nodes, and add the name to cert_sans.
+  # endpoint = "api.example.com:6443"
 
   # The pod and service networks. They must not overlap with your machines' network.
   pod_cidr     = "10.244.0.0/16"
@@ -45,11 +51,9 @@ network "routes" {
   policies = true
 }
 
-# nginx in front of the API servers.
-load_balancer "nginx" {
-  hosts = ["master-3"]
-  port  = 8443
-}
+# Each node reaches the API servers through its own load balancer. For a virtual
+# IP instead, see docs/guides/high-availability.md.
+load_balancer "local" {}
 
 # Three etcd members tolerate the loss of one machine.
 host "master-1" {
@@ -67,8 +71,14 @@ host "master-3" {
   roles   = ["etcd", "control-plane"]
 }
 
+# If one worker fails, its pods move to the other one.
 host "worker-1" {
   address = "192.0.2.21"
+  roles   = ["worker"]
+}
+
+host "worker-2" {
+  address = "192.0.2.22"
   roles   = ["worker"]
 
   # labels = { zone = "north" }
