@@ -22,7 +22,7 @@ authorization {
 `
 	const kubeconfig = "clusters: [{name: a, cluster: {server: https://a}}]\ncontexts: [{name: a, context: {cluster: a, user: a}}]\nusers:\n- name: a\n  user: {token: hush, tokenFile: /t}\ncurrent-context: a\n"
 	th := newTestHarness(t)
-	write(t, "lab.hcl", labInventory+blocks)
+	write(t, "lab.hcl", redundantInventory+blocks)
 	if code := th.run("validate", "lab.hcl"); code != 0 || strings.Count(th.err.String(), "Warning: File not readable") != 2 {
 		t.Errorf("without the files: %d\n%s", code, th.err.String())
 	}
@@ -53,7 +53,7 @@ authorization {
 // manifests.
 func TestCharts(t *testing.T) {
 	th := newTestHarness(t)
-	write(t, "lab.hcl", labInventory+"addon \"web\" {\n  chart = \"web\"\n}\n")
+	write(t, "lab.hcl", redundantInventory+"addon \"web\" {\n  chart = \"web\"\n}\n")
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "-yes", "lab.hcl"}} {
 		code := th.run(command...)
 		said := strings.Join(strings.Fields(th.err.String()), " ") // line breaks depend on the length of the directory name

@@ -37,6 +37,8 @@ type request struct {
 	advance bool             // start the next stage of the rotation
 	resetOptions
 	lock func() ([]byte, error) // replaces the lock file on disk if it is not nil
+
+	availability bool // warn about single points of failure
 }
 
 // requestOf builds a request from a command line whose only argument is the inventory.
@@ -90,7 +92,7 @@ func (a *app) read(r request) *loaded {
 		}
 		return content, err
 	}
-	l.inv, l.lock, l.diags = a.backend.load(r.file, inventory.Options{Vars: r.vars, VarFiles: r.VarFiles, Env: a.environ, Files: l.files, ReadFile: read})
+	l.inv, l.lock, l.diags = a.backend.load(r.file, inventory.Options{Vars: r.vars, VarFiles: r.VarFiles, Env: a.environ, Files: l.files, ReadFile: read, Availability: r.availability})
 	if l.inv != nil {
 		l.inv.Artifacts.Source = cmp.Or(r.source, l.inv.Artifacts.Source)
 		for _, each := range l.inv.Addons {

@@ -17,6 +17,9 @@ Check an inventory and report all of its errors, each with a line number and a
 hint. The command also checks manifests, charts and the API server's policy
 files. It does not connect to any host.
 
+With three or more control-plane nodes, it warns about single points of failure.
+Warnings don't change the exit code.
+
 docs/reference/inventory.md describes every block and attribute.`,
 		UsageText: `
   kinstall validate lab.hcl
@@ -40,6 +43,7 @@ func (a *app) validate(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	r.availability = true
 	l := a.read(r)
 	inv, diags := l.inv, l.diags
 	if inv != nil {

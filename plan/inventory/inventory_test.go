@@ -259,6 +259,7 @@ func TestInvalidInventories(t *testing.T) {
 	}
 	// These classes need input that can't be stored in a testdata folder. Other tests cover them.
 	elsewhere := map[*problemClass]bool{fileUnreadable: true, fileTooLarge: true, nestedTooDeep: true, tooMuch: true}
+	elsewhere[singlePoint] = true // it needs Options.Availability
 	for _, e := range problemClasses {
 		if !seen[e.summary] && !elsewhere[e] {
 			t.Errorf("no case for %q", e.summary)
@@ -353,8 +354,8 @@ func TestEncodingsAndLineEndings(t *testing.T) {
 		"Windows": strings.ReplaceAll(starter, "\n", "\r\n"), "old Mac": strings.ReplaceAll(starter, "\n", "\r"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := len(mustLoad(t, source).Hosts); got != 4 {
-				t.Errorf("%d hosts, want 4", got)
+			if got := len(mustLoad(t, source).Hosts); got != 5 {
+				t.Errorf("%d hosts, want 5", got)
 			}
 		})
 	}
@@ -362,8 +363,8 @@ func TestEncodingsAndLineEndings(t *testing.T) {
 
 func TestStarterInventoryLoads(t *testing.T) {
 	inv := mustLoad(t, string(Starter()))
-	if got := len(inv.Hosts); got != 4 {
-		t.Errorf("the starter has %d hosts, want 4", got)
+	if got := len(inv.Hosts); got != 5 {
+		t.Errorf("the starter has %d hosts, want 5", got)
 	}
 }
 
@@ -527,7 +528,7 @@ func TestLockPath(t *testing.T) {
 }
 
 func TestAPIServerSANs(t *testing.T) {
-	inv := mustLoad(t, string(Starter()))
+	inv := mustLoad(t, strings.Replace(string(Starter()), `"local" {}`, `"nginx" { hosts = ["master-3"] }`, 1))
 	names, addresses := inv.APIServerSANs(inv.Hosts[0])
 	wantNames := []string{"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local", "master-1", "master-3"}
 	if diff := cmp.Diff(wantNames, names); diff != "" {

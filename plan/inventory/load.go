@@ -27,6 +27,8 @@ type Options struct {
 	// Files, if not nil, receives every parsed source file, keyed by its name in diagnostics. Pass
 	// it to WriteDiagnostics.
 	Files map[string]*hcl.File
+	// Availability adds warnings about single points of failure.
+	Availability bool
 }
 
 // Load reads, decodes, completes and validates an inventory and the lock file beside it. It is the
@@ -93,6 +95,9 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 		inv.Hosts = append(inv.Hosts, h.resolve(d))
 	}
 	inv.Places = places(root, body, hosts)
+	if opts.Availability && !d.diags.HasErrors() {
+		(&rules{decoder: d, inv: inv, hosts: hosts}).singlePointsOfFailure()
+	}
 	return inv
 }
 

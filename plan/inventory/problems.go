@@ -299,6 +299,9 @@ var (
 	endpointBypass = newClass(hcl.DiagWarning, "Endpoint is a single master",
 		"Clients connect to one of several control-plane nodes. If that node fails, they can't reach the cluster.",
 		"Use the load balancer's address and port.")
+	singlePoint = newClass(hcl.DiagWarning, "Single point of failure",
+		"The cluster has three or more control-plane nodes, but depends on one machine for its endpoint, etcd, DNS, a listener or its workloads. Only `kinstall validate` reports this.",
+		"See docs/guides/high-availability.md.")
 	renewWindow = newClass(hcl.DiagError, "Certificates would be renewed on every apply",
 		"The renewal window is at least as long as the certificate lifetime, or a certificate would outlive its CA.",
 		"Keep cert_renew_before < cert_validity <= ca_validity.")

@@ -1,0 +1,86 @@
+package inventory
+
+import "slices"
+
+// singlePointsOfFailure warns about each machine that a highly available cluster depends on. The
+// inventory must have no errors, and inv.Hosts must be in the order of r.hosts.
+func (r *rules) singlePointsOfFailure() {
+	if len(r.with(RoleMaster)) < localFrom { // from localFrom on, inv.LoadBalancer is never nil
+		return
+	}
+	r.singleEndpoint()
+	r.singleListenerTargets()
+	r.singleWorkloadNode()
+	if members := r.with(RoleEtcd); len(members) < 3 {
+		r.report(singlePoint.at(r.of(members[0], &members[0].Roles), "If %s fails, etcd has no quorum and the API stops.", members[0].called()).
+			advise("Give three hosts the role \"etcd\"."))
+	}
+	if dns := &r.inv.DNS; dns.Replicas == 1 {
+		r.report(singlePoint.at(r.subject(&dns.Replicas, dns), "If the node of the only CoreDNS pod fails, pods can't resolve names for about 6 minutes.").
+			advise("Remove replicas, or set it to 2 or more."))
+	}
+}
+
+// singleEndpoint warns if clients reach the API through one host. It assumes that an endpoint
+// outside the inventory is highly available.
+func (r *rules) singleEndpoint() {
+	const lost = "If %s fails, workers and users can't reach the API: "
+	const orLocal = " Or remove the load_balancer block and cluster.endpoint, so that each node runs its own load balancer."
+	c, lb := &r.inv.Cluster, r.inv.LoadBalancer
+	if len(lb.Hosts) == 1 {
+		r.report(singlePoint.at(r.subject(&lb.Hosts, lb), lost+"it runs the only load balancer.", r.named(lb.Hosts[0]).called()).
+			advise("Add a second host and a vip." + orLocal))
+		return
+	}
+	i := slices.IndexFunc(r.hosts, func(h *hostDecl) bool { return h.Address == c.Endpoint.Address })
+	if i < 0 {
+		return
+	}
+	h, at := r.hosts[i], r.subject(&c.Endpoint, c)
+	switch {
+	case r.inv.BalancesLocally():
+		// The default endpoint is accepted, because kubeconfigs have a context for each node.
+		if r.isSet(&c.Endpoint) {
+			r.report(singlePoint.at(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
+				advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
+		}
+	case !r.inv.Balances(h.Name) || c.Endpoint.Port != lb.Port:
+		// endpointListens has warned that the endpoint is one API server
+	case lb.VirtualAddress.IsValid():
+		r.report(singlePoint.at(at, lost+"the endpoint points to that host instead of the virtual IP.", h.called()).
+			advise("Remove endpoint, or write %q.", endpointAt(lb.VirtualAddress, lb.Port)))
+	default:
+		r.report(singlePoint.at(r.subject(&lb.Hosts, lb), lost+"without a vip, they connect only to that load balancer.", h.called()).
+			advise("Add a vip." + orLocal))
+	}
+}
+
+// singleListenerTargets warns about each listener that forwards to one host.
+func (r *rules) singleListenerTargets() {
+	for _, l := range r.inv.LoadBalancer.Listeners {
+		if h := r.only(l.Takes); h != nil {
+			r.report(singlePoint.at(r.subject(l, l), "If %s fails, the listener %q has no target.", h.called(), l.Name).
+				advise("Give a second host the listener's roles and labels."))
+		}
+	}
+}
+
+// singleWorkloadNode warns if only one node accepts pods that have no tolerations.
+func (r *rules) singleWorkloadNode() {
+	h := r.only(func(h Host) bool {
+		return h.State == StateActive && !slices.ContainsFunc(h.Taints, func(t Taint) bool { return t.Effect != "PreferNoSchedule" })
+	})
+	if h != nil {
+		r.report(singlePoint.at(r.of(h, &h.Roles), "If %s fails, its pods can't move: all other nodes are tainted, cordoned or drained.", h.called()).
+			advise("Add a worker, or set taints = [] on the control-plane nodes."))
+	}
+}
+
+// only returns the matching host, or nil unless exactly one host matches.
+func (r *rules) only(matches func(Host) bool) *hostDecl {
+	i := slices.IndexFunc(r.inv.Hosts, matches)
+	if i < 0 || slices.ContainsFunc(r.inv.Hosts[i+1:], matches) {
+		return nil
+	}
+	return r.hosts[i]
+}
