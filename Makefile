@@ -129,7 +129,7 @@ test-states: build ## test preflight checks on previously used machines, and dri
 
 .PHONY: test-availability
 test-availability: export KINSTALL_TESTS = availability
-test-availability: build ## test load balancer changes and control-plane power failures while clients send requests (20 minutes)
+test-availability: build ## test load balancer changes and control-plane power failures while clients send requests (28 minutes)
 	$(E2E) -run '^TestAvailability' ./e2e
 
 .PHONY: test-examples
