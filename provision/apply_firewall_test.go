@@ -9,8 +9,7 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
-// kube-router's network policy rules are deleted atomically after kube-router exits. Other rules
-// stay.
+// kube-router's network policy rules are deleted after kube-router exits. Other rules stay.
 func TestPolicyRulesAreRemoved(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
@@ -49,7 +48,13 @@ esac`)
 :KUBE-NWPLCY-DEFAULT - [0:0]
 :KUBE-POD-FW-2RGS - [0:0]
 :KUBE-ROUTER-FORWARD - [0:0]
+COMMIT
+-w --noflush
+*filter
 -D FORWARD -m comment --comment "kube-router netpol - TEMCG2JMHZYE7H7T" -j KUBE-ROUTER-FORWARD
+COMMIT
+-w --noflush
+*filter
 -X KUBE-NWPLCY-DEFAULT
 -X KUBE-POD-FW-2RGS
 -X KUBE-ROUTER-FORWARD

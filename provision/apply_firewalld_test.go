@@ -31,7 +31,7 @@ case "$*" in
 	done ;;
 esac
 `)
-	const rules = "*nat\n:KUBE-SERVICES - [0:0]\n-A PREROUTING -j KUBE-SERVICES\nCOMMIT\n"
+	const rules = "*nat\n:KUBE-SERVICES - [0:0]\n-A PREROUTING -j KUBE-SERVICES\n-A KUBE-SERVICES -j RETURN\nCOMMIT\n"
 	h.file(t, "/iptables", rules)
 	h.program(t, "iptables-save", `cat "$HOST/iptables"`)
 	h.program(t, "iptables-restore", `cat >"$HOST/iptables"`)
@@ -53,8 +53,8 @@ esac
 	if policy := h.read(t, h.path("/etc/firewalld/policies/kinstall-ports.xml")); !strings.Contains(policy, `<port port="8443" protocol="tcp"/>`) {
 		t.Errorf("the policy is\n%s", policy)
 	}
-	if got := h.read(t, h.path("/iptables")); got != rules {
-		t.Errorf("the rules of other programs are now %q", got)
+	if got := h.read(t, h.path("/iptables")); got != strings.Replace(rules, "-A PREROUTING", "-I PREROUTING 1", 1) {
+		t.Errorf("the rules of kube-proxy are now %q", got)
 	}
 	if got := changes(f.survey(t)); len(got) != 0 {
 		t.Errorf("a second apply changes %v", got)

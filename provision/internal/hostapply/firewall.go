@@ -11,13 +11,16 @@ import (
 
 // FirewallRule inserts an iptables rule at the start of its chain, unless the rule exists.
 func FirewallRule(ctx context.Context, t *Task, r resource.FirewallRule) (fact.Record, error) {
-	rule := shell.Join(r.Rule...)
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, insertRuleScript(r))
+}
+
+func insertRuleScript(r resource.FirewallRule) string {
 	// Another program's chain, such as DOCKER-USER, may not exist yet. Creating it is safe, because
 	// that program accepts an existing chain.
-	return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(
+	return fmt.Sprintf(
 		"%[4]s -w -t %[1]s -n -L %[2]s >/dev/null 2>&1 || %[4]s -w -t %[1]s -N %[2]s\n"+
 			"%[4]s -w -t %[1]s -C %[2]s %[3]s 2>/dev/null || %[4]s -w -t %[1]s -I %[2]s 1 %[3]s\n",
-		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
+		shell.Quote(r.Table), shell.Quote(r.Chain), shell.Join(r.Rule...), r.Program())
 }
 
 // RemoveFirewallRule deletes an iptables rule if it exists.
@@ -38,25 +41,14 @@ func RemovePolicyRules(ctx context.Context, t *Task, _ resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, PolicyRulesScript)
 }
 
-// PolicyRulesScript atomically deletes kube-router's chains and the rules that jump to them. If
-// ipset is not installed, the unused IP sets remain until the next boot, which is harmless.
-const PolicyRulesScript = `tries=60
+// PolicyRulesScript deletes kube-router's chains and the rules that jump to them. If ipset is not
+// installed, the unused IP sets remain until the next boot, which is harmless.
+const PolicyRulesScript = removeChainsFunction + `tries=60
 while pgrep -x kube-router >/dev/null; do
 	tries=$((tries - 1))
 	if [ "$tries" = 0 ]; then exit 0; fi
 	sleep 1
 done
-for program in iptables ip6tables; do
-	rules=$("$program-save" -t filter)
-	case $rules in *:KUBE-ROUTER-*) ;; *) continue ;; esac
-	{
-		echo '*filter'
-		printf '%s\n' "$rules" | sed -n -E \
-			-e 's/^(:KUBE-(ROUTER|POD-FW|NWPLCY)-[^ ]*) .*/\1 - [0:0]/p' \
-			-e 's/^-A ((INPUT|FORWARD|OUTPUT) .*-j KUBE-ROUTER-)/-D \1/p'
-		printf '%s\n' "$rules" | sed -n -E 's/^:(KUBE-(ROUTER|POD-FW|NWPLCY)-[^ ]*) .*/-X \1/p'
-		echo COMMIT
-	} | "$program-restore" -w --noflush
-done
+remove_chains 'KUBE-(ROUTER|POD-FW|NWPLCY)'
 for set in $(ipset list -n 2>/dev/null | grep -E 'KUBE-(SRC|DST)-'); do ipset destroy "$set"; done
 `

@@ -2,6 +2,10 @@ package hostapply
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -17,19 +21,43 @@ const (
 	firewalldOldPolicy = "/etc/firewalld/policies/" + resource.FirewalldName + ".xml"
 )
 
-// firewalldReload reloads firewalld. On reload, older firewalld versions flush the rules of all
-// other programs, including the rules for kube-proxy and pods
-// (https://github.com/firewalld/firewalld/issues/863). The script therefore restores those rules
-// immediately. If another program has already added rules again, the script restores nothing and
-// relies on kinstall's periodic repair.
-const firewalldReload = `rules4=$(iptables-save 2>/dev/null) || rules4=
+// firewalldReload returns a script that reloads firewalld. On reload, older firewalld versions flush
+// the rules of all other programs (https://github.com/firewalld/firewalld/issues/863). The script
+// therefore restores kinstall's recorded rules and the cluster's chains immediately. It restores no
+// other rule, because iptables-save may print a rule incorrectly (see removeChainsFunction).
+func firewalldReload(state fact.State) string {
+	var before, after strings.Builder
+	for i, id := range slices.Sorted(maps.Keys(state.Resources)) {
+		r, err := resource.ParseFirewallRule(resource.ID(id))
+		if err != nil || resource.ID(id).Kind() != r.ID().Kind() {
+			continue
+		}
+		fmt.Fprintf(&before, "had%d=$(%s -w -t %s -C %s %s >/dev/null 2>&1 && echo yes) || true\n", i, r.Program(), shell.Quote(r.Table), shell.Quote(r.Chain), shell.Join(r.Rule...))
+		fmt.Fprintf(&after, "if [ -n \"$had%d\" ]; then\n%sfi\n", i, insertRuleScript(r))
+	}
+	return before.String() + `rules4=$(iptables-save 2>/dev/null) || rules4=
 rules6=$(ip6tables-save 2>/dev/null) || rules6=
 firewall-cmd --reload >/dev/null
+` + after.String() + restoreChainsScript
+}
+
+// restoreChainsScript restores the cluster's chains from $rules4 and $rules6. It inserts the jumps
+// to those chains first, because kinstall's rules would otherwise bypass network policies. It leaves
+// the chains to their owners if they have already added rules again, or if this version of iptables
+// misreads kube-router's rules.
+const restoreChainsScript = `own='(` + clusterChains + `)-'
 for program in iptables ip6tables; do
 	rules=$rules4
 	if [ "$program" = ip6tables ]; then rules=$rules6; fi
-	case $rules in *"$nl-A "*) ;; *) continue ;; esac
-	case $("$program-save") in *"$nl-A "*) ;; *) printf '%s\n' "$rules" | "$program-restore" ;; esac
+	printf '%s\n' "$rules" | grep -E "^-A $own" >/dev/null || continue
+	if "$program-save" | grep -E "^-A $own" >/dev/null; then continue; fi
+	case $rules in *:KUBE-ROUTER-*) case $("$program" -V) in *' v1.8.'[0-7]' (nf_tables)') continue ;; esac ;; esac
+	printf '%s\n' "$rules" | awk -v own="$own" '
+		/^[*]/ { table = $0 }
+		/^([*]|COMMIT$)/ || $0 ~ "^(:|-A )" own { print; next }
+		$0 ~ "^-A (PREROUTING|INPUT|FORWARD|OUTPUT|POSTROUTING) (.* )?-[jg] " own "[^ \"]*$" {
+			print "-I " $2 " " (++position[table $2]) substr($0, length($2) + 4)
+		}' | "$program-restore" -w --noflush
 done
 `
 
@@ -45,13 +73,14 @@ if ! firewall-cmd --check-config >/dev/null; then
 	rm -f -- ` + shell.Join(firewalldZone, firewalldPolicy) + `
 	exit 1
 fi
-` + firewalldReload})
+` + firewalldReload(t.Machine.State.Snapshot())})
 }
 
 // RemoveFirewalldZone deletes the zone and policy files, and reloads firewalld if it is running.
+// It does not restore kinstall's rules, because the host is being removed.
 func RemoveFirewalldZone(ctx context.Context, t *Task, _ resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
 if command -v firewall-cmd >/dev/null && systemctl is-active -q firewalld; then
-`+firewalldReload+`fi
+`+firewalldReload(fact.State{})+`fi
 `)
 }

@@ -90,7 +90,7 @@ func ResetScript(originals []fact.Original, uninstall string) string {
 //
 // They never clear a directory that contains a mount point, because pod volumes do not belong to
 // the host.
-const resetFunctions = `originals=/var/lib/kinstall/originals
+const resetFunctions = removeChainsFunction + `originals=/var/lib/kinstall/originals
 has() { command -v "$1" >/dev/null 2>&1; }
 stop() {
 	if [ "$(systemctl show --property=LoadState --value -- "$1")" = loaded ]; then
@@ -99,11 +99,7 @@ stop() {
 	fi
 }
 rules() { # removes the rules of kube-proxy, kubelets and CNI plugins
-	for program in iptables ip6tables; do
-		rules=$("$program-save" 2>/dev/null) || continue
-		case $rules in *KUBE-* | *CNI-* | *FLANNEL-*) ;; *) continue ;; esac
-		printf '%s\n' "$rules" | grep -v -E '(^:|^-A |-j |-g )(KUBE|CNI|FLANNEL)-' | "$program-restore"
-	done
+	remove_chains '` + clusterChains + `'
 	if has nft; then
 		for table in 'ip kube-proxy' 'ip6 kube-proxy' 'inet cni_hostport'; do
 			if nft list table $table >/dev/null 2>&1; then nft delete table $table; fi
