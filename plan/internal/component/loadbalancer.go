@@ -182,6 +182,9 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 		p := resource.Package{Name: name, Disables: b.disables[name]}
 		packages, unit.Inputs = append(packages, c.Add(h.Name, p)), append(unit.Inputs, p)
 	}
+	if !h.RunsContainers() && b.Kind == inventory.BalancerHAProxy {
+		packages = append(packages, c.packages(h.Name, "procps")...) // the unit reloads HAProxy with /bin/kill
+	}
 	data := c.upstream(b, h)
 	// Validating a configuration requires all files that it refers to.
 	read := c.credentials(h, b.credentials...)
