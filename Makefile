@@ -120,7 +120,7 @@ test-packages: build ## install kinstall from its .deb and with go install, with
 .PHONY: test-distributions
 test-distributions: export KINSTALL_TESTS = distributions
 test-distributions: build ## test a cluster on Debian 12, Debian 13, and imitations of Rocky Linux 9 and Ubuntu 26.04 (20 minutes)
-	$(E2E) -run '^TestDistributions$$' ./e2e
+	$(E2E) -run '^(TestDistributions|TestDocumentedPrograms)$$' ./e2e
 
 .PHONY: test-states
 test-states: export KINSTALL_TESTS = states

@@ -67,7 +67,7 @@ place() {
 put_file() {
 	IFS= read -r path <"files/$1.path"
 	if [ -e "files/$1.content" ]; then
-		if ! cmp -s -- "files/$1.content" "$path"; then
+		if [ ! -f "$path" ] || [ "$(sha256sum <"files/$1.content")" != "$(sha256sum <"$path")" ]; then
 			mkdir -p -- "${path%/*}"
 			try "restored $path" place "files/$1.content" "$path"
 			changed=yes

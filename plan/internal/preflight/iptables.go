@@ -1,0 +1,58 @@
+package preflight
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// oldIPTables matches the output of `iptables -V` for the versions that misread the rules of a newer
+// iptables (https://github.com/cloudnativelabs/kube-router/issues/1370). The legacy backend is not
+// affected.
+var oldIPTables = regexp.MustCompile(`^iptables v1\.8\.[0-7] \(nf_tables\)`)
+
+// iptablesConditions returns the checks for a host's iptables that can't read kube-router's rules.
+// If kube-router already runs, refusing the plan would protect nothing, so the result is a warning.
+func iptablesConditions() []HostCondition {
+	condition := func(name, state string, running bool) HostCondition {
+		return HostCondition{
+			Name: name, State: state, risk: running,
+			Remedy: "upgrade iptables, use its legacy backend, or disable `policies`",
+			on:     func(inv *inventory.Inventory, h inventory.Host) bool { return inv.Network.Policies && h.IsNode() },
+			Script: "iptables -V || echo absent",
+			evaluate: func(_ *model.Index, host inventory.Host, lines []string, facts fact.Host) []model.Problem {
+				if _, recorded := facts.State.Record(string(resource.PolicyRules{}.ID())); recorded != running {
+					return nil
+				}
+				return checkIPTables(host, lines[0], facts)
+			},
+		}
+	}
+	return []HostCondition{
+		condition("iptables", "`policies` is being enabled, and the host has iptables 1.8.7 or older with the nf_tables backend, which misreads kube-router's rules", false),
+		condition("iptables-in-use", "kube-router already runs on a host with such an iptables; this check is only a warning", true),
+	}
+}
+
+func checkIPTables(host inventory.Host, version string, facts fact.Host) []model.Problem {
+	release, _ := distribution.Of(&facts)
+	if version == "absent" && slices.Contains([]string{"debian 11", "ubuntu 22.04"}, release.ID+" "+release.Version) {
+		version = "iptables v1.8.7 (nf_tables)" // the version that kinstall would install
+	}
+	if !oldIPTables.MatchString(version) {
+		return nil
+	}
+	hint := "remove policies = true from the network block, or upgrade iptables:\ndnf upgrade iptables-nft"
+	if !release.Installs(distribution.DNF) {
+		hint = "remove policies = true from the network block, or upgrade the distribution, or switch to the legacy backend and reboot:\n" +
+			"apt-get install iptables && for p in iptables ip6tables; do update-alternatives --set $p /usr/sbin/$p-legacy; done"
+	}
+	return []model.Problem{{Host: host.Name, Hint: hint,
+		Summary: fmt.Sprintf("%s misreads rules that kube-router has written, so saving and restoring the firewall can open all ports", version)}}
+}
