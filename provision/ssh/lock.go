@@ -239,7 +239,7 @@ while :; do
 	case $? in
 	0) ;;
 	3) : >"$lock"; rm -rf -- "$lock.runs"; exit 0 ;;
-	4) for dir in %[10]s; do [ ! -d "$dir" ] || rm -rf -- "$dir"; done ;;
+	4) for dir in %[10]s; do [ ! -d "$dir" ] || [ "$(stat -c %%a -- "$dir")" != 700 ] || rm -rf -- "$dir"; done ;;
 	*) exit 0 ;;
 	esac
 done
