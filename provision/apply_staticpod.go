@@ -18,7 +18,7 @@ func applyStaticPod(ctx context.Context, t *task, p resource.StaticPod) (fact.Re
 	if err != nil {
 		return fact.Record{}, err
 	}
-	content := []byte(p.RenderWith(digests))
+	content := []byte(p.On(t.facts()).RenderWith(digests))
 	write := fleet.FileWrite{Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence, First: service.FindOldPodScript(p, ""), Renew: service.ReplacePodScript(p)}
 	if p.WithKubelet {
 		write.First, write.Renew, write.Then = "systemctl stop "+plan.KubeletUnit+"\n"+write.First, "", service.KillOldPod+"systemctl start "+plan.KubeletUnit+"\n"

@@ -1,8 +1,11 @@
 package distribution
 
+// RedHat is the name of the family of RHEL and its derivatives.
+const RedHat = "RHEL"
+
 var (
 	debian = &Family{Name: "Debian", Manager: APT, Firewall: "none", Confinement: "AppArmor"}
-	redHat = &Family{Name: "RHEL", Manager: DNF, Firewall: "firewalld", Confinement: "SELinux"}
+	redHat = &Family{Name: RedHat, Manager: DNF, Firewall: "firewalld", Confinement: "SELinux"}
 )
 
 // madeFromRHEL names the distributions that the RHEL rows cover.

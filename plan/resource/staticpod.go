@@ -3,6 +3,7 @@ package resource
 import (
 	"strings"
 
+	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
@@ -19,6 +20,8 @@ type StaticPod struct {
 	// Manifest is the pod as YAML, with Placeholder as the annotation's value.
 	Manifest string
 	Inputs   []Input
+	// Elsewhere maps a distribution family to the manifest that is used there instead.
+	Elsewhere map[string]string
 	// WithKubelet is true if the kubelet must be restarted to replace the pod. A kubelet that has
 	// not reached an API server since it started never removes a static pod, and so can't replace
 	// the pod.
@@ -47,9 +50,20 @@ func (p StaticPod) Queries() []fact.Query {
 	return queries
 }
 
+// On returns the variant of the pod for the host's distribution.
+func (p StaticPod) On(facts fact.Set) StaticPod {
+	if release, ok := distribution.Of(&facts.Host); ok {
+		if other, ok := p.Elsewhere[release.Family.Name]; ok {
+			p.Manifest = other
+		}
+	}
+	return p
+}
+
 // Render returns the manifest with the digest of its inputs. The second result is false if an
 // input's digest is not known yet.
 func (p StaticPod) Render(facts fact.Set) (manifest string, known bool) {
+	p = p.On(facts)
 	digests, unknown := inputDigests(p.Inputs, facts)
 	if len(unknown) > 0 {
 		return strings.ReplaceAll(p.Manifest, Placeholder, unknownDigest), false
