@@ -110,6 +110,7 @@ func needed() map[string][]string {
 		"signer.profile":                 {`url = "https://ca.example.com"`, `auth_key_file = "key"`},
 		"signer.auth_key_file":           {`url = "https://ca.example.com"`},
 		"signer.ca_file":                 {`url = "https://ca.example.com"`, `auth_key_file = "key"`},
+		"file.":                          {`source = "file"`},
 		"dns.stub":                       {`servers = ["10.0.0.53"]`},
 		"registry.username":              {`password_file = "password"`},
 		"registry.password_file":         {`username = "user"`},
@@ -131,7 +132,7 @@ func needed() map[string][]string {
 
 // labels returns the default label of each block that needs one.
 func labels() map[string]string {
-	return map[string]string{"cluster": "c", "host": "b", "pool": "p", "network": "routes", "runtime": "containerd", "load_balancer": "nginx", "registry": "registry.example.com", "signer": "cfssl", "oidc": "corp", "webhook": "policy", "stub": "corp.example"}
+	return map[string]string{"file": "/srv/file", "mount": "/srv/mount", "cluster": "c", "host": "b", "pool": "p", "network": "routes", "runtime": "containerd", "load_balancer": "nginx", "registry": "registry.example.com", "signer": "cfssl", "oidc": "corp", "webhook": "policy", "stub": "corp.example"}
 }
 
 // settingOf returns a settings object that contains the value.

@@ -296,6 +296,8 @@ func parse(path string, content []byte) error {
 		decoder := json.NewDecoder(bytes.NewReader(content))
 		decoder.DisallowUnknownFields()
 		return decoder.Decode(&config)
+	case strings.HasPrefix(path, layout.ComponentFilesDirectory+"/"):
+		return nil // supplied by the user
 	case strings.HasPrefix(path, layout.APIServerDirectory+"/"):
 		return parsePolicy(path, content)
 	case path == "/var/lib/kube-proxy/config.yaml":

@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"embed"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -223,34 +222,5 @@ func fileAttributes() map[string]string {
 		"authentication-config":             "authentication.config_file",
 		"authorization-webhook-config-file": "a webhook block of the authorization block",
 		"oidc-ca-file":                      "ca_file of an oidc block",
-	}
-}
-
-// mountedFiles reports flags that name a host file which is not mounted into the static pod of the
-// API server or controller manager.
-func (r *rules) mountedFiles() {
-	server, manager := &r.inv.APIServer, &r.inv.ControllerManager
-	for _, program := range []struct {
-		name, hint string
-		args       *map[string]string
-		block      any
-		seen       []string
-	}{
-		{"API servers", "Put the file in /etc/kubernetes/pki on each control-plane node. That directory is mounted into the pods.",
-			&server.Args, server, []string{"/etc/ssl/certs", "/etc/kubernetes/pki"}},
-		{"Controller managers", "From /etc/kubernetes/pki they can read only the cluster CA (ca.crt and ca.key).",
-			&manager.Args, manager, []string{"/etc/ssl/certs", "/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key", "/etc/kubernetes/pki/client-ca.crt"}},
-	} {
-		for _, flag := range slices.Sorted(maps.Keys(*program.args)) {
-			file, hint := (*program.args)[flag], program.hint
-			if !strings.HasPrefix(file, "/") || !strings.HasSuffix(flag, "-file") && !strings.HasSuffix(flag, "-config") ||
-				slices.ContainsFunc(program.seen, func(tree string) bool { return inTree(file, tree) }) {
-				continue
-			}
-			if attribute := fileAttributes()[flag]; attribute != "" {
-				hint = fmt.Sprintf("Set a local file in %s instead.", attribute)
-			}
-			r.report(invalidArgument.at(r.subject(program.args, program.block, flag), "%s run in pods and can't read %s on the host.", program.name, quote(file)).advise("%s", hint))
-		}
 	}
 }

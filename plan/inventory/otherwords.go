@@ -51,6 +51,8 @@ var otherNames = []struct{ in, words, say string }{
 	{"cluster top", "cni network_plugin", `Write a top-level block: network "KIND" {}.`},
 	{"cluster top", "container_runtime container_manager", `Write a top-level block: runtime "KIND" {}.`},
 	{"api_server controller_manager scheduler kubelet etcd", "extra_args", "Write args."},
+	{"api_server controller_manager scheduler", "extra_volumes volumes volume_mounts extra_binds", `Write a block file "PATH" { source = "…" } for a local file, or mount "PATH" {} for a path on the hosts.`},
+	{"mount", "read_only", "Mounts are read-only, unless you set writable = true."},
 	{"kube_proxy", "args extra_args", "kube-proxy reads its configuration from a file. Set the field in settings."},
 	{"registry", "insecure insecure_skip_verify skip_verify skip_tls_verify plain_http", `For a registry without TLS, set mirrors = ["http://…"]. For a private CA, set ca_file.`},
 	{"oidc", "signing_algs signing_algorithms", "Remove it. API servers accept all secure algorithms."},

@@ -105,7 +105,7 @@ func ownedControllerManagerArgs() []owned {
 }
 
 func ownedSchedulerArgs() []owned {
-	return append(controllerArgs(), ownedBy("the file would replace kinstall's flags, and it is not mounted into the pod", useNothing, "config")...)
+	return controllerArgs()
 }
 
 // ownedKubelet uses the names in

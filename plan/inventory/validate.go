@@ -51,6 +51,7 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.authorization()
 	r.admission()
 	r.flags()
+	r.mounts()
 	r.idleSettings()
 	r.atRest()
 	r.runtime()

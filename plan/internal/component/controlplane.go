@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/hardening"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
@@ -50,6 +51,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	c.staticPod(h, staticPod{
 		name:    layout.APIServerPod,
 		release: layout.ReleaseAPIServer,
+		block:   &inv.APIServer,
 		args:    withNodeRestriction(settings(c.apiServerArgs(h), c.hardeningFlags(hardening.APIServer), policies.flags, inv.APIServer.Args, c.featureGates(inv.APIServerGates(), inv.APIServer.Args))),
 		files:   append(c.credentials(h, append(c.apiAuthorityFiles(), layout.FrontProxyCAFile, layout.SaKeyFile, layout.SaPublicFile, layout.EtcdCAFile)...), policies.files...),
 		alone:   policies.files,
@@ -65,6 +67,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	c.staticPod(h, staticPod{
 		name:    layout.ControllerPod,
 		release: layout.ReleaseControllerManager,
+		block:   &inv.ControllerManager,
 		args:    settings(c.controllerManagerArgs(h), c.hardeningFlags(hardening.ControllerManager), inv.ControllerManager.Args, c.featureGates(nil, inv.ControllerManager.Args)),
 		files: append(c.credentials(h, append(signing, layout.FrontProxyCAFile, layout.SaKeyFile, layout.ControllerCert)...),
 			c.kubeconfig(h, layout.ControllerConfig, own, userController, layout.ControllerCert)),
@@ -78,6 +81,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 	c.staticPod(h, staticPod{
 		name:    layout.SchedulerPod,
 		release: layout.ReleaseScheduler,
+		block:   &inv.Scheduler,
 		args:    settings(c.schedulerArgs(h), c.hardeningFlags(hardening.Scheduler), inv.Scheduler.Args, c.featureGates(nil, inv.Scheduler.Args)),
 		files: append(c.credentials(h, layout.CAFile, layout.SchedulerCert),
 			c.kubeconfig(h, layout.SchedulerConfig, own, userScheduler, layout.SchedulerCert)),
@@ -94,6 +98,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 type staticPod struct {
 	name      string
 	release   string
+	block     *inventory.Component
 	args      []setting
 	files     []resource.Input // files that the pod reads at startup
 	reread    []resource.Input // files that the pod reloads when they change
@@ -106,28 +111,33 @@ type staticPod struct {
 	after     []model.StepID
 }
 
-// mount is a file or directory of the host that a static pod sees at the same path.
+// mount is a file or directory of the host that a static pod sees at Path.
 type mount struct {
 	Name, Path, Type string
+	HostPath         string // "" means Path
 	Writable         bool
 }
 
 func (c *Compiler) staticPod(h inventory.Host, p staticPod) {
 	image := c.image(h, p.release)
+	userFiles, userMounts := c.userMounts(h.Name, p)
 	manifest := resource.StaticPod{
 		Name:   p.name,
 		Node:   h.Name,
 		Path:   layout.ManifestPath(p.name),
-		Inputs: append([]resource.Input{image}, p.files...),
+		Inputs: slices.Concat([]resource.Input{image}, p.files, userFiles),
 	}
-	manifest.Manifest = string(c.Templates.Render(manifest.Path[1:], map[string]any{
-		"Address":   p.address,
-		"Anonymous": p.anonymous,
-		"Args":      p.args,
-		"Image":     image.Reference,
-		"Inputs":    resource.Placeholder,
-		"Mounts":    p.mounts(),
-	}))
+	render := func(trustStore []mount) string {
+		return string(c.Templates.Render(manifest.Path[1:], map[string]any{
+			"Address":   p.address,
+			"Anonymous": p.anonymous,
+			"Args":      p.args,
+			"Image":     image.Reference,
+			"Inputs":    resource.Placeholder,
+			"Mounts":    slices.Concat(p.mounts(), trustStore, userMounts),
+		}))
+	}
+	manifest.Manifest, manifest.Elsewhere = render(nil), map[string]string{distribution.RedHat: render(redHatTrustStore)}
 	// Names must resolve before a pod starts: it gets a copy of /etc/hosts.
 	c.addStep(model.Step{Host: h.Name, Resource: manifest, Rollout: &p.rollout},
 		model.InputSteps(h.Name, manifest.Inputs), model.InputSteps(h.Name, p.reread), model.IDOf(h.Name, c.names), c.parents(h.Name, manifest.Path), p.after)

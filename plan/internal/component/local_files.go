@@ -48,7 +48,7 @@ func OperatorFiles(inv *inventory.Inventory) []string {
 	return paths
 }
 
-// policyFile is a local file that configures the API servers or holds an add-on's manifests.
+// policyFile is a local file that configures the control plane or holds an add-on's manifests.
 type policyFile struct {
 	path     string
 	role     string // the inventory attribute that refers to the file, for messages
@@ -81,6 +81,7 @@ func policyFiles(inv *inventory.Inventory) []policyFile {
 			_, problems := admissionConfig(inv.Admission, content)
 			return problems
 		}})
+	all = append(all, componentFiles(inv)...)
 	all = append(all, addonFiles(inv)...)
 	return slices.DeleteFunc(all, func(f policyFile) bool { return f.path == "" })
 }
@@ -101,7 +102,7 @@ func authenticationFiles(inv *inventory.Inventory) []policyFile {
 	return append(all, policyFile{path: StaticTokens(inv), role: "the token_file of the authentication block", summary: "Token file not usable", secret: true, problems: TokenProblems})
 }
 
-// PolicyFiles returns a map whose keys are the paths of the API server configuration files and
+// PolicyFiles returns a map whose keys are the paths of the control-plane configuration files and
 // add-on manifests. The value is true if the file may hold secrets.
 func PolicyFiles(inv *inventory.Inventory) map[string]bool {
 	secret := map[string]bool{}

@@ -165,6 +165,9 @@ const (
 	AdmissionFile      = APIServerDirectory + "/admission.yaml"
 )
 
+// ComponentFilesDirectory holds the files of the control-plane components' file blocks.
+const ComponentFilesDirectory = "/etc/kubernetes/files"
+
 // NginxSite is the symlink that enables the default site of Debian's package, and NginxSiteFile is
 // its target. The site listens on port 80 of IPv4 and IPv6. If it can't, nginx does not start.
 const (

@@ -36,7 +36,7 @@ const beforeInstall = "installed && exit\n"
 
 // HostConditions returns all conditions in display order.
 func HostConditions() []HostCondition {
-	return append(slices.Concat(leftovers(), overrides(), diskConditions(), dnsConditions(), iptablesConditions()), requiredPrograms(), Connectivity(), UFW(), serviceRoute())
+	return append(slices.Concat(leftovers(), overrides(), diskConditions(), dnsConditions(), iptablesConditions()), requiredPrograms(), Connectivity(), UFW(), serviceRoute(), mountedPaths())
 }
 
 // ConditionQueries returns the queries that run the conditions' scripts on a host.

@@ -60,6 +60,6 @@ spec:
 {{- range .Mounts}}
   - name: {{quote .Name}}
     hostPath:
-      path: {{quote .Path}}
+      path: {{quote (or .HostPath .Path)}}
       type: {{.Type}}
 {{- end}}

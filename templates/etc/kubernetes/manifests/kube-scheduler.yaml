@@ -42,12 +42,14 @@ spec:
 {{- range .Mounts}}
     - name: {{quote .Name}}
       mountPath: {{quote .Path}}
+      {{- if not .Writable}}
       readOnly: true
+      {{- end}}
 {{- end}}
   volumes:
 {{- range .Mounts}}
   - name: {{quote .Name}}
     hostPath:
-      path: {{quote .Path}}
+      path: {{quote (or .HostPath .Path)}}
       type: {{.Type}}
 {{- end}}

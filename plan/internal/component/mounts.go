@@ -1,0 +1,96 @@
+package component
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// redHatTrustStore holds the targets of the links in /etc/ssl/certs on RHEL and its derivatives.
+// Debian's links point outside that directory too, but its ca-certificates.crt is a regular file
+// with all trusted CAs, so Debian and Ubuntu need no further mounts.
+var redHatTrustStore = []mount{
+	{Name: "ca-trust", Path: "/etc/pki/ca-trust", Type: "DirectoryOrCreate"},
+	{Name: "tls-certs", Path: "/etc/pki/tls/certs", Type: "DirectoryOrCreate"},
+}
+
+// ControlPlaneBlock is the inventory block of a control-plane component.
+type ControlPlaneBlock struct {
+	Name, Pod string
+	*inventory.Component
+}
+
+// ControlPlaneBlocks returns the blocks of the API server, the controller manager and the scheduler.
+func ControlPlaneBlocks(inv *inventory.Inventory) []ControlPlaneBlock {
+	return []ControlPlaneBlock{
+		{"api_server", layout.APIServerPod, &inv.APIServer},
+		{"controller_manager", layout.ControllerPod, &inv.ControllerManager},
+		{"scheduler", layout.SchedulerPod, &inv.Scheduler},
+	}
+}
+
+// componentFiles returns the sources of all file blocks.
+func componentFiles(inv *inventory.Inventory) []policyFile {
+	var all []policyFile
+	for _, b := range ControlPlaneBlocks(inv) {
+		for _, f := range b.Files {
+			file := policyFile{path: f.Source, role: fmt.Sprintf("the file %q of the %s block", f.Path, b.Name), secret: f.Sensitive, problems: func([]byte) []FileProblem { return nil }}
+			if isSchedulerConfig(b.Pod, b.Component, f) {
+				file.summary = "Scheduler configuration not usable"
+				file.problems = func(content []byte) []FileProblem { return schedulerConfigProblems(content, f.Sensitive) }
+			}
+			all = append(all, file)
+		}
+	}
+	return all
+}
+
+// userMounts adds the files of a pod's file blocks. It returns them, and the mounts of the file and
+// mount blocks. The mounts are sorted, so that reordering the blocks restarts nothing.
+func (c *Compiler) userMounts(host string, p staticPod) (files []resource.Input, mounts []mount) {
+	secrets := PolicyFiles(c.Inventory) // another block may mark the same source as sensitive
+	for _, f := range p.block.Files {
+		content := c.operatorFile(f.Source)
+		sensitive := secrets[f.Source] || holdsPrivateKey(content)
+		if isSchedulerConfig(p.name, p.block, f) {
+			content = schedulerConfig(content, p.args)
+		}
+		file := NewFile(copyPath(p.name, f.Path, sensitive), content)
+		file.Mode, file.Sensitive = 0o600, sensitive // the components run as root
+		c.directory(host, layout.ComponentFilesDirectory, 0o700)
+		files = append(files, c.place(host, file))
+		mounts = append(mounts, mount{Name: "file-" + shortDigest(f.Path), Path: f.Path, HostPath: file.Path, Type: "File"})
+	}
+	for _, m := range p.block.Mounts {
+		kind := map[string]string{inventory.MountDirectory: "Directory", inventory.MountFile: "File", inventory.MountSocket: "Socket"}[m.Type]
+		if m.Create {
+			kind += "OrCreate"
+		}
+		mounts = append(mounts, mount{Name: "mount-" + shortDigest(m.Path), Path: m.Path, HostPath: m.HostPath, Type: kind, Writable: m.Writable})
+	}
+	slices.SortFunc(files, func(a, b resource.Input) int { return cmp.Compare(a.ID(), b.ID()) })
+	slices.SortFunc(mounts, func(a, b mount) int { return strings.Compare(a.Path, b.Path) })
+	return files, mounts
+}
+
+// holdsPrivateKey recognizes a key in PEM or in a kubeconfig.
+func holdsPrivateKey(content []byte) bool {
+	return bytes.Contains(content, []byte("PRIVATE KEY-----")) || bytes.Contains(content, []byte("client-key-data"))
+}
+
+// copyPath returns where a host stores the file of a file block. The path in the pod is not used,
+// so the copy replaces no file of the host, and each pod can roll back its own copy. A sensitive
+// file has another name: otherwise the plan that removes the mark would show the old content.
+func copyPath(pod, podPath string, sensitive bool) string {
+	return fmt.Sprintf("%s/%s-%s-%.100s", layout.ComponentFilesDirectory, pod, shortDigest(fmt.Sprintf("%s %t", podPath, sensitive)), path.Base(podPath))
+}
+
+// shortDigest returns a form of a path that is valid in the name of a volume.
+func shortDigest(text string) string { return resource.SHA256([]byte(text))[:12] }

@@ -1,0 +1,204 @@
+package inventory
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+)
+
+// ComponentFile is a `file "PATH"` block: a local file that a control-plane component reads.
+type ComponentFile struct {
+	Path      string // in the pod
+	Source    string // the absolute local path
+	Sensitive bool   // the content is never shown
+}
+
+// Mount is a `mount "PATH"` block: a path of the host that a control-plane component can access.
+type Mount struct {
+	Path     string // in the pod
+	HostPath string // "" means Path
+	Type     string // MountDirectory, MountFile or MountSocket
+	Writable bool
+	Create   bool // the kubelet creates a missing directory
+}
+
+// The types of a Mount.
+const (
+	MountDirectory = "directory"
+	MountFile      = "file"
+	MountSocket    = "socket"
+)
+
+// SchedulerConfigFlag is the scheduler's flag that names its configuration file.
+const SchedulerConfigFlag = "config"
+
+func componentFileBlock() *block {
+	return &block{
+		name:  "file",
+		doc:   "A local file that is copied to the control-plane nodes and mounted read-only. A change restarts the component in a rolling update. See [Files and mounts](../guides/changing.md#files-and-mounts-for-control-plane-components).",
+		many:  true,
+		label: &label{name: "PATH", doc: "The file's path in the pod.", kind: text("path in the pod", hostPath)},
+		field: "Files",
+		example: `file "/etc/kubernetes/extra.yaml" {
+  source = "extra.yaml"
+}`,
+		attrs: []attr{
+			{name: "source", kind: filePath(), required: true,
+				doc:     "The local file.",
+				example: `"extra.yaml"`},
+			{name: "sensitive", kind: boolean(), fallback: `false`,
+				doc:     "`true` hides the content in plans, and keeps its digest out of the history.",
+				example: `true`},
+		},
+	}
+}
+
+func mountBlock() *block {
+	return &block{
+		name:  "mount",
+		doc:   "A directory, file or socket of each control-plane node that is mounted into the pod. kinstall does not manage its content.",
+		many:  true,
+		label: &label{name: "PATH", doc: "The path in the pod.", kind: text("path in the pod", hostPath)},
+		field: "Mounts",
+		example: `mount "/run/signer" {
+  create = true
+}`,
+		attrs: []attr{
+			{name: "host_path", kind: text("path on the hosts", hostPath), computed: "the path in the pod",
+				doc:     "The path on the control-plane nodes.",
+				example: `"/srv/signer"`},
+			{name: "type", kind: choice(MountDirectory, MountFile, MountSocket), fallback: `"directory"`,
+				doc:     "The plan reports a node on which the path is missing or has another type.",
+				example: `"socket"`},
+			{name: "writable", kind: boolean(), fallback: `false`,
+				doc:     "`true` lets the component write to the path. A connection to a socket does not need it.",
+				example: `true`},
+			{name: "create", kind: boolean(), fallback: `false`,
+				doc:     "`true` creates a missing directory when the pod starts.",
+				example: `true`},
+		},
+	}
+}
+
+// reservedPodPaths returns the paths in a component's pod that kinstall or the image provides. The
+// list hardly depends on other settings, so that turning on a feature invalidates no mount.
+func (r *rules) reservedPodPaths(c *Component, program string) []string {
+	paths := []string{
+		"/etc/kubernetes/pki", "/etc/kubernetes/apiserver", "/etc/kubernetes/encryption", "/etc/kubernetes/controller-manager.conf", "/etc/kubernetes/scheduler.conf",
+		"/etc/ssl/certs", "/etc/pki/ca-trust", "/etc/pki/tls/certs", "/proc", "/usr/local/bin/" + program,
+	}
+	if c != &r.inv.APIServer {
+		return paths
+	}
+	if a := r.inv.Audit; a != nil && a.Enabled && r.good(&a.LogPath) {
+		paths = append(paths, path.Dir(a.LogPath))
+	}
+	return append(paths, KMSDirectory)
+}
+
+// mounts checks the file and mount blocks of the control-plane components.
+func (r *rules) mounts() {
+	r.mountsOf(&r.inv.APIServer, apiServerProgram)
+	r.mountsOf(&r.inv.ControllerManager, controllerManagerProgram)
+	r.mountsOf(&r.inv.Scheduler, schedulerProgram)
+	r.schedulerConfig()
+}
+
+// mountsOf rejects overlapping paths. The outer mount would hide files, and the runtime can't
+// create a mount point inside a read-only mount.
+func (r *rules) mountsOf(c *Component, program string) {
+	reserved := r.reservedPodPaths(c, program)
+	var earlier []*string
+	claim := func(at *string, target any, remedy string) {
+		if !r.good(at) {
+			return
+		}
+		overlaps := func(other string) bool { return inTree(*at, other) || inTree(other, *at) }
+		if i := slices.IndexFunc(reserved, overlaps); i >= 0 {
+			r.report(invalidPath.at(r.subject(at, target), "%s overlaps %s, which is reserved in the pod of %s.", quote(*at), reserved[i], program).advise("%s", remedy))
+		} else if i := slices.IndexFunc(earlier, func(other *string) bool { return overlaps(*other) }); i >= 0 {
+			r.report(invalidPath.at(r.subject(at, target), "%s overlaps %s%s in the pod of %s.", quote(*at), quote(*earlier[i]), r.elsewhere(earlier[i]), program).advise("%s", remedy))
+		}
+		earlier = append(earlier, at)
+	}
+	for _, f := range c.Files {
+		claim(&f.Path, f, "Choose another path in the pod, such as one in /etc/kubernetes/extra.")
+	}
+	for _, m := range c.Mounts {
+		claim(&m.Path, m, "Choose another path in the pod, and set host_path to the path on the hosts.")
+		if m.Create && r.good(&m.Type) && m.Type != MountDirectory {
+			r.report(conflictingAttributes.at(r.subject(&m.Create, m), "Only a directory can be created, but the type is %q.", m.Type).advise("Remove create, or mount the directory that contains the %s.", m.Type))
+		}
+	}
+}
+
+// pathsKnown reports whether all of a component's file and mount blocks have a valid path and type.
+func (r *rules) pathsKnown(c *Component) bool {
+	return !slices.ContainsFunc(c.Files, func(f *ComponentFile) bool { return !r.good(&f.Path) }) &&
+		!slices.ContainsFunc(c.Mounts, func(m *Mount) bool { return !r.good(&m.Path, &m.Type) })
+}
+
+func (c *Component) hasFile(podPath string) bool {
+	return slices.ContainsFunc(c.Files, func(f *ComponentFile) bool { return f.Path == podPath })
+}
+
+// provides reports whether a file or mount block makes a path visible in the pod.
+func (c *Component) provides(podPath string) bool {
+	return c.hasFile(podPath) || slices.ContainsFunc(c.Mounts, func(m *Mount) bool {
+		return m.Path == podPath || m.Type == MountDirectory && inTree(podPath, m.Path)
+	})
+}
+
+// schedulerConfig checks the scheduler's flag config. With that flag the scheduler ignores
+// --kubeconfig, so kinstall must add the kubeconfig to the file. A file on the host can't be used.
+func (r *rules) schedulerConfig() {
+	s := &r.inv.Scheduler
+	file, set := s.Args[SchedulerConfigFlag]
+	if !set || !r.pathsKnown(s) {
+		return
+	}
+	if !s.hasFile(file) {
+		r.report(invalidArgument.at(r.subject(&s.Args, s, SchedulerConfigFlag), "The scheduler's configuration %s is not the path of a file block.", quote(file)).
+			advise("Set config = \"/etc/kubernetes/scheduler.yaml\", and add the block file \"/etc/kubernetes/scheduler.yaml\" { source = \"LOCAL FILE\" }. kinstall adds the scheduler's kubeconfig to that file."))
+		return
+	}
+	for _, ignored := range []struct{ flag, field string }{
+		{"contention-profiling", "enableContentionProfiling"}, {"kube-api-burst", "clientConnection.burst"},
+		{"kube-api-content-type", "clientConnection.contentType"}, {"kube-api-qps", "clientConnection.qps"},
+	} {
+		if _, set := s.Args[ignored.flag]; set {
+			r.report(idleFlag.at(r.subject(&s.Args, s, ignored.flag), "A scheduler with a configuration file ignores the flag %s.", quote(ignored.flag)).advise("Set %s in the file instead.", ignored.field))
+		}
+	}
+}
+
+// mountedFiles reports flags that name a file which is not mounted into the component's pod.
+func (r *rules) mountedFiles() {
+	for _, program := range []struct {
+		name  string
+		block *Component
+		seen  []string
+	}{
+		{"API servers", &r.inv.APIServer, []string{"/etc/ssl/certs", "/etc/kubernetes/pki"}},
+		{"Controller managers", &r.inv.ControllerManager, []string{"/etc/ssl/certs", "/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key", "/etc/kubernetes/pki/client-ca.crt"}},
+	} {
+		c := program.block
+		if !r.pathsKnown(c) {
+			continue
+		}
+		for _, flag := range slices.Sorted(maps.Keys(c.Args)) {
+			file := c.Args[flag]
+			if !strings.HasPrefix(file, "/") || !strings.HasSuffix(flag, "-file") && !strings.HasSuffix(flag, "-config") ||
+				c.provides(file) || slices.ContainsFunc(program.seen, func(tree string) bool { return inTree(file, tree) }) {
+				continue
+			}
+			hint := "To copy a local file, add the block file \"PATH\" { source = \"LOCAL FILE\" }. For a file on the hosts, add the block mount \"PATH\" { type = \"file\" }. Set the flag to that PATH."
+			if attribute := fileAttributes()[flag]; attribute != "" {
+				hint = fmt.Sprintf("Set a local file in %s instead.", attribute)
+			}
+			r.report(invalidArgument.at(r.subject(&c.Args, c, flag), "%s run in pods and can't read %s on the host.", program.name, quote(file)).advise("%s", hint))
+		}
+	}
+}
