@@ -110,7 +110,7 @@ func TestComponentFileIsCopiedAndMounted(t *testing.T) {
 }
 
 func TestComponentFileChanges(t *testing.T) {
-	a := newAuthority(t)
+	a := newTestCA(t)
 	build := func(blocks, content string) *Plan {
 		inv := planWithMounts(t, blocks, map[string]string{"cloud.conf": content}).Inventory
 		p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, a, map[string][]byte{"/inventories/cloud.conf": []byte(content)})

@@ -50,7 +50,9 @@ load_balancer "haproxy" {
   weights = {
     master-1 = 2
   }
-  timeout = "1h"
+  timeout   = "1h"
+  vip       = "192.168.10.40"
+  router_id = 40
 }
 
 artifacts {

@@ -1,6 +1,6 @@
 cluster "production" {
   version           = "1.36.3"
-  endpoint          = "master-1:6443"
+  endpoint          = "192.168.10.11:6443"
   pod_cidr          = "10.244.0.0/16"
   pod_subnet_size   = 24
   service_cidr      = "10.96.0.0/12"

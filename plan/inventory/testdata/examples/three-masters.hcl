@@ -45,9 +45,11 @@ runtime "containerd" {
 }
 
 load_balancer "nginx" {
-  hosts   = ["master-3"]
-  port    = 8443
-  timeout = "1h"
+  hosts     = ["master-1", "master-2", "master-3"]
+  port      = 8443
+  timeout   = "1h"
+  vip       = "192.168.10.40"
+  router_id = 40
 }
 
 artifacts {
@@ -152,6 +154,6 @@ host "worker-2" {
     disk                          = "ssd"
     "topology.kubernetes.io/zone" = "b"
   }
-  taints = ["dedicated=database:NoSchedule"]
+  taints = ["dedicated=database:PreferNoSchedule"]
   state  = "active"
 }

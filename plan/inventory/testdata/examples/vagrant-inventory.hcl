@@ -1,6 +1,6 @@
 cluster "vagrant" {
   version           = "1.36.3"
-  endpoint          = "kubernetes.default.svc:8443"
+  endpoint          = "192.168.56.11:6443"
   pod_cidr          = "10.244.0.0/16"
   pod_subnet_size   = 24
   service_cidr      = "10.96.0.0/12"
@@ -43,9 +43,8 @@ runtime "containerd" {
   cgroup_driver = "systemd"
 }
 
-load_balancer "nginx" {
-  hosts   = ["master-3"]
-  port    = 8443
+load_balancer "local" {
+  port    = 7443
   timeout = "1h"
 }
 
@@ -149,6 +148,17 @@ host "worker-1" {
 
   ssh {
     key_files = ["/inventories/.vagrant/machines/worker-1/virtualbox/private_key"]
+    agent     = false
+  }
+}
+
+host "worker-2" {
+  address = "192.168.56.22"
+  roles   = ["worker"]
+  state   = "active"
+
+  ssh {
+    key_files = ["/inventories/.vagrant/machines/worker-2/virtualbox/private_key"]
     agent     = false
   }
 }

@@ -154,3 +154,12 @@ host "worker-1" {
   }
   state = "active"
 }
+
+host "worker-2" {
+  address = "192.168.10.22"
+  roles   = ["worker"]
+  labels = {
+    ingress = "public"
+  }
+  state = "active"
+}
