@@ -17,7 +17,7 @@ import (
 )
 
 // etcdutl is a fake that builds a data directory from a snapshot and logs its arguments.
-const etcdutl = `echo "$*" | sed "s#$HOST##g; s#/[^ ]*/etcd-snapshot.db#SNAPSHOT#" >>"$HOST/journal"
+const etcdutl = `echo "$*" | sed "s#$HOST##g; s#/[^ ]*-etcd-snapshot.db#SNAPSHOT#" >>"$HOST/journal"
 mkdir -p "$5/member/wal" && cp "$3" "$5/member/wal/data"
 `
 

@@ -80,7 +80,7 @@ func TestOpenSSHTransfers(t *testing.T) {
 			if err := c.Upload(t.Context(), file("it's large", len(content)), file("empty", 0), file("small", 9)); err != nil {
 				t.Fatal(err)
 			}
-			if n := int64(d.Counts().Execs); n != tt.scripts {
+			if n := d.Counts().Execs; n != tt.scripts {
 				t.Errorf("%d scripts, want %d", n, tt.scripts)
 			}
 			if err := c.Upload(t.Context(), file("small", 20)); err == nil || !strings.Contains(err.Error(), "exist") {
