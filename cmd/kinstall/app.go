@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// app is one run of the program.
+// app holds the state of one kinstall process: its streams, its backend and its signal handling.
 type app struct {
 	console
 	backend       backend
@@ -24,26 +24,26 @@ type app struct {
 	resumeCommand string             // the command that resumes an interrupted run; "" for the same command
 
 	mu     sync.Mutex
-	notice func(string) // prints messages while the progress display is active
+	notice func(string) // if set, prints messages through the progress display
 	phase  phase
 
-	interrupted bool // the command was asked to stop
+	interrupted bool // true after a signal has canceled the command's context
 }
 
 // phase is the program's current activity. It determines how a signal is handled.
 type phase int
 
 const (
-	local    phase = iota // only local work
+	local    phase = iota // no connection to a host is open
 	remote                // hosts are locked or queried, but not changed
 	applying              // steps are running
 	paging                // the pager is showing the plan
 	exited                // a signal has ended the program
 )
 
-// run executes a command line and returns the exit code. While no remote work is in progress, a
-// signal ends the program immediately. Otherwise the first signal asks the command to stop cleanly,
-// and the second one aborts the program.
+// run executes a command line and returns the exit code. It also handles signals. If kinstall is
+// not connected to any host, a signal ends the program immediately. Otherwise the first signal
+// cancels the command, which then stops cleanly, and a second signal aborts the program.
 func run(c console, b backend, signals <-chan os.Signal, args []string) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -125,8 +125,9 @@ func (a *app) printNoticeLocked(text string) {
 	fmt.Fprintln(a.err, text)
 }
 
-// startApplying enters the applying phase: messages go to notice, and an interrupt waits for the running
-// steps. The returned function ends the phase.
+// startApplying enters the applying phase. In this phase, messages are printed with the notice
+// function, and an interrupt waits for the running steps to finish. The returned function ends the
+// phase.
 func (a *app) startApplying(notice func(string)) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -152,7 +153,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	case code == exitInterrupted && !errors.As(err, &exit):
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if a.phase != exited { // otherwise interrupt has already printed this message
+		if a.phase != exited { // in the exited phase, a.interrupt has already printed this message
 			a.printNoticeLocked("Interrupted; nothing was changed.")
 		}
 	default:
@@ -197,7 +198,7 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 	}
 	if n := len(args); n > 0 && args[n-1] == completionFlag {
 		if slices.Contains(args, "--") {
-			return nil // the library would treat the flag as an argument and run the command
+			return nil // after "--", the CLI library would ignore the completion flag and run the command
 		}
 		root.EnableBashCompletion = true
 		return root.RunContext(ctx, append([]string{root.Name}, args...))
@@ -252,7 +253,7 @@ func (a *app) print(text string) error {
 func setUpHelp(c *cli.Command) {
 	c.HideHelp = true
 	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help"}
-	if slices.ContainsFunc(c.Flags, isShared) { // do not create the group of shared flags for -h alone
+	if slices.ContainsFunc(c.Flags, isShared) { // list -h with the shared flags, if the command has any
 		help.Category = shared
 	}
 	c.Flags = append(c.Flags, help)
@@ -263,7 +264,7 @@ func setUpHelp(c *cli.Command) {
 
 func seeHelp(c *cli.Command) string { return fmt.Sprintf("`kinstall %s -h` shows its flags", c.Name) }
 
-// inventoryFile returns the command's one argument.
+// inventoryFile returns the path of the inventory, which must be the command's only argument.
 func inventoryFile(ctx *cli.Context) (string, error) {
 	switch args := ctx.Args().Slice(); {
 	case len(args) == 1 && args[0] != "":

@@ -71,7 +71,8 @@ func (a *app) apply(c *cli.Context) error {
 		if c.Bool("json") {
 			return usageError("add -yes", "kinstall apply: -json cannot prompt for confirmation")
 		}
-		// If the file is missing, let the inventory loader report that instead.
+		// The prompt needs a terminal. Don't report a missing terminal if the inventory file is
+		// missing too, because the inventory loader's error is more useful.
 		if _, missing := os.Stat(c.Args().First()); missing == nil && !a.inTerminal {
 			return usageError("add -yes to apply without confirmation, or run `kinstall plan` to review the changes first", "kinstall apply: there is no terminal for the confirmation prompt")
 		}
@@ -104,7 +105,8 @@ func (a *app) apply(c *cli.Context) error {
 		return err
 	}
 	if s.delta.Summary().Changes() == 0 {
-		// Apply even without changes, so that the hosts record the matching resources as managed.
+		// Run Apply although there are no changes. It records on each host that kinstall manages
+		// the resources that are already up to date.
 		report, err := s.fleet.Apply(c.Context, s.delta, func(provision.Event) {})
 		if err == nil && c.Bool("json") {
 			err = a.event(newReportEvent(s.delta, report))
@@ -122,8 +124,8 @@ func (a *app) apply(c *cli.Context) error {
 	return cmp.Or(a.reportResult(c, file, approved, s.delta, report, err), blockedAddons(s.delta))
 }
 
-// showBeforeApply prints the pending changes. If there is a saved plan, it compares the changes
-// with that plan.
+// showBeforeApply prints the changes that apply is about to make. If the user passed a saved plan,
+// it checks instead that the changes still match the saved plan.
 func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey) error {
 	doc := render.NewDocument(s.delta)
 	s.brief = isBrief(c, doc)
@@ -146,8 +148,9 @@ func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey)
 	return a.checkSavedPlan(c, approved, s, doc)
 }
 
-// isBrief reports whether to summarize the plan and the progress. A first installation has
-// hundreds of steps, which would bury the few that need attention.
+// isBrief reports whether apply prints only a summary of the plan and of the progress. It does so
+// for a first installation, where a list of hundreds of steps would hide the few steps that need
+// attention.
 func isBrief(c *cli.Context, doc render.Document) bool {
 	return c.Command.Name == "apply" && doc.FirstInstallation() && !c.Bool("verbose") && !c.Bool("json")
 }
@@ -214,7 +217,7 @@ func (a *app) reportResult(c *cli.Context, file string, approved *approvedPlan, 
 	}
 	var fault *panics.Error
 	switch {
-	case !expected, lost != nil: // the report does not name the lock
+	case !expected, lost != nil: // the printed report does not mention a lost lock, so return the error
 		return err
 	case panicked(report, &fault):
 		return fault
@@ -269,8 +272,8 @@ func (a *app) event(event any) error {
 	return encoder.Encode(event)
 }
 
-// ask prints a question and reads one line. It accepts only the exact answer in wanted, so that an
-// accidental keypress cannot change hosts.
+// ask prints a question and reads one line. It returns an error unless the line equals the wanted
+// argument, so that an accidental keypress cannot start changes on hosts.
 func (a *app) ask(ctx context.Context, question, wanted string) error {
 	fmt.Fprint(a.out, question)
 	answer := make(chan string, 1)

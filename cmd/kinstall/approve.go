@@ -60,8 +60,9 @@ func (a *app) approve(c *cli.Context) error {
 	return a.printDecisions(ctx, decisions, err)
 }
 
-// printDecisions prints the decision on each CSR and returns the overall result. It escapes the
-// text, because requesters choose the names of their CSRs.
+// printDecisions prints whether each CSR was approved or denied. It returns an error if processing
+// failed or a CSR was denied. The text is escaped, because any client can choose the name of its
+// CSR.
 func (a *app) printDecisions(ctx context.Context, decisions []fleet.Decision, err error) error {
 	made, refused := 0, 0
 	for _, d := range decisions {

@@ -29,9 +29,11 @@ func commandOf(args []string) (name string, rest []string, err error) {
 }
 
 // reorderArgs moves flags before positional arguments, because Go's flag package stops parsing at
-// the first positional argument. Otherwise `kinstall plan lab.hcl -json` would have two arguments
-// and no flag. reorderArgs also rejects an unknown flag and suggests a similar one. The CLI library
-// would print its own help before such a suggestion. The result help reports whether -h was given.
+// the first positional argument. Without this, `kinstall plan lab.hcl -json` would have two
+// arguments and no flag. The second result is true if args contains -h.
+//
+// reorderArgs also rejects an unknown flag and suggests a similar flag. This is not left to the CLI
+// library, which would print its whole help text before the suggestion.
 func reorderArgs(c *cli.Command, args []string) (reordered []string, help bool, err error) {
 	var flags, positional []string
 	for i := 0; i < len(args); i++ {
@@ -125,8 +127,8 @@ func unknownCommand(root *cli.App, name string) error {
 	return usageError(hint, "unknown command %q", name)
 }
 
-// suggestionOr returns a "did you mean" suggestion if the word resembles a known word. Otherwise it
-// returns the given hint.
+// suggestionOr returns "did you mean …?" if word looks like a misspelling of one of the known
+// words. Otherwise it returns hint.
 func suggestionOr(hint, word string, known []string) string {
 	if like := spelling.Nearest(word, known); like != "" {
 		return fmt.Sprintf("did you mean %s?", like)
@@ -147,7 +149,7 @@ func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	return values, nil
 }
 
-// list splits words at commas and drops empty parts.
+// list splits comma-separated flag values into one list, and drops empty elements.
 func list(words []string) []string {
 	var parts []string
 	for _, word := range words {

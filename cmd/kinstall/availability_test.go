@@ -25,7 +25,8 @@ host "kunlun" {
 }
 `
 
-// Other commands stay silent, because cron mails their output on every run.
+// Only validate warns about single points of failure. The other commands don't, because they may
+// run from cron, which would mail the warning on every run.
 func TestOnlyValidateWarnsAboutSinglePointsOfFailure(t *testing.T) {
 	const warning = "Single point of failure"
 	th := newTestHarness(t)

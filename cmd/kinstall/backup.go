@@ -118,7 +118,7 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	}
 	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
-	if err := a.checkPKI(ctx, prepared.plan, hosts); err != nil { // outdated keys would make the backup useless
+	if err := a.checkPKI(ctx, prepared.plan, hosts); err != nil { // a backup with an outdated pki directory would be useless
 		return "", "", err
 	}
 	archived, err := archivedFiles(inv, l.paths)
@@ -134,7 +134,7 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	return out, secret, writeBackup(ctx, take, out, secret, archive.Header{Cluster: inv.Cluster.Name, Taken: taken}, archived)
 }
 
-// checkMember refuses a -from that names a host without an etcd member.
+// checkMember returns an error if the -from flag names a host that is not an etcd member.
 func checkMember(c *cli.Context, inv *inventory.Inventory, from string) error {
 	var names []string
 	for _, h := range inv.With(inventory.RoleEtcd) {
@@ -163,7 +163,7 @@ func writeBackup(ctx context.Context, take func() (*fleet.Snapshot, error), out,
 	if written := snapshot.Taken; !written.IsZero() && written.Before(h.Taken) {
 		h.Taken = written
 	}
-	file, err := os.CreateTemp(filepath.Dir(out), "."+filepath.Base(out)+".new-*") // 0600
+	file, err := os.CreateTemp(filepath.Dir(out), "."+filepath.Base(out)+".new-*") // CreateTemp sets mode 0600
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,8 @@ func archivedFiles(inv *inventory.Inventory, read []string) ([]archive.File, err
 	slices.Sort(paths)
 	var files []archive.File
 	for _, path := range slices.Compact(paths) {
-		// The inventory's lock file may not exist yet. Only regular files are archived.
+		// Skip missing files, such as a lock file that has not been created yet. Also skip
+		// everything that is not a regular file.
 		if info, err := os.Stat(path); path != "" && err == nil && info.Mode().IsRegular() {
 			files = append(files, archive.File{Path: path, Name: archive.Name(inv.Dir, path)})
 		}

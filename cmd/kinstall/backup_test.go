@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Snapshot implements fleet. It returns a minimal database header at revision 41.
+// Snapshot implements connectedFleet. It returns a fake etcd snapshot at revision 41, which
+// contains only a database header.
 func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, error) {
 	f.calls = append(f.calls, "snapshot "+from)
 	if f.snapshotErr != nil {
@@ -28,8 +29,8 @@ func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, e
 	return &fleet.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
 }
 
-// Before implements fleet. It returns the same data as Snapshot, as if a restore had moved that
-// data aside an hour ago.
+// Before implements connectedFleet. It returns a fake snapshot of etcd's data from before the last
+// restore. The data is the same as in Snapshot, and is dated one hour ago.
 func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {
 	s, err := f.Snapshot(ctx, "before")
 	if err == nil {

@@ -52,7 +52,7 @@ artifacts { source }. See docs/guides/air-gapped.md.`,
 type bundleDir struct {
 	dir         string
 	store       *release.Store
-	files       map[string]bool // by location; true if the file is new in this bundle
+	files       map[string]bool // keyed by the file's path in the bundle; true if this run added the file
 	printNotice func(string)
 }
 
@@ -76,7 +76,7 @@ func (a *app) bundle(c *cli.Context) error {
 	if out, err = filepath.Abs(out); err != nil {
 		return err
 	}
-	if out == inv.Artifacts.Source { // the destination cannot also be the download source
+	if out == inv.Artifacts.Source { // don't download from the directory that is being filled
 		inv.Artifacts.Source = ""
 	}
 	b, archive := &bundleDir{dir: out, files: map[string]bool{}, printNotice: a.printNotice}, strings.HasSuffix(out, ".tar")
@@ -151,7 +151,8 @@ func (a *app) fillBundle(c *cli.Context, b *bundleDir, inv *inventory.Inventory,
 	return notes, a.bundlePackages(c, b, inv, lock)
 }
 
-// bundleReleases downloads the releases of an inventory, one at a time.
+// bundleReleases downloads the binaries, images and other artifacts that an inventory needs into
+// the bundle, one at a time.
 func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, b *bundleDir) (err error) {
 	var digests map[string]string
 	if b.store, digests, err = releasesOf(ctx, inv, lock); err != nil {
@@ -170,8 +171,8 @@ func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *invento
 	return nil
 }
 
-// bundlePackages adds one package repository for each -packages-from. Each repository contains the
-// packages of all hosts.
+// bundlePackages adds one OS package repository to the bundle for each -packages-from flag. Each
+// repository contains every package that any host in the inventory needs.
 func (a *app) bundlePackages(c *cli.Context, b *bundleDir, inv *inventory.Inventory, lock *inventory.Lock) error {
 	inv.Artifacts.Source = b.dir
 	prepared, diags, err := a.backend.prepare(c.Context, inv, lock, a.passphrase(c), "")

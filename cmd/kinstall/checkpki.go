@@ -13,7 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// pkiCheckTimeout limits the pki check in commands that can work without the control-plane nodes.
+// pkiCheckTimeout is how long checkPKI waits for the control-plane nodes. The commands that call
+// checkPKI can continue without an answer.
 const pkiCheckTimeout = 10 * time.Second
 
 // pkiError turns the result of plan.Plan.CheckPKI into the error that ends a command.
@@ -25,7 +26,8 @@ func pkiError(problem *plan.Problem) error {
 }
 
 // observePKI queries the control-plane nodes for the cluster's keys. It fails if no node responds.
-// It warns about each unreachable node, because that node may have the newest copy.
+// It prints a warning for each unreachable node, because that node may have newer keys than the
+// nodes that responded.
 func (a *app) observePKI(ctx context.Context, inv *inventory.Inventory, hosts connectedFleet) (plan.Observed, error) {
 	var names []string
 	for _, h := range plan.ControlPlane(inv) {
@@ -79,8 +81,8 @@ func verifyPKI(inv *inventory.Inventory, secret passphrase, observed plan.Observ
 	return pkiError(plan.PKIPlan(inv, store).CheckPKI(observed))
 }
 
-// askOnce caches the passphrase, so that a command that opens the pki directory twice prompts only
-// once.
+// askOnce wraps a passphrase function and caches its first result. A command that opens the pki
+// directory twice then prompts only once.
 func askOnce(ask passphrase) passphrase {
 	var once sync.Once
 	var answer string

@@ -48,8 +48,9 @@ already include the scripts.`,
 	}
 }
 
-// completeSteps prints the step names of the saved plan in the first argument. It prints nothing
-// for an inventory, because observing its hosts is too slow for shell completion.
+// completeSteps prints the step names of a saved plan, for shell completion. The plan is the
+// command's first argument. If that argument is an inventory, completeSteps prints nothing, because
+// connecting to the hosts to compute a plan would be too slow.
 func (a *app) completeSteps(c *cli.Context) {
 	if c.NArg() == 0 {
 		cli.DefaultCompleteWithFlags(c.Command)(c)

@@ -29,7 +29,7 @@ func TestCompletionInZsh(t *testing.T) {
 		"em": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei --json", // zsh filters by prefix itself
 		"-j": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei -json",
 	} {
-		// Stub compadd, which works only in zsh's line editor.
+		// Replace compadd with a stub, because the real command works only in zsh's line editor.
 		got := complete(t, "zsh", `compadd() { print -r -- ${(P)2} }; words=(kinstall explain lab.plan "$1") CURRENT=4; _kinstall`, word)
 		if got != want {
 			t.Errorf("%q is completed to %q, want %q", word, got, want)
@@ -49,8 +49,9 @@ func TestCompletionInFish(t *testing.T) {
 	}
 }
 
-// complete runs the completion script and then the test's script in a shell, and returns the
-// printed words. A stub kinstall offers four completions.
+// complete starts a shell, loads kinstall's completion script, and runs the test's script. It
+// returns the words that the script prints. kinstall itself is replaced with a stub that offers
+// four completions.
 func complete(t *testing.T, shell, script, arg string) string {
 	t.Helper()
 	program, err := exec.LookPath(shell)

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// confirm asks whether to apply a delta. It first repeats the delta's destructive changes,
-// because the top of a long plan has scrolled off the screen by now.
+// confirm prompts the user to confirm the planned changes. It first prints the destructive changes
+// again, because they are at the top of the plan and may have scrolled off the screen.
 func (a *app) confirm(c *cli.Context, d *plan.Delta, question, wanted string) error {
 	width, _ := a.dimensions()
 	if err := render.Reminder(a.out, render.NewDocument(d), render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width}); err != nil {

@@ -30,8 +30,8 @@ func (a *app) printPanic(p *panics.Error) {
 	a.printNotice("Error: internal error in kinstall, not caused by the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
 }
 
-// fault ends the program after a panic in a background goroutine. Other goroutines might otherwise
-// wait forever for the failed goroutine.
+// fault handles a panic in a background goroutine: it tells the run function to end the program. If
+// the program continued, other goroutines might wait forever for the failed goroutine.
 func (a *app) fault(p *panics.Error) {
 	select {
 	case a.onPanic <- p:
@@ -51,9 +51,9 @@ func (a *app) crash(p *panics.Error) {
 	a.printPanic(p)
 }
 
-// writeTrace writes the panic and its stack to a new file that only the user can read. It uses the
-// cache directory, or else the temporary directory. The command line is omitted, because variables
-// may contain secrets.
+// writeTrace writes the panic and its stack trace to a new file that only the user can read. The
+// file is in the cache directory or, if that fails, in the temporary directory. The file does not
+// include the command line, because -var values may be secret.
 func (a *app) writeTrace(p *panics.Error) (path string, err error) {
 	var file *os.File
 	for _, dir := range a.crashDirs() {

@@ -18,8 +18,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// wantTrace checks that a panic was reported in one line that names a private trace file. It
-// returns the file's content.
+// wantTrace checks that kinstall reported a panic in one line, and that the line names a trace file
+// that only the user can read. It returns the content of the trace file.
 func wantTrace(t *testing.T, th *testHarness, code int) string {
 	t.Helper()
 	if code != exitPanic {
@@ -91,7 +91,7 @@ func mustAbs(t *testing.T, path string) string {
 	return abs
 }
 
-// A panic in a step prints both the report and the panic message.
+// If a step panics, apply prints its usual failure report and also the panic message.
 func TestPanicInStep(t *testing.T) {
 	th := newTestHarness(t)
 	th.fleet.apply = failFirst(panics.Recover(func() error { panic(errors.New("a step's")) }))
@@ -102,7 +102,7 @@ func TestPanicInStep(t *testing.T) {
 	}
 }
 
-// A panic during observation is not reported as an unreachable host.
+// A panic while kinstall inspects a host is reported as a panic, and not as an unreachable host.
 func TestPanicWhileObserving(t *testing.T) {
 	th := newTestHarness(t)
 	th.fleet.observe = func(context.Context) error {
@@ -153,7 +153,8 @@ func TestSignalWhileLoading(t *testing.T) {
 	}
 }
 
-// A second signal during observation aborts without a warning about unfinished steps.
+// A second signal while kinstall inspects the hosts aborts the program. No step is running yet, so
+// there is no warning about unfinished steps.
 func TestSecondSignalWhileObserving(t *testing.T) {
 	th := newTestHarness(t)
 	hang := make(chan struct{})

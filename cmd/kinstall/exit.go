@@ -13,14 +13,14 @@ import (
 const (
 	exitOK          = 0
 	exitFailure     = 1
-	exitChanges     = 2 // plan -detailed-exitcode
+	exitChanges     = 2 // changes are pending; only with plan -detailed-exitcode
 	exitStale       = 3
 	exitUnreachable = 4
 	exitPanic       = 70 // EX_SOFTWARE of sysexits.h
 	exitInterrupted = 130
 )
 
-// exitCodes is the table as shown in the help.
+// exitCodes is the list of exit codes that the help and the man page show.
 const exitCodes = `  0    success, or no changes
   1    an error, a check that could not run, or an unhealthy cluster (status)
   2    changes are pending (plan -detailed-exitcode)

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// maxParallelism is the maximum value of -parallelism. A much lower value already saturates the
-// network of one machine.
+// maxParallelism is the maximum value of -parallelism. A higher value would not help, because far
+// fewer parallel connections already saturate the workstation's network.
 const maxParallelism = 1024
 
 // shared is the category of the flags that many commands have in common. The help lists them below

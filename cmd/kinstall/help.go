@@ -103,7 +103,7 @@ func synopsis(c *cli.Command) string {
 // text".
 func describeFlag(f cli.Flag) (names, value, text string) {
 	names = "-" + f.Names()[0]
-	if len(f.Names()) > 1 && len(f.Names()[1]) == 1 { // a long alias is an old name, so it is not listed
+	if len(f.Names()) > 1 && len(f.Names()[1]) == 1 { // list a one-letter alias; longer aliases are old names and stay hidden
 		names = "-" + f.Names()[1] + ", " + names
 	}
 	if documented, ok := f.(cli.DocGenerationFlag); ok {

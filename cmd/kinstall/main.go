@@ -1,10 +1,10 @@
 // Command kinstall installs a highly available Kubernetes cluster from an inventory, on machines
 // that it reaches over SSH.
 //
-// This package only connects the others. It parses flags, passes the inventory through load,
-// compile, observe and diff (survey.go) and apply, and prints the results. app.go lists the
-// commands, and each has its own file. Package plan/render prints the plan, and package progress
-// shows live progress.
+// This package parses flags, calls the packages that do the work, and prints the results. app.go
+// lists the commands, and each command has its own file. survey.go loads the inventory, compiles
+// it, reads the state of the hosts and computes the changes. Package plan/render prints the plan,
+// and package progress shows the progress of an apply.
 //
 // Plans, reports and other requested output go to standard output. Diagnostics, errors and notices
 // go to standard error. The exit codes are in exit.go.
@@ -31,8 +31,8 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(plan.GCPercent)
 	}
-	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // client-go logs the errors that it returns
-	slog.SetDefault(slog.New(slog.DiscardHandler))    // Helm's warnings quote chart values
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // Discard client-go's log, which repeats the errors that it returns.
+	slog.SetDefault(slog.New(slog.DiscardHandler))    // Discard Helm's log, which may quote secret chart values.
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	terminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

@@ -149,8 +149,9 @@ func (th *testHarness) run(args ...string) int {
 	return run(th.console, b, th.signals, args)
 }
 
-// plan returns a plan with one file and one dependent unit on each host, and sets the fleet's
-// observations. If th.changes is true, the file is missing on emei.
+// plan returns a plan in which each host has one file and one unit that reads the file. It also
+// sets the host state that the fake fleet reports. If th.changes is true, the file is missing on
+// the host emei.
 func (th *testHarness) plan(inv *inventory.Inventory) *plan.Plan {
 	p := &plan.Plan{Inventory: inv}
 	th.fleet.observed = plan.Observed{Hosts: map[string]plan.Observation{}}
@@ -487,13 +488,15 @@ func TestCommandOutput(t *testing.T) {
 	}
 }
 
-// addOriginals adds the record of a host's original state to an observation.
+// addOriginals adds the file in which kinstall records a host's state before the installation. A
+// reset restores the host from this file.
 func addOriginals(o plan.Observation) {
 	o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.OriginalsPath}, fact.File{Exists: true, SHA256: "list", Content: []byte(
 		"file\t/etc/kinstall.conf\tkept\ndirectory\t/var/lib/kubelet\tnone\ndirectory\t/var/lib/kubelet/pki\tnone\nsysctl\tnet/ipv4/ip_forward\t0\npackage\tsocat\tnone\nuser\tetcd\tnone\n")})
 }
 
-// huashanLeaves adds an observation of huashan as a host that is being removed.
+// huashanLeaves makes the fake fleet report huashan as a host that was removed from the inventory
+// but is still installed.
 func huashanLeaves(th *testHarness) {
 	th.changes = false
 	th.fleet.observe = func(context.Context) error {
@@ -623,7 +626,8 @@ func TestVariablesKeepCommas(t *testing.T) {
 	}
 }
 
-// TestInterruptWhileObserving checks that the program reports that nothing was changed.
+// TestInterruptWhileObserving interrupts kinstall while it inspects the hosts, and expects the
+// message that nothing was changed.
 func TestInterruptWhileObserving(t *testing.T) {
 	th := newTestHarness(t)
 	th.fleet.observe = func(ctx context.Context) error {

@@ -14,11 +14,13 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// passphrase returns a function that gets the passphrase of the CA keys from a file, the
-// environment or the terminal, depending on the flags. The passphrase is never a command-line
-// argument. The environment variable is unset immediately, even if no passphrase is needed, so that
-// child processes do not inherit it. Only apply and recover ask for a new passphrase, which must be
-// typed twice.
+// passphrase returns a function that gets the passphrase of the CA keys. Depending on the flags,
+// the function reads a file, reads an environment variable, or prompts on the terminal. No flag
+// accepts the passphrase itself.
+//
+// The environment variable is unset immediately, even if no passphrase is needed, so that child
+// processes do not inherit it. Only the apply and recover commands prompt for a new passphrase,
+// which the user must type twice.
 func (a *app) passphrase(c *cli.Context) passphrase {
 	file, variable := c.String("passphrase-file"), c.String("passphrase-env")
 	text, err := a.takeSecret(c, "passphrase-env")
@@ -42,8 +44,8 @@ func (a *app) passphrase(c *cli.Context) passphrase {
 	}
 }
 
-// takeSecret reads and unsets the environment variable that a flag names. It returns "" if the flag
-// is not set.
+// takeSecret returns the value of the environment variable whose name was passed to the given flag,
+// and unsets the variable. It returns "" if the flag is not set.
 func (a *app) takeSecret(c *cli.Context, flag string) (string, error) {
 	variable := c.String(flag)
 	if variable == "" {
@@ -59,8 +61,8 @@ func (a *app) takeSecret(c *cli.Context, flag string) (string, error) {
 	return text, nil
 }
 
-// secretFrom returns the first line of the file that a flag names. It rejects a file that other
-// users can access.
+// secretFrom returns the first line of a file that contains a secret. It rejects a file that other
+// users can access. The flag argument is used only in error messages.
 func secretFrom(flag, path string) (string, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
 		return "", usageError("run chmod 0600 on the file; if other users may have read it, treat the secret as compromised", "%s %s is accessible to other users (mode %04o)", flag, path, info.Mode().Perm())
@@ -97,7 +99,7 @@ func (a *app) askNewPassphrase(of string) (string, error) {
 // promptState holds the terminal's previous state while a passphrase prompt is open.
 var promptState atomic.Pointer[term.State]
 
-// restoreTerminal restores the terminal's state.
+// restoreTerminal takes the terminal out of raw mode if a passphrase prompt is still open.
 func restoreTerminal() {
 	if before := promptState.Swap(nil); before != nil {
 		_ = term.Restore(int(os.Stdin.Fd()), before)

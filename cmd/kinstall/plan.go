@@ -54,7 +54,7 @@ func (a *app) plan(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	s.close() // no remote work remains, so a signal now exits immediately
+	s.close() // disconnect first, so that a signal during printing exits immediately
 	if out != "" {
 		if err := a.savePlan(out, r, s); err != nil {
 			return err

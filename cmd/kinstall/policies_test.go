@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// The validate and plan commands check the API servers' policy files first. Errors show the file,
-// the line and the source, unless the file is secret.
+// The validate and plan commands check the API servers' policy files first. An error names the file
+// and the line. It also quotes that line, unless the file is secret.
 func TestPolicyFiles(t *testing.T) {
 	const blocks = `
 authentication {
@@ -49,7 +49,8 @@ authorization {
 	}
 }
 
-// A chart is rendered first. Its images are then checked in the same way as the images in
+// A chart that can't be loaded is reported before kinstall connects to any host. For a valid chart,
+// the bundle command lists the container images that the rendered chart uses, as it does for
 // manifests.
 func TestCharts(t *testing.T) {
 	th := newTestHarness(t)

@@ -120,8 +120,9 @@ func recoveredText(host string, restored []string, replaced string) string {
 	return text
 }
 
-// readPKICopy tries the given hosts in order, until it can read a copy of the pki directory that
-// has the expected generation. It returns the host and the files of that copy.
+// readPKICopy downloads and decrypts a control-plane node's copy of the pki directory. It tries the
+// given hosts in order, and skips a copy whose generation number differs from want.Generation. It
+// returns the name of the host and the files in its copy.
 func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, want keyset.Record) (string, map[string][]byte, error) {
 	var failures []error
 	for _, host := range holders {
@@ -163,9 +164,10 @@ func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (
 	return true, localfile.Replace(path, merged, 0o644)
 }
 
-// mergeLocks returns the cluster's lock plus the local entries that the inventory still needs. For
-// subnets and steps, the cluster's entries take precedence. For digests, the local entries take
-// precedence, because they may have been reviewed and hosts are not trusted.
+// mergeLocks merges the cluster's copy of the lock file with the local lock file. It keeps a local
+// entry only if the inventory still needs the entry. If both files have an entry for a subnet or a
+// step, the cluster's entry wins. If both have a digest for an artifact, the local digest wins,
+// because the user may have reviewed it and a compromised host could supply a false digest.
 func mergeLocks(inv *inventory.Inventory, cluster, local inventory.Lock) inventory.Lock {
 	merged := inventory.Lock{
 		Subnets: mergeSubnets(inv, cluster.Subnets, local.Subnets), SubnetsV6: mergeSubnets(inv, cluster.SubnetsV6, local.SubnetsV6),

@@ -19,7 +19,7 @@ import (
 
 // Limits for the printed output of a failed command and for lists. The JSON report has no limits.
 const (
-	maxStderrLines = 20 // lines
+	maxStderrLines = 20 // lines of a failed command's standard error
 	maxLogLines    = 8  // log lines of a failing process
 	maxListedSteps = 5
 )
@@ -203,7 +203,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 		field("stderr", lastLines(string(exit.Stderr), maxStderrLines))
 	case errors.As(err, &process):
 		cause := process.Process.Name() + " " + process.Trouble
-		if process.Process.Host != r.Item.Step.Host { // the process is on another host, so the full error is needed
+		if process.Process.Host != r.Item.Step.Host { // the process runs on another host than the step, so print the full error
 			cause = progress.Cause(r.Item, err)
 		}
 		field("cause", cause)

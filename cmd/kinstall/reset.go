@@ -85,7 +85,7 @@ func (a *app) reset(c *cli.Context) error {
 	}
 	description := "kinstall reset"
 	if c.Bool("dry-run") {
-		description = "" // no lock
+		description = "" // without a description, survey does not lock the hosts
 	}
 	s, err := a.survey(c, r, description)
 	if err != nil {

@@ -111,7 +111,7 @@ func (a *app) restore(c *cli.Context) error {
 	r.restore, r.Restores = backup, backup.Path
 	description := "kinstall restore"
 	if out != "" {
-		description = "" // no lock
+		description = "" // without a description, survey does not lock the hosts
 	}
 	s, err := a.survey(c, r, description)
 	if err != nil {
@@ -154,9 +154,10 @@ func (a *app) restore(c *cli.Context) error {
 	return a.reportResult(c, r.file, nil, s.delta, report, err)
 }
 
-// backupOf backs up the current data of host's etcd member. If host is empty, it backs up the data
-// from before the last restore. An interrupted restore resumes from this file, because the host's
-// data may have been replaced by then.
+// backupOf writes a backup file from the etcd member on the given host, and opens the file for the
+// restore. If host is empty, the file contains the data from before the last restore. The data is
+// saved to a file because the restore replaces the member's data: an interrupted restore can then
+// resume from the file.
 func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 	path, secret, err := a.backup(c, host, "")
 	if err != nil {
@@ -225,7 +226,8 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 	return a.print(fmt.Sprintf("The inventory and pki/ are in %s.\nThese CAs and keys are as old as the backup. If you have a newer pki/, restore with that one.\n", filepath.Join(dir, "inventory")))
 }
 
-// snapshotOf returns the details of a backup that the plan needs.
+// snapshotOf reads a backup and returns the information that is needed to plan its restore, such as
+// its digest, size and etcd revision.
 func (a *app) snapshotOf(c *cli.Context, b *archive.Archive, keys archive.Keys) (resource.Snapshot, error) {
 	defer a.status("Checking the backup …")()
 	contents, err := b.Contents(keys)

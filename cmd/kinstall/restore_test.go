@@ -59,8 +59,8 @@ func TestRestoreAsksForTheName(t *testing.T) {
 	}
 }
 
-// The last restore moved the previous data aside. The -undo flag saves that data as a backup file,
-// and restores the file.
+// A restore keeps a copy of etcd's previous data on the hosts. The -undo flag saves that copy as a
+// backup file, and then restores the file.
 func TestRestoreUndo(t *testing.T) {
 	th := backedUpLab(t)
 	const made, resumeCommand = "wuxia-20260314T092653Z.backup", "resume it with: kinstall restore lab.hcl wuxia-20260314T092653Z.backup"
@@ -77,7 +77,8 @@ func TestRestoreUndo(t *testing.T) {
 	if want := "All data of the cluster wuxia will be replaced with " + made + ". It was taken 60 minutes ago."; !strings.Contains(th.out.String(), want) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
-	// Repeating the same command would revert the undo.
+	// The message must suggest restoring the backup file. Running -undo again could undo the undo
+	// itself.
 	if said := th.err.String(); !strings.Contains(said, resumeCommand) || strings.Contains(said, "Run the same command again") {
 		t.Errorf("it does not say how to resume: %s", said)
 	}

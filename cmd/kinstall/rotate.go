@@ -67,11 +67,12 @@ func (a *app) rotate(c *cli.Context) error {
 	}
 	description := "kinstall rotate"
 	if c.Bool("dry-run") {
-		description = "" // no lock
+		description = "" // without a description, survey does not lock the hosts
 	}
 	r.rotate = args[1]
 	for done := false; !done; {
-		// Advance only after all hosts have the changes of the previous stage.
+		// First plan without advancing the rotation. Plan the next stage only if that plan is
+		// empty, which means that all hosts have completed the previous stage.
 		r.advance = false
 		s, err := a.survey(c, r, description)
 		if err == nil && isConverged(s.delta) {
@@ -91,7 +92,8 @@ func (a *app) rotate(c *cli.Context) error {
 	return a.print(fmt.Sprintf("\nThe %s has been rotated.%s\n", describeCA(args[1]), followUps[args[1]]))
 }
 
-// describeCA names a CA or the service account signing key in a message, without an article.
+// describeCA returns the name of a CA or key for messages, such as "etcd CA" or "service account
+// signing key".
 func describeCA(name string) string {
 	if name == plan.AuthorityServiceAccount {
 		return "service account signing key"
@@ -112,8 +114,9 @@ var followUps = map[string]string{
 		"kubectl get secrets -A --field-selector type=kubernetes.io/service-account-token",
 }
 
-// rotateStage applies the next stage of the rotation. If hosts still have pending changes, it
-// applies those changes instead. It reports whether the last stage was applied.
+// rotateStage shows and applies one plan of a CA rotation. The plan is either the next stage, or
+// the pending changes that the hosts need before that stage. rotateStage reports whether it applied
+// the last stage.
 func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err error) {
 	stage, text := resource.Stage(""), "The hosts need the following changes before the next stage."
 	for _, item := range s.delta.Items {

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// rotation makes each apply advance a CA rotation by one stage. The first apply only adds a missing
-// file on emei.
+// rotation sets up a fake CA rotation. The first apply only creates a missing file on emei. Each
+// later apply advances the rotation by one stage.
 func rotation(th *testHarness) {
 	th.stage = resource.StageTrust
 	next := map[resource.Stage]resource.Stage{resource.StageTrust: resource.StageSign, resource.StageSign: resource.StageForget}

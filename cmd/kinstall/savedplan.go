@@ -26,8 +26,9 @@ import (
 // maxSavedPlan is the size limit of a saved plan in bytes, enough for several thousand hosts.
 const maxSavedPlan = 1 << 30
 
-// nameFrom returns path relative to dir if it is inside dir, so that the name does not depend on
-// the location of the checkout.
+// nameFrom returns the name under which a saved plan lists an input file. For a file inside dir,
+// the name is relative to dir, so that the plan can also be applied from a checkout in another
+// location.
 func nameFrom(dir, path string) string {
 	if _, remote := inventory.ParseRemote(path); remote {
 		return path
@@ -40,8 +41,9 @@ func nameFrom(dir, path string) string {
 	return path
 }
 
-// variables returns one saved.Source with the variable values from the command line and the
-// environment. A saved plan stores only its digest, because the values may be secret.
+// variables combines the variable values from the command line and the environment into one input
+// of a saved plan. The saved plan stores only a digest of this input, because the values may be
+// secret.
 func variables(r request, environ []string) []saved.Source {
 	lines := []string{"variables"}
 	for name, value := range r.vars {
@@ -70,7 +72,8 @@ func sourcesOf(inv *inventory.Inventory, pkiStore plan.Authorities, files map[st
 	return sources
 }
 
-// checkOut refuses to overwrite a file that is not a saved plan.
+// checkOut validates the -out flag. It returns an error if the file exists and is not a saved plan,
+// so that no other file is overwritten.
 func checkOut(c *cli.Context, path string) error {
 	if path == "" {
 		if c.IsSet("out") {
@@ -142,7 +145,7 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	content, err := readSavedPlan(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && content == nil:
-		return nil, nil // the inventory loader reports any error
+		return nil, nil // treat the file as an inventory; the inventory loader reports a missing file
 	case err != nil:
 		return nil, err
 	}
@@ -161,8 +164,9 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	return &approvedPlan{path, p}, nil
 }
 
-// request returns the request that the plan was created for. A saved plan does not store variables
-// and bundles, so they are copied from the given request.
+// request returns the inventory path and the options with which the saved plan was created. A saved
+// plan does not store the values of -var and -bundle, so these come from the current command line,
+// which is the argument.
 func (p *approvedPlan) request(given request) request {
 	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }
@@ -188,8 +192,9 @@ func (p *approvedPlan) planCommandLine() string {
 	return strings.Join(words, " ")
 }
 
-// checkSavedPlan prints the remaining work of a saved plan. If the plan is stale, it prints the
-// differences and returns an error.
+// checkSavedPlan compares a saved plan with the plan that was just computed. If the saved plan is
+// still valid, it prints a summary of the remaining changes. Otherwise it prints the differences
+// and returns an error.
 func (a *app) checkSavedPlan(c *cli.Context, approved *approvedPlan, s *survey, doc render.Document) error {
 	comparison, err := approved.Compare(buildVersion(), s.sources, s.delta)
 	if err != nil {
@@ -227,7 +232,7 @@ func differencesText(comparison saved.Comparison) string {
 	}
 	for i, m := range comparison.Moved {
 		if len(comparison.Inputs) > 0 {
-			break // the changed inputs explain these differences
+			break // list only the changed inputs, because they cause the other differences
 		}
 		if i == maxListedDifferences {
 			lines = append(lines, fmt.Sprintf("  (%d more)", len(comparison.Moved)-maxListedDifferences))

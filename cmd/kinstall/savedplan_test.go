@@ -23,9 +23,9 @@ func TestSavedPlans(t *testing.T) {
 	applied := append(append([]string{}, locked...), "apply", "release", "close")
 	for _, s := range []struct {
 		name  string
-		plan  []string // instead of plan lab.hcl -out lab.plan
+		plan  []string // the command that saves the plan; default: plan lab.hcl -out lab.plan
 		moved func(*testHarness)
-		args  []string // instead of apply lab.plan
+		args  []string // the command under test; default: apply lab.plan
 		code  int
 		calls []string
 	}{

@@ -123,7 +123,7 @@ func TestSchemas(t *testing.T) {
 		}
 	}
 	for name := range eventTypes() {
-		if !seen[name] && name != "notice" { // a notice contains a time
+		if !seen[name] && name != "notice" { // no golden file has a notice, because a notice contains a time
 			t.Errorf("no session has an event %s", name)
 		}
 	}

@@ -34,7 +34,8 @@ func healthyCluster(th *testHarness) {
 	}
 }
 
-// -watch reuses the loaded configuration and observes again until it is interrupted.
+// status -watch loads the inventory once, and then queries the hosts repeatedly until it is
+// interrupted.
 func TestStatusWatches(t *testing.T) {
 	th := newTestHarness(t)
 	healthyCluster(th)

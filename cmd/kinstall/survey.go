@@ -34,9 +34,9 @@ type request struct {
 	saved.Options
 	restore *archive.Archive // the backup to restore etcd from; nil for no restore
 	rotate  string           // the name of the CA or key to rotate; "" for no rotation
-	advance bool             // start the next stage of the rotation
+	advance bool             // if true, plan the next stage of the rotation
 	resetOptions
-	lock func() ([]byte, error) // replaces the lock file on disk if it is not nil
+	lock func() ([]byte, error) // if not nil, supplies the lock file's content instead of the file on disk
 
 	availability bool // warn about single points of failure
 }
@@ -53,7 +53,8 @@ func requestOf(c *cli.Context) (request, error) {
 // requestFor builds a request for the inventory in file from the command's flags.
 func requestFor(c *cli.Context, file string) (request, error) {
 	if c.Command.Name == "apply" {
-		// apply also accepts a saved plan, and has already checked which kind of file this is.
+		// Skip the check below. The apply command accepts a saved plan, and has already checked
+		// whether the file is one.
 	} else if content, err := readSavedPlan(file); err == nil && content != nil {
 		return request{}, usageError(fmt.Sprintf("view it with kinstall show %s, or apply it with kinstall apply %s", file, file), "%s is a saved plan, not an inventory", file)
 	}
@@ -131,8 +132,9 @@ func (a *app) diagnose(c *cli.Context, files map[string]*hcl.File, diags hcl.Dia
 	return silently(exitFailure)
 }
 
-// diagnoseFor is like diagnose, but with -json it prints errors as JSON instead of the plan. The
-// diagnostics have the same format as in `kinstall validate -json`.
+// diagnoseFor prints diagnostics in the format that the flags select. With -json, it prints errors
+// to standard output, in the format of `kinstall validate -json`. In all other cases it calls
+// diagnose.
 func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.Diagnostics) error {
 	if !c.Bool("json") || !diags.HasErrors() {
 		return a.diagnose(c, files, diags)
@@ -165,20 +167,21 @@ func plural(n int, noun string) string {
 // survey holds a computed delta and the open connections to the observed hosts.
 type survey struct {
 	delta   *plan.Delta
-	brief   bool // see isBrief
+	brief   bool // if true, print only a summary of the plan and the progress; see isBrief
 	fleet   connectedFleet
 	sources []saved.Source // the inputs of the plan
 	close   func()         // releases the locks and closes the connections
 }
 
-// survey loads and compiles the inventory, observes the hosts and computes the delta. If
-// description is not empty, survey locks the hosts before it observes them; see fleet.Fleet.Lock.
+// survey computes the pending changes: it loads and compiles the inventory, reads the state of the
+// hosts and compares the two. If description is not empty, survey first locks the hosts, and passes
+// description to fleet.Fleet.Lock.
 func (a *app) survey(c *cli.Context, r request, description string) (*survey, error) {
 	ctx := c.Context
 	l := a.read(r)
 	if l.inv != nil {
-		// Report invalid manifests and API server configuration files. Drop the warnings about
-		// unreadable files, because prepare fails on such a file later.
+		// Validate the manifests and the API server's configuration files. Drop the warnings about
+		// unreadable files, because backend.prepare reports such a file as an error below.
 		problems := a.backend.check(ctx, l.inv, l.files)
 		l.diags = append(l.diags, slices.DeleteFunc(problems, func(d *hcl.Diagnostic) bool { return d.Severity == hcl.DiagWarning })...)
 	}
@@ -263,8 +266,8 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err != nil {
 		return fail(err)
 	}
-	// With -json or -format, a problem with the pki directory is reported in the printed plan
-	// instead.
+	// Stop if the pki directory does not match the cluster. The exception is a plan that is printed
+	// with -json or -format, which lists the mismatch as one of its problems.
 	if document := c.Command.Name != "status" && (c.Bool("json") || c.IsSet("format")); !document {
 		if err := pkiError(p.CheckPKI(observed)); err != nil {
 			return fail(err)
@@ -302,8 +305,8 @@ func blockedAddons(d *plan.Delta) error {
 		hint: "the plan's health section has the reasons"}
 }
 
-// connect creates the fleet with the options from the command's flags. The returned function closes
-// the fleet.
+// connect creates the fleet, which manages the SSH connections to the hosts. Its options come from
+// the command's flags. The returned function closes the connections.
 func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshots provision.Snapshots) (connectedFleet, func()) {
 	leave := a.enter(remote)
 	f := p.connect(fleet.Options{
@@ -327,7 +330,8 @@ func (s *survey) refresh(ctx context.Context) error {
 	return nil
 }
 
-// panicIn returns the panic that occurred while a host was observed, or nil if there was none.
+// panicIn returns a panic that was recovered while kinstall read the state of a host, or nil if
+// there was no panic.
 func panicIn(observed plan.Observed) error {
 	for _, observations := range []map[string]plan.Observation{observed.Hosts, observed.Elsewhere, observed.Leaving} {
 		for _, o := range observations {
@@ -339,7 +343,8 @@ func panicIn(observed plan.Observed) error {
 	return nil
 }
 
-// lockError adds the exit code for unreachable hosts if too few hosts could be locked.
+// lockError converts an error from locking the hosts. If a majority of the hosts could not be
+// locked, the result has the exit code exitUnreachable. Any other error is returned unchanged.
 func lockError(err error) error {
 	var few *fleet.NoMajorityError
 	if errors.As(err, &few) {
@@ -399,7 +404,8 @@ func checkForget(c *cli.Context, inv *inventory.Inventory, forget []string) erro
 	return nil
 }
 
-// checkForgotten rejects a -forget flag that names a host of which the cluster has no record.
+// checkForgotten checks that each host in the -forget flag is a former host of the cluster. The
+// leaving argument lists the hosts that the cluster knows but that are no longer in the inventory.
 func checkForgotten(c *cli.Context, leaving []plan.Departure, forget []string) error {
 	var names []string
 	for _, l := range leaving {
@@ -450,12 +456,14 @@ func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Documen
 	if err := format.Write(w, doc, render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width, Verbose: c.Bool("verbose"), Brief: isBrief(c, doc)}); err != nil {
 		return err
 	}
-	// apply -yes must not wait for the user to close the pager.
+	// Don't use the pager with -yes, because an unattended command would wait until someone closes
+	// it.
 	return a.page(w.Bytes(), format.Pages && !c.Bool("no-pager") && !c.Bool("yes"))
 }
 
-// blockingError returns the reason why a delta cannot be applied, or nil if it can. The hint
-// suggests commandLine with -skip-unreachable appended.
+// blockingError returns an error if problems or unreachable hosts prevent the apply, and otherwise
+// nil. If only some hosts are unreachable, the error's hint suggests running commandLine with
+// -skip-unreachable.
 func blockingError(commandLine string, d *plan.Delta) error {
 	if n := len(d.Problems); n > 0 {
 		return &exitError{code: problemCode(d), err: fmt.Errorf("%s the plan, nothing was changed", pluralWithVerb(n, "problem", "blocks", "block"))}
@@ -470,7 +478,8 @@ func blockingError(commandLine string, d *plan.Delta) error {
 	return nil
 }
 
-// problemCode returns the exit code for a delta with problems.
+// problemCode returns the exit code for a plan that has problems. It is exitUnreachable if every
+// problem reports too few reachable hosts, and otherwise exitFailure.
 func problemCode(d *plan.Delta) int {
 	if len(d.TooFew()) == len(d.Problems) {
 		return exitUnreachable

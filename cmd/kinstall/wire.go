@@ -30,7 +30,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// backend holds the calls from commands into other packages. Tests replace them with fakes.
+// backend holds the functions through which the commands call other packages. Tests replace these
+// functions with fakes.
 type backend struct {
 	load         func(path string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
 	check        func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
@@ -45,12 +46,13 @@ type backend struct {
 type prepared struct {
 	plan    *plan.Plan
 	sources []saved.Source         // the plan's inputs other than the inventory files
-	charts  map[string]*helm.Chart // by add-on
+	charts  map[string]*helm.Chart // keyed by add-on name
 	connect connector
 	keys    archive.Keys // the keys in the pki directory, which a backup is checked against
 }
 
-// connector creates the fleet. The snapshots are nil unless the plan is a restore.
+// connector creates the fleet, which manages the SSH connections to the hosts. The Snapshots
+// argument supplies the etcd snapshot for a restore, and is nil for any other plan.
 type connector func(fleet.Options, provision.Snapshots) connectedFleet
 
 // connectedFleet gives access to the hosts of an inventory. It combines methods of fleet.Fleet and
@@ -78,9 +80,11 @@ func realBackend() backend {
 }
 
 // check reads the local files that the inventory references, and validates the manifests and the
-// API server's configuration files. It adds each configuration file without secrets to the given
-// map, so that diagnostics can quote the file. An unreadable file is only a warning, because a user
-// who only validates the inventory may not have that file.
+// API server's configuration files. An unreadable file is only a warning, because a user who only
+// validates the inventory may not have that file.
+//
+// check adds the configuration files to the files map, so that diagnostics can quote their lines.
+// It leaves out files that may contain secrets.
 func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	contents := map[string][]byte{}
@@ -104,8 +108,9 @@ func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.
 	return append(diags, plan.CheckPolicies(inv, contents)...)
 }
 
-// renderCharts reports the charts that can't be rendered without the cluster. It is slow, so plan
-// and apply call it only after a release has turned out to be invalid.
+// renderCharts renders each chart without a cluster, and returns a diagnostic for each chart that
+// fails. Rendering is slow, so plan and apply call renderCharts only after planning has found an
+// invalid chart.
 func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	for _, a := range inv.Addons {
@@ -113,7 +118,7 @@ func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics
 			continue
 		}
 		_, err := addon.Read(ctx, a, plan.Rendered(a), inv.Cluster.Version, addon.FetchFrom(inv))
-		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok { // check reports the other errors
+		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok { // the function check reports other kinds of errors
 			diags = append(diags, refused)
 		}
 	}
@@ -139,9 +144,9 @@ func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string
 	return inventory.ReadFile(path)
 }
 
-// prepare adds the digest of every release to the lock, and then compiles the inventory with the
-// CAs in the pki directory. If the advance parameter names a CA or key, the plan includes the next
-// stage of its rotation.
+// prepare compiles the inventory into a plan. It first opens the pki directory, and fetches the
+// artifact digests that the lock file lacks. If the advance parameter names a CA or key, the plan
+// includes the next stage of its rotation.
 func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, secret passphrase, advance string) (*prepared, hcl.Diagnostics, error) {
 	pkiStore, err := openPKI(inv, secret)
 	if err == nil && advance != "" {
@@ -180,8 +185,9 @@ func prepareReset(inv *inventory.Inventory, how resource.Reset, secret passphras
 	return &prepared{plan: plan.Dismantle(inv, how), connect: connectTo(inv, pkiStore, nil, true)}, nil
 }
 
-// connectTo returns the connector for an inventory. fleet.Options.Standalone explains the
-// standalone parameter.
+// connectTo returns the function that connects to an inventory's hosts. Set standalone when the
+// whole cluster is reset: kinstall then does not need to lock a majority of the control-plane and
+// etcd hosts.
 func connectTo(inv *inventory.Inventory, pkiStore *pki.Store, releases *release.Store, standalone bool) connector {
 	return func(o fleet.Options, snapshots provision.Snapshots) connectedFleet {
 		o.SSHConfig, o.Standalone = sshConfig(o.Log), standalone
@@ -239,8 +245,9 @@ func pkiOptions(inv *inventory.Inventory, secret passphrase) (pki.Options, error
 	return options, nil
 }
 
-// releasesOf opens the artifact source. It also fetches the digest of each release that is not
-// pinned in the inventory or the lock file.
+// releasesOf opens the store from which binaries, images and other artifacts are downloaded. It
+// also fetches and returns the digest of each artifact that neither the inventory nor the lock file
+// pins.
 func releasesOf(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock) (*release.Store, map[string]string, error) {
 	images := map[string]release.Image{}
 	var unknown []release.Wanted
@@ -282,8 +289,8 @@ func (f *realFleet) Look(ctx context.Context, d *plan.Delta, checks []resource.C
 	return (&provision.Executor{Fleet: f.Fleet}).Look(ctx, d, checks)
 }
 
-// login is the identity in a kubeconfig. The zero value is an administrator whose certificate has
-// the cluster's cert_validity.
+// login describes the user that a kubeconfig authenticates as. The zero value is an administrator,
+// whose certificate is valid for the inventory's cert_validity.
 type login struct {
 	user      string
 	groups    []string
@@ -336,8 +343,9 @@ func kubeconfig(ctx context.Context, inv *inventory.Inventory, secret passphrase
 	return pki.KubeconfigWithNodes(inv.Cluster.Name, server, fallbackServers(inv), who.user, who.namespace, bundle, certificate, key), nil
 }
 
-// fallbackServers returns the URL of each API server by node name, if the endpoint is one machine
-// and the cluster can outlive it. Otherwise it returns nil.
+// fallbackServers returns the URL of each API server, keyed by node name. A kubeconfig includes
+// these URLs so that users can still reach the API if the endpoint's machine fails. The result is
+// nil if the endpoint is not the address of one host, or if there is only one control-plane node.
 func fallbackServers(inv *inventory.Inventory) map[string]string {
 	nodes := inv.With(inventory.RoleMaster)
 	if len(nodes) < 2 || !slices.ContainsFunc(inv.Hosts, func(h inventory.Host) bool { return h.Address == inv.Cluster.Endpoint.Address }) {

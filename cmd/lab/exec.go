@@ -50,8 +50,8 @@ verified. lab exits with the command's exit code.`,
 	}
 }
 
-// replaceProcess replaces this process with the command, which takes over the terminal, signals and exit
-// code.
+// replaceProcess replaces this process with cmd, using execve(2). The command then owns the
+// terminal, receives the signals and determines the exit code.
 func replaceProcess(cmd *exec.Cmd) error {
 	if cmd.Err != nil {
 		return cmd.Err

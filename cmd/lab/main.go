@@ -74,7 +74,7 @@ To run several labs at once, give each a different -name.`,
 			}
 			return cli.ShowAppHelp(c)
 		},
-		// Errors are printed by main, once.
+		// Disable the CLI library's error output, because main prints the error.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError:   func(_ *cli.Context, err error, _ bool) error { return err },
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// Live redraws one line per host in place. The terminal must support the ECMA-48 sequences cursor
-// up, erase line and erase below. All other output must go through Notice while Live is active.
+// Live is the Display for terminals. It shows one line per host, and redraws the lines in place.
+// The terminal must support the ECMA-48 sequences for cursor up, erase line and erase below. While
+// Live is active, all other output must be printed with Notice.
 type Live struct {
 	w       io.Writer
 	size    func() (width, height int)
@@ -29,7 +30,7 @@ func NewLive(w io.Writer, hosts []Host, size func() (width, height int), color b
 	return &Live{w: w, size: size, color: color, now: now, begin: now(), tracker: newTracker(hosts)}
 }
 
-// Event implements Display: failures are shown at once, the rest at the next Tick.
+// Event implements Display. It shows a failure immediately, and any other event at the next Tick.
 func (l *Live) Event(e provision.Event) {
 	l.tracker.apply(e, l.now())
 	if e.Kind == provision.Failed {
@@ -77,7 +78,7 @@ func (l *Live) erase() {
 // shown first.
 func (l *Live) lines() []string {
 	width, height := l.size()
-	width = max(width, 40) - 1 // a full last column makes some terminals wrap
+	width = max(width, 40) - 1 // leave the last column empty, because some terminals wrap if it is filled
 	room := max(height, 4) - 2
 
 	now := l.now()

@@ -14,10 +14,11 @@ const reportInterval = 10 * time.Second
 // Plain is the display for logs and pipes. It writes a line for each finished step, and a line
 // every ten seconds for each running step.
 type Plain struct {
-	// Brief omits finished steps, and reports only the step that has been running longest.
+	// If Brief is true, Plain prints no line for finished steps. Of the running steps, it reports
+	// only the step that has been running longest.
 	Brief bool
 
-	told    time.Time // when Brief last reported a running step
+	told    time.Time // when a running step was last reported; used only if Brief is true
 	w       io.Writer
 	now     func() time.Time
 	begin   time.Time

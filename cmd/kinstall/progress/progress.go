@@ -18,7 +18,7 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// Display shows events.
+// Display shows the progress of an apply to the user.
 type Display interface {
 	// Event shows a step's event, now or at the next Tick.
 	Event(provision.Event)
@@ -30,10 +30,11 @@ type Display interface {
 	Close()
 }
 
-// Host is a target of steps: a host, plan.Operator or plan.Cluster.
+// Host is a place where steps run: a real host, the workstation (plan.Operator) or the cluster API
+// (plan.Cluster).
 type Host struct {
 	Name  string
-	Total int // number of changes and gates
+	Total int // number of pending steps, including health checks
 }
 
 // Interval is the time between calls to Tick.
@@ -95,7 +96,7 @@ func (r *Runner) Stop() {
 type step struct {
 	id    plan.StepID
 	host  string
-	label string // "file /etc/hosts"
+	label string // the resource, such as "file /etc/hosts"
 	text  string // latest progress message
 	begin time.Time
 	told  time.Time // when the step was last reported
@@ -110,7 +111,7 @@ type hostProgress struct {
 	running     []*step // in the order in which they started
 }
 
-// tracker holds all hosts in display order.
+// tracker holds the progress of each host, in the order in which the hosts are displayed.
 type tracker struct {
 	order  []*hostProgress
 	byName map[string]*hostProgress
@@ -164,7 +165,7 @@ func (p *tracker) apply(e provision.Event, now time.Time) {
 	}
 }
 
-// nameWidth is the width of the longest name.
+// nameWidth returns the length of the longest host name.
 func (p *tracker) nameWidth() int {
 	width := 0
 	for _, at := range p.order {

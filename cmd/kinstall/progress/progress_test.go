@@ -34,7 +34,8 @@ func item(host string, action resource.Action, r resource.Resource) plan.Item {
 
 var hosts = []progress.Host{{Name: plan.Operator, Total: 1}, {Name: "shaolin", Total: 3}, {Name: "emei", Total: 2}, {Name: plan.Cluster, Total: 1}}
 
-// playEvents sends the events of a short apply to a display, and calls capture in between.
+// playEvents sends the events of a short apply to a display. It calls capture at several points, so
+// that the test can record the output so far.
 func playEvents(d progress.Display, c *clock, capture func(when string)) {
 	hostsFile := item("shaolin", resource.Update, resource.File{Path: "/etc/hosts"})
 	etcd := item("shaolin", resource.Create, resource.Artifact{Name: "etcd"})
@@ -94,7 +95,7 @@ func TestBriefReportsPhasesAndTheLongestStep(t *testing.T) {
 	plain := progress.NewPlain(&out, hosts, c.now)
 	plain.Brief = true
 	playEvents(progress.WithPhases(plain, map[plan.StepID]string{
-		"shaolin/file:/etc/hosts": "preparation", "emei/package:conntrack": "preparation", // one of them fails
+		"shaolin/file:/etc/hosts": "preparation", "emei/package:conntrack": "preparation", // the second step fails, so this phase never completes
 		"shaolin/artifact:etcd": "etcd", "shaolin/unit:etcd.service": "etcd",
 	}), c, func(string) {})
 	golden(t, "brief.txt", out.String())
