@@ -46,7 +46,8 @@ type options struct {
 const longerThanAnyWait = 1000 * time.Hour
 
 // run is the equivalent of `helm install` or `helm upgrade` without --wait. It overwrites manual
-// changes, as kinstall does for its own objects. The plan has already shown those changes.
+// edits of the release's objects, as kinstall does for all objects that it manages. The user has
+// already seen those edits in the plan.
 func (c *Chart) run(config *action.Configuration, o options) (*release.Release, error) {
 	loaded, err := c.newChart()
 	if err != nil {
@@ -70,8 +71,8 @@ func (c *Chart) run(config *action.Configuration, o options) (*release.Release, 
 	return revision, err
 }
 
-// connect adds the cluster clients and the release storage to config. Release records are written
-// even after ctx has ended, so that an interrupted operation is recorded as failed.
+// connect adds the cluster clients and the release storage to config. The storage ignores the
+// cancellation of ctx, so that Helm can still record an interrupted operation as failed.
 func (c *Client) connect(ctx context.Context, config *action.Configuration, namespace string, controls Controls) error {
 	cluster, err := c.getter(ctx)
 	if err != nil {
@@ -85,8 +86,8 @@ func (c *Client) connect(ctx context.Context, config *action.Configuration, name
 	return nil
 }
 
-// latest returns the latest revision, or nil. It returns ErrStale if that revision or its status
-// has changed since the plan.
+// latest returns the latest revision of a release, or nil if there is none. It returns ErrStale if
+// the revision number or its status has changed since p was planned.
 func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*release.Release, error) {
 	history, err := c.history(ctx, namespace, name)
 	switch {
@@ -114,12 +115,15 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	switch {
 	case last == nil:
 	case isPlaceholder(last) && p.Action == fact.Install:
-		// Helm installs over an existing revision only if its status is failed. Keep the
-		// placeholder until the installation succeeds, so that a retry also skips the hooks.
+		// The last revision is a placeholder that an earlier kinstall version wrote; see
+		// isPlaceholder. Mark it as failed, because Helm installs over an existing revision only in
+		// that status. Don't delete it yet: if this installation fails, the placeholder tells the
+		// next attempt to skip the hooks too.
 		last.Info.Status = status.StatusFailed
 		err = config.Releases.Update(last)
 	case last.Info.Status.IsPending() || last.Info.Status == status.StatusUninstalling:
-		// An earlier Helm operation was killed. Helm refuses to continue from this status.
+		// An earlier Helm operation was killed. Helm refuses to change a release in this status, so
+		// mark the revision as failed.
 		last.SetStatus(status.StatusFailed, "Interrupted")
 		err = config.Releases.Update(last)
 	}
@@ -135,7 +139,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		if err != nil {
 			return err
 		}
-		for _, o := range slices.Concat(objects, hookObjects(hooks)) { // these objects have the actual generated values
+		for _, o := range slices.Concat(objects, hookObjects(hooks)) { // redact the secrets that this rendering generated; the plan had other values
 			secrets.AddSecret(o.Object)
 			p.Credentials.AddSecretCredentials(o.Object)
 		}
@@ -148,7 +152,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	if err != nil {
 		return "", nil, err
 	}
-	if p.placeholder { // a rollback to the placeholder would delete every object
+	if p.placeholder { // delete the empty placeholder, because `helm rollback` to it would delete every object
 		if _, err := config.Releases.Delete(chart.Name, 1); err != nil && !errors.Is(err, driver.ErrReleaseNotFound) {
 			return "", nil, err
 		}
@@ -156,8 +160,8 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	return p.fingerprint(revision, objects).String(), objects, nil
 }
 
-// checkedDriver validates a new revision before storing it. Helm stores the revision before it
-// changes anything else, so a failed check leaves the cluster unchanged.
+// checkedDriver is a Helm storage driver that validates a new revision before storing it. Helm
+// stores the revision before it changes any object, so a failed check leaves the cluster unchanged.
 type checkedDriver struct {
 	driver.Driver
 	check func(*release.Release) error

@@ -27,12 +27,12 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Chart is the chart of an add-on, with the add-on's values. It is immutable, so apply
-// installs the bytes that the plan was made from.
+// Chart is the Helm chart of an add-on, together with the add-on's values. It holds the chart's
+// files in memory and never changes, so apply installs exactly the files that were planned.
 type Chart struct {
-	Name, Namespace string // of the release
+	Name, Namespace string // name and namespace of the Helm release
 	Title           string // "NAME-VERSION", as `helm list` shows it
-	Digest          string // of the chart's files
+	Digest          string // digest of the chart's files
 	ValuesDigest    string
 
 	kubernetes  string
@@ -40,7 +40,7 @@ type Chart struct {
 	apiVersions []string // versions of these groups, as GROUP/VERSION and GROUP/VERSION/KIND
 	files       []*archive.BufferedFile
 	crdFiles    []chart.CRD
-	values      []byte // JSON
+	values      []byte // the add-on's values, as JSON
 }
 
 // InputError is a mistake in a chart or in its values.
@@ -54,8 +54,8 @@ func (e *InputError) Error() string { return e.Err.Error() }
 
 const valuesRemedy = "Correct values or values_files; `helm show values CHART` lists the chart's values."
 
-// Load reads an add-on's chart from a local path, for a version of Kubernetes. Its errors
-// are *InputError.
+// Load reads an add-on's chart from a local path, and checks that the chart supports the given
+// Kubernetes version. Every error is an *InputError.
 func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 	loaded, err := loadPath(path)
 	if err != nil {
@@ -97,10 +97,10 @@ func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 func loadPath(path string) (*chart.Chart, error) {
 	info, err := os.Stat(path)
 	if cause, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, cause.Err // the caller prints the path
+		return nil, cause.Err // omit the path from the error, because the caller prints it
 	}
 	if info.IsDir() {
-		if _, err := chartutil.IsChartDir(path); err != nil { // the loader would first read every file
+		if _, err := chartutil.IsChartDir(path); err != nil { // check this first, because loader.Load reads every file before it fails
 			return nil, err
 		}
 	}
@@ -151,11 +151,12 @@ func valuesOf(a *inventory.Addon) ([]byte, error) {
 	return json.Marshal(values)
 }
 
-// newValues returns a copy, because Helm modifies the values that it is given.
+// newValues returns a new copy of the add-on's values. Each Helm call needs its own copy, because
+// Helm modifies the values.
 func (c *Chart) newValues() map[string]any {
 	var values map[string]any
 	if err := json.Unmarshal(c.values, &values); err != nil {
-		panic(err) // Load encoded them
+		panic(err) // can't happen, because Load encoded the values as JSON
 	}
 	return values
 }
@@ -166,7 +167,8 @@ func (c *Chart) credentials() redact.Set {
 	return set
 }
 
-// newChart returns a copy, because Helm modifies the chart that it is given.
+// newChart returns a new copy of the chart in Helm's format. Each Helm call needs its own copy,
+// because Helm modifies the chart.
 func (c *Chart) newChart() (*chart.Chart, error) {
 	loaded, err := loader.LoadFiles(c.files)
 	if err != nil {
@@ -180,9 +182,9 @@ func (c *Chart) newChart() (*chart.Chart, error) {
 	return loaded, nil
 }
 
-// remoteSchema matches a values.schema.json that refers to a remote schema, which Helm would
-// download. Values are not validated against such a schema, so that a chart can't make kinstall
-// connect to another server.
+// remoteSchema matches a values.schema.json that refers to a schema on a remote server. Helm would
+// download that schema, so a chart could make kinstall connect to any server. To prevent this,
+// newChart drops a matching values.schema.json, and the values are not validated.
 var remoteSchema = regexp.MustCompile(`"\$(ref|dynamicRef|recursiveRef)"\s*:\s*"[^#]|"\$schema"\s*:\s*"https?:[\\/]+([^\\/j]|j[^s])`)
 
 func eachChart(c *chart.Chart, visit func(*chart.Chart)) {
@@ -192,9 +194,10 @@ func eachChart(c *chart.Chart, visit func(*chart.Chart)) {
 	}
 }
 
-// findAPIVersions collects all text that looks like an API version, except the apiVersion field of
-// objects. Helm does not report which capabilities a template reads. However, a template can only
-// test for an API version that appears in the chart or in the values.
+// findAPIVersions finds the API versions whose availability the chart may test, and stores them in
+// c.apiVersions and c.groups. Helm does not report which API versions a template tests. However,
+// each such version must appear in a template or in the values. So findAPIVersions collects all
+// text there that looks like an API version, except the apiVersion fields of objects.
 func (c *Chart) findAPIVersions(loaded *chart.Chart) {
 	versions, groups := map[string]bool{}, map[string]bool{}
 	separates := func(r rune) bool {
@@ -219,7 +222,7 @@ func (c *Chart) findAPIVersions(loaded *chart.Chart) {
 		for _, f := range c.Templates {
 			scan(f.Data)
 		}
-		defaults, _ := json.Marshal(c.Values) // parsed from YAML
+		defaults, _ := json.Marshal(c.Values) // can't fail, because the values were parsed from YAML
 		scan(defaults)
 	})
 	c.apiVersions, c.groups = slices.Sorted(maps.Keys(versions)), slices.Sorted(maps.Keys(groups))

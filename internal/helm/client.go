@@ -29,12 +29,13 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// FieldManager is the helm command's field manager. With the same name, `helm upgrade` and
-// `helm rollback` have no conflicts with kinstall.
+// FieldManager is the server-side apply field manager for the objects of a release. The helm
+// command uses the same name, so users can run `helm upgrade` and `helm rollback` without field
+// conflicts.
 const FieldManager = "helm"
 
-// Helm takes the field manager only from a global variable, which defaults to the name of the
-// executable.
+// setFieldManager makes Helm use FieldManager. Helm reads the name only from a global variable,
+// which defaults to the name of the executable.
 var setFieldManager = sync.OnceFunc(func() { kube.ManagedFieldsManager = FieldManager })
 
 // Client manages the releases of one cluster.
@@ -75,8 +76,9 @@ func (c *Client) storage(namespace string) *storage.Storage {
 	return store
 }
 
-// history returns the revisions whose objects may be on the cluster, latest first. These are the
-// deployed revision and any failed revisions after it. Older revisions are not downloaded.
+// history returns the revisions of a release whose objects may still exist in the cluster, latest
+// first. These are the last deployed revision and any failed revisions after it. Older revisions
+// are not downloaded.
 func (c *Client) history(ctx context.Context, namespace, name string) ([]*release.Release, error) {
 	list, err := c.metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace(namespace).
 		List(ctx, metav1.ListOptions{LabelSelector: labels.Set{"owner": "helm", "name": name}.String()})
@@ -108,14 +110,15 @@ func (c *Client) history(ctx context.Context, namespace, name string) ([]*releas
 	return revisions, nil
 }
 
-// getter gives Helm its connections.
+// getter implements action.RESTClientGetter, through which Helm gets its Kubernetes clients.
 type getter struct {
 	config    *rest.Config
 	discovery discovery.CachedDiscoveryInterface
 	mapper    meta.RESTMapper
 }
 
-// getter returns connections that fail once ctx has ended. Helm passes no context to its requests.
+// getter returns Kubernetes clients for Helm, whose requests are canceled when ctx is canceled.
+// This is needed because Helm does not pass a context to its own requests.
 func (c *Client) getter(ctx context.Context) (*getter, error) {
 	config := rest.CopyConfig(c.config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return cancelable{ctx, next} })
@@ -143,8 +146,8 @@ type cancelable struct {
 	next http.RoundTripper
 }
 
-// RoundTrip implements http.RoundTripper. The request's context outlives the call, because
-// the caller reads the body later.
+// RoundTrip implements http.RoundTripper. It cancels the request when c.ctx is canceled. It does
+// not cancel the request on return, because the caller has not read the response body yet.
 func (c cancelable) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(request.Context())
 	stop := context.AfterFunc(c.ctx, cancel)

@@ -26,8 +26,10 @@ type guardedClient struct {
 	helm *kube.Client
 }
 
-// Build leaves validation to the API server. Helm passes validate=false for stored manifests. In
-// those manifests, an API version that the cluster no longer serves must not block the release.
+// Build parses a manifest without client-side validation, because the API server validates the
+// objects. Helm passes validate=false for the stored manifest of an earlier revision. In that case
+// Build ignores objects whose API version the cluster no longer has, because they would block the
+// upgrade.
 func (g *guardedClient) Build(manifest io.Reader, validate bool) (kube.ResourceList, error) {
 	list, err := g.Interface.Build(manifest, false)
 	if !validate {
@@ -36,8 +38,8 @@ func (g *guardedClient) Build(manifest io.Reader, validate bool) (kube.ResourceL
 	return list, err
 }
 
-// Update implements kube.Interface. Helm deletes each original object that is not in the list of
-// targets.
+// Update implements kube.Interface. Helm deletes each object that is in originals but not in
+// targets. To protect an object that must not be deleted, Update removes it from originals.
 func (g *guardedClient) Update(originals, targets kube.ResourceList, options ...kube.ClientUpdateOption) (*kube.Result, error) {
 	originals = originals.Filter(func(info *resource.Info) bool { return targets.Contains(info) || g.mayDelete(info) })
 	return g.Interface.Update(originals, targets, options...)
@@ -72,7 +74,8 @@ type hookWaiter struct{ *guardedClient }
 func (hookWaiter) Wait(kube.ResourceList, time.Duration) error         { return nil }
 func (hookWaiter) WaitWithJobs(kube.ResourceList, time.Duration) error { return nil }
 
-// WaitForDelete waits for a hook's previous object, which must be gone before the new one is created.
+// WaitForDelete waits until the given hook objects are deleted, and ignores all other objects. Helm
+// can create a hook only after the object from the hook's previous run is gone.
 func (w hookWaiter) WaitForDelete(list kube.ResourceList, timeout time.Duration) error {
 	if list = list.Filter(isHook); len(list) == 0 {
 		return nil
@@ -117,7 +120,7 @@ func (w hookWaiter) WatchUntilReady(list kube.ResourceList, timeout time.Duratio
 	if w.ctx.Err() != nil {
 		return err
 	}
-	return errors.Join(err, w.check(w.ctx, list)) // adds the log of the failed hook
+	return errors.Join(err, w.check(w.ctx, list)) // w.check adds the failed hook's log to the error
 }
 
 func (w hookWaiter) check(ctx context.Context, list kube.ResourceList) error {

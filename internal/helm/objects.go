@@ -19,15 +19,17 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Object is an object of a release.
+// Object is a Kubernetes object that belongs to a Helm release.
 type Object struct {
 	*unstructured.Unstructured
-	// Second is the object from a second rendering. It is nil unless the object has
-	// generated values.
+	// Second is the same object from a second rendering of the chart. Values that differ between
+	// the two renderings are generated values, such as random passwords. Second is nil if the
+	// renderings are equal.
 	Second *unstructured.Unstructured
 }
 
-// Stable returns the object with redact.Generated in place of its generated values.
+// Stable returns the object in a form that is the same for every rendering. Each generated value,
+// such as a random password, is replaced with redact.Generated.
 func (o Object) Stable() *unstructured.Unstructured {
 	if o.Second == nil {
 		return o.Unstructured
@@ -77,7 +79,8 @@ func markGenerated(first, second any) any {
 	return redact.Generated
 }
 
-// matches compares two values. redact.Generated in the pattern matches anything.
+// matches reports whether value is deeply equal to pattern. The string redact.Generated in pattern
+// is a wildcard that matches any value.
 func matches(pattern, value any) bool {
 	switch pattern := pattern.(type) {
 	case map[string]any:
@@ -90,8 +93,9 @@ func matches(pattern, value any) bool {
 	return pattern == redact.Generated || pattern == value
 }
 
-// firstDifference names an object that is in only one of two lists, or differs in more than
-// generated values. It returns "" if there is none.
+// firstDifference compares two lists of objects, ignoring generated values such as random
+// passwords. It returns the kind and name of the first object that differs or that is in only one
+// list. It returns "" if the lists match.
 func firstDifference(expected, found []Object) string {
 	rest := slices.Clone(found)
 	for _, e := range expected {
@@ -110,10 +114,11 @@ func firstDifference(expected, found []Object) string {
 	return ""
 }
 
-// parse reads a stream of YAML documents, and flattens lists.
+// parse reads the objects from a stream of YAML documents. It replaces a List object with its
+// items.
 func parse(manifest string) ([]Object, error) {
 	var objects []Object
-	source := "a template" // Helm names it in a comment
+	source := "a template" // for error messages; replaced by the file name in Helm's "# Source:" comment
 	for reader := utilyaml.NewYAMLReader(bufio.NewReader(strings.NewReader(manifest))); ; {
 		document, err := reader.Read()
 		if errors.Is(err, io.EOF) {
@@ -129,7 +134,7 @@ func parse(manifest string) ([]Object, error) {
 		if err != nil {
 			return nil, err
 		}
-		if string(document) == "null" { // only comments
+		if string(document) == "null" { // the document contains only comments
 			continue
 		}
 		found, _, err := unstructured.UnstructuredJSONScheme.Decode(document, nil, nil)
@@ -141,7 +146,7 @@ func parse(manifest string) ([]Object, error) {
 		case *unstructured.Unstructured:
 			objects = append(objects, Object{Unstructured: found})
 		}
-		if err != nil { // the original error would quote the document
+		if err != nil { // don't return the decoder's error, which quotes the document and may reveal secrets
 			return nil, errors.New(strings.TrimSpace(source) + ": a document has no kind, or is not an object")
 		}
 	}
@@ -162,7 +167,8 @@ func ReleaseOf(live *unstructured.Unstructured) string {
 	return annotations[namespaceAnnotation] + "/" + annotations[nameAnnotation]
 }
 
-// objectsOf returns the objects of a revision as Helm applies them, with its ownership metadata.
+// objectsOf returns the objects in a revision's manifest. It adds the ownership label and
+// annotations that Helm adds when it applies the objects.
 func objectsOf(r *release.Release) ([]Object, error) {
 	objects, err := parse(r.Manifest)
 	for _, o := range objects {
@@ -183,7 +189,7 @@ func objectsOf(r *release.Release) ([]Object, error) {
 	return objects, err
 }
 
-// hook is a hook of a release.
+// hook is the object of a Helm hook, with the events that trigger the hook.
 type hook struct {
 	Object
 	events []release.HookEvent

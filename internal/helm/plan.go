@@ -18,13 +18,14 @@ import (
 // Plan describes the operation that Helm would perform on a release.
 type Plan struct {
 	fact.ReleaseOperation
-	CRDs []Object // from the crds folders; the caller applies them before Apply
+	CRDs []Object // from the chart's crds folders; the caller must create them before it calls Apply
 	// Objects are the objects of the new revision, or of the stored revision if there is no
 	// operation.
 	Objects []Object
 	// HookObjects are the objects of all hooks, whether or not they run now.
 	HookObjects []Object
-	// Stored are the objects of the revisions that an operation replaces, the latest first.
+	// Stored are the objects of the existing revisions that the operation replaces. The latest
+	// revision's objects come first.
 	Stored []Object
 	// ClientSide is true if the latest revision did not use server-side apply, as in Helm 3.
 	ClientSide bool
@@ -33,12 +34,13 @@ type Plan struct {
 
 	chart       *Chart
 	apiVersions []string
-	placeholder bool // revision 1 is a placeholder, and no later one is deployed
+	placeholder bool // revision 1 is a placeholder (see isPlaceholder), and no later revision is deployed
 	skipHooks   bool
 }
 
-// isPlaceholder reports whether r is a release record without a manifest from an earlier version of
-// kinstall. Those versions applied a chart's objects without Helm.
+// isPlaceholder reports whether r is a placeholder revision that an earlier version of kinstall
+// wrote. Those versions applied a chart's objects without Helm, and stored only a revision with an
+// empty manifest.
 func isPlaceholder(r *release.Release) bool {
 	return r.Manifest == "" && strings.HasPrefix(r.Info.Description, "Applied by kinstall")
 }
@@ -46,11 +48,12 @@ func isPlaceholder(r *release.Release) bool {
 // RenderError means that a chart could not be rendered for the current state of the cluster.
 type RenderError struct{ error }
 
-// Plan compares a chart and its values with the stored release. It changes nothing.
+// Plan compares a chart and its values with the release that is stored in the cluster. It changes
+// nothing.
 //
-// The verified parameter is the Fingerprint of an earlier plan or Apply. If that fingerprint still
-// matches, the chart is not rendered. If the error is a RenderError, Plan also returns a plan
-// without objects.
+// The verified parameter is the fingerprint that an earlier call of Plan or Apply returned. If the
+// release still has that fingerprint, it is up to date, and Plan skips rendering the chart. If
+// rendering fails, Plan returns a RenderError together with a plan that has no objects.
 func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, verified string) (*Plan, error) {
 	history, err := c.history(ctx, chart.Namespace, chart.Name)
 	if err != nil {
@@ -71,15 +74,16 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	r := renderer{Chart: chart, apiVersions: p.apiVersions, cluster: cluster, revision: 1}
 	var sameInputs, deployed bool
 	if len(history) > 0 {
-		stored, _ := json.Marshal(history[0].Config) // it was read from JSON
+		stored, _ := json.Marshal(history[0].Config) // can't fail, because Config was decoded from JSON
 		p.ValuesChange = !bytes.Equal(stored, chart.values) && (len(history[0].Config) > 0 || len(chart.newValues()) > 0)
 		sameInputs = !p.ValuesChange && p.Installed == chart.Title
 		deployed = history[len(history)-1].Info.Status == status.StatusDeployed || p.placeholder
 	}
 	switch {
 	case p.placeholder && sameInputs:
-		// Render the chart as an installation, because the existing objects were rendered that way.
-		// The hooks have already run.
+		// An earlier kinstall version applied this chart without Helm. It rendered the chart as an
+		// installation, so render it the same way to get the same objects. Skip the hooks, because
+		// they have already run.
 		p.skipHooks, p.Reason = true, "the objects become a Helm release; none is recreated"
 	case sameInputs && history[0].Info.Status == status.StatusDeployed:
 		if current, err := p.keepIfCurrent(history[0], r, verified); current || err != nil {
@@ -124,7 +128,8 @@ func (p *Plan) addCredentials(objects []Object) {
 	}
 }
 
-// secrets returns everything that an error message must not quote.
+// secrets returns the strings that must be removed from error messages: the credentials in the
+// values, and all values of the release's Secrets.
 func (p *Plan) secrets() redact.Set {
 	all := redact.Set{}
 	if p.chart != nil {
@@ -139,9 +144,9 @@ func (p *Plan) secrets() redact.Set {
 	return all
 }
 
-// keepIfCurrent reports whether the deployed revision is up to date. If so, it completes the plan
-// without an operation. The revision is outdated if the chart's files have changed, or if changed
-// APIs make the chart render different objects.
+// keepIfCurrent reports whether the deployed revision is up to date. If it is, keepIfCurrent fills
+// in p as a plan that changes nothing. The revision is outdated if the chart's files have changed,
+// or if the chart now renders different objects because the cluster's APIs have changed.
 func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified string) (bool, error) {
 	hooks, err := hooksOf(deployed)
 	if err != nil {
@@ -153,9 +158,9 @@ func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified str
 	case len(was) == 3 && was[0] == now.manifest && was[1] != now.chart:
 		p.Reason = "the chart's files have changed"
 		return false, nil
-	default: // the APIs have changed, or somebody else has deployed this revision
+	default: // the cluster's APIs have changed, or the revision was not deployed by kinstall
 		if deployed.Info.Description != "Install complete" {
-			r.revision = deployed.Version // some templates contain the revision
+			r.revision = deployed.Version // render with the same revision number, because some templates print it
 		}
 		name, err := r.differsFrom(slices.Concat(p.Stored, hookObjects(hooks)))
 		if err != nil {
@@ -170,14 +175,15 @@ func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified str
 	return true, nil
 }
 
-// fingerprint holds the digests of a manifest, and of the chart files and APIs that it was rendered
-// from.
+// fingerprint identifies a rendering of a chart. It consists of three digests: of the rendered
+// manifest, of the chart's files, and of the cluster APIs that the chart may depend on.
 type fingerprint struct{ manifest, chart, apis string }
 
 func (f fingerprint) String() string { return f.manifest + "." + f.chart + "." + f.apis }
 
-// fingerprint includes only the APIs that the chart may test for. It excludes the release's own
-// CRDs, because they are missing before the installation and present after it.
+// fingerprint computes the fingerprint of a revision. Of the cluster's APIs, it includes only those
+// in groups that the chart may test for. It leaves out the groups of the release's own CRDs,
+// because installing the release adds these groups and would otherwise change the fingerprint.
 func (p *Plan) fingerprint(r *release.Release, objects []Object) fingerprint {
 	groupOf := func(version string) string {
 		group, _, _ := strings.Cut(version, "/")
@@ -197,7 +203,8 @@ func (p *Plan) fingerprint(r *release.Release, objects []Object) fingerprint {
 	return fingerprint{digest([]byte(r.Manifest))[:digits], p.chart.Digest[:digits], digest([]byte(strings.Join(used, " ")))[:digits]}
 }
 
-// propose completes a plan with an installation or an upgrade.
+// propose fills in p with the objects and hooks of a rendered chart, and sets the action to an
+// installation or an upgrade.
 func (p *Plan) propose(found *rendering, upgrade bool) {
 	p.Action, p.Objects, p.HookObjects = fact.Install, found.objects, hookObjects(found.hooks)
 	p.Hooks = hooksFor(found.hooks, release.HookPreInstall, release.HookPostInstall)

@@ -56,7 +56,8 @@ func (r renderer) once() (*rendering, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Helm's own client would refuse custom resources whose CRDs are not installed yet.
+	// Use a fake client, because Helm's real client would reject custom resources whose CRDs are
+	// not installed yet.
 	config.KubeClient = &fake.PrintingKubeClient{Out: io.Discard}
 	config.RESTClientGetter, config.CustomTemplateFuncs = r.cluster, r.functions
 	memory := driver.NewMemory()
@@ -107,7 +108,9 @@ func (r renderer) twice() (*rendering, error) {
 	return first, nil
 }
 
-// later returns a renderer whose clock differs in every field of a date.
+// later returns a copy of the renderer whose template function "now" returns a future time. Every
+// field of that time, from the year to the second, is shifted. A value that depends on the time
+// therefore differs between the two renderers.
 func (r renderer) later() renderer {
 	functions := template.FuncMap{"now": func() time.Time { return time.Now().AddDate(1, 1, 1).Add(time.Hour + time.Minute + 30*time.Second) }}
 	maps.Copy(functions, r.functions)
@@ -115,10 +118,12 @@ func (r renderer) later() renderer {
 	return r
 }
 
-// differsFrom names an object or hook that the chart renders differently from a stored revision, or
-// returns "". It ignores generated values and everything that depends on Helm's lookup function.
-// For example, a chart that looks up its own Secret renders one checksum at installation and a
-// different checksum afterwards.
+// differsFrom renders the chart and compares the result with the objects and hooks of a stored
+// revision. It returns the kind and name of the first object that differs, or "" if none does.
+//
+// The comparison ignores generated values, and values that depend on Helm's lookup function. Such
+// values can differ although nothing has changed. For example, a chart that looks up its own Secret
+// renders one checksum before the Secret exists and another checksum afterwards.
 func (r renderer) differsFrom(stored []Object) (string, error) {
 	online, err := r.once()
 	if err != nil {
@@ -131,7 +136,7 @@ func (r renderer) differsFrom(stored []Object) (string, error) {
 	without := r.later()
 	without.cluster = nil
 	offline, err := without.once()
-	if err != nil { // some charts refuse an upgrade without their Secret
+	if err != nil { // some charts fail to render an upgrade if lookup does not find their Secret
 		if offline, err = r.later().once(); err != nil {
 			return "", err
 		}
@@ -140,7 +145,7 @@ func (r renderer) differsFrom(stored []Object) (string, error) {
 	var both []Object
 	for _, o := range expected {
 		i := slices.IndexFunc(others, o.sameName)
-		if i < 0 { // its name is generated, or its existence depends on lookup
+		if i < 0 { // the object's name is generated, or lookup decides whether the object exists
 			others = append(others, o)
 			continue
 		}
@@ -151,14 +156,14 @@ func (r renderer) differsFrom(stored []Object) (string, error) {
 	})), nil
 }
 
-// ErrNeedsCluster matches the error of a chart that failed to render without a cluster, after
-// it had called lookup. The chart may work on the cluster.
+// ErrNeedsCluster means that a chart called Helm's lookup function and then failed to render
+// without a cluster. The same chart may render correctly with a cluster.
 var ErrNeedsCluster = errors.New("it reads objects from the cluster")
 
-// Preview renders a chart without a cluster and without any connection. It assumes the built-in
-// APIs and the chart's own CRDs. If rendering fails, it also assumes every API that the chart
-// mentions, because another add-on may install that API. The error is an *InputError, or it matches
-// ErrNeedsCluster.
+// Preview renders a chart offline, without a cluster. It assumes that the built-in Kubernetes APIs
+// and the chart's own CRDs exist. If rendering fails, Preview tries again and also assumes every
+// API that the chart mentions, because another add-on may install that API. The error is an
+// *InputError, or it wraps ErrNeedsCluster.
 func (c *Chart) Preview() (*Plan, error) {
 	crds, err := c.CRDs()
 	if err != nil {
@@ -177,7 +182,7 @@ func (c *Chart) Preview() (*Plan, error) {
 		found, err = r.twice()
 	}
 	switch err := c.credentials().Error(err); {
-	case err != nil && lookedUp && strings.Contains(err.Error(), "execut"): // not a syntax error
+	case err != nil && lookedUp && strings.Contains(err.Error(), "execut"): // "execut" matches template execution errors, but not syntax errors
 		return nil, fmt.Errorf("%w, and fails without them: %w", ErrNeedsCluster, err)
 	case err != nil:
 		return nil, &InputError{err, valuesRemedy}
@@ -191,7 +196,7 @@ func (c *Chart) Preview() (*Plan, error) {
 // builtinVersions returns the stable APIs of Kubernetes, as GROUP/VERSION and GROUP/VERSION/KIND.
 func builtinVersions() []string {
 	versions := []string{"apiregistration.k8s.io/v1", "apiregistration.k8s.io/v1/APIService"}
-	for kind := range scheme.Scheme.AllKnownTypes() { // Helm adds apiextensions.k8s.io
+	for kind := range scheme.Scheme.AllKnownTypes() { // includes apiextensions.k8s.io, which Helm registers in the scheme
 		if strings.Trim(kind.Version, "0123456789") == "v" {
 			versions = append(versions, kind.GroupVersion().String(), kind.GroupVersion().String()+"/"+kind.Kind)
 		}

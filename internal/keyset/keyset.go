@@ -1,7 +1,9 @@
-// Package keyset describes the keys of a cluster by their fingerprints, and decides
-// whether a pki directory is current, newer, older or from another cluster.
+// Package keyset describes the keys of a cluster by their fingerprints. It compares a local pki
+// directory with the cluster's keys, and decides whether the directory is current, newer, older or
+// from another cluster.
 //
-// Control-plane nodes store a Record. The package is pure and never sees a private key.
+// The control-plane nodes store the fingerprints in a Record. The package does no I/O and never
+// sees a private key.
 package keyset
 
 import (
@@ -16,32 +18,32 @@ import (
 	"strings"
 )
 
-// Prefixes of the names in a Set. Names without a prefix are CAs or "service-account".
+// Prefixes of the names in a Set, for encryption keys and for the secrets of custom steps. A name
+// without a prefix is the name of a CA, or "service-account".
 const (
 	EncryptionPrefix = "encryption-"
 	StepPrefix       = "step-"
 )
 
-// Set describes a pki directory, by the name of each entry.
+// Set describes all CAs, keys and secrets in a pki directory, keyed by name.
 type Set map[string]Key
 
-// Key describes one entry: a CA, the service account key pair, an encryption key or the
-// secret of a step. The zero Key is an entry that does not exist.
+// Key describes one entry of a pki directory: a CA, the service account key pair, an encryption key
+// or the secret of a custom step. The zero Key means that the entry does not exist.
 type Key struct {
-	// Digest changes whenever hosts would receive different content.
+	// Digest identifies the content that hosts receive for this entry.
 	Digest string `json:"digest"`
 	// Signer is the fingerprint of the key that signs, and Trusted lists all keys whose
 	// signatures are accepted. Both are empty for a symmetric secret.
 	Signer  string   `json:"signer,omitempty"`
 	Trusted []string `json:"trusted,omitempty"`
-	// Next is the fingerprint of the key that a rotation has created and that does not
-	// sign yet.
+	// Next is the fingerprint of the new key during a rotation, while the old key still signs.
 	Next string `json:"next,omitempty"`
 	// External reports that an external signer has the private key.
 	External bool `json:"external,omitempty"`
 }
 
-// Describe returns an entry's name for messages, such as "the etcd CA".
+// Describe converts a name in a Set to a phrase for messages, such as "the etcd CA".
 func Describe(name string) string {
 	if key, ok := strings.CutPrefix(name, EncryptionPrefix); ok {
 		return fmt.Sprintf("the encryption key %q", key)
@@ -70,9 +72,9 @@ func Fingerprint(key crypto.PublicKey) string {
 	return Digest(der)
 }
 
-// Trusted returns the sorted fingerprints of the certificates and public keys in a PEM
-// file. It leaves out the issuers of an intermediate CA: they may change while the CA
-// keeps its key.
+// Trusted returns the sorted fingerprints of the certificates and public keys in a PEM file. If the
+// file has an intermediate CA, Trusted leaves out the parent CAs, because the parents can be
+// replaced while the intermediate CA keeps its key.
 func Trusted(file []byte) []string {
 	var trusted []string
 	var certs []*x509.Certificate

@@ -14,25 +14,28 @@ import (
 type Record struct {
 	// Cluster identifies the cluster. It is derived from its first keys and never changes.
 	Cluster string `json:"cluster"`
-	// Generation counts the changes. If nodes disagree, the record with the highest generation is
-	// current.
+	// Generation increases by one whenever the record changes. If nodes have different records, the
+	// record with the highest generation is current.
 	Generation int `json:"generation"`
 	Keys       Set `json:"keys"`
-	// Earlier lists the digests that each entry had before, oldest first.
+	// Earlier lists the previous digests of each entry in Keys, oldest first.
 	Earlier map[string][]string `json:"earlier,omitempty"`
 	// Retired lists the public keys that were trusted and no longer are.
 	Retired []string `json:"retired,omitempty"`
-	// Encryption lists the encryption keys that inventories have selected, latest last.
+	// Encryption lists the names of the encryption keys that inventories have selected. The most
+	// recently selected key is last.
 	Encryption []string `json:"encryption,omitempty"`
 	// Lock is the digest of the lock file.
 	Lock string `json:"lock"`
 }
 
-// maxEarlier limits Record.Earlier for each entry. Retired keys are never dropped.
+// maxEarlier is the maximum number of previous digests that Record.Earlier keeps for each name.
+// Record.Retired has no such limit.
 const maxEarlier = 30
 
-// Update returns the record after an apply with these keys. The encryption parameter names the
-// selected encryption key, or is "". If nothing differs, the generation does not change.
+// Update returns the record that the nodes store after an apply with the given keys and lock file.
+// The encryption parameter names the selected encryption key, or is "". Update increases the
+// generation only if the record changes.
 func (r Record) Update(keys Set, encryption string, lock []byte) Record {
 	next := r
 	next.Keys, next.Lock, next.Earlier = keys, Digest(lock), map[string][]string{}
@@ -71,12 +74,12 @@ func moveLast(list []string, item string) []string {
 	return append(others, item)
 }
 
-// Equal compares two records as they are stored.
+// Equal reports whether two records have the same JSON encoding.
 func (r Record) Equal(other Record) bool { return string(encode(r)) == string(encode(other)) }
 
 // Latest returns the index of the current record among the records of several nodes, or -1 for an
-// empty list. If the records belong to different clusters, the cluster with the most records is
-// chosen, regardless of generation.
+// empty list. The current record is the one with the highest generation. If the records belong to
+// different clusters, Latest considers only the cluster that has the most records.
 func Latest(records []Record) int {
 	rank := func(r Record) []int {
 		sameCluster, identical := 0, 0
@@ -99,23 +102,25 @@ func Latest(records []Record) int {
 	return latest
 }
 
-// Relation is the result of comparing an entry of a pki directory with the cluster's entry of the
-// same name.
+// Relation is the result of comparing a CA or key in the local pki directory with the cluster's CA
+// or key of the same name.
 type Relation int
 
-// The relations. Only entries that are Current or Newer may be applied.
+// The values of Relation. Only a CA or key that is Current or Newer may be copied to hosts.
 const (
 	Current   Relation = iota
-	Newer              // a new entry, a renewed certificate, or the next stage of a rotation
-	Missing            // the directory lacks the entry, or the next key of its rotation
-	Older              // the cluster has replaced the entry
-	Unrelated          // the cluster never had the entry, and no rotation produces it
+	Newer              // a new CA or key, a renewed certificate, or the next stage of a rotation
+	Missing            // the local directory lacks the CA or key, or the new key of its rotation
+	Older              // the cluster has replaced the local CA or key with a newer one
+	Unrelated          // the cluster never had the local CA or key, and no rotation leads to it
 )
 
-// Usable reports whether hosts may receive an entry with this relation.
+// Usable reports whether the local CA or key may be copied to hosts: it must match the cluster's
+// version or be newer.
 func (r Relation) Usable() bool { return r == Current || r == Newer }
 
-// Compare returns the Relation of a pki directory's entry to the record.
+// Compare compares a CA or key in the local pki directory with the cluster's version, which r
+// stores under the same name.
 func (r Record) Compare(name string, local Key) Relation {
 	current, recorded := r.Keys[name]
 	switch {
@@ -127,11 +132,11 @@ func (r Record) Compare(name string, local Key) Relation {
 		return Current
 	case slices.Contains(r.Earlier[name], local.Digest), Overlap(local.Trusted, r.Retired):
 		return Older
-	case !recorded, strings.HasPrefix(name, StepPrefix): // users may edit the secret of a step
+	case !recorded, strings.HasPrefix(name, StepPrefix): // a step's secret counts as newer, because users may edit it
 		return Newer
 	case !slices.Contains(local.Trusted, current.Signer), !slices.Contains(current.Trusted, local.Signer):
-		// A rotation always keeps the current signing key trusted. It signs with a new key only
-		// after that key is trusted.
+		// The local key can't be the next stage of a rotation. In a rotation, each stage trusts the
+		// signing key of the previous stage, and signs with a key that the previous stage trusts.
 		return Unrelated
 	case current.Next != "" && !slices.Contains(local.Trusted, current.Next):
 		return Older
@@ -141,7 +146,8 @@ func (r Record) Compare(name string, local Key) Relation {
 	return Unrelated
 }
 
-// Foreign reports whether a directory has CAs, none of which the cluster has ever used.
+// Foreign reports whether a local pki directory belongs to another cluster. That is the case if the
+// directory has CAs, but this cluster has never used any of them.
 func (r Record) Foreign(local Set) bool {
 	foreign := false
 	for name, key := range local {
@@ -157,8 +163,9 @@ func (r Record) Foreign(local Set) bool {
 	return foreign
 }
 
-// Retire returns the record without the named entry, and marks the entry's keys as retired unless
-// they are in inUse. This is needed after a rotation by an older kinstall that keeps no record.
+// Retire returns a copy of the record without the named CA or key. It adds that CA's trusted keys
+// to Retired, except the keys in inUse. This corrects a record that is outdated because an older
+// kinstall version rotated the CA without updating the record.
 func (r Record) Retire(name string, inUse []string) Record {
 	r.Retired = slices.Clone(r.Retired)
 	for _, key := range r.Keys[name].Trusted {
@@ -175,14 +182,15 @@ func (r Record) Retire(name string, inUse []string) Record {
 type Header struct {
 	Version int `json:"version"`
 	Record
-	// Recipient is the age recipient that the copy is encrypted for. KeySHA256 is the
-	// digest of the file on the same node that holds the matching identity.
+	// Recipient is the age public key that the copy is encrypted for. KeySHA256 is the digest of
+	// the file with the matching private key, which is on the same node.
 	Recipient string `json:"recipient"`
 	KeySHA256 string `json:"key_sha256"`
 }
 
 const (
-	// headerPrefix marks the only line that the probe may read from a file with keys.
+	// headerPrefix starts the header line. The rest of the file contains keys, so the script that
+	// inspects a host reads only the line with this prefix.
 	headerPrefix  = "# keys: "
 	headerVersion = 1
 )

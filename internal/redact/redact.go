@@ -1,5 +1,5 @@
-// Package redact removes secrets from Kubernetes objects and error messages before they
-// are shown. It is pure.
+// Package redact removes secrets from Kubernetes objects and error messages before they are shown.
+// It does no I/O.
 package redact
 
 import (
@@ -30,8 +30,9 @@ func isSecret(object map[string]any) bool {
 // Secret returns a Secret without its values. It returns any other object unchanged.
 func Secret(object map[string]any) map[string]any { return hide(object, nil, "") }
 
-// SecretChange redacts two versions of an object, as the function Secret does. It marks the values
-// that differ.
+// SecretChange hides the values in the old and the new version of a Secret. A changed value is
+// shown as "(sensitive, before)" and "(sensitive, after)", so that a diff still shows which keys
+// change. Other objects are returned unchanged.
 func SecretChange(old, changed map[string]any) (shownOld, shownChanged map[string]any) {
 	return hide(old, changed, before), hide(changed, old, after)
 }
@@ -116,7 +117,7 @@ func (s Set) AddCredentials(values any) {
 		}
 	case map[string]any:
 		for key, value := range values {
-			if name, ok := values["name"].(string); ok && key == "value" { // an environment variable
+			if name, ok := values["name"].(string); ok && key == "value" { // for an environment variable {name: …, value: …}, test the variable's name
 				key = name
 			}
 			if credentialName.MatchString(key) && !strings.Contains(strings.ToLower(key), "existing") {
@@ -155,13 +156,15 @@ func (s Set) AddSecret(object map[string]any) {
 	}
 }
 
-// longestFirst sorts the strings by decreasing length, so that a short string is not replaced
-// inside a longer string.
+// longestFirst returns the set's strings, sorted by decreasing length. They must be replaced in
+// this order: replacing a short secret inside a longer secret would leave the rest of the longer
+// secret visible.
 func (s Set) longestFirst() []string {
 	return slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
 }
 
-// Text hides the set's strings in a message, also where the message quotes them.
+// Text replaces each of the set's strings in a message with "(sensitive)". It also finds a string
+// in its escaped form, as %q prints it.
 func (s Set) Text(text string) string {
 	for _, secret := range s.longestFirst() {
 		quoted := strconv.Quote(secret)
