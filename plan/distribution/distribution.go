@@ -16,7 +16,7 @@ import (
 // Manager is a package manager.
 type Manager string
 
-// The managers.
+// The supported package managers.
 const (
 	APT Manager = "apt"
 	DNF Manager = "dnf"
@@ -26,7 +26,8 @@ const (
 type Family struct {
 	Name    string
 	Manager Manager
-	// The distribution's default firewall and security module, for the reference documentation.
+	// Firewall and Confinement name the default firewall and security module. Only the reference
+	// documentation uses them.
 	Firewall, Confinement string
 }
 
@@ -37,13 +38,13 @@ type Support string
 const (
 	Tried   Support = "tried"   // kinstall's tests install and change clusters on it
 	Untried Support = "untried" // accepted; no test has run on it
-	Refused Support = "refused" // plans reject it
+	Refused Support = "refused" // a plan for such a host fails
 )
 
 // Release is a version of a distribution.
 type Release struct {
 	Family  *Family
-	ID      string // of os-release
+	ID      string // the ID field of /etc/os-release
 	Name    string // without the version: "Debian"
 	Version string // "12", "24.04"
 	Support Support
@@ -56,22 +57,25 @@ type Release struct {
 	Remark string
 }
 
-// Releases returns the table, each distribution's releases from old to new.
+// Releases returns all known releases. The releases of each distribution are sorted from old to
+// new.
 func Releases() []Release { return slices.Clone(releases) }
 
-// Choice lists the supported distributions, for hints.
+// Choice returns a phrase that names the supported distributions, for use in error hints.
 func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or a derivative, or newer" }
 
 // Of returns the release that a host runs, or false for an unknown distribution.
 //
-// A release that is not in the table is treated as an untested copy of the previous release. A
-// release without a version, such as Debian testing, is treated as the newest release. RHEL
-// derivatives use RHEL's version numbers. Debian and Ubuntu derivatives have their own version
-// numbers, so only their family is known.
+// If the host's version is not in the table, Of returns the closest older release, or the oldest
+// release if none is older. The result then never counts as tested. If the host has no version, as
+// with Debian testing, Of returns the newest release.
+//
+// RHEL derivatives are looked up as RHEL, because they use its version numbers. Debian and Ubuntu
+// derivatives have their own version numbers, so only their family is known.
 func Of(host *fact.Host) (Release, bool) {
 	id := host.OS
 	if id == "ol" || slices.ContainsFunc(host.OSLike, func(like string) bool { return like == "rhel" || like == "centos" }) {
-		id = "rhel" // Oracle Linux has ID_LIKE=fedora
+		id = "rhel" // Oracle Linux ("ol") is matched by name, because its ID_LIKE is fedora
 	}
 	found := -1
 	for i := range releases {
@@ -93,8 +97,8 @@ func Of(host *fact.Host) (Release, bool) {
 	return Release{}, false
 }
 
-// System returns a name that is equal for hosts that can use the same packages: "debian-12-amd64",
-// "rocky-9-arm64".
+// System returns a name for a host's distribution, version and architecture, such as
+// "debian-12-amd64" or "rocky-9-arm64". Hosts with the same name can use the same packages.
 func System(host *fact.Host, architecture string) string {
 	version := host.OSVersion
 	if r, _ := Of(host); r.Installs(DNF) {
@@ -127,8 +131,8 @@ func (r Release) Runs(glibc string) bool {
 	return r.Glibc == "" || compareVersions(r.Glibc, glibc) >= 0
 }
 
-// Packages translates a Debian package name. It returns several names if the release splits the
-// package, and none if the package is unavailable.
+// Packages returns the names that a Debian package has in this release. It returns several names if
+// the release splits the package, and none if the package is unavailable.
 func (r Release) Packages(name string) []string {
 	row := packages[name]
 	if names, ok := row[r.ID+" "+r.Version]; ok {
@@ -142,12 +146,12 @@ func (r Release) Packages(name string) []string {
 	return []string{name}
 }
 
-// Installs reports whether the release uses the package manager. It is false for an unknown
-// distribution.
+// Installs reports whether the release uses the given package manager. It returns false for an
+// unknown distribution.
 func (r Release) Installs(by Manager) bool { return r.Family != nil && r.Family.Manager == by }
 
-// Paths translates a Debian path. The result is keyed by the names of the families that use another
-// path.
+// Paths returns the equivalents of a Debian file path in other distributions, keyed by family name.
+// Families that use the same path as Debian are not listed.
 func Paths(path string) map[string]string { return paths[path] }
 
 // PackageNames returns a package's names in all distributions, sorted.

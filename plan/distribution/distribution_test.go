@@ -76,7 +76,8 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// The function Of relies on this order to fall back to the previous release.
+// Each distribution's releases must be sorted from old to new. The function Of relies on this order
+// to find the closest older release for an unlisted version.
 func TestTableIsInOrder(t *testing.T) {
 	for i := 1; i < len(releases); i++ {
 		before, r := releases[i-1], releases[i]
@@ -148,7 +149,7 @@ func sortedKeys[V any](m map[string]V) []string {
 	return keys
 }
 
-// title writes "debian 13" as the distribution's name and version.
+// title converts a key such as "debian 13" to a display name such as "Debian 13".
 func title(where string) string {
 	id, version, ok := strings.Cut(where, " ")
 	if !ok {

@@ -8,7 +8,8 @@ var (
 	redHat = &Family{Name: RedHat, Manager: DNF, Firewall: "firewalld", Confinement: "SELinux"}
 )
 
-// madeFromRHEL names the distributions that the RHEL rows cover.
+// madeFromRHEL is the display name of the RHEL releases in the table below. It lists RHEL and its
+// derivatives.
 const madeFromRHEL = "RHEL, Rocky Linux, AlmaLinux, CentOS Stream, Oracle Linux"
 
 const oldLibrary = "too old for containerd 2.1 and newer"
@@ -30,27 +31,30 @@ var releases = []Release{
 // packages maps a Debian package to its names in other distributions. The inner key is a family
 // name or a release's "ID VERSION". An empty list means that the package is unavailable.
 var packages = map[string]map[string][]string{
-	"bird2":     {"RHEL": nil}, // only in EPEL, with other paths
+	"bird2":     {"RHEL": nil}, // RHEL has it only in EPEL, and that package uses other paths
 	"conntrack": {"RHEL": {"conntrack-tools"}},
 	// Since Debian 13 the CLI is a separate package, which docker.io only recommends.
 	"docker.io":    {"debian 13": {"docker.io", "docker-cli"}, "RHEL": {"docker-ce"}},
 	"iproute2":     {"RHEL": {"iproute"}},
 	"iptables":     {"RHEL": {"iptables-nft"}},
 	"iputils-ping": {"RHEL": {"iputils"}},
-	// Containers also need their SELinux policy. Since RHEL 10, they also need kernel modules that
-	// the cloud images lack, such as br_netfilter.
+	// On RHEL, kmod also stands for the packages that containers need: their SELinux policy and,
+	// since RHEL 10, kernel modules such as br_netfilter, which the cloud images lack.
 	"kmod": {"RHEL": {"kmod", "container-selinux", "policycoreutils-python-utils"}, "rhel 10": {"kmod", "container-selinux", "policycoreutils-python-utils", "kernel-modules-extra"}},
-	// semanage lets nginx listen at the API's port.
+	// policycoreutils-python-utils provides semanage, which is needed to let nginx listen on the
+	// API port under SELinux.
 	"nginx":               {"RHEL": {"nginx", "policycoreutils-python-utils"}},
 	"libnginx-mod-stream": {"RHEL": {"nginx-mod-stream"}},
-	"openvswitch-switch":  {"RHEL": nil}, // only in separate repositories, with another unit
+	"openvswitch-switch":  {"RHEL": nil}, // RHEL has it only in extra repositories, and with another systemd unit
 	"procps":              {"RHEL": {"procps-ng"}},
 }
 
 // paths maps a Debian path to the path in other families. Each path has its own template.
 var paths = map[string]map[string]string{
-	// nginx reads these files in name order, and mod-stream.conf must load the module first.
+	// The name starts with "zz" because nginx reads these files in alphabetical order, and
+	// mod-stream.conf must load the stream module first.
 	"/etc/nginx/modules-enabled/99-kinstall-stream.conf": {"RHEL": "/usr/share/nginx/modules/zz-kinstall-stream.conf"},
-	// The units of Debian and RHEL use different variables.
+	// RHEL needs its own drop-in file, because its haproxy.service uses other environment variables
+	// than Debian's.
 	"/etc/systemd/system/haproxy.service.d/kinstall.conf": {"RHEL": "/etc/systemd/system/haproxy.service.d/kinstall-rhel.conf"},
 }

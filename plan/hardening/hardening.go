@@ -1,9 +1,9 @@
 // Package hardening holds the table of hardening rules. They are the controls of the CIS Kubernetes
 // Benchmark 1.12, numbered as in kube-bench's cis-1.12, and a few additional rules.
 //
-// A rule defines its checks, the values that kinstall sets, and its hardening level. Package plan
-// gets flags, settings and file modes from the table. Tests check rendered files and real hosts
-// against the same rows (e2e/hardeningtest).
+// Each rule has a hardening level, the tests that verify it, and the values that kinstall sets to
+// satisfy it. Package plan reads flags, settings and file modes from the table. Package
+// e2e/hardeningtest checks rendered files and real hosts against the same rules.
 package hardening
 
 import (
@@ -23,7 +23,7 @@ const (
 	Etcd              = "etcd"
 )
 
-// Rule is a row of the table.
+// Rule is one hardening requirement, usually a control of the CIS benchmark.
 type Rule struct {
 	// ID is the benchmark's control number, or "" for an additional rule.
 	ID string
@@ -38,8 +38,8 @@ type Rule struct {
 	// Since and Until are the first and last Kubernetes minor versions that support the rule's
 	// setting. "" means no limit.
 	Since, Until string
-	// Tests must all pass. Each is a Flag, Setting, Files, Absent, User, Authorizers or
-	// AnonymousPaths.
+	// Tests are the conditions that must all hold for the rule to pass. Each element has the type
+	// Flag, Setting, Files, Absent, User, Authorizers or AnonymousPaths.
 	Tests []any
 	// Note explains a difference from the benchmark.
 	Note string
@@ -96,8 +96,10 @@ func each(level, version string, do func(test any)) {
 	}
 }
 
-// matches reports whether file matches pattern. A pattern is an exact path, "DIR/" for a whole
-// tree, or "DIR/**/*.key" for the names in a tree that path.Match accepts.
+// matches reports whether a file path matches a pattern. A pattern has one of three forms:
+//   - an exact path
+//   - "DIR/", which matches DIR and everything below it
+//   - "DIR/**/*.key", which matches the files below DIR whose base name matches *.key
 func matches(pattern, file string) bool {
 	if dir, name := path.Split(pattern); name == "" || path.Base(dir) == "**" {
 		root := path.Clean(dir)
@@ -118,8 +120,8 @@ func matches(pattern, file string) bool {
 type Flag struct {
 	Program, Name string
 	Is            Is
-	// Set is the value that kinstall sets for this rule. It is "" if the component needs the flag
-	// anyway, or if the flag must be unset.
+	// Set is the value that kinstall gives the flag to satisfy this rule. It is "" if the rule sets
+	// nothing, because kinstall always passes the flag or because the flag must be absent.
 	Set string
 }
 
@@ -144,7 +146,7 @@ type Files struct {
 	Set bool
 }
 
-// Means reports whether the test covers a path.
+// Means reports whether a file matches one of the patterns in f.Paths.
 func (f Files) Means(file string) bool {
 	return slices.ContainsFunc(f.Paths, func(p string) bool { return matches(p, file) })
 }
@@ -165,7 +167,8 @@ type AnonymousPaths struct{}
 // have no credentials.
 func HealthPaths() []string { return []string{"/healthz", "/livez", "/readyz"} }
 
-// Is is a condition on a value. The zero Is accepts any value that is set.
+// Is describes the values that a test accepts for a flag or setting. The zero value accepts any
+// value, but not a missing one.
 type Is struct {
 	// If Unset is true, the value may be missing. If Nothing is true, the value must be missing.
 	Unset, Nothing bool

@@ -6,8 +6,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CipherSuites returns the TLS 1.2 suites with forward secrecy and AES-GCM, which controls 1.2.29
-// and 4.2.12 both allow. TLS 1.3 suites are not configurable.
+// CipherSuites returns the TLS 1.2 cipher suites that kinstall configures. They use forward secrecy
+// and AES-GCM, and CIS controls 1.2.29 and 4.2.12 both allow them. TLS 1.3 suites are not listed,
+// because they can't be configured.
 func CipherSuites() []string {
 	return []string{
 		"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
@@ -34,15 +35,17 @@ const EtcdUser = "etcd"
 
 const root = "root:root"
 
-// private requires, and sets, the mode 0600.
+// private returns a test that the files have mode 0600. kinstall also sets that mode.
 func private(paths ...string) any { return Files{Paths: paths, Mode: 0o600, Set: true} }
 
 func owned(paths ...string) any { return Files{Paths: paths, Owner: root} }
 
-// anyValue requires a flag that the component needs anyway.
+// anyValue returns a test that a component's flag is set, to any value. The rule does not set the
+// flag, because kinstall always passes it.
 func anyValue(program, name string) any { return Flag{Program: program, Name: name} }
 
-// Rules is the table, in the benchmark's order; kinstall's own rules come last.
+// Rules returns all hardening rules. The CIS controls come first, in the benchmark's order,
+// followed by kinstall's own rules.
 func Rules() []Rule {
 	const always, cis = inventory.HardeningBaseline, inventory.HardeningCIS
 	const manifests, pki = "/etc/kubernetes/manifests/", "/etc/kubernetes/pki/"

@@ -1,5 +1,5 @@
-// Package panics keeps a panic from ending the program with a page of stack traces and a misleading
-// exit code (2 means "changes pending").
+// Package panics converts panics to errors. An uncaught panic would print pages of stack traces and
+// exit with code 2, which for kinstall means "changes are pending".
 //
 // Start every goroutine in one of these ways, so that its panic is reported:
 //
@@ -35,13 +35,14 @@ func (e *Error) Unwrap() error {
 	return err
 }
 
-// Recover calls a function and returns its panic as an *Error. It catches a panic of another
-// goroutine only if that goroutine belongs to a Group that the function waits for.
+// Recover calls a function and returns its error. If the function panics, Recover returns the panic
+// as an *Error. A panic in another goroutine is caught only if that goroutine belongs to a Group
+// that the function waits for.
 func Recover(do func() error) (err error) {
 	defer func() {
 		switch value := recover().(type) {
 		case nil:
-		case *Error: // raised again by a Group
+		case *Error: // Group.Wait panicked with an *Error; keep its original stack
 			err = value
 		default:
 			err = &Error{Value: value, Stack: debug.Stack()}
@@ -55,7 +56,7 @@ func Recover(do func() error) (err error) {
 // failed goroutine. With a nil Handler, the panic crashes the program as usual.
 type Handler func(*Error)
 
-// Go runs Guard(do) in a new goroutine.
+// Go calls a function in a new goroutine. If the function panics, the handler receives the panic.
 func (h Handler) Go(do func()) { go h.Guard(do) }
 
 // Guard calls a function and passes its panic to the handler.
@@ -74,8 +75,8 @@ func (h Handler) Guard(do func()) {
 	}
 }
 
-// Group is an errgroup.Group whose Wait panics with the first panic of its functions, as an *Error.
-// The zero value is ready for use.
+// Group is an errgroup.Group that passes panics to the waiting goroutine. If a function of the
+// group panics, Wait panics with that panic as an *Error. The zero value is ready for use.
 type Group struct {
 	group *errgroup.Group // made on first use
 

@@ -59,7 +59,7 @@ func chromium(t *testing.T) context.Context {
 	for _, flag := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-extensions", "disable-dev-shm-usage", "mute-audio", "hide-scrollbars"} {
 		options = append(options, chromedp.Flag(flag, true))
 	}
-	options = append(options, chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND")) // nothing leaves this machine
+	options = append(options, chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND")) // block all DNS lookups, so that the page can't reach the network
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), options...)
 	t.Cleanup(cancel)
 	ctx, cancel = context.WithTimeout(ctx, 3*time.Minute)
@@ -355,7 +355,7 @@ func picture(t *testing.T, browser context.Context) {
 	b.wants("a host leads to its changes", `document.querySelector("#filter-host").selectedOptions[0].innerText === "master-1" && document.querySelectorAll("li.change").length > 30`)
 }
 
-// The graph navigates from a step to its neighbors.
+// In the dependency graph, the user can navigate from a step to the steps that are connected to it.
 func graph(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, upgrade(t)))
 	b.wants("edges of a host", `document.querySelectorAll("#graph .edge").length > 3`)
@@ -487,7 +487,8 @@ func hostilePage(t *testing.T, browser context.Context) {
 			t.Errorf("%s does not show it as text", part)
 		}
 	}
-	// Control: an injected script must be blocked, and the test must notice the violation.
+	// Verify the test itself: inject a script, which the page's policy must block, and check that
+	// the violation is recorded.
 	if js[bool](b, `(() => { const s = document.createElement("script"); s.textContent = "window.ran = true"; document.body.append(s); return window.ran === true; })()`) {
 		t.Error("the policy lets in another script")
 	}

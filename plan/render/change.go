@@ -8,9 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// sign is how an action is shown.
+// sign describes how a printed plan shows an action, such as create or delete.
 type sign struct {
-	mark    string // one character
+	mark    string // the one-character symbol, such as "+"
 	style   style  // style of the line
 	column  int    // column in the overview table, or -1 for none
 	counted string // label after a count: "to create"
@@ -54,8 +54,9 @@ func head(change Change) string {
 	return "  " + Sign(change.Action) + " " + Clean(change.Kind+" "+change.Name) + mark
 }
 
-// reasonColumn chooses the column where reasons start in all sections. It is to the right of most
-// headings, but leaves space for typical reasons.
+// reasonColumn returns the screen column in which the reason of each change starts. The column is
+// to the right of the longest resource name, so that the reasons line up. Very long names are
+// ignored, because they would leave no space for the reasons.
 func (t *text) reasonColumn(sections []section) int {
 	limit := 56
 	if width := t.options.Width; width > 0 {
@@ -98,7 +99,8 @@ func (t *text) entry(e entry) {
 		body = append(body, t.cut(append(binaryLines(change.Binary), diffLines(change.Text)...))...)
 		body = append(body, t.logLines(change.Change)...)
 	}
-	// If another host has the same details, refer to that host when it saves lines.
+	// If the same details were already printed for another host, print "(the same as on HOST)"
+	// instead. Do so only if this makes the output shorter.
 	if (len(body) > 1 || len(body) > 0 && len(notes) == 0) && !t.options.Verbose {
 		key := fmt.Sprintf("%s\x00%s\x00%s\x00%v", change.ID, change.Action, inline, body)
 		if host, repeated := t.first[key]; repeated {
@@ -119,7 +121,7 @@ func (t *text) entry(e entry) {
 // shownLog is the maximum number of log lines shown without -verbose.
 const shownLog = 6
 
-// logLines formats the last log lines of a failing service, and the hint.
+// logLines formats the last log lines of a failing service, followed by the change's hint.
 func (t *text) logLines(change resource.Change) []span {
 	var lines []span
 	log := change.Log
@@ -150,9 +152,9 @@ func (t *text) width() int {
 	return t.options.Width
 }
 
-// head prints the first line of a change and its notes. The notes start in the reason column if
-// they fit there. Otherwise they are right-aligned or, if they are still too long, printed on the
-// following lines.
+// head prints the first line of a change, followed by its notes, such as the reasons for the
+// change. The notes start at t.column if they fit there. Longer notes are aligned with the right
+// margin. Notes that don't fit on the line at all are printed on the following lines.
 func (t *text) head(head string, sign sign, notes []span) {
 	first := []span{{sign.style, head}}
 	if len(notes) == 0 {
@@ -179,7 +181,7 @@ func (t *text) head(head string, sign sign, notes []span) {
 	const because = "because: "
 	for _, n := range notes {
 		first := because
-		if n.style == dim { // a remark, not a reason
+		if n.style == dim { // a dim note is not a reason, so it gets no "because:"
 			first = ""
 		}
 		for i, part := range wrap(n.text, t.options.Width-bodyIndent-len(because)) {
@@ -209,8 +211,9 @@ func (t *text) reasons(change Change) []span {
 	return notes
 }
 
-// fieldLines formats the changed fields, one per line. New values with the same name share a line.
-// If all fields fit on one line, they are joined.
+// fieldLines formats the changed fields of a resource, one per line. Several added values of the
+// same field are listed on one line. If all fields together fit on one line, fieldLines returns
+// only that line.
 func (t *text) fieldLines(change resource.Change) []span {
 	var lines []span
 	fields := change.Fields
@@ -251,8 +254,8 @@ func joinFields(lines []span, width int) []span {
 	return []span{{plain, total}}
 }
 
-// formatField formats a field as "mode 0644 → 0600". It omits the name of a new field whose value
-// equals the name, such as "active".
+// formatField formats a changed field, such as "mode 0644 → 0600". If a new field's value equals
+// its name, the word is printed once: "active" instead of "active active".
 func (t *text) formatField(f resource.Field) string {
 	if f.Sensitive {
 		return f.Name + " " + notShown

@@ -7,7 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// destructiveRisks returns the risks that a plan lists before all others.
+// destructiveRisks returns a Risk for each destructive change, such as data loss. A plan lists
+// these risks before all other risks.
 func destructiveRisks(d *plan.Delta) []Risk {
 	risks := []Risk{}
 	for _, c := range d.Destructive() {
@@ -20,8 +21,9 @@ func (doc *Document) destructive() bool {
 	return slices.ContainsFunc(doc.Risks, func(r Risk) bool { return r.Destructive })
 }
 
-// Reminder prints the part of a plan that is repeated above a confirmation prompt: the destructive
-// changes, and the earlier changes that the plan undoes. It prints nothing if there are none.
+// Reminder repeats the most important parts of a plan above a confirmation prompt. It prints the
+// destructive changes, and the settings from earlier applies that the plan would undo. It prints
+// nothing if the plan has neither.
 func Reminder(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc}
 	if doc.destructive() {

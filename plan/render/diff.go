@@ -13,7 +13,7 @@ import (
 // contextLines is the number of context lines around each hunk, as in `diff -u`.
 const contextLines = 3
 
-// diffOf compares a text before and after, line by line.
+// diffOf returns the unified diff from t.Before to t.After.
 func diffOf(t *resource.Text) pageDiff {
 	unified, err := udiff.ToUnifiedDiff("before", "after", t.Before, udiff.Lines(t.Before, t.After), contextLines)
 	if err != nil { // not expected: the edits were computed from this text
@@ -38,7 +38,8 @@ func diffOf(t *resource.Text) pageDiff {
 	return d
 }
 
-// diffLines formats text as a unified diff, with the signs two columns left of bodyIndent.
+// diffLines formats a text change as the lines of a unified diff. The content is indented by
+// bodyIndent, and the + and - signs are two columns to its left.
 func diffLines(text *resource.Text) []span {
 	if text == nil || text.Before == text.After {
 		return nil
@@ -56,8 +57,8 @@ func diffLines(text *resource.Text) []span {
 	return lines
 }
 
-// ofFile returns a heading for the diff of a file other than the resource itself, such as
-// /etc/fstab.
+// ofFile returns a heading with the file's path, to print above a diff. Some resources edit a file
+// that their name does not mention, such as /etc/fstab. If name is not a path, ofFile returns nil.
 func ofFile(name string) []span {
 	if !strings.HasPrefix(name, "/") {
 		return nil

@@ -217,7 +217,8 @@ func written(a interface {
 	return a.String()
 }
 
-// addChanges adds the changes and gates, grouped by host. It returns the set of hosts with changes.
+// addChanges adds the delta's changes and health checks to the document, grouped by host. It
+// returns the set of hosts that have changes.
 func (doc *Document) addChanges(d *plan.Delta) (changed map[string]bool) {
 	changed = map[string]bool{}
 	byPlace, readers := map[string][]plan.Item{}, readersOf(d)
@@ -245,7 +246,8 @@ func (doc *Document) addChanges(d *plan.Delta) (changed map[string]bool) {
 	return changed
 }
 
-// addRules adds the rules' reasons to the document, and returns their names.
+// addRules takes the ordering rule behind each dependency of a step, and stores each rule's reason
+// in doc.Rules. It returns the name of the rule for each dependency.
 func (doc *Document) addRules(rules map[plan.StepID]*plan.Rule) map[plan.StepID]string {
 	if len(rules) == 0 {
 		return nil
@@ -311,7 +313,8 @@ func (doc *Document) blocked() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" && !h.Skipped })
 }
 
-// redacted strips sensitive values from a change, in case a resource kind left any in it.
+// redacted returns a copy of a change without its sensitive values. This is a safeguard: a
+// resource's Diff method should already have left them out.
 func redacted(c resource.Change) resource.Change {
 	c.Evidence, c.Removes, c.Record = "", nil, fact.Record{} // only apply needs these
 	if c.Sensitive {

@@ -47,7 +47,8 @@ type Turn struct {
 	Kept   []string    `json:"kept"`   // the files that are rolled back if a check fails
 }
 
-// Steps returns the IDs of all changes and gates, in document order.
+// Steps returns the IDs of all changes and health checks, in the order in which the plan prints
+// them.
 func (doc *Document) Steps() []plan.StepID {
 	var all []plan.StepID
 	for _, s := range doc.sections() {
@@ -248,7 +249,7 @@ func called(ids []plan.StepID) []string {
 	return all
 }
 
-// calledOne formats a step ID for display: "unit etcd.service on emei".
+// calledOne formats a step ID for display, such as "unit etcd.service on emei".
 func calledOne(id plan.StepID) string {
 	host, of, _ := strings.Cut(string(id), "/")
 	r := resource.ID(of)

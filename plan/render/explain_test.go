@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// Each case explains one step of a delta from the golden tests.
+// Each case explains one step of a plan. The plans are the same as in the golden file tests.
 func TestExplain(t *testing.T) {
 	for _, c := range []struct {
 		name, of string

@@ -12,14 +12,16 @@ import (
 const (
 	// shownDiff is the maximum number of lines of a diff shown without -verbose.
 	shownDiff = 24
-	// worthFolding is the minimum number of repeated entries that are collapsed into one line.
+	// worthFolding is the minimum number of repeated changes that are replaced with one summary
+	// line.
 	worthFolding = 3
-	// more marks omitted details of a new resource.
+	// more is appended to the line of a new resource if some of its details don't fit.
 	more = "; …"
 )
 
-// folds reports whether a change is shown on one line. That applies to new resources, which have no
-// old state to compare. Failing services are always shown in full.
+// folds reports whether a change is shortened to one line. New resources are shortened, because
+// they have no old state to compare with. A change with a log or a hint, such as a failing service,
+// is always shown in full.
 func (t *text) folds(change Change) bool {
 	if t.options.Verbose || change.Action != resource.Create && change.Action != resource.Deferred || len(change.Log) > 0 || change.Hint != "" {
 		return false
@@ -35,7 +37,8 @@ func (t *text) folds(change Change) bool {
 	return change.Text == nil || change.Text.Before == "" || change.Text.Before == change.Text.After
 }
 
-// folded summarizes a new resource after its reason, with as many details as fit on the line.
+// folded returns the text for the single line of a new resource. The text starts with the reason
+// for the change, followed by as many of the resource's details as fit.
 func (t *text) folded(change Change, notes []span) []span {
 	var parts []string
 	for _, brief := range change.Brief {
@@ -58,7 +61,8 @@ func (t *text) folded(change Change, notes []span) []span {
 	if len(notes) > 1 {
 		return notes // with several reasons, omit the details
 	}
-	// The first detail may start left of the reason column if it needs the space.
+	// The details normally must fit to the right of the reason column. If there is no reason, the
+	// first detail may use all the space after the resource's name.
 	wide := t.width() - columns(head(change)) - 2
 	room := min(wide, t.width()-t.column)
 	reason := ""
@@ -99,14 +103,15 @@ func (t *text) cut(lines []span) []span {
 	return append(lines[:shownDiff:shownDiff], span{dim, fmt.Sprintf("%s(%d more lines; -verbose shows them)", spaces(bodyIndent), rest)})
 }
 
-// repeated removes the entries that are created identically on an earlier host. It does so only if
-// their number reaches worthFolding. It returns the remaining entries, the number of removed
-// entries and the earlier host.
+// repeated shortens a host's section by removing the new resources that were already printed for an
+// earlier host. It compares with the one earlier host that has the most resources in common, and
+// removes nothing if there are fewer than worthFolding. It returns the remaining entries, the
+// number of removed entries, and the name of the earlier host.
 func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	if t.options.Verbose || s.host == plan.Operator || s.host == plan.Cluster {
 		return s.entries, 0, ""
 	}
-	key := func(e entry) string { // binary content is not in the document, so it cannot be compared
+	key := func(e entry) string { // returns "" for an entry that must stay, such as binary content that can't be compared
 		if e.Action != resource.Create || e.Sensitive || e.RevertsItself || e.gate != nil || e.Binary != nil || !t.folds(e.Change) || t.drifted(e.Change) {
 			return ""
 		}
@@ -145,8 +150,9 @@ func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	return rest, taken, host
 }
 
-// withoutCommonReason prints the most common reason of a section's deferred entries once, and
-// returns the entries with that reason removed.
+// withoutCommonReason avoids repeating the same reason for many deferred changes ("known after
+// apply"). It prints their most common reason once, and returns a copy of the entries in which that
+// reason is cleared.
 func (t *text) withoutCommonReason(entries []entry) []entry {
 	waitsFor := func(e entry) string {
 		if e.Action != resource.Deferred || len(e.Reasons) != 1 {

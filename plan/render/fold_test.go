@@ -41,7 +41,8 @@ func manyLines(name string, n int) string {
 	return b.String()
 }
 
-// The first plan for a host stays readable, regardless of the size of its files.
+// Each new file takes one line, regardless of its size, so that the first plan for a host stays
+// readable.
 func TestNewFilesAreOneLine(t *testing.T) {
 	s := newScene()
 	const files = 40

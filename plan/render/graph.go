@@ -17,11 +17,11 @@ func GraphFormats() []string { return []string{"dot", "mermaid"} }
 // graphLanguage holds the fmt format strings of a graph format.
 type graphLanguage struct {
 	begin, end string
-	place      string // takes the host's number and label
+	place      string // starts a host's subgraph; takes the host's number and label
 	placeEnd   string
 	node       string // takes the node's number and label
 	edge       string // takes two node numbers, the dependency first
-	ruleEdge   string // as edge, and also takes the reason
+	ruleEdge   string // like edge, with the ordering rule's reason as a third argument
 	text       func(string) string
 }
 
@@ -78,8 +78,8 @@ func Graph(w io.Writer, format string, doc Document, places []string) error {
 	return err
 }
 
-// dotText quotes s for Graphviz. It escapes backslashes, which start escapes such as the node name,
-// and ampersands, which start HTML entities.
+// dotText quotes s for Graphviz. It escapes backslashes and ampersands, because Graphviz would
+// expand sequences such as \N and HTML entities.
 func dotText(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "&", "&amp;").Replace(Clean(s)) + `"`
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// apiUnknown precedes Cluster.Error.
+// apiUnknown is printed before the error message if the Kubernetes API could not be queried.
 const apiUnknown = "unknown: cannot query the API: "
 
 // health prints the defects of the running cluster, and the checks that could not run.
@@ -22,7 +22,8 @@ func (t *text) health() {
 	t.line()
 }
 
-// healthLine returns a finding with its host. The caller escapes it.
+// healthLine formats a health finding as one line that names the affected host. The caller must
+// escape the result.
 func healthLine(f plan.HealthFinding) string {
 	line := f.Summary
 	if f.Host != plan.Cluster {
@@ -34,8 +35,8 @@ func healthLine(f plan.HealthFinding) string {
 	return line
 }
 
-// noChanges begins the summary of a plan without changes. It says "No changes" only
-// if all checks ran and found nothing.
+// noChanges returns the first sentence of the summary for a plan without changes. The sentence is
+// "No changes." only if all health checks ran and passed.
 func noChanges(doc Document) string {
 	switch {
 	case slices.ContainsFunc(doc.Health, func(f plan.HealthFinding) bool { return !f.Unknown }):

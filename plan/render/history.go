@@ -65,7 +65,8 @@ func (a Apply) byAndWhen() string {
 	return fmt.Sprintf("by %s at %s", a.By, a.Time.UTC().Format("2006-01-02 15:04 UTC"))
 }
 
-// lastApply completes the sentence "last apply: ".
+// lastApply describes who ran the last apply, when, and from which inventory. The caller prints the
+// result after "last apply: ".
 func (h *History) lastApply() string {
 	text := h.LastApply.byAndWhen() + ", from " + h.LastApply.Inventory
 	if h.LastApply.Partial {
@@ -74,7 +75,8 @@ func (h *History) lastApply() string {
 	return text
 }
 
-// undoLines returns one line for each setting; each completes the sentence "this plan undoes: ".
+// undoLines returns one line for each setting that the plan would change back. The caller prints
+// each line after "this plan undoes: ".
 func (h *History) undoLines(all bool) []string {
 	var lines []string
 	for i, u := range h.Undoes {
@@ -98,7 +100,8 @@ func (h *History) undoLines(all bool) []string {
 	return lines
 }
 
-// readable reports whether a fingerprint is the value itself.
+// readable reports whether the history stores a setting's actual value, which can be shown to the
+// user. For other settings, the history stores only a digest or the marker "(set)".
 func readable(fingerprint string) bool {
 	return fingerprint != "" && fingerprint != inventory.Present && !strings.HasPrefix(fingerprint, inventory.DigestPrefix)
 }
@@ -120,7 +123,8 @@ func (t *text) undoList() {
 	}
 }
 
-// historyRemarks returns the lines of undoList for Markdown and HTML. The caller escapes them.
+// historyRemarks describes the last apply and the settings that the plan would change back, for the
+// Markdown and HTML formats. The caller must escape the result.
 func (doc *Document) historyRemarks(all bool) []pageRemark {
 	if !doc.undoes() {
 		return nil

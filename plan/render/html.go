@@ -10,8 +10,8 @@ import (
 	"io"
 )
 
-// The parts of the page. Document data reaches the page as JSON, and the script inserts it as text,
-// never as HTML.
+// The template, stylesheet and script of the HTML page. The plan is embedded in the page as JSON.
+// The script inserts the plan's strings as text and never as HTML, so they can't inject markup.
 var (
 	//go:embed page/page.html
 	pageText string

@@ -8,7 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan"
 )
 
-// FirstInstallation reports whether kinstall has not installed anything on any host yet.
+// FirstInstallation reports whether all reachable hosts are new, which means that kinstall has not
+// installed anything on them yet.
 func (doc *Document) FirstInstallation() bool {
 	return len(doc.Hosts) > 0 && !slices.ContainsFunc(doc.Hosts, func(h Host) bool { return !h.New && h.Error == "" })
 }

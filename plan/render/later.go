@@ -65,7 +65,8 @@ func on(host string) string {
 	return "on " + host
 }
 
-// away returns the summary's term for unreachable hosts.
+// away returns the word that the summary line uses for unreachable hosts: "unreachable" if they
+// block the apply, and otherwise "skipped".
 func away(doc Document) string {
 	if doc.blocked() {
 		return "unreachable"

@@ -50,7 +50,8 @@ func (t *text) line(spans ...span) {
 	t.out.WriteByte('\n')
 }
 
-// Clean calls clean.Text. All displayed text must go through it.
+// Clean escapes control characters, so that text from a host can't control the terminal. All text
+// must be passed to Clean before it is displayed.
 func Clean(s string) string { return clean.Text(s) }
 
 // Wrap breaks s into lines of at most width columns, for use by other packages.
@@ -65,8 +66,8 @@ func wrap(s string, width int) []string {
 	return strings.Split(wordwrap.WrapString(strings.Join(strings.Fields(s), " "), uint(width)), "\n")
 }
 
-// hanging prints s wrapped. The first line gets the first prefix, and all other lines get the
-// second prefix.
+// hanging prints s as a wrapped paragraph. The parameter first is the prefix of the first line, and
+// rest is the prefix of the following lines.
 func (t *text) hanging(style style, first, rest, s string) {
 	for _, part := range wrap(Clean(s), t.options.Width-columns(rest)) {
 		t.line(span{style, first + part})

@@ -13,8 +13,9 @@ import (
 const commentSize = 60000
 
 // Markdown writes a plan as a pull request comment: the summary first, then a collapsible section
-// for each host. If the comment is too large, diffs are dropped first and change lists next,
-// starting from the end. A note then explains how to get the full plan.
+// for each host. If the comment is too large, Markdown removes the diffs, starting with the last
+// host. If that is not enough, it also replaces the lists of changes with counts. A note then
+// explains how to get the full plan.
 func Markdown(w io.Writer, doc Document, o Options) error {
 	limit := commentSize
 	if o.Verbose {
@@ -149,7 +150,7 @@ func sentence(text, hint string) string {
 func (m *markdown) section(s section, d detail) []byte {
 	b := &bytes.Buffer{}
 	if len(s.entries) == 0 {
-		return nil // the API was not observed, which head reports
+		return nil // a section is empty only if the API could not be queried, which m.head reports
 	}
 	counts := map[string]int{}
 	var order []string
@@ -215,8 +216,8 @@ func (m *markdown) entry(b *bytes.Buffer, e entry, d detail) {
 	fenced(b, "text", lines)
 }
 
-// fenced writes already escaped lines as a code block. It chooses a delimiter that no line can
-// close.
+// fenced writes lines as a Markdown code block. The lines must already be escaped with Clean. The
+// block's delimiter has more backticks than any line, so that no line can end the block early.
 func fenced(b *bytes.Buffer, language string, lines []string) {
 	if len(lines) == 0 {
 		return

@@ -19,7 +19,8 @@ func (doc *Document) remember(d *plan.Delta, block string) {
 	doc.Blocks[block] = place
 }
 
-// readersOf maps each input to the units and static pods that use it, on hosts with changes.
+// readersOf maps each step, such as a configuration file, to the units and static pods that read
+// it. It covers only hosts that have changes.
 func readersOf(d *plan.Delta) map[plan.StepID][]plan.StepID {
 	changed := map[string]bool{}
 	for i := range d.Items {

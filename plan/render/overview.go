@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// shownPlaces is the maximum number of hosts in the overview table without -verbose. Lists show
-// half as many.
+// shownPlaces is the maximum number of rows in the overview table without -verbose. A list of host
+// names within a sentence is cut after shownPlaces/2 names.
 const shownPlaces = 16
 
 // Risk is a possible harmful effect of the plan.
@@ -110,8 +110,8 @@ func (t *text) risk(r Risk) string {
 	return line
 }
 
-// quorum describes how many running etcd members a rolling update changes. It returns "" if there
-// are none.
+// quorum returns a warning that states how many running etcd members a rolling update changes. It
+// returns "" if the plan changes no running member.
 func quorum(d *plan.Delta) string {
 	touched := map[string]bool{}
 	for _, r := range rolloutsOf(d) {
@@ -128,7 +128,8 @@ func quorum(d *plan.Delta) string {
 	return fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), count(members, "etcd member"))
 }
 
-// members describes which etcd members join or leave. It returns "" if there are none.
+// members returns a warning that names the etcd members that join or leave the cluster. It returns
+// "" if the membership does not change.
 func members(d *plan.Delta) string {
 	var joins, leaves []string
 	for _, item := range d.Items {
@@ -194,7 +195,7 @@ func (t *text) overview(sections []section) {
 			}
 		}
 		if r.counts == [6]int{} {
-			continue // the section has only gates
+			continue // the section has health checks but no changes
 		}
 		rows = append(rows, r)
 		width = max(width, columns(r.name))

@@ -8,9 +8,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// page is the data for the page's script. All text is escaped with Clean. Each distinct diff is
-// stored once. Changes refer to hosts, diffs and other changes by index. JSON names are short in
-// types that may occur ten thousand times.
+// page is the plan in the form that the HTML page's script reads. All text is escaped with Clean.
+// To keep the page small, each distinct diff is stored once, and changes refer to hosts, diffs and
+// other changes by index. For the same reason, types that may occur ten thousand times have
+// one-letter JSON names.
 type page struct {
 	Title   string       `json:"title"`
 	Summary string       `json:"summary"`
@@ -72,7 +73,7 @@ type pagePlace struct {
 	Error   string   `json:"error,omitempty"`
 }
 
-// pageChange is a change or a gate.
+// pageChange is a change or a health check.
 type pageChange struct {
 	Place         int          `json:"p"`
 	Kind          string       `json:"k"`
@@ -81,14 +82,14 @@ type pageChange struct {
 	Reasons       []pageReason `json:"r,omitempty"`
 	Fields        []pageField  `json:"f,omitempty"`
 	Notes         []string     `json:"b,omitempty"` // additional details, for display
-	Diff          int          `json:"d"`           // -1: none
+	Diff          int          `json:"d"`           // index into page.Diffs, or -1 if there is no diff
 	Log           []string     `json:"l,omitempty"`
 	Hint          string       `json:"h,omitempty"`
 	RevertsItself bool         `json:"x,omitempty"`
 	After         []int        `json:"w,omitempty"`
 	Moment        int          `json:"m"`
 	Turn          bool         `json:"t,omitempty"` // part of a rolling update
-	Network       bool         `json:"c,omitempty"` // carries pod traffic between hosts
+	Network       bool         `json:"c,omitempty"` // true if the resource carries pod traffic between hosts
 }
 
 type pageReason struct {
@@ -133,7 +134,7 @@ type pageTurn struct {
 type pageCluster struct {
 	Endpoint string   `json:"endpoint"`
 	Address  string   `json:"address,omitempty"`
-	Balancer string   `json:"balancer,omitempty"` // its kind, "" for none
+	Balancer string   `json:"balancer,omitempty"` // the type of load balancer, or "" if there is none
 	Virtual  string   `json:"virtual,omitempty"`
 	Carriers []int    `json:"carriers"`
 	Network  string   `json:"network,omitempty"`
@@ -181,8 +182,8 @@ func verdictOf(doc *Document) pageVerdict {
 	return pageVerdict{true, "Ready to apply"}
 }
 
-// place returns the index of a host, the local machine or the cluster. It adds the place if it is
-// new.
+// place returns the index in m.Places of a host, the local machine or the cluster API. If the ID is
+// not in m.Places yet, place appends it.
 func (m *pageMaker) place(id string) int {
 	if i, ok := m.places[id]; ok {
 		return i
@@ -304,8 +305,8 @@ func (m *pageMaker) change(e entry) pageChange {
 	return c
 }
 
-// reasons returns an entry's reasons with their causes. A change without reasons gets the cause
-// Missing.
+// reasons returns the reasons for a change, each with its cause, such as drift. A change without
+// reasons gets one reason with the cause resource.Missing. A health check gets none.
 func (m *pageMaker) reasons(e entry) []pageReason {
 	if e.gate != nil {
 		return nil
@@ -324,7 +325,8 @@ func (m *pageMaker) reasons(e entry) []pageReason {
 	return reasons
 }
 
-// diff returns the index of a text's diff, or -1 if the text is unchanged.
+// diff adds the diff of a text to m.Diffs, unless it is already there, and returns its index. It
+// returns -1 if the text is unchanged.
 func (m *pageMaker) diff(t *resource.Text) int {
 	if t == nil || t.Before == t.After {
 		return -1

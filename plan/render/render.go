@@ -1,11 +1,12 @@
-// Package render formats a plan.Delta. It first builds a Document, which holds everything that is
-// shown and can be saved. Text, JSON, Markdown, HTML, Graph and Addresses format a Document. Status
-// prints a status.Document.
+// Package render formats a plan.Delta for display. NewDocument first converts the Delta to a
+// Document, which holds everything that is shown and can be saved as JSON. The functions Text,
+// JSON, Markdown, HTML, Graph and Addresses then format the Document. The function Status formats a
+// status.Document.
 //
-// The package is pure: the same Document and Options produce the same bytes. It never inspects the
+// The same Document and Options always produce the same bytes. The package never inspects the
 // terminal; callers choose color and width. Text from hosts and errors is untrusted, so control
-// characters are escaped and cannot affect the terminal. A value marked sensitive is never written,
-// even if a resource kind put it into a Change by mistake.
+// characters are escaped and cannot affect the terminal. A value that is marked sensitive is never
+// written, even if a resource put it into a Change by mistake.
 package render
 
 import (
@@ -144,28 +145,28 @@ func count(n int, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// text is one rendering in progress.
+// text holds the state and the output buffer while a plan is formatted as text.
 type text struct {
 	options Options
 	doc     *Document
-	column  int               // where reasons start, counted from 0
-	first   map[string]string // maps printed details to the first host they were printed for
+	column  int               // the screen column in which reasons start, counted from 0
+	first   map[string]string // for each change already printed, the first host that it was printed for
 	out     bytes.Buffer
 }
 
 // section holds the changes of one host, the local machine or the cluster.
 type section struct {
-	host    string // as in plan.Step
+	host    string // a host name, plan.Operator or plan.Cluster
 	entries []entry
 }
 
-// entry is a change or a gate.
+// entry is one item in a section of a printed plan: a change or a health check.
 type entry struct {
 	Change
-	gate *Gate // nil for a change
+	gate *Gate // the health check; nil if the entry is a change
 }
 
-// sections groups the changes and gates by host, in document order.
+// sections groups the changes and health checks by host, in document order.
 func (doc *Document) sections() []section {
 	var sections []section
 	add := func(e entry) {
@@ -192,8 +193,9 @@ func (doc *Document) sections() []section {
 	return sections
 }
 
-// placesOf returns the map's keys in the order of a printed plan. Hosts that are being removed come
-// after the other hosts.
+// placesOf takes a map that is keyed by host name, and returns its keys in the order of a printed
+// plan: the local machine, the inventory's hosts, the hosts that are being removed, and the
+// cluster.
 func placesOf[T any](d *plan.Delta, places map[string]T) []string {
 	order := map[string]int{plan.Operator: -1}
 	for _, h := range d.Plan.Inventory.Hosts {
@@ -288,7 +290,8 @@ func advice(err error) string {
 	return ""
 }
 
-// sharedProblems merges identical problems. In the result, Host is a label for all affected hosts.
+// sharedProblems merges problems that are identical on several hosts, so that each is printed once.
+// In the result, the Host field is text for display, such as "hosts emei, wudang".
 func (doc *Document) sharedProblems() []plan.Problem {
 	hosts := map[plan.Problem][]string{}
 	var shared []plan.Problem
@@ -334,8 +337,8 @@ func (t *text) message(s string) {
 	}
 }
 
-// hint prints a suggested fix below a message. Only the first line is wrapped, because the
-// following lines are meant to be copied.
+// hint prints a suggested fix below a message. Only the first line is wrapped. The following lines
+// are printed unchanged, because users copy them.
 func (t *text) hint(s string) {
 	if s == "" {
 		return

@@ -35,10 +35,11 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files")
 
-// now is the observed hosts' clock.
+// now is the current time on the fake hosts.
 var now = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 
-// scene builds a Delta as kinstall does, by diffing a plan against observed facts.
+// scene is a test fixture with a plan and the state of its hosts. It builds a Delta as kinstall
+// does, by comparing the two.
 type scene struct {
 	plan     *plan.Plan
 	observed plan.Observed
@@ -117,8 +118,8 @@ func newCA(t *testing.T) (certificate *x509.Certificate, key *ecdsa.PrivateKey, 
 	return certificate, key, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// apiServerCertificate adds a certificate on emei. The observed certificate lacks a SAN and expires
-// soon.
+// apiServerCertificate adds an API server certificate on emei to the plan. The existing certificate
+// on the host lacks one SAN and expires at notAfter.
 func (s *scene) apiServerCertificate(t *testing.T, notAfter time.Time) {
 	t.Helper()
 	ca, caKey, caPEM := newCA(t)
@@ -142,7 +143,7 @@ func (s *scene) apiServerCertificate(t *testing.T, notAfter time.Time) {
 	s.recorded("emei", spec.ID(), fact.Record{Files: map[string]string{spec.Path: resource.SHA256([]byte(content)), spec.KeyPath: resource.SHA256([]byte("THE KEY"))}})
 }
 
-// designExample is the plan printed in the project's design.
+// designExample returns the sample plan from kinstall's design document.
 func designExample(t *testing.T) *plan.Delta {
 	s := newScene()
 	const path = "/etc/nginx/stream.d/kinstall.conf"
@@ -255,7 +256,8 @@ func driftAndIntent(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// imageDrift has an image whose name now refers to different content.
+// imageDrift returns a plan for a host on which an image tag now points to another image than the
+// one that kinstall loaded.
 func imageDrift(*testing.T) *plan.Delta {
 	s := newScene()
 	image := resource.Image{Reference: "registry.k8s.io/pause:3.10.1", Location: "registry.k8s.io/pause/3.10.1.tar", SHA256: strings.Repeat("a", 64)}
@@ -265,7 +267,7 @@ func imageDrift(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// labels has changes only in the cluster.
+// labels returns a plan that changes only node labels, so it has no changes on hosts.
 func labels(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -278,8 +280,8 @@ func labels(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// states has a node to cordon, a node to drain, and two nodes to uncordon. The inventory had
-// cordoned one of these two nodes, and an interrupted run left the other node cordoned.
+// states returns a plan that cordons one node, drains one node and uncordons two nodes. Of the last
+// two, wudang was cordoned by an earlier inventory, and shaolin by an interrupted rolling update.
 func states(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -325,8 +327,8 @@ func certificateExpiry(t *testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// sensitive has changes to secret files, and a change in which a resource kind left a secret by
-// mistake.
+// sensitive returns a plan that changes secret files. It also has a change that contains a secret
+// by mistake, which the output must still hide.
 func sensitive(*testing.T) *plan.Delta {
 	s := newScene()
 	s.want("shaolin", resource.File{Path: "/etc/kinstall/token", Content: secret, Sensitive: true})
@@ -451,8 +453,8 @@ func unreachable(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// skipped has an unreachable host, which postpones the deletion of resources that it may still
-// need.
+// skipped returns a plan with an unreachable host. Deletions on another host are postponed, because
+// the unreachable host may still need those resources.
 func skipped(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Hosts["wudang"] = plan.Observation{Err: adviceError{errors.New("wudang: connect to 10.24.138.208:22: no route to host"), "is the machine switched on, and does a firewall let port 22 through?"}}
@@ -615,7 +617,8 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
-// A pull request comment has a size limit. Diffs are dropped before risks and change counts.
+// The Markdown must fit the size limit of a pull request comment. To fit, it loses diffs, but keeps
+// the risks and the change counts.
 func TestMarkdownFitsAComment(t *testing.T) {
 	doc := kept(t, designExample(t))
 	diff := strings.Repeat("a line of a file that is long enough to count\n", 100)
@@ -687,7 +690,8 @@ func kept(t *testing.T, d *plan.Delta) render.Document {
 	return doc
 }
 
-// promises checks the invariants of every printed plan.
+// promises checks the rules that every printed plan must follow, such as no secrets and no trailing
+// whitespace.
 func promises(t *testing.T, printed string) {
 	t.Helper()
 	if strings.Contains(printed, secret) {

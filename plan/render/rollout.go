@@ -85,8 +85,9 @@ type memberWait struct {
 	reason string
 }
 
-// memberWaits returns the order within each rolling update. The executor enforces this order
-// without dependencies between steps, so Change.After does not show it.
+// memberWaits maps each member of a rolling update to the member that must be updated before it.
+// Change.After does not contain this order, because the executor enforces it separately from the
+// dependencies between steps.
 func (doc *Document) memberWaits() map[plan.StepID]memberWait {
 	waits := map[plan.StepID]memberWait{}
 	for _, r := range doc.Rollouts {
@@ -129,7 +130,7 @@ func (t *text) order(r Rollout) string {
 		if m.Down {
 			name += " (down)"
 		}
-		if !slices.Contains(names, name) { // a host may have several members
+		if !slices.Contains(names, name) { // list a host once, even if the update changes several of its services
 			names = append(names, name)
 		}
 	}

@@ -53,7 +53,8 @@ func (t *ScriptTable) Put(id plan.StepID, s Scripts) {
 	t.Steps[id] = row
 }
 
-// Of returns the scripts of a step. It ignores invalid indexes, because a saved table is untrusted.
+// Of returns the scripts of a step. It ignores indexes that are out of range, because the table
+// comes from a saved plan that may have been edited.
 func (t *ScriptTable) Of(id plan.StepID) Scripts {
 	row := t.Steps[id]
 	s := Scripts{Scripts: []Script{}, Open: row.Open}

@@ -17,8 +17,9 @@ const (
 	mostHosts    = 16
 )
 
-// Status prints the health of a cluster as one page. The first line says "healthy", or
-// shows the worst finding. The other findings follow, and then the state of each part.
+// Status prints the health of a cluster as one page. The first line is "healthy" or the worst
+// finding. The other findings follow, then a table of the hosts, and then a summary of each
+// component.
 func Status(w io.Writer, doc status.Document, o Options) error {
 	t := &text{options: o}
 	if doc.Well {

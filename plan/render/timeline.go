@@ -7,23 +7,25 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// timeline shows which steps can run in parallel. It simulates an apply, and assigns each change
-// and health check to a time slot (a "moment"), starting at 0. Updating one member of a rolling
-// update takes one slot, and so does a health check. A sequence of other changes also takes one
-// slot. A rollout.Machine orders the members, as in a real apply.
+// timeline shows which steps can run in parallel. It is computed by simulating an apply, and
+// assigns each step to a time slot, called a moment. The first moment is 0. A health check takes
+// one moment, and so does the update of one member in a rolling update. A sequence of ordinary
+// changes shares one moment. The members of a rolling update are ordered by a rollout.Machine, as
+// in a real apply.
 type timeline struct {
 	moments int
 	at      map[plan.StepID]int
 }
 
-// A task is a unit of work: a change, a gate, or a member's update with its parts.
+// A task is a unit of work in the simulated apply: a change, a health check, or all steps that
+// update one member of a rolling update.
 type task struct {
 	steps   []plan.StepID
-	member  string              // the member of a rolling update, or ""
+	member  string              // the step ID of the updated member, or "" outside a rolling update
 	machine *rollout.Machine    // decides when the member is updated
 	first   rollout.CommandKind // the first command of the member's update
 	gate    bool
-	after   int // earliest start: the moment after the changes that it depends on
+	after   int // the earliest moment at which the task may start
 	waits   int // number of unfinished dependencies
 	next    []*task
 	ended   bool
@@ -58,8 +60,9 @@ type simulation struct {
 	now     int
 }
 
-// turns creates a task for each member of a rolling update, and an independent rollout.Machine for
-// each program.
+// turns creates a task for each member of a rolling update. It also creates the state machines that
+// order these tasks. Rolling updates of the same component, such as the kubelet, share one
+// rollout.Machine. Every other rolling update gets its own.
 func (s *simulation) turns(rollouts []Rollout) {
 	groups, members := map[string][]rollout.Group{}, map[string][]rollout.Member{}
 	var programs []string
@@ -72,7 +75,7 @@ func (s *simulation) turns(rollouts []Rollout) {
 		for _, m := range r.Members {
 			id := plan.NewStepID(m.Host, m.ID)
 			if s.of[id] != nil {
-				continue // listed twice
+				continue // ignore a member that the document lists twice
 			}
 			h := s.task(id)
 			h.member = string(id)
@@ -162,13 +165,15 @@ func (s *simulation) place(h *task) {
 	s.moments = max(s.moments, s.now+1)
 }
 
-// answers maps each command to the event that reports its success.
+// answers maps each command of a rollout.Machine to the event that reports the command's success.
+// In the simulation, every command succeeds.
 var answers = map[rollout.CommandKind]rollout.EventKind{
 	rollout.Ask: rollout.Asked, rollout.Change: rollout.Changed, rollout.See: rollout.Seen, rollout.Record: rollout.Recorded,
 }
 
-// decide sends an event to m and starts the member updates that m requests. It returns the next
-// command for the event's own member.
+// decide sends an event to the state machine m and handles the commands that m returns. If a
+// command continues the update of e.Member, decide returns that command's kind. Every other command
+// starts the update of a member.
 func (s *simulation) decide(m *rollout.Machine, e rollout.Event) (next rollout.CommandKind) {
 	for _, c := range m.Step(e) {
 		if c.Member == e.Member && e.Kind != rollout.Ready {

@@ -19,7 +19,7 @@ func TestTimeline(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		groups, changes []string
-		want            string // by moment
+		want            string // the steps in each time slot; "|" separates the slots
 	}{
 		{"nothing", nil, nil, ""},
 		{"what needs no turn takes no time", nil, []string{"a/1", "a/2 after a/1"}, "a/1 a/2"},

@@ -28,12 +28,13 @@ type Comparison struct {
 // Stale reports whether the saved plan must not be applied.
 func (c Comparison) Stale() bool { return len(c.Inputs)+len(c.Moved) > 0 }
 
-// Compare reports how the inputs and the hosts changed since the plan was saved. d is the current
-// delta.
+// Compare reports how the inputs and the hosts have changed since the plan was saved. The arguments
+// are the current kinstall version, the current inputs and the newly computed delta.
 //
-// The plan itself creates some inputs, such as a CA or the lock file. They may exist by now, if the
-// plan was partly applied. Such an input does not make the plan stale, but each change that depends
-// on the input is still compared. A Deferred change in the saved plan matches any current change.
+// An input that did not exist when the plan was saved does not make the plan stale. Applying part
+// of the plan may have created it, as with a CA or the lock file. The changes that depend on such
+// an input are still compared. A saved change with the action Deferred matches any current change
+// to its resource, because its details were not known yet.
 func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparison, error) {
 	var result Comparison
 	if p.Version != version {

@@ -1,10 +1,11 @@
-// Package saved implements saved plans. `kinstall plan -out` writes one, `kinstall show` prints it,
-// and `kinstall apply` applies it. Another user can apply it later, if the inputs and hosts have
-// not changed.
+// Package saved implements saved plans. `kinstall plan -out` writes a saved plan, `kinstall show`
+// prints it, and `kinstall apply` applies it. Another user can apply it later, if the inputs and
+// hosts have not changed.
 //
-// A saved plan holds no secrets. It is an approval, not a script: apply observes the hosts again,
-// computes the changes, and compares them with the saved ones (Plan.Compare). Apply then makes
-// exactly the approved changes that are still needed.
+// A saved plan holds no secrets. It lists the changes that the user approved, and apply does not
+// execute it directly. Instead, apply reads the state of the hosts again, computes the changes, and
+// compares them with the saved changes (Plan.Compare). Apply then makes exactly the approved
+// changes that are still needed.
 package saved
 
 import (
@@ -34,7 +35,7 @@ type Plan struct {
 	// Inventory is the inventory path as given on the command line. Options holds the flags.
 	Inventory string  `json:"inventory"`
 	Options   Options `json:"options"`
-	// Salt is used for the digests of data that may contain secrets. See digest.
+	// Salt is the scrypt salt for the digests of data that may contain secrets.
 	Salt   []byte  `json:"salt"`
 	Inputs []Input `json:"inputs"`
 	// Changes lists the changes that apply may make.
@@ -53,8 +54,8 @@ type Options struct {
 	Reset           bool     `json:"reset,omitempty"`
 	SkipUnreachable bool     `json:"skip_unreachable,omitempty"`
 	VarFiles        []string `json:"var_files,omitempty"`
-	// Restores is the backup that etcd would be restored from. Such a plan can be shown but not
-	// applied.
+	// Restores is the path of the backup, if this is the plan of an etcd restore. Such a plan can
+	// be shown but not applied.
 	Restores string `json:"restores,omitempty"`
 }
 
@@ -65,7 +66,7 @@ type Source struct {
 	Content []byte
 }
 
-// Input is the stored form of a Source.
+// Input is a Source as the plan file stores it: a digest replaces the content.
 type Input struct {
 	Name   string `json:"name"`
 	Digest string `json:"digest"` // "" if the source did not exist
@@ -73,10 +74,10 @@ type Input struct {
 
 // Change is the stored form of a change, for comparison at apply time.
 type Change struct {
-	Host   string          `json:"host"` // as in plan.Step
+	Host   string          `json:"host"` // a host name, "(operator)" or "(cluster)"
 	ID     resource.ID     `json:"id"`
 	Action resource.Action `json:"action"`
-	Found  string          `json:"found"`  // the observed state, for display
+	Found  string          `json:"found"`  // the resource's state on the host when the plan was saved, for display
 	Digest string          `json:"digest"` // digest of the old and the new state
 }
 
@@ -197,8 +198,8 @@ func digestOf(salt []byte, c *resource.Change) (string, error) {
 	return hex.EncodeToString(sum[:]), nil
 }
 
-// digest hashes data that may contain a short secret. It uses scrypt (about 40 ms) to make guessing
-// impractical.
+// digest hashes data that may contain a short secret, such as a password. It uses scrypt, which
+// takes about 40 ms per hash, so that an attacker can't quickly test guesses against the digest.
 func digest(salt, content []byte) (string, error) {
 	sum := sha256.Sum256(content)
 	const cost, blocks, parallel, length = 1 << 14, 8, 1, 32
@@ -206,7 +207,8 @@ func digest(salt, content []byte) (string, error) {
 	return hex.EncodeToString(key), err
 }
 
-// found describes the observed state of a change.
+// found describes the current state of the resource that a change modifies, such as "mode 0644" or
+// "nothing".
 func found(c *resource.Change) string {
 	const enough = 12 // hex digits needed to tell two digests apart
 	switch {

@@ -11,9 +11,9 @@ import (
 // longest is the maximum length, in bytes, of a word that is compared.
 const longest = 64
 
-// Nearest returns the candidate that is most similar to word, or else the first candidate that
-// starts with word. It returns "" if none is close enough. Case is ignored, and the earlier
-// candidate wins a tie.
+// Nearest returns the candidate that word is most likely a misspelling of. If no candidate is
+// similar enough, it returns the first candidate that starts with word, or else "". Case is
+// ignored. If two candidates are equally similar, the earlier candidate wins.
 func Nearest(word string, candidates []string) string {
 	if len(word) > longest {
 		return ""
@@ -34,9 +34,9 @@ func Nearest(word string, candidates []string) string {
 	return best
 }
 
-// distance returns the edit distance between two words. The most common typo is two swapped
-// letters. The Levenshtein distance counts a swap as two edits, which is too many for a short word.
-// The result is therefore reduced by one if both words have the same letters.
+// distance returns the Levenshtein distance between two words, adjusted for swapped letters. A swap
+// is the most common typo, but Levenshtein counts it as two edits, which is too many for a short
+// word to match. So distance subtracts one if both words consist of the same letters.
 func distance(a, b string) int {
 	n := levenshtein.Distance(a, b, nil)
 	if n > 1 && len(a) == len(b) && sorted(a) == sorted(b) {

@@ -36,8 +36,8 @@ type Server struct {
 
 const apiServer = "kube-apiserver"
 
-// Checks returns the checks that New needs in addition to a plan's observations: each API server,
-// each shared load balancer, and the endpoint.
+// Checks returns the health checks that the caller must run before it calls New. They probe each
+// API server, each load balancer that other hosts connect to, and the cluster's endpoint.
 func Checks(d *plan.Delta) []resource.Check {
 	inv := d.Plan.Inventory
 	if !inv.Kubernetes() {
@@ -122,7 +122,7 @@ func (j *judge) api() {
 	}
 	switch {
 	case ready == 0 && slices.ContainsFunc(api.Servers, func(s Server) bool { return s.Unknown }):
-		if !slices.ContainsFunc(checks, func(c resource.Check) bool { return isUnknown(j.failed[c]) }) { // otherwise already reported
+		if !slices.ContainsFunc(checks, func(c resource.Check) bool { return isUnknown(j.failed[c]) }) { // if a check could not run, the loop above has reported it
 			j.find(Unknown, "", "could not check the API: no running API server is on a host that can be reached", "")
 		}
 	case ready == 0:

@@ -21,16 +21,16 @@ type Backup struct {
 	Size int64     `json:"size"` // in bytes
 }
 
-// The newest backup is too old if its age exceeds two limits: oldBackup, and the backup interval
-// multiplied by seldomBackup.
+// The newest backup causes a warning if it is older than oldBackup, and also older than
+// seldomBackup times the configured backup interval.
 const (
 	oldBackup    = 2 * day
 	seldomBackup = 3
 )
 
-// backups checks the age of the newest snapshot across all members, because only the leader takes
-// snapshots. It skips the age check if a member is unreachable, because that member may have a
-// newer snapshot.
+// backups warns if the newest etcd snapshot is too old. It looks for that snapshot on all etcd
+// members, because only the leader takes snapshots and the leader can change. It skips the age
+// check if a member is unreachable, because that member may have a newer snapshot.
 func (j *judge) backups() {
 	e := j.doc.Etcd
 	if e == nil {
@@ -40,7 +40,7 @@ func (j *judge) backups() {
 		return
 	}
 	known := true
-	var since time.Time // when the oldest member joined
+	var since time.Time // when the oldest etcd member joined; the age counts from then if there is no backup
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {
 		if j.Unreachable[h.Name] != nil {
 			known = false

@@ -18,8 +18,9 @@ const (
 
 const day = 24 * time.Hour
 
-// ends finds the next certificate to expire for each value of RenewedBy, and reports overdue
-// renewals.
+// ends checks when the certificates expire. It groups them by who renews them (apply, the kubelet
+// or the user), and adds the next certificate to expire in each group to the document. It also
+// reports certificates that are due for renewal.
 func (j *judge) ends() {
 	next := map[string]End{}
 	due := map[string][]End{}
@@ -41,7 +42,7 @@ func (j *judge) ends() {
 		}
 		read, err := resource.ParseCertificate(certificate)
 		if err != nil {
-			continue // not issued yet, or invalid and already reported as a change
+			continue // the certificate is missing or invalid, so the plan already has a change for it
 		}
 		end.Time = read.NotAfter.UTC()
 		if soonest, known := next[end.RenewedBy]; !known || end.Time.Before(soonest.Time) {
@@ -61,7 +62,7 @@ func (j *judge) ends() {
 	j.due(due[byApply], apply+" renews the certificates that are due")
 	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
-		text, _, _ := strings.Cut(p.Summary, ", and with it") // the plan lists the affected certificates
+		text, _, _ := strings.Cut(p.Summary, ", and with it") // cut off the list of affected certificates; `kinstall plan` shows it
 		j.find(Warning, "", text, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")
 	}
 }
@@ -104,8 +105,8 @@ func shortName(path string) string {
 	for _, dir := range []string{"/etc/kubernetes/pki/", "/var/lib/kubelet/pki/"} {
 		path = strings.TrimPrefix(path, dir)
 	}
-	return strings.TrimSuffix(path, "-current.pem") // suffix of the kubelet's symbolic link
+	return strings.TrimSuffix(path, "-current.pem") // the kubelet's certificates are symlinks named NAME-current.pem
 }
 
-// CAPrefix begins the End.Name of a CA. It is the kind of the CA's step.
+// CAPrefix is the prefix of End.Name for a CA. The CA's name follows it.
 const CAPrefix = string(resource.KindAuthority) + " "

@@ -9,8 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// etcdData reports lost etcd data, and adds the cause of the crash to the finding of each crashing
-// member. It runs before the other etcd checks, so that a cause is listed above its symptoms.
+// etcdData reports lost etcd data. For each etcd member that is down, it also adds the cause of the
+// crash to the member's error text. It must run before the other etcd checks, so that a cause is
+// listed above its symptoms.
 func (j *judge) etcdData() {
 	for _, p := range j.EtcdDataProblems() {
 		j.find(Critical, p.Host, p.Summary, p.Hint)

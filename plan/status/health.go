@@ -27,14 +27,14 @@ func (j *judge) health() {
 	}
 }
 
-// etcdUnknown reports whether kinstall could not query etcd, although etcd may be
-// healthy. In that case it fills in the document's etcd section.
+// etcdUnknown reports whether etcd's health is unknown: kinstall could not query etcd, but has no
+// evidence that etcd is down. In that case it adds an etcd section without members to the document.
 func (j *judge) etcdUnknown() bool {
 	members := j.inventory.With(inventory.RoleEtcd)
 	if _, err := j.Observed.Cluster.EtcdMembers(); err == nil || len(members) == 0 || j.EtcdStopped() {
 		return false
 	}
-	if j.Observed.Cluster.EtcdError() == "" { // otherwise the plan's findings have the reason
+	if j.Observed.Cluster.EtcdError() == "" { // if there is an error, j.health reports it
 		if !slices.ContainsFunc(members, func(h *inventory.Host) bool { return j.Unreachable[h.Name] != nil }) {
 			return false
 		}
@@ -44,8 +44,8 @@ func (j *judge) etcdUnknown() bool {
 	return true
 }
 
-// memberUnknown reports whether the host's sshd forbids the tunnel to its etcd member,
-// and adds a finding if so.
+// memberUnknown reports whether a host's etcd member could not be checked because the host's sshd
+// forbids port forwarding. In that case it also adds a finding.
 func (j *judge) memberUnknown(host string) bool {
 	closed := j.Observed.Hosts[host].SSH.Closed
 	if len(closed) > 0 {
@@ -55,5 +55,6 @@ func (j *judge) memberUnknown(host string) bool {
 	return len(closed) > 0
 }
 
-// isUnknown reports whether a check could not run.
+// isUnknown reports whether err means that a check could not run, rather than that the check
+// failed.
 func isUnknown(err error) bool { return errors.As(err, new(*fact.UnknownError)) }

@@ -51,7 +51,8 @@ func TestCheckThatCannotRunIsUnknown(t *testing.T) {
 	}
 }
 
-// The hosts show that etcd is down, so the failed query is critical rather than unknown.
+// The query to etcd fails, and the hosts report that their etcd units have failed. etcd is
+// therefore known to be down, so the finding is critical rather than unknown.
 func TestStoppedEtcdIsCritical(t *testing.T) {
 	w := newWorld(t)
 	w.members = fact.EtcdMembers{}

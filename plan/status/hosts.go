@@ -23,7 +23,7 @@ func (j *judge) hosts() {
 	}
 	unreachable := Error
 	if len(j.Unreachable) == len(j.Plan.Hosts()) {
-		unreachable = Unknown // the likely cause is the workstation's network
+		unreachable = Unknown // if no host responds, the likely cause is the workstation's network
 	}
 	for _, name := range j.Plan.Hosts() {
 		h, _ := j.inventory.Host(name)
@@ -103,13 +103,15 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 	return found
 }
 
-// started reports whether the host's state has a record of the item.
+// started reports whether kinstall has started the item's unit or static pod before. The host's
+// state file then has a record of it.
 func started(d *plan.Delta, item plan.Item) bool {
 	return d.Observed.Facts(item.Step.Host).Host.State.Resources[string(item.Step.Resource.ID())] != nil
 }
 
-// blame returns the failure of a process and removes it from j.programs, so that it is reported
-// only once.
+// blame returns the failure of a unit or static pod, for a caller that mentions it as the cause of
+// a finding. It removes the failure from j.programs, so that otherPrograms does not report it
+// again.
 func (j *judge) blame(host, name string) (trouble, bool) {
 	p := process{host, name}
 	t, ok := j.programs[p]

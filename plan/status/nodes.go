@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// nodes adds each host's Node status, and reports problems that make pods unusable.
+// nodes adds the status of each host's Node object to the document. It also reports problems that
+// would prevent pods from working.
 func (j *judge) nodes() {
 	for i := range j.doc.Hosts {
 		host := &j.doc.Hosts[i]
@@ -40,10 +41,10 @@ func (j *judge) nodes() {
 			_, id, _ := strings.Cut(string(u.Step), "/")
 			host = resource.ID(id).Name()
 			if slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return h.Name == host && h.Node != nil && h.Node.Trouble != "" }) {
-				continue // reported above
+				continue // the first loop has reported this node
 			}
 			if slices.Contains(j.LayerRepairs(), host) {
-				continue // the plan's findings have the cause
+				continue // j.health reports the cause
 			}
 			j.find(Error, host, u.Text, u.Hint)
 			continue

@@ -1,6 +1,6 @@
-// Package status evaluates the health of a cluster. It lists the findings, worst first, and the
-// state of each component. The package is pure: it builds a Document from a plan's Delta and the
-// results of Checks.
+// Package status evaluates the health of a cluster. It lists the problems that it finds, worst
+// first, and the state of each component. The package does no I/O: it builds a Document from a
+// plan.Delta and the results of the health checks that Checks lists.
 package status
 
 import (
@@ -113,7 +113,8 @@ type judge struct {
 	programs  map[process]trouble // failing processes that are not reported yet
 }
 
-// New evaluates a cluster from its delta and from the Checks that failed.
+// New builds the status of a cluster. The delta supplies the state of the hosts. The map has the
+// error of each failed health check; see Checks.
 func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	inv := d.Plan.Inventory
 	j := &judge{Delta: d, inventory: inv, failed: failed, programs: programsInTrouble(d)}

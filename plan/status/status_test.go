@@ -171,7 +171,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// One cause produces only one finding.
+// A single fault produces a single finding, even if it makes several checks fail.
 func TestOneCauseOneFinding(t *testing.T) {
 	for _, name := range []string{"a member is down", "a kubelet has failed", "a host is down", "a balancer has failed"} {
 		for _, s := range stories {
@@ -187,8 +187,8 @@ func TestOneCauseOneFinding(t *testing.T) {
 	}
 }
 
-// Checks cover only reachable hosts. They never include etcd, because its health check would disarm
-// an alarm.
+// status.Checks skips unreachable hosts. It also never returns etcd's health check, because that
+// check can disarm an etcd alarm and status must change nothing.
 func TestChecksSkipEtcdAndUnreachableHosts(t *testing.T) {
 	w := newWorld(t)
 	w.host("master-1", unreachable)

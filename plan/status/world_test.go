@@ -25,8 +25,8 @@ const day = 24 * time.Hour
 
 var now = time.Date(2026, 12, 21, 9, 26, 53, 0, time.UTC)
 
-// world is an observed cluster: three control-plane nodes, two load balancers with a virtual IP,
-// and a worker. It is healthy until a test case changes it.
+// world is a fake cluster: three control-plane nodes, two load balancers with a virtual IP, and a
+// worker. It is healthy until a test case changes it.
 type world struct {
 	t        *testing.T
 	plan     *plan.Plan
@@ -128,7 +128,8 @@ func (w *world) sign(template *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// add plans a resource that is already up to date.
+// add adds a resource to the plan, and sets the host's state so that the resource is already up to
+// date.
 func (w *world) add(host string, r resource.Resource) {
 	w.t.Helper()
 	w.plan.Steps = append(w.plan.Steps, plan.Step{Host: host, Resource: r})
@@ -189,7 +190,7 @@ func (w *world) apiServerCertificate(host string) resource.Certificate {
 	return resource.Certificate{}
 }
 
-// host modifies the observation of a host.
+// host calls a function that modifies the state that the named host reports.
 func (w *world) host(name string, change func(*plan.Observation)) {
 	o := w.observed.Hosts[name]
 	o.Facts.Host.DiskUsed, o.Facts.Host.DiskFree = maps.Clone(o.Facts.Host.DiskUsed), maps.Clone(o.Facts.Host.DiskFree)
