@@ -14,7 +14,7 @@ import (
 
 var (
 	linked  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	named   = regexp.MustCompile(`[^\w/](docs/[\w/-]+\.md(?:#[\w-]+)?)`) // in messages and comments
+	named   = regexp.MustCompile(`[^\w/](docs/[\w/-]+\.md(?:#[\w-]+)?)`) // a page's path in a message or comment
 	heading = regexp.MustCompile(`(?m)^#+ (.+)$|<a id="([^"]+)">`)
 	fenced  = regexp.MustCompile("(?ms)^```.*?^```$")
 	dropped = regexp.MustCompile(`[^\pL\pN _-]`) // characters that GitHub drops from an anchor
@@ -27,7 +27,7 @@ func TestLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	anchors := map[string]map[string]bool{} // by page
+	anchors := map[string]map[string]bool{} // the set of anchors of each page, keyed by its path
 	follow := func(from, link string) {
 		page, anchor, _ := strings.Cut(link, "#")
 		if anchors[page] == nil {
@@ -118,7 +118,8 @@ func TestContributorPagesNameExistingFiles(t *testing.T) {
 	}
 }
 
-// TestIndexListsEveryPage skips the pages of inventory blocks, which reference/inventory.md lists.
+// TestIndexListsEveryPage checks that docs/README.md links to every page. The pages of inventory
+// blocks are exempt, because reference/inventory.md lists them.
 func TestIndexListsEveryPage(t *testing.T) {
 	pages, err := filepath.Glob("*/*.md")
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// TestRecipes checks that each recipe is valid when it is added to an inventory, and that
-// it states how far it was tested.
+// TestRecipes checks each add-on recipe in guides/addon-recipes.md. The recipe must be valid when
+// it is added to an inventory, and must state how thoroughly it was tested.
 func TestRecipes(t *testing.T) {
 	page, err := os.ReadFile("guides/addon-recipes.md")
 	if err != nil {

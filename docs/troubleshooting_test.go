@@ -39,7 +39,8 @@ type message struct {
 
 var word = regexp.MustCompile(`\pL\S*`)
 
-// says reports whether the text has enough words to be a message, and not just a format.
+// says reports whether the text has more than three words. A shorter string is only a format, such
+// as "%s: %w", and need not be documented.
 func (m message) says() bool { return len(word.FindAllString(m.text, -1)) > 3 }
 
 func (m message) pattern() *regexp.Regexp {
@@ -137,7 +138,8 @@ func (s *source) look(node ast.Node) bool {
 	return true
 }
 
-// add records the text of an expression, or else the values of its variables.
+// add records the text of an expression as a message. If the expression has no such text itself,
+// add records the values that are assigned to the variables in it.
 func (s *source) add(e ast.Expr) {
 	if s.note(e) {
 		return
@@ -158,8 +160,8 @@ func (s *source) note(e ast.Expr) bool {
 	return m.says()
 }
 
-// follow records the values assigned to a variable. For a parameter, it also records the
-// arguments of the callers in the same file.
+// follow records the values that are assigned to a variable as messages. If the variable is a
+// function parameter, follow also records the arguments that callers in the same file pass for it.
 func (s *source) follow(variable string) {
 	takers := map[string]int{} // the parameter's position, by function name
 	takes := func(name string, f *ast.FuncType) {

@@ -10,17 +10,19 @@ import (
 	"testing"
 )
 
-// allowedWords matches the uses of listed words that must stay.
+// allowedWords matches the exceptions to words.txt: places where a forbidden word can't be
+// replaced.
 var allowedWords = regexp.MustCompile(strings.Join([]string{
 	`(?i:certificate[ -]authorit(y|ies))`,
 	`Authorit(y|ies)`,                                 // exported Go names
 	"[\"`/:.]authorit(y|ies)|authorit(y|ies)[\"`:-]",  // step IDs and quoted attribute names
 	`authorities +=|Set authorities|kind authorities`, // the attribute of a signer block
 	`@cert-authority|unknown authority`,               // texts of OpenSSH and Go
-	`is started anew`,                                 // a script on the hosts: an edit would change every cluster
+	`is started anew`,                                 // text in a script on the hosts; editing it would cause a change in every cluster
 }, "|"))
 
-// TestWords checks the documentation, the examples and the source against words.txt.
+// TestWords checks that the documentation, the examples and the source use none of the forbidden
+// words in words.txt.
 func TestWords(t *testing.T) {
 	list, err := os.ReadFile("words.txt")
 	if err != nil {

@@ -62,7 +62,7 @@ func TestPackage(t *testing.T) {
 		}},
 	} {
 		files := list(t, c.archive)
-		maps.DeleteFunc(files, func(name, _ string) bool { // check only one page of the docs
+		maps.DeleteFunc(files, func(name, _ string) bool { // ignore all docs pages except inventory.md
 			return strings.Contains(name, "/docs/") && !strings.HasSuffix(name, "/inventory.md") && !strings.HasSuffix(name, ".go")
 		})
 		if diff := cmp.Diff(c.files, files); diff != "" {
@@ -150,8 +150,9 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// list maps each file in a compressed archive to its mode and the start of its first line. It
-// checks that all files have the commit time and belong to root.
+// list returns the files in a compressed archive, each with its mode and the start of its first
+// line. It also checks that every file belongs to root and has the commit's time as its
+// modification time.
 func list(t *testing.T, archive string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
