@@ -13,7 +13,7 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 )
 
-// An identity is a login key and its origin.
+// An identity is an SSH login key. The field source names the file or agent that provided the key.
 type identity struct {
 	gossh.Signer
 	source string
@@ -23,8 +23,9 @@ func (i identity) String() string {
 	return fmt.Sprintf("%s %s (%s)", i.PublicKey().Type(), gossh.FingerprintSHA256(i.PublicKey()), i.source)
 }
 
-// identities returns a target's keys in the order in which they are offered: key files first, then
-// the agent's other keys. Call the closer after authentication to disconnect from the agent.
+// identities returns a target's login keys in the order in which they are offered: first the key
+// files, then the remaining keys of the SSH agent. After authentication, close the returned
+// io.Closer to disconnect from the agent.
 func identities(ctx context.Context, t *Target, agentSocket string) ([]identity, io.Closer, error) {
 	var closer io.Closer = nopCloser{}
 	var fromAgent []identity
@@ -84,8 +85,8 @@ func identities(ctx context.Context, t *Target, agentSocket string) ([]identity,
 	return ids, closer, nil
 }
 
-// keyFile reads a private key. If the key needs a passphrase, it uses the matching key in the
-// agent.
+// keyFile reads a private key from a file. If the key needs a passphrase, or the file holds only a
+// public key, keyFile returns the matching key from the SSH agent instead.
 func keyFile(file string, fromAgent []identity) (identity, error) {
 	path, err := expandHome(file)
 	if err != nil {

@@ -19,18 +19,19 @@ func (Password) String() string { return "(a password)" }
 // GoString implements fmt.GoStringer.
 func (Password) GoString() string { return "(a password)" }
 
-// become is the state of sudo on a host.
+// become records whether sudo works on a host, and whether it requires a password.
 type become struct {
 	given Password
 
-	asking *semaphore.Weighted // weight 1; held while sudo is probed, and guards the fields below
+	asking *semaphore.Weighted // a mutex that guards the fields below; held while sudo is tested
 	asked  bool
-	// password means that sudo requires a password and accepted the given one.
+	// password is true if sudo requires a password and has accepted the user's password.
 	password bool
 	err      error // why sudo failed
 
-	// known caches the result by host and user for all clients of a dialer. Otherwise a slow sudo
-	// would triple the time for each new connection.
+	// known caches whether sudo requires a password, by host and user. All clients of a Dialer
+	// share the cache. Without it, each new connection would test sudo again, which triples the
+	// time to connect if sudo is slow.
 	known *sync.Map
 	host  string
 }
@@ -39,9 +40,9 @@ func newBecome(d *Dialer, t *Target) become {
 	return become{given: d.opts.BecomePassword, asking: semaphore.NewWeighted(1), known: &d.becoming, host: t.User + "@" + t.hostPort() + " " + t.Bastion.key()}
 }
 
-// If a password is given, becomeLine first checks whether sudo needs one, and then whether it is
-// correct. Standard input holds the password only once, because repeated failures may lock the
-// account.
+// becomeLine is the command that tests sudo when the user has given a password. It prints
+// becomeFree if sudo needs no password, and becomeAsked if sudo accepts the password. The caller
+// sends the password only once on standard input, because repeated failures may lock the account.
 const (
 	becomeFree  = "kinstall: no password"
 	becomeAsked = "kinstall: password"
@@ -50,18 +51,21 @@ const (
 		`else sudo -k -S -- sh -c : && echo "` + becomeAsked + `"; fi'`
 )
 
-// sudoAskingLine is sudoLine for hosts where sudo requires a password. The password is the first
-// line of standard input, which sudo reads byte by byte. If sudo no longer asks for the password,
-// the shell skips that line. Otherwise bootstrap would mistake the password for its random mark and
-// print it.
+// sudoAskingLine replaces sudoLine on hosts where sudo requires a password. The password is the
+// first line of standard input. sudo reads it byte by byte, so the rest of the input remains for
+// the script.
+//
+// If sudo no longer asks for a password, that line reaches the shell, which skips it. Otherwise the
+// bootstrap command would mistake the password for its random marker and print it.
 var sudoAskingLine = "env LC_ALL=C sudo -k -S -- " + strings.Replace(bootstrap,
 	`kinstall_stdin && `,
 	`kinstall_stdin && case $kinstall_mark in `+
 		`kinstall-????????????????????????) ;; `+
 		`*) IFS=" " read -r kinstall_mark kinstall_size kinstall_stdin ;; esac && `, 1)
 
-// readyToBecome checks once per connection whether sudo requires the password. Without a password
-// it does nothing, and a failing command reports the problem.
+// readyToBecome checks, once per connection, whether sudo requires a password and accepts the
+// user's password. If the user gave no password, it skips the check. Any problem with sudo is then
+// reported when the first privileged command fails.
 func (c *Client) readyToBecome(ctx context.Context, root bool) error {
 	if !root || !c.target.Become || c.target.User == "root" || c.become.given == "" {
 		return nil
@@ -89,7 +93,8 @@ func (c *Client) readyToBecome(ctx context.Context, root bool) error {
 	return err
 }
 
-// tryPassword reports whether sudo requires a password. It fails if sudo rejects the given one.
+// tryPassword reports whether sudo requires a password. It returns an error if sudo rejects the
+// user's password.
 func (c *Client) tryPassword(ctx context.Context) (wanted bool, err error) {
 	const label = "become root"
 	if err := c.sessions.Acquire(ctx, 1); err != nil {
@@ -129,8 +134,8 @@ func (c *Client) tryPassword(ctx context.Context) (wanted bool, err error) {
 // sudoFailed is the reason for an unrecognized failure. The error then quotes sudo's output.
 const sudoFailed = "sudo failed"
 
-// sudoFailure recognizes common failures by the C-locale messages of both sudo implementations. It
-// returns a generic reason for any other.
+// sudoFailure returns a reason and a hint for sudo's error output. It recognizes the common English
+// messages of sudo and sudo-rs. For any other output, the reason is sudoFailed.
 func sudoFailure(stderr, user string, given bool) (reason, hint string) {
 	grant := fmt.Sprintf("allow it on the host with \"%s ALL=(ALL:ALL) NOPASSWD: ALL\" in a file under /etc/sudoers.d, or log in as root", user)
 	has := func(words ...string) bool {

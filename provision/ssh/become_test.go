@@ -78,7 +78,8 @@ func TestBecomeWithoutNeed(t *testing.T) {
 	}
 }
 
-// sudo requires the password during the check, but no longer when the command runs.
+// If sudo requires the password during the initial check but not when the command runs, the unread
+// password must not reach the script or its output.
 func TestBecomePasswordLeftOver(t *testing.T) {
 	s := sudoServer(t, `[ "$1" != -n ] || exit 1
 while [ "$1" != -- ]; do shift; done; shift; exec "$@"`)

@@ -21,7 +21,7 @@ import (
 type slowLink struct {
 	port int
 	sent atomic.Int64 // bytes from clients
-	cut  atomic.Int64 // if set, the connection breaks once when sent exceeds it
+	cut  atomic.Int64 // if not 0, the proxy breaks the connection once, after this many bytes
 }
 
 func newSlowLink(t *testing.T, to int, roundTrip time.Duration) *slowLink {
@@ -53,7 +53,8 @@ func newSlowLink(t *testing.T, to int, roundTrip time.Duration) *slowLink {
 	return l
 }
 
-// delay forwards data after a delay. If pass returns false, the data in transit is lost.
+// delay copies data between two connections with added latency. If the callback returns false, the
+// data in transit is dropped.
 func delay(to, from net.Conn, by time.Duration, pass func(n int) bool) {
 	type packet struct {
 		due  time.Time
@@ -82,8 +83,9 @@ func delay(to, from net.Conn, by time.Duration, pass func(n int) bool) {
 	}
 }
 
-// TestBenchmarkUpload compares an upload with scp over the same link, and counts the bytes that are
-// sent again after a break. Both times include the login.
+// TestBenchmarkUpload compares the time of Upload with the time of scp over the same link. Both
+// times include the login. It also counts the bytes that Upload sends again after a broken
+// connection.
 func TestBenchmarkUpload(t *testing.T) {
 	if parts := strings.Split(os.Getenv("KINSTALL_TESTS"), ","); !slices.Contains(parts, "bench") && !slices.Contains(parts, "all") {
 		t.Skip("part of make bench")

@@ -30,24 +30,27 @@ const (
 type Client struct {
 	target    Target
 	keepAlive time.Duration
-	dialer    *Dialer // holds the counters
+	dialer    *Dialer // counts connections and commands
 	onPanic   panics.Handler
 
 	conn    *gossh.Client
 	net     *transport
 	hostKey string // fingerprint; set before Dial returns
 
-	// sessions limits commands, uploads and locks together, because sshd counts them all.
+	// sessions limits the number of concurrent SSH sessions. Commands, uploads and locks share the
+	// limit, because each of them counts toward sshd's MaxSessions.
 	sessions *semaphore.Weighted
 	become   become
-	// prohibited is the last tunnel that sshd's configuration refused.
+	// prohibited is the error of the most recent tunnel that sshd's configuration forbade, or nil.
 	prohibited atomic.Pointer[ConnError]
-	// staging is the upload directory, or "" until it is needed. It is guarded by the semaphore
-	// Client.making. Unlike a mutex, a semaphore lets a context cancel the wait.
+	// staging is this connection's upload directory on the host, or "" until it is needed. It is
+	// guarded by the semaphore Client.making. Unlike a mutex, a semaphore lets a context cancel the
+	// wait.
 	staging string
-	earlier []string // the staging directories that other connections left; guarded like staging
+	earlier []string // upload directories that other connections left; guarded by Client.making
 	making  *semaphore.Weighted
-	// interrupted means that staging holds a partial file, which Close must keep.
+	// interrupted is true if the upload directory holds a partial file. Close then keeps the
+	// directory, so that a later upload can resume the file.
 	interrupted atomic.Bool
 	// noSFTP means that sshd has no working SFTP subsystem.
 	noSFTP atomic.Bool
@@ -72,7 +75,8 @@ func newClient(d *Dialer, t *Target) *Client {
 	}
 }
 
-// start takes over an authenticated connection.
+// start attaches an authenticated connection to c. It starts the goroutines that send keepalives
+// and detect the end of the connection.
 func (c *Client) start(conn *gossh.Client, over *transport) {
 	c.conn, c.net = conn, over
 	c.dialer.connections.Add(1)
@@ -126,7 +130,8 @@ func (c *Client) fail(cause error) {
 // lost returns the error for an operation that a connection loss interrupted.
 func (c *Client) lost(op string) *ConnError {
 	cause := io.ErrUnexpectedEOF
-	// The operation may have noticed a moment before the reason is recorded.
+	// The operation may fail a moment before Client.fail records why the connection ended, so wait
+	// briefly for that cause.
 	timer := time.NewTimer(time.Second)
 	defer timer.Stop()
 	select {
@@ -142,7 +147,7 @@ func (c *Client) lost(op string) *ConnError {
 	}
 }
 
-// transport counts the received bytes.
+// transport is a network connection that counts the bytes it receives.
 type transport struct {
 	net.Conn
 	received atomic.Int64
@@ -197,7 +202,8 @@ func (c *Client) Close() error {
 			c.staging = ""
 			c.making.Release(1)
 			if staging != "" && !c.interrupted.Load() {
-				// Privileged steps may have left root-owned files in it.
+				// Remove the directory as root if possible, because privileged steps may have left
+				// root-owned files in it.
 				_, c.closeErr = c.Run(ctx, Command{
 					Label:  "remove staging directory",
 					Script: "rm -rf -- " + shell.Quote(staging) + "\n",

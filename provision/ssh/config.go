@@ -38,7 +38,8 @@ type Settings struct {
 	Untaken []string
 }
 
-// A Jump is one host of ProxyJump. Its address is looked up like any other.
+// A Jump is one host in a ProxyJump line. Its address may be an alias that has its own settings in
+// the SSH configuration.
 type Jump struct {
 	Address, User string
 	Port          int
@@ -53,8 +54,8 @@ type configFile struct {
 // configBlock is the section after a Host or Match line.
 type configBlock struct {
 	*ssh_config.Host
-	// unsupported is the position of a Match condition that only ssh can evaluate. Such a block is
-	// ignored.
+	// unsupported is the file and line of the block's Match condition, if kinstall can't evaluate
+	// that condition. The block's settings are then ignored.
 	unsupported string
 	included    map[ssh_config.Node][]*configFile
 }
@@ -81,15 +82,16 @@ func ReadConfig(path string) (*Config, error) {
 
 var (
 	directive = regexp.MustCompile(`(?i)^[ \t]*(host|match|include)(?:[ \t]*=[ \t]*|[ \t]+)(.*?)[ \t\r]*$`)
-	// badLine matches lines that the library accepts but ssh rejects.
+	// badLine matches lines that package ssh_config accepts but OpenSSH rejects.
 	badLine = regexp.MustCompile(`(?i)^[ \t]*(?:[a-z0-9]+[ \t=]*|port[ \t=]+[^0-9 \t="].*)\r?$`)
-	// configPlace matches the position prefix of the library's errors.
+	// configPlace matches the "(LINE, COLUMN): " prefix in the errors of package ssh_config.
 	configPlace = regexp.MustCompile(`^\((\d+), \d+\): (?:ssh_config: )?`)
 )
 
-// read parses one file. It rewrites Include and Match lines before the library sees them. The
-// library's own Include support does not report which file has an error or which blocks match a
-// host. Its Match support covers only conditions equivalent to Host.
+// read parses one configuration file. It rewrites Include and Match lines before package ssh_config
+// sees them, and handles those lines itself. For included files, that package does not report which
+// file has an error or which blocks match a host. For Match, it supports only conditions that are
+// equivalent to a Host line.
 func (c *Config) read(path string, depth int) (*configFile, error) {
 	if depth > maxIncludes {
 		return nil, fmt.Errorf("%s: Include is nested more than %d levels deep", path, maxIncludes)
@@ -98,7 +100,7 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	untaken := []string{""} // by block; the first block precedes any Host line
+	untaken := []string{""} // configBlock.unsupported for each block; block 0 precedes the first Host line
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
 		if badLine.MatchString(line) {
@@ -189,8 +191,8 @@ func (b configBlock) names(alias string) bool {
 	})
 }
 
-// visit runs the callback for every line that applies to an alias, in order. It reports whether any
-// block names the alias specifically.
+// visit runs the callback for every configuration line that applies to alias, in order. It reports
+// whether any block matches alias with a pattern other than "*".
 func (f *configFile) visit(alias string, line func(place, key, value string)) (named bool) {
 	for _, b := range f.blocks {
 		switch {
@@ -213,9 +215,9 @@ func (f *configFile) visit(alias string, line func(place, key, value string)) (n
 	return named
 }
 
-// Lookup returns the settings that `ssh ALIAS` would use, for the first alias that the file
-// mentions. "Host *" applies only to hosts that another block also matches. A file that does not
-// mention a host therefore has no effect on that host.
+// Lookup returns the settings that `ssh ALIAS` would use. It uses the first alias that matches a
+// Host pattern other than "*". If no alias does, Lookup ignores the "Host *" settings too. A
+// configuration that does not mention a host therefore has no effect on that host.
 func (c *Config) Lookup(aliases ...string) Settings {
 	var general []string
 	if c == nil || c.root == nil {
@@ -325,9 +327,9 @@ func localUser() string {
 	return os.Getenv("USER")
 }
 
-// Complete fills in the target's unset settings from the configuration, including its jump hosts.
-// The Open argument marks which settings are unset. The aliases are the names that the
-// configuration may use for the host, the most likely first.
+// Complete fills in the unset settings of t, including its jump hosts, from the SSH configuration.
+// The argument of type Open specifies which settings are unset. The aliases are the names under
+// which the configuration may list the host, in the order in which to try them.
 func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	s := c.Lookup(aliases...)
 	t.Untaken = s.Untaken
@@ -355,7 +357,8 @@ func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	return t
 }
 
-// defaultKeys returns ssh's default key files that exist.
+// defaultKeys returns the paths of ssh's default key files, such as ~/.ssh/id_rsa. It omits files
+// that don't exist.
 func (c *Config) defaultKeys() []string {
 	var keys []string
 	for _, name := range []string{"id_rsa", "id_ecdsa", "id_ed25519"} {
@@ -367,27 +370,29 @@ func (c *Config) defaultKeys() []string {
 	return keys
 }
 
-// Open marks the settings of a target that are not set explicitly.
+// Open specifies which settings of a Target the user has not set explicitly. Config.Complete may
+// fill in each setting whose field is true.
 type Open struct{ Address, Port, User, KeyFiles, KnownHosts, Bastion bool }
 
 func bastionName(address string) string { return "bastion " + address }
 
-// lastJumpHost returns the last jump host before a target, linked to the earlier ones. It returns nil if
-// there are none.
+// lastJumpHost converts a ProxyJump list to a chain of Targets and returns the last jump host,
+// which connects directly to t. Each Bastion field in the chain points to the previous jump host.
+// It returns nil if the list is empty.
 func (c *Config) lastJumpHost(t Target, jumps []Jump, depth int) *Target {
 	if len(jumps) == 0 || depth > maxBastions+1 {
 		return nil
 	}
 	last := jumps[len(jumps)-1]
 	if t.Name == bastionName(last.Address) {
-		return nil // "Host *.example.com" with a ProxyJump also matches the jump host itself
+		return nil // the jump host matched its own ProxyJump line, as with "Host *.example.com"
 	}
 	s := c.Lookup(last.Address)
 	hop := Target{
 		Name: bastionName(last.Address), Address: last.Address, Port: last.Port, User: last.User,
 		KeyFiles: t.KeyFiles, Agent: t.Agent, KnownHosts: t.KnownHosts, Timeout: t.Timeout,
 	}
-	if hop.KnownHosts == "" { // the target's key is pinned, but the jump host's is not
+	if hop.KnownHosts == "" { // t has a pinned fingerprint, which does not apply to the jump host
 		hop.KnownHosts = c.expand("~/.ssh/known_hosts")
 	}
 	open := Open{Address: true, Port: hop.Port == 0, User: hop.User == "", KeyFiles: len(hop.KeyFiles) == 0, KnownHosts: true}

@@ -226,7 +226,8 @@ func TestTrustOnFirstUse(t *testing.T) {
 		t.Errorf("known_hosts (-want +got):\n%s", diff)
 	}
 
-	// The added key is accepted without the flag, and a changed key is rejected even with it.
+	// Once added, the key is accepted without TrustOnFirstUse. A changed key is rejected even with
+	// TrustOnFirstUse.
 	dial(t, target)
 	changed := knownhosts.Line([]string{s.Addr()}, sshtest.NewEd25519(t).PublicKey())
 	target.KnownHosts = write(t, changed)
@@ -411,7 +412,8 @@ func TestBastion(t *testing.T) {
 		host := sshtest.New(t, sshtest.Options{})
 		hosts = append(hosts, host)
 		wg.Go(func() {
-			// Equal bastions share a connection even if they are distinct values.
+			// Hosts share a bastion connection if their Bastion settings are equal, even if the
+			// pointers differ.
 			o, b := outer.Target("outer"), inner.Target("inner")
 			b.Bastion = &o
 			target := host.Target("emei")

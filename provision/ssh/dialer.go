@@ -22,21 +22,23 @@ import (
 const (
 	defaultKeepAlive = 15 * time.Second
 
-	// sshd allows 10 sessions per connection (MaxSessions, see sshd_config(5)). The margin covers
-	// sessions that sshd has not cleaned up yet.
+	// maxSessions limits the concurrent sessions on one connection. By default, sshd allows 10
+	// (MaxSessions, see sshd_config(5)). The limit here is lower, because sshd also counts closed
+	// sessions that it has not cleaned up yet.
 	maxSessions = 8
 
-	// sshd drops some new connections while 10 are unauthenticated (MaxStartups 10:30:100). Such a
-	// dial is retried with exponential backoff, for about 20 s in total.
+	// sshd randomly drops new connections while 10 or more connections have not yet authenticated
+	// (MaxStartups 10:30:100). A dropped connection is retried with exponential backoff, for about
+	// 20 s in total.
 	dialAttempts = 10
 	backoffBase  = 100 * time.Millisecond
 	backoffMax   = 5 * time.Second
 
-	// connectTimeout limits all attempts to connect to a host together.
+	// connectTimeout limits the total time of all attempts to connect to one host.
 	connectTimeout = time.Minute
 
-	// bastionFailureCacheTime is how long a bastion's connection error is cached for the hosts behind
-	// it.
+	// bastionFailureCacheTime is how long a failure to connect to a bastion is cached. During that
+	// time, dials to the hosts behind the bastion fail at once with the same error.
 	bastionFailureCacheTime = 30 * time.Second
 )
 
@@ -60,13 +62,12 @@ type Options struct {
 	BecomePassword Password
 }
 
-// A Dialer makes connections. It is safe for concurrent use and meant to be
-// shared by everything that dials in one run, because it shares the connections to
-// bastions.
+// A Dialer makes SSH connections. It is safe for concurrent use. Use one Dialer for a whole run, so
+// that all hosts behind a bastion share one connection to that bastion.
 type Dialer struct {
 	opts     Options
 	known    knownHosts
-	becoming sync.Map // see become
+	becoming sync.Map // caches whether sudo requires a password; see become.known
 
 	connections, execs atomic.Int64
 
@@ -98,7 +99,7 @@ func NewDialer(opts Options) *Dialer {
 // Counts holds the totals for all connections of a Dialer.
 type Counts struct {
 	Connections int64 // authenticated connections, including bastions
-	Execs       int64 // commands, locks included
+	Execs       int64 // remote commands, including those that hold a lock
 }
 
 // Counts returns the current totals.
@@ -149,8 +150,9 @@ func (d *Dialer) dialThrough(ctx context.Context, t Target) (*Client, error) {
 	return d.dial(ctx, &t, via)
 }
 
-// Check verifies the local prerequisites for dialing a target and its bastions: keys or the agent,
-// and known_hosts. It connects only to the agent. Dial would return the same error.
+// Check verifies that the local machine has everything needed to dial t and its bastions: key files
+// or the SSH agent, and known_hosts. It does not connect to any host. If Check returns an error,
+// Dial would return the same error.
 func (d *Dialer) Check(ctx context.Context, t Target) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -168,7 +170,8 @@ func (d *Dialer) Check(ctx context.Context, t Target) error {
 	return nil
 }
 
-// A bastion is a shared connection. Concurrent callers wait for the same dial.
+// A bastion is a connection to a jump host, which all hosts behind the jump host share. Concurrent
+// callers wait for the same dial.
 type bastion struct {
 	ready    chan struct{} // closed when the dial has ended
 	client   *Client
@@ -176,7 +179,8 @@ type bastion struct {
 	failedAt time.Time
 }
 
-// stale reports whether b must be dialed again.
+// stale reports whether b must be dialed again, because its connection has ended or its cached
+// error has expired.
 func (b *bastion) stale() bool {
 	select {
 	case <-b.ready:
@@ -205,8 +209,8 @@ func (d *Dialer) bastion(ctx context.Context, t Target) (*Client, error) {
 	if b == nil || b.stale() {
 		b = &bastion{ready: make(chan struct{})}
 		d.bastions[key] = b
-		// The dial is shared, so one caller's cancellation must not end it. The timeout and the
-		// number of attempts limit it.
+		// Use the Dialer's context instead of ctx. Other callers wait for this dial too, so one
+		// caller's cancellation must not end it. Dial has its own timeout and limit of attempts.
 		go func() {
 			defer close(b.ready)
 			b.err = panics.Recover(func() (err error) {
@@ -256,7 +260,9 @@ func (d *Dialer) dial(ctx context.Context, t *Target, via *Client) (*Client, err
 	}
 }
 
-// tryKeys reconnects with other host key algorithms until a key is accepted or none is left.
+// tryKeys connects to t. A server presents only one of its host keys per connection. If the
+// verifier rejects that key and allows retries, tryKeys reconnects to request a key of another
+// type, until a key is accepted or no type is left.
 func (d *Dialer) tryKeys(ctx context.Context, t *Target, via *Client, v *verifier) (*Client, error) {
 	algorithms := v.algorithms
 	var mismatch *HostKeyError
@@ -382,7 +388,7 @@ func dialError(t *Target, op string, err error) error {
 	return &ConnError{Host: t.name(), Op: op, Err: err, temporary: !errors.As(err, &dns) || dns.IsTemporary || dns.IsTimeout, hint: dialHint(t, err)}
 }
 
-// isDisconnect reports whether err is the sudden end of a transport.
+// isDisconnect reports whether err means that the network connection was closed or reset.
 func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, net.ErrClosed)

@@ -146,7 +146,8 @@ type LockedError struct {
 	// Holder is the text the holder wrote into the lock file; empty if it had
 	// not written it yet.
 	Holder string
-	// Step is set if the holder is gone, but one of its scripts is still running.
+	// Step is true if the holder has exited or disconnected, but one of its scripts is still
+	// running.
 	Step bool
 }
 
@@ -166,7 +167,8 @@ func (e *LockedError) Hint() string {
 	return "wait for the other run to end, or let apply wait for it: -lock-timeout 10m; the lock is released when its connection ends"
 }
 
-// A TokenError reports that a lost lock can't be reacquired, because its token is no longer valid.
+// A TokenError reports that a lock can't be reacquired after a disconnect, because the lock file no
+// longer holds this run's token.
 type TokenError struct {
 	Host, Path string
 	// Holder is the lock's new holder. It is "" if the lock is free again or the host has rebooted.

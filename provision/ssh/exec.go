@@ -26,7 +26,8 @@ type Command struct {
 	// Script is run unchanged. It is sent on standard input, so it may be long (1 MB is fine) and
 	// appears in no process list. Quote every value with shell.Quote, and pass secrets in Stdin.
 	Script string
-	// Functions is prepended to Script. It avoids copying long, shared code for each host.
+	// Functions is shell code that is prepended to Script. It is a separate field, so that the
+	// commands for many hosts can share one long string.
 	Functions string
 	// Stdin is the script's exact standard input. Do not modify it before Run returns.
 	//
@@ -59,20 +60,21 @@ type Result struct {
 // line without backslashes or exclamation marks, so all login shells, including the C shells, parse
 // it the same way.
 //
-// Standard input holds a line with a random mark and two sizes, then the script, then the payload:
+// Standard input has three sections:
+//   - a line "MARK SIZE PAYLOADSIZE", where MARK is a random string
+//   - SIZE bytes: the script, followed by a newline and "#MARK"
+//   - the payload, which is the script's own standard input
 //
-//	MARK SIZE PAYLOADSIZE\n
-//	script …\n#MARK
-//	payload …
+// The script must be read without consuming any of the payload. The shell's read builtin consumes a
+// pipe byte by byte, so it stops right after the first line. That builtin is too slow for the script,
+// at one system call per byte. dd with iflag=fullblock (POSIX.1-2024; coreutils, busybox) therefore
+// reads exactly SIZE bytes. "head -c" is not an option, because some implementations read ahead
+// into the payload.
 //
-// The shell's read consumes a pipe byte by byte, so it stops right after the first line. dd with
-// iflag=fullblock (POSIX.1-2024; coreutils, busybox) then reads exactly SIZE bytes. Some
-// implementations of "head -c" read ahead into the payload, and the shell's read would cost one
-// system call per byte.
-//
-// The mark after the script proves that the script is complete, so a partial script never runs. The
-// mark on standard output and standard error separates the script's output from that of login
-// scripts and sudo. On standard output it is followed by the shell's process ID, for kill.
+// MARK at the end of the script proves that the script is complete, so a partial script never runs.
+// bootstrap also prints MARK to standard output and standard error, to separate the script's output
+// from earlier output of login scripts and sudo. On standard output, MARK is followed by the
+// shell's process ID, which Client.kill needs.
 //
 // If the login or sudo's secure_path omits /usr/local, bootstrap prepends it to PATH, so that
 // kinstall's binaries are found before older ones.
@@ -86,14 +88,14 @@ const bootstrap = `sh -c '` +
 	`*) echo "kinstall: the script arrived incomplete" >&2; exit 125 ;; ` +
 	`esac'`
 
-// The two forms of the remote command line. The C locale makes messages and
-// sort orders the same everywhere.
+// The remote command lines that run a script without and with sudo. The C locale makes messages and
+// sort orders the same on all hosts.
 const (
 	execLine = "env LC_ALL=C " + bootstrap
 	sudoLine = "env LC_ALL=C sudo -n -- " + bootstrap
 )
 
-// request is one use of bootstrap.
+// request holds the command line and the input that run one script through bootstrap.
 type request struct {
 	line   string // the remote command line, one of the constants
 	mark   string
@@ -166,7 +168,8 @@ func (c *Client) Run(ctx context.Context, cmd Command) (Result, error) {
 	}
 	ended := make(chan outcome, 1)
 	go func() {
-		// The slot is free only when sshd has released the session, which may be after ctx is done.
+		// Release the semaphore in this goroutine, not when Run returns. Run returns as soon as ctx
+		// is done, but sshd counts the session until it has ended.
 		defer c.sessions.Release(1)
 		var result Result
 		err := panics.Recover(func() (err error) {
@@ -223,8 +226,8 @@ func (c *Client) exec(ctx context.Context, cmd Command, r *request) (Result, err
 	written := make(chan struct{})
 	c.onPanic.Go(func() {
 		defer close(written)
-		// Ignore write errors, because a command need not read all its input. A lost connection
-		// shows as a missing exit status.
+		// Ignore write errors, because a command need not read all its input. If the connection is
+		// lost, session.Wait reports that the exit status is missing.
 		_, _ = io.Copy(stdin, io.MultiReader(bytes.NewReader(r.header), payload))
 		_ = stdin.Close()
 	})
@@ -271,7 +274,8 @@ func (c *Client) exitCode(waitErr error, label string) (int, error) {
 	return 0, &ConnError{Host: c.Host(), Op: label, Err: errors.New("the session ended without an exit status"), temporary: true}
 }
 
-// ended reports whether the connection is closed. It waits briefly for a loss to be detected.
+// ended reports whether the connection is closed. It waits up to 100 ms, because an operation can
+// fail just before the client detects that the connection is lost.
 func (c *Client) ended() bool {
 	timer := time.NewTimer(100 * time.Millisecond)
 	defer timer.Stop()
@@ -299,9 +303,9 @@ const (
 // openSession opens a session, and retries while sshd is at its MaxSessions limit. Hardened hosts
 // may allow fewer sessions than maxSessions.
 //
-// Other hosts occasionally refuse too. A request for the next session can arrive together with the
-// message that closes the previous session. sshd then processes the request before it frees the
-// closed session.
+// Even a host with the default limit occasionally refuses a session. This happens when the request
+// for a new session arrives together with the message that closes an old session. sshd then
+// processes the request before it frees the old session.
 func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session, error) {
 	deadline := time.Now().Add(sessionTimeout)
 	for pause := sessionRetryMin; ; pause = min(2*pause, sessionRetryMax) {
@@ -336,7 +340,8 @@ func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session,
 	}
 }
 
-// afterMark returns the output after the line with the mark, and whether that line exists.
+// afterMark returns the output that follows the line containing mark, and whether that line exists.
+// If it does not exist, all of out is returned.
 func afterMark(out []byte, mark string) ([]byte, bool) {
 	_, line, found := bytes.Cut(out, []byte(mark))
 	if found {
@@ -348,7 +353,7 @@ func afterMark(out []byte, mark string) ([]byte, bool) {
 	return out, false
 }
 
-// processID parses the process ID after the mark.
+// processID returns the shell's process ID, which bootstrap prints after mark on standard output.
 func processID(out []byte, mark string) (pid int, ok bool) {
 	_, line, _ := bytes.Cut(out, []byte(mark+" "))
 	digits, _, whole := bytes.Cut(line, []byte("\n"))
@@ -359,8 +364,9 @@ func processID(out []byte, mark string) (pid int, ok bool) {
 // killTimeout limits the attempt to kill a command whose context is done.
 const killTimeout = 5 * time.Second
 
-// killFunction defines a shell function that kills a command's process group, given its process ID.
-// It only kills a process that runs bootstrap, so a reused process ID is harmless.
+// killFunction is shell code that defines kinstall_kill, which kills the process group of a given
+// process ID. It first checks that the process runs a kinstall script, so it can't kill an
+// unrelated process that has reused the ID.
 const killFunction = `kinstall_runs() { grep -qs kinstall_script "/proc/$1/cmdline"; }
 kinstall_kill() {
 	if kinstall_runs "$1" && read -r stat <"/proc/$1/stat"; then
@@ -370,8 +376,8 @@ kinstall_kill() {
 }
 `
 
-// kill kills a command by running a second one. SSH signals are not enough, because sshd does not
-// deliver them to root sessions or through sudo.
+// kill kills a remote command by running kill(1) in another session. SSH signals are not enough,
+// because sshd does not deliver them to root sessions or through sudo.
 func (c *Client) kill(pid int, root bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
 	defer cancel()
@@ -390,7 +396,8 @@ func (c *Client) kill(pid int, root bool) {
 	_ = session.Run(r.line)
 }
 
-// notStarted explains why the mark was never printed.
+// notStarted returns the error for a command whose script never started, because sudo or the login
+// shell failed.
 func (c *Client) notStarted(r *request, label string, stdout, stderr []byte) error {
 	if r.line != execLine {
 		e := &BecomeError{Host: c.Host(), User: c.target.User, Stderr: slices.Clone(stderr)}

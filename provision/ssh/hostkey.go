@@ -88,8 +88,9 @@ func algorithmsOf(keyType string) []string {
 	return []string{keyType}
 }
 
-// A verifier checks the host key of one target. A server presents only one key, chosen by the
-// client's order of algorithms. The verifier therefore lists the algorithms that can succeed first.
+// A verifier checks the host key of one target. A server presents only one of its keys: the first
+// that matches the client's list of algorithms. The verifier's list therefore begins with the
+// algorithms of the keys that it can accept.
 type verifier struct {
 	algorithms []string
 	// check is called for every key exchange, including rekeying.
@@ -106,8 +107,8 @@ func (d *Dialer) verifier(t *Target) (*verifier, error) {
 	return d.known.verifier(t)
 }
 
-// pinned accepts only the key with the target's fingerprint. A fingerprint does not reveal the key
-// type, so all types are tried.
+// pinned returns a verifier that accepts only the key with the target's fingerprint. A fingerprint
+// does not reveal the key type, so the verifier allows a retry with each type.
 func pinned(t *Target) *verifier {
 	var others []string
 	return &verifier{
@@ -191,7 +192,8 @@ func (k *knownHosts) load(path string) (*hostsFile, error) {
 	return f, nil
 }
 
-// probeKey returns a dummy key with an all-zero seed. It is used only in comparisons.
+// probeKey returns a dummy key that no real host has. Checking this key against known_hosts fails
+// with an error that lists the host's known keys; see hostsFile.lines.
 func probeKey() gossh.PublicKey {
 	public := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public()
 	key, err := gossh.NewPublicKey(public)
@@ -201,11 +203,12 @@ func probeKey() gossh.PublicKey {
 	return key
 }
 
-// noAddr is a placeholder for the peer's address. Package knownhosts parses it, but uses the
-// address from the inventory.
+// noAddr returns a placeholder for the remote address, which the callback of package knownhosts
+// requires. The callback only parses this value. It looks up the host by its address from the
+// inventory.
 func noAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }
 
-// lines returns the plain keys and the CA keys for an address.
+// lines returns the host keys and the CA keys that the known_hosts file lists for address.
 func (f *hostsFile) lines(address string) (plain, caKeys []knownhosts.KnownKey) {
 	var e *knownhosts.KeyError
 	if errors.As(f.check(address, noAddr(), probeKey()), &e) {
@@ -252,10 +255,11 @@ func (k *knownHosts) verifier(t *Target) (*verifier, error) {
 	}, nil
 }
 
-// check verifies a key against the file's current content.
+// check verifies a host key against the current content of the known_hosts file at path. With trust
+// on first use, it adds the key of an unknown host to the file.
 func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
-	// Hold the lock across lookup and append, so that two concurrent connections to one host can't
-	// both be its first use.
+	// Hold the mutex from the lookup until the key is appended. Otherwise two concurrent
+	// connections could both find the host unknown, and each would add the key that it received.
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	file, err := k.load(path)
@@ -291,7 +295,8 @@ func (f *hostsFile) checkKey(t *Target, path string, key gossh.PublicKey) *HostK
 		if certificate || slices.ContainsFunc(plain, func(k knownhosts.KnownKey) bool { return sameKey(k.Key, key) }) {
 			return nil
 		}
-		// Package knownhosts accepts a CA's own key as a host key.
+		// The key matched only a @cert-authority line. Package knownhosts accepts a CA's own key as
+		// a host key, so reject it here.
 		err = errors.New("the key of a certificate authority is not a host key")
 	case errors.As(err, &revoked):
 		return hostKeyError(t, HostKeyRevoked, key,
@@ -318,8 +323,8 @@ func (f *hostsFile) checkKey(t *Target, path string, key gossh.PublicKey) *HostK
 		"sign the host's key with the host CA, for a principal equal to its address, and set the certificate as HostCertificate in its sshd_config")
 }
 
-// appendLine adds a line to a known_hosts file in one write, on a line of its
-// own even where the file does not end with a newline.
+// appendLine adds a line to a known_hosts file with a single write. If the file does not end with a
+// newline, appendLine adds that newline first.
 func appendLine(path, line string) error {
 	f, err := os.OpenFile(filepath.Clean(path), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {

@@ -22,8 +22,9 @@ func (c *Client) Forwards(ctx context.Context, addr string) bool {
 	return !errors.As(err, &refused) || refused.Reason != gossh.Prohibited
 }
 
-// Prohibited returns the error of a tunnel that sshd's configuration refused, or nil. That
-// configuration is fixed for the life of the connection.
+// Prohibited returns the error of the most recent tunnel that sshd's configuration forbade, or nil.
+// Retrying such a tunnel is useless, because sshd does not reload its configuration for an open
+// connection.
 func (c *Client) Prohibited() error {
 	if e := c.prohibited.Load(); e != nil {
 		return e
@@ -31,8 +32,8 @@ func (c *Client) Prohibited() error {
 	return nil
 }
 
-// SpareSessions returns how many of n additional sessions sshd allows. It runs nothing in them.
-// Only an explicit refusal lowers the result.
+// SpareSessions tries to open n additional sessions at once, and returns how many of them sshd
+// allows. It runs nothing in them. A session counts as allowed unless sshd explicitly refuses it.
 func (c *Client) SpareSessions(ctx context.Context, n int) int {
 	type attempt struct {
 		session *gossh.Session

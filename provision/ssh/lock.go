@@ -40,9 +40,9 @@ type Lock struct {
 	discard atomic.Bool // see DiscardUploads
 }
 
-// DiscardUploads sets whether Release removes all staging directories on the host, including those
-// of other connections and users. The host removes them before it frees the lock, so the uploads of
-// the next holder are safe.
+// DiscardUploads sets whether Release removes all upload (staging) directories on the host,
+// including those of other connections and users. The host removes them before it frees the lock,
+// so it can't remove files that the next holder has uploaded.
 func (l *Lock) DiscardUploads(discard bool) { l.discard.Store(discard) }
 
 // Found reports whether a file matched Claim.Find when the lock was taken.
@@ -74,15 +74,17 @@ func (l *Lock) Release() {
 	})
 }
 
-// A Claim is the content that a holder writes to the lock file.
+// A Claim identifies the run that takes a lock. Its Holder and Token are written to the lock file.
 type Claim struct {
 	// Holder is one line that identifies the holder to others: user, machine, process and start
 	// time.
 	Holder string
-	// Token is the fencing token. It is random, not secret, and new each time a set of locks is
-	// taken. Scripts use it to verify that the lock is still theirs; see Fence.
+	// Token is the fencing token: a random value that each script compares with the lock file, to
+	// verify that its run still owns the lock (see Fence). It is not secret. A run generates a new
+	// token each time it locks its hosts.
 	Token string
-	// Find holds unquoted shell patterns that are tested once the lock is held. See Lock.Found.
+	// Find holds unquoted shell glob patterns. As soon as the lock is held, the host checks whether
+	// any file matches them. Lock.Found returns the result.
 	Find string
 }
 
@@ -100,12 +102,12 @@ func (c *Client) Hold(ctx context.Context, path string, claim Claim) (*Lock, err
 	return c.acquireLock(ctx, path, claim, "")
 }
 
-// Retake reacquires a lock that was lost with its connection. The file must still hold the claim's
-// token, or the error is a *TokenError. The token proves that no one else held the lock in between,
-// because a new holder overwrites it and Release clears it.
+// Retake reacquires a lock after the connection that held it was lost. The lock file must still
+// hold claim.Token, or the error is a *TokenError. An unchanged token proves that no other run held
+// the lock in between, because a new holder overwrites the token and Release clears it.
 //
-// Retake kills the holder process of the lost connection if it is still running. The error is a
-// *LockedError if that does not free the lock within 2 s.
+// The remote process that held the lock for the lost connection may still be running. Retake kills
+// that process. The error is a *LockedError if the lock is not free within 2 s after that.
 func (c *Client) Retake(ctx context.Context, path string, claim Claim) (*Lock, error) {
 	return c.acquireLock(ctx, path, claim, "yes")
 }
@@ -157,37 +159,44 @@ func (c *Client) acquireLock(ctx context.Context, path string, claim Claim, agai
 	}
 }
 
-// The lock protocol uses two files and a directory.
+// The lock protocol uses two files and a directory on the host. The "holder process" is the remote
+// shell that runs lockScript. A "fenced script" is a script that Lock.Fence has wrapped.
 //
-// PATH is locked exclusively with flock(2) by the holder process. Its two lines are the claim's
-// holder and token.
+// PATH is locked exclusively with flock(2) by the holder process. Its two lines are Claim.Holder
+// and Claim.Token.
 //
-// PATH.writers holds the holder's process ID. Each fenced script holds a shared lock on it while it
-// runs. A new holder locks it exclusively before writing its token. The token therefore can't
-// change while a script runs, and scripts of different holders never overlap.
+// PATH.writers holds the ID of the holder process. Each fenced script holds a shared lock on this
+// file while it runs. A new holder locks the file exclusively before writing its token. The token
+// therefore can't change while a script runs, and scripts of different holders never overlap.
 //
-// PATH.runs is a private directory with the results of the current holder's fenced scripts, which
-// survive a lost connection. The file ID holds "begun PID" and then the exit code. ID.out and
-// ID.err hold the output. The script and Outcome race to create the file ID. If Outcome wins, the
-// script never runs.
+// PATH.runs is a private directory that stores the results of the current holder's fenced scripts,
+// so that they can be read after a lost connection. Each script has an ID. The file named ID holds
+// "begun PID" and later the exit code. ID.out and ID.err hold the output. The script and
+// Lock.Outcome both try to create the file ID, and only the first succeeds. If Outcome is first,
+// the script never runs.
 
-// The lines that a lock's holder process reads. Heartbeats are empty lines.
+// The commands that the client sends to the remote process that holds a lock, one per line. An
+// empty line is a heartbeat.
 const (
 	releaseLine = "release"
 	discardLine = "discard" // see Lock.DiscardUploads
 )
 
-// holderTimeout limits the wait for the holder process of a lost connection to exit. writersTimeout
-// limits the wait for a previous holder's scripts and for the host's periodic repair, which runs
-// every minute and can be slow on a busy host.
+// Timeouts for taking a lock. holderTimeout is how long Retake waits for the lost connection's
+// remote process to exit. writersTimeout is how long Hold waits for running scripts to finish.
+// These are a previous holder's scripts, or the host's periodic repair job, which runs every minute
+// and can be slow on a busy host.
 const (
 	holderTimeout  = 2 * time.Second
 	writersTimeout = 10 * time.Second
 )
 
-// lockScript takes the lock, reports that, and holds it while heartbeats arrive. The lock is on
-// file descriptor 9, which only the shell has, so it is freed when the shell exits. The file keeps
-// its content for Retake unless the lock is released with releaseLine.
+// lockScript returns the script that takes the lock, prints the result, and holds the lock for as
+// long as heartbeats arrive. Only the script's shell has the locked file open (as descriptor 9), so
+// the lock is freed when that shell exits.
+//
+// The holder's name and token stay in the lock file, so that Retake can recognize its own lock
+// after a disconnect. Only a release clears them.
 func (c *Client) lockScript(path string, claim Claim, again string) string {
 	return fmt.Sprintf(`umask 022
 lock=%[1]s again=%[4]s
@@ -247,14 +256,15 @@ done
 		(maxMissedHeartbeats * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()), discardLine, stagingPattern)
 }
 
-// Exit codes for a script that Fence wrapped, if the script has no exit code of its own.
+// Exit codes that Fence and Outcome use when the wrapped script did not run or has not finished.
 const (
 	exitFenced  = 96 // the lock belongs to another run
 	exitUnended = 95
 )
 
-// Prefixes of the messages on standard error for exitFenced and exitUnended. The first prefix is
-// followed by the lock's holder, and the second by the script's state.
+// Prefixes of the messages that accompany exitFenced and exitUnended on standard error. The prefix
+// "fenced" is followed by the lock's current holder. The prefix "unended" is followed by the
+// script's state, such as Running.
 const (
 	fenced  = "kinstall: fenced: "
 	unended = "kinstall: unended: "
@@ -267,23 +277,27 @@ const (
 	NotBegun = "not begun" // never started, and never will
 )
 
-// Fence wraps a command so that it runs only if the lock's token is still valid. No other run can
-// take the lock until the script and its foreground children have exited. If Fenced reports true
-// for the error, nothing was run.
+// Fence wraps a command so that it runs only if the lock file still holds this lock's token. No
+// other run can take the lock until the script and its foreground children have exited. If the
+// token has changed, the script does not run, and Fenced reports true for the error.
 //
-// The holder process need not be alive: a lost connection is harmless as long as no one else has
-// taken the lock. A script does not run if its input was truncated or if Outcome has already
-// reported it as not begun. Unended then reports NotBegun.
+// The remote process that held the lock need not be alive: a lost connection is harmless as long as
+// no other run has taken the lock.
 //
-// id must be a unique word.
+// The script also does not run if its input was truncated, or if Outcome has already reported that
+// it has not begun. Unended then returns NotBegun for the error.
+//
+// id must be a unique word. Pass it to Outcome to read the result again.
 func (l *Lock) Fence(id string, cmd Command) Command {
-	// Read all input before taking the shared lock, because the input may never arrive.
+	// Read all input before taking the shared lock. If the connection died during the transfer, a
+	// script that waited for input would hold the lock and block the next run.
 	input, before := "</dev/null", ""
 	if len(cmd.Stdin) > 0 {
 		input, before = "<&6", spoolScript
 	}
-	// Only the outer shell holds the lock, so a daemon that the script starts can't inherit it. The
-	// outer shell survives signals until the script ends.
+	// The script runs in a subshell without the lock's file descriptor, so a daemon that it starts
+	// can't inherit the lock. The outer shell holds the lock, and traps signals so that it outlives
+	// the script.
 	cmd.Script = fmt.Sprintf(`kinstall_lock=%[1]s kinstall_holder= kinstall_token=
 kinstall_run=$kinstall_lock.runs/%[2]s
 umask 077
@@ -314,8 +328,8 @@ exit "$1"
 	return cmd
 }
 
-// spoolScript saves the input to a file on descriptor 6. The file is unlinked, because the input
-// may be secret.
+// spoolScript saves standard input to a temporary file and leaves that file open for reading on
+// descriptor 6. It unlinks the file before writing to it, because the input may be secret.
 const spoolScript = `if [ -d "$kinstall_lock.runs" ]; then
 	exec 7>"$kinstall_run.in" 6<"$kinstall_run.in"
 	rm -f -- "$kinstall_run.in"
@@ -325,10 +339,12 @@ const spoolScript = `if [ -d "$kinstall_lock.runs" ]; then
 fi
 `
 
-// Outcome returns a script that replays the output and exit code of a script that Fence wrapped.
-// Use it if the original result was not received. If the original script has not finished, Unended
-// extracts its state from the error. If kill is set, a running script is killed. The output of a
-// killed script is replayed too.
+// Outcome returns a script that retrieves the result of the earlier command that Fence wrapped with
+// the same id. It prints that command's output and exits with its exit code. Use it if the original
+// result was not received.
+//
+// If the earlier command has not finished, pass the error to Unended to get the command's state. If
+// kill is true, a command that is still running is killed, and its output so far is printed.
 func (l *Lock) Outcome(id string, kill bool) string {
 	whenRunning := "unended " + Running
 	if kill {
@@ -401,10 +417,12 @@ func (c *Client) hold(ctx context.Context, path string, cmd Command, r *request)
 	if err := session.Start(r.line); err != nil {
 		return fail(c.startError(cmd.label(), err))
 	}
-	// A failed write shows as the end of standard output.
+	// Ignore a write error. If the write fails, standard output ends, and the loop below reports
+	// that.
 	_, _ = stdin.Write(r.header)
 
-	// Limit the output before the answer. Later output is discarded.
+	// Limit how much the host may print before it reports whether it got the lock. Output after
+	// that is discarded.
 	limited := &io.LimitedReader{R: stdout, N: maxLogin}
 	lines := bufio.NewReader(limited)
 	var before bytes.Buffer // the mark, and what login scripts printed
@@ -444,7 +462,8 @@ func (c *Client) hold(ctx context.Context, path string, cmd Command, r *request)
 	}
 }
 
-// heartbeat periodically writes an empty line. See lockScript.
+// heartbeat periodically sends an empty line to the remote process that holds the lock. The process
+// frees the lock if these lines stop arriving; see lockScript.
 func (l *Lock) heartbeat(every time.Duration) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()

@@ -86,7 +86,7 @@ func TestHoldDeadNetwork(t *testing.T) {
 	case <-time.After(time.Second):
 	}
 	s.Freeze()
-	other := sshtest.New(t, sshtest.Options{}) // a second path to the same machine
+	other := sshtest.New(t, sshtest.Options{}) // a second server on the same file system
 	c = dial(t, other.Target("emei"))
 	waitFor(t, "the lock to be free", func() bool {
 		lock, err := c.Hold(t.Context(), path, claim("bob"))
@@ -170,10 +170,10 @@ func TestRetake(t *testing.T) {
 	}
 }
 
-// A host may consider a lost connection alive for a minute. Retake takes over that connection's
-// lock.
+// The host may take a minute to notice that a connection is lost. Retake does not wait for that: it
+// takes the lock from the lost connection's process.
 func TestRetakeFromDeadConnection(t *testing.T) {
-	s, other := sshtest.New(t, sshtest.Options{}), sshtest.New(t, sshtest.Options{}) // two paths to one machine
+	s, other := sshtest.New(t, sshtest.Options{}), sshtest.New(t, sshtest.Options{}) // two servers on one file system
 	path := filepath.Join(s.Dir, "lock")
 	c := dial(t, s.Target("emei"))
 	if _, err := c.Hold(t.Context(), path, claim("alice")); err != nil {
@@ -257,8 +257,8 @@ func TestFence(t *testing.T) {
 	}
 }
 
-// A script's result can be read over another connection. A script that has not arrived by then
-// never runs.
+// Outcome reads a script's result over another connection. If the script has not started when
+// Outcome asks for its result, the script never runs.
 func TestOutcome(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(s.Dir, "lock")

@@ -10,10 +10,10 @@ import (
 const (
 	// defaultMaxOutput is the default limit for a command's standard output, in bytes.
 	defaultMaxOutput = 1 << 20
-	// maxLogin limits the output before the mark, which comes from login scripts and sudo.
+	// maxLogin limits the bytes that login scripts and sudo may print before the script starts.
 	maxLogin = 64 << 10
-	// errorBytesPerEnd is how much is kept from each end of standard error. maxErrors limits how much may
-	// arrive in total.
+	// errorBytesPerEnd is how many bytes are kept from the beginning of standard error, and also
+	// from its end. maxErrors limits how many bytes of standard error a host may send in total.
 	errorBytesPerEnd = 32 << 10
 	maxErrors        = 64 << 20
 )
@@ -40,9 +40,9 @@ func (e *OutputError) Hint() string {
 type output struct {
 	mark    string
 	name    string
-	max     int // bytes after the mark
+	max     int // limit for the script's own output, in bytes
 	excess  func(error)
-	tailing bool // drop from the middle
+	tailing bool // keep only the beginning and the end of a long stream
 
 	mu     sync.Mutex
 	kept   []byte // the whole stream, or its beginning
@@ -53,7 +53,8 @@ type output struct {
 	err    error // the limit that was exceeded
 }
 
-// newOutput keeps all output up to a limit. It calls excess once if the limit is exceeded.
+// newOutput returns a collector for standard output that keeps everything up to limit bytes. It
+// calls the function excess once if the limit is exceeded.
 func newOutput(mark string, limit int, excess func(error)) *output {
 	if limit <= 0 {
 		limit = defaultMaxOutput
@@ -61,12 +62,14 @@ func newOutput(mark string, limit int, excess func(error)) *output {
 	return &output{mark: mark, name: "standard output", max: limit, excess: excess}
 }
 
-// newErrorOutput keeps the beginning and the end.
+// newErrorOutput returns a collector for standard error. It keeps only the beginning and the end of
+// a long stream.
 func newErrorOutput(mark string, excess func(error)) *output {
 	return &output{mark: mark, name: "standard error", max: maxErrors, excess: excess, tailing: true}
 }
 
-// Write never fails, because unread data would pile up in the connection's buffers.
+// Write never fails, even after the limit is exceeded. An error would stop the SSH library from
+// reading the stream, and unread data would pile up in the connection's buffers.
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -109,7 +112,7 @@ func (o *output) stop(err error) {
 	go o.excess(err)
 }
 
-// exceeded returns the exceeded limit as an error, or nil.
+// exceeded returns an error if the output has exceeded its limit, and otherwise nil.
 func (o *output) exceeded() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -123,7 +126,7 @@ func (o *output) discard() {
 	o.over, o.kept, o.tail = true, nil, nil
 }
 
-// Bytes returns what was kept so far. Later writes don't change it.
+// Bytes returns the output that has been kept so far. Later writes don't change the returned slice.
 func (o *output) Bytes() []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -197,7 +197,8 @@ func TestRunLost(t *testing.T) {
 	}
 }
 
-// A login shell that runs nothing is not reported as a failed script.
+// If the login shell does not run the command, the error reports that, and does not claim that the
+// script failed.
 func TestNotStarted(t *testing.T) {
 	for _, tt := range []struct {
 		name, output string
@@ -299,7 +300,8 @@ func TestRunCancel(t *testing.T) {
 	})
 }
 
-// waitEnd waits until a process has exited. A zombie counts, because an orphan may be reaped late.
+// waitEnd waits until a process has exited. A zombie counts as exited, because init may be slow to
+// reap an orphaned process.
 func waitEnd(t *testing.T, pid string) {
 	t.Helper()
 	waitFor(t, "the end of process "+pid, func() bool {
@@ -364,8 +366,8 @@ func TestFewSessions(t *testing.T) {
 }
 
 func TestBecome(t *testing.T) {
-	// sudo starts a server with a fake sudo. The given script handles the arguments "-n -- sh -c
-	// …".
+	// sudo starts a server on which sudo is a fake with the given shell script. The script receives
+	// the arguments "-n -- sh -c …".
 	sudo := func(body string) *sshtest.Server {
 		bin := t.TempDir()
 		if body != "" {

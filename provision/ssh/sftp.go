@@ -25,24 +25,26 @@ type sftpTransfer struct{ *Client }
 var errNoSFTP = errors.New("SFTP is unavailable")
 
 const (
-	// sftpRequests is the number of concurrent requests. They fill SSH's window of 2 MiB, even with
-	// the 32 KiB that every server must accept in one request.
+	// sftpRequests is the number of concurrent requests per file. It is enough to fill SSH's flow
+	// control window of 2 MiB even with requests of only 32 KiB, the size that every server must
+	// accept.
 	sftpRequests = 128
-	// largeRequest is the size of a request to OpenSSH 8.6 and later. It saves processor time.
+	// largeRequest is the request size, in bytes, for servers with OpenSSH 8.6 or later. Fewer,
+	// larger requests use less CPU.
 	largeRequest = 128 << 10
 )
 
-// rootServerScript starts a read-only SFTP server. The subsystem can't replace it, because sshd
-// starts the subsystem as the login user.
+// rootServerScript starts a read-only SFTP server, and is run through sudo to download files as
+// root. sshd's SFTP subsystem can't do that, because it always runs as the login user.
 const rootServerScript = `for server in /usr/lib/openssh/sftp-server /usr/libexec/openssh/sftp-server; do
 	if [ -x "$server" ]; then exec "$server" -R; fi
 done
 `
 
-// session calls do with a client in a new SSH session. When ctx is done, it closes the session and
-// returns without waiting for do.
+// session starts an SFTP client in a new SSH session and passes it to the callback. When ctx is
+// done, it closes the session and returns without waiting for the callback.
 func (c sftpTransfer) session(ctx context.Context, label string, root bool, do func(*sftp.Client) error) error {
-	var server *request // nil selects the subsystem
+	var server *request // nil selects sshd's SFTP subsystem
 	if root && c.target.User != "root" {
 		err := c.readyToBecome(ctx, true)
 		if err == nil {
@@ -100,8 +102,9 @@ type serverError struct{ error }
 func (e serverError) Error() string { return clean.Text(e.error.Error()) }
 func (e serverError) Unwrap() error { return e.error }
 
-// startSFTP starts the subsystem or the given server. It also fails if a login script writes to the
-// subsystem's output.
+// startSFTP starts an SFTP server in the session and returns a client for it. It runs the command
+// in the argument server, or sshd's SFTP subsystem if that is nil. With the subsystem, any output
+// from a login script corrupts the protocol and causes an error.
 func startSFTP(session *gossh.Session, server *request) (*sftp.Client, error) {
 	defer time.AfterFunc(sessionTimeout, func() { session.Close() }).Stop()
 	stdin, err := session.StdinPipe()
@@ -171,14 +174,14 @@ func (c sftpTransfer) upload(ctx context.Context, label string, files []*outgoin
 			}
 		}
 		if !opened {
-			return errNoSFTP // the server may be read-only; otherwise the stream reports the cause, which SFTP omits
+			return errNoSFTP // fall back to a script: it works if SFTP is read-only, and otherwise gives a clearer error
 		}
 		return err
 	})
 }
 
-// openRemote opens a file at the offset where its upload continues. The file may be open although
-// the error is not nil.
+// openRemote opens a remote file at the offset where its upload continues. If a step after opening
+// fails, it returns both the open file and the error.
 func openRemote(client *sftp.Client, f *outgoing) (*sftp.File, error) {
 	if !f.resumed {
 		remote, err := client.OpenFile(f.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
@@ -197,11 +200,11 @@ func openRemote(client *sftp.Client, f *outgoing) (*sftp.File, error) {
 	return remote, remote.Truncate(f.sent)
 }
 
-// writeRemote writes the rest of a file.
+// writeRemote writes the bytes of f that the host does not have yet.
 func writeRemote(client *sftp.Client, remote *sftp.File, f *outgoing) error {
 	_, err := remote.ReadFromWithConcurrency(f, sftpRequests)
 	if _, refused := errors.AsType[*sftp.StatusError](err); refused {
-		// SFTP version 3 has no status code for a full disk.
+		// SFTP version 3 has no status code for a full disk, so check the free space to find out.
 		dir := path.Dir(f.Path)
 		if disk, err := client.StatVFS(dir); err == nil && disk.Bavail*disk.Frsize < largeRequest {
 			return fmt.Errorf("%s: No space left on device", dir)
@@ -218,7 +221,7 @@ func (c sftpTransfer) download(ctx context.Context, label, path string, offset i
 	return c.session(ctx, label, true, func(client *sftp.Client) error {
 		remote, err := client.Open(path)
 		if err != nil {
-			return errNoSFTP // see upload
+			return errNoSFTP // fall back to a script, which gives a clearer error
 		}
 		if _, err := remote.Seek(offset, io.SeekStart); err != nil {
 			return err

@@ -21,8 +21,9 @@ const (
 	block    = 4 << 20 // an upload resumes at a multiple of this
 )
 
-// stage uploads content into the staging directory. It returns the file's path, and the number of
-// bytes that were not skipped. It calls meanwhile, if set, with the progress.
+// stage uploads content into the staging directory. It returns the file's path and the number of
+// bytes actually sent, which is lower for a resumed upload. The optional callback receives the
+// progress.
 func stage(ctx context.Context, t *testing.T, c *ssh.Client, name string, content []byte, meanwhile func(sent int64)) (path string, sent int64, err error) {
 	t.Helper()
 	dir, err := c.StagingDir(ctx)
@@ -42,7 +43,7 @@ func stage(ctx context.Context, t *testing.T, c *ssh.Client, name string, conten
 	if first.Load() == 0 {
 		return path, 0, err
 	}
-	return path, size - first.Load()/block*block, err // one read is smaller than a block
+	return path, size - first.Load()/block*block, err // round the first progress report down to a block, which gives the skipped bytes
 }
 
 func wantFile(t *testing.T, path string, content []byte) {
@@ -55,12 +56,13 @@ func wantFile(t *testing.T, path string, content []byte) {
 	}
 }
 
-// Transfers work with every kind of subsystem, and within the sessions that kinstall requires.
+// Transfers work whether sshd's SFTP subsystem is working, missing or broken, even if sshd allows
+// only one session at a time.
 func TestOpenSSHTransfers(t *testing.T) {
 	content := randomBytes(t, 3<<20+7)
 	for _, tt := range []struct {
 		name, subsystem string
-		scripts         int64 // for one upload
+		scripts         int64 // the number of remote scripts that one upload runs
 	}{
 		{"sftp", withSFTP, 0},
 		{"no subsystem", "", 1},
@@ -133,7 +135,7 @@ func TestOpenSSHResumes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// The server of a lost connection keeps its file open.
+			// Simulate the SFTP server of a lost connection, which keeps the partial file open.
 			stale, err := os.OpenFile(old, os.O_WRONLY, 0)
 			if err != nil {
 				t.Fatal(err)
@@ -205,7 +207,7 @@ func TestDownloadWithSudo(t *testing.T) {
 	if found, _ := filepath.Glob("/usr/lib*/openssh/sftp-server"); len(found) == 0 {
 		t.Skip("OpenSSH's sftp-server is not installed")
 	}
-	content := randomBytes(t, 9<<20) // the stream would need two scripts
+	content := randomBytes(t, 9<<20) // large enough that a download without SFTP would need two scripts
 	path := write(t, string(content))
 	for password, sudo := range map[ssh.Password]string{"right one": askingSudo, "": `echo lecture; shift 2; exec "$@"`} {
 		s := sudoServer(t, sudo)

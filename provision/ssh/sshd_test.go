@@ -38,9 +38,9 @@ func (b *syncBuffer) String() string {
 	return b.b.String()
 }
 
-// startSSHD runs OpenSSH's sshd as the test's own user on a loopback port. The settings that affect
-// the tests keep their defaults, unless settings has a line for them. The user's login scripts,
-// which can be slow, do not run.
+// startSSHD runs OpenSSH's sshd as the test's own user on a loopback port. The arguments are
+// additional lines for sshd_config. Other options that affect the tests keep their defaults. The
+// user's login scripts, which can be slow, do not run.
 func startSSHD(t *testing.T, settings ...string) (ssh.Target, *syncBuffer) {
 	t.Helper()
 	sshd, err := exec.LookPath("sshd")

@@ -17,8 +17,9 @@ import (
 // tmpfs that is too small for images.
 const stagingPattern = "/var/tmp/kinstall.??????????"
 
-// stagingScript creates a staging directory and prints it, followed by the login user's other
-// staging directories. It removes those that were last changed more than a day ago.
+// stagingScript creates a staging directory and prints its path. It also removes the login user's
+// other staging directories that were last changed more than a day ago, and prints the paths of the
+// remaining ones.
 const stagingScript = `umask 077
 others=$(find /var/tmp -xdev -maxdepth 1 -type d -name 'kinstall.??????????' -user "$(id -u)" \( -mtime +0 -exec rm -rf -- {} + -o -perm 700 -print \) 2>/dev/null)
 mktemp -d /var/tmp/kinstall.XXXXXXXXXX && echo "$others"
@@ -40,7 +41,8 @@ func (c *Client) StagingDir(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// These directories are removed recursively, so verify their names.
+	// Verify the names that the host printed, because a staging directory is later removed with rm
+	// -rf.
 	invalid := func(dir string) bool { ok, _ := path.Match(stagingPattern, dir); return !ok }
 	dirs := strings.Split(string(result.Stdout), "\n")
 	if invalid(dirs[0]) {
@@ -50,8 +52,9 @@ func (c *Client) StagingDir(ctx context.Context) (string, error) {
 	return c.staging, nil
 }
 
-// forgetStaging makes the next upload create a new staging directory. It reports false, and does
-// nothing, while another call uses the directory's name.
+// forgetStaging clears the saved path of the staging directory, so that the next upload creates a
+// new directory. If another goroutine is accessing that path, forgetStaging does nothing and
+// returns false.
 func (c *Client) forgetStaging() bool {
 	if !c.making.TryAcquire(1) {
 		return false
@@ -62,15 +65,17 @@ func (c *Client) forgetStaging() bool {
 	return true
 }
 
-// resumeBlock is the number of bytes that each digest of a partial file covers.
+// resumeBlock is the block size, in bytes, in which a partly uploaded file is hashed and compared
+// with the local file.
 const resumeBlock = 4 << 20
 
-// resumeScript takes over partial files from staging directories. For each file it prints one line:
-// "found" and the digest of each block, or nothing.
+// resumeScript looks for partly uploaded files in earlier staging directories and moves them into
+// the current one. It prints one line for each requested file. The line is "found" followed by the
+// digest of each block, or empty if there is no partial file.
 //
-// It copies the file instead of renaming it, because the SFTP server of a lost connection may keep
-// the old file open for hours. That server could still write to the file, and Linux refuses to
-// execute a file that is open for writing.
+// The script copies each file instead of renaming it, because the SFTP server of a lost connection
+// may keep the old file open for hours. That server could still write to the file, and Linux
+// refuses to execute a file that is open for writing.
 const resumeScript = `umask 077
 for file in %s; do
 	for dir in %s; do
@@ -93,7 +98,8 @@ for file in %s; do
 done
 `
 
-// resume takes over the partial files of interrupted uploads, and skips the content that they hold.
+// resume finds partial files that interrupted uploads left on the host. It advances each affected
+// upload past the bytes that the host already has.
 func (c *Client) resume(ctx context.Context, label string, files []*outgoing) error {
 	if err := c.making.Acquire(ctx, 1); err != nil {
 		return contextError(ctx, c.Host(), label)
@@ -128,8 +134,9 @@ func (c *Client) resume(ctx context.Context, label string, files []*outgoing) er
 	return nil
 }
 
-// skipMatching skips the leading blocks of the content that have the given digests. The size of a
-// partial file proves nothing, because concurrent writes or a power loss can leave holes.
+// skipMatching skips the leading blocks of f.Content that match the given digests of the host's
+// partial file. Comparing sizes would not be enough, because concurrent writes or a power loss can
+// leave holes in the partial file.
 func (f *outgoing) skipMatching(digests []string) error {
 	buffer := make([]byte, min(resumeBlock, f.Size))
 	for _, digest := range digests {

@@ -18,8 +18,10 @@ type streamTransfer struct{ *Client }
 // abortTimeout limits the removal of a partial file after ctx is done.
 const abortTimeout = 5 * time.Second
 
-// uploadScript takes PATH OFFSET SIZE for each file as arguments, and the concatenated contents as
-// input. OFFSET is empty for a new file. The dd flags prevent it from reading into the next file.
+// uploadScript writes several files from standard input, which holds their concatenated contents.
+// It takes the arguments PATH OFFSET SIZE for each file. OFFSET is where a resumed upload
+// continues, and is empty for a new file. The flags of dd make it read an exact number of bytes, so
+// that it does not consume the next file's content.
 const uploadScript = `umask 077
 set -C
 receive() {
@@ -48,8 +50,8 @@ func (c streamTransfer) upload(ctx context.Context, label string, files []*outgo
 		source.size += f.Size - f.sent
 		arguments = append(arguments, f.Path, offset, strconv.FormatInt(f.Size, 10))
 	}
-	// When ctx is done, the source ends and the script removes the files. The script is killed only
-	// if it does not exit in time.
+	// Don't kill the script as soon as ctx is done. Its input then ends early, which makes it
+	// remove the incomplete files itself. Kill it only if it has not exited after abortTimeout.
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, kill) })()
@@ -60,11 +62,11 @@ func (c streamTransfer) upload(ctx context.Context, label string, files []*outgo
 	return err
 }
 
-// source concatenates the files to upload. It ends at a file that is too short, and fails when ctx
-// is done.
+// source is a reader that concatenates the files to upload. It returns io.EOF early if a file is
+// shorter than its declared size, and fails when ctx is done.
 type source struct {
 	ctx   context.Context
-	size  int64       // of the input
+	size  int64       // total number of bytes to send
 	files []*outgoing // the remaining files
 }
 
@@ -83,7 +85,8 @@ func (s *source) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// downloadBlock is how many bytes one script of a download reads.
+// downloadBlock is the number of bytes that each remote command reads during a download without
+// SFTP.
 const downloadBlock = 8 << 20
 
 func (c streamTransfer) download(ctx context.Context, label, path string, offset int64, w io.Writer) error {

@@ -34,7 +34,7 @@ type Target struct {
 	// with a passphrase is usable only through the agent.
 	Agent bool
 	// Identities are key files from the user's SSH configuration, tried after KeyFiles. Unusable
-	// ones are skipped, and a public key selects the matching key in the agent.
+	// files are skipped. If a file holds a public key, the matching key in the agent is used.
 	Identities []string
 	// IdentitiesOnly limits the agent's keys to those named in KeyFiles and Identities.
 	IdentitiesOnly bool
@@ -54,8 +54,8 @@ type Target struct {
 	Bastion *Target
 	// Timeout limits one attempt to connect and authenticate. The default is 15 s.
 	Timeout time.Duration
-	// Untaken lists the unsupported lines of the user's SSH configuration, for the hint on a
-	// connection error. See Settings.
+	// Untaken lists the lines of the user's SSH configuration that kinstall does not support. If
+	// the connection fails, the error's hint names these lines as a possible cause.
 	Untaken []string
 }
 

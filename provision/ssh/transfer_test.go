@@ -294,7 +294,8 @@ func TestTunnelDeadlines(t *testing.T) {
 		t.Errorf("Read = %q, %v", buf[:n], err)
 	}
 
-	// Close ends a Read, even on a dead network. The peer sees it after all written data.
+	// Close unblocks a Read, even on a dead network. The peer receives all written data before it
+	// sees the end of the connection.
 	if _, err := conn.Write([]byte("bye")); err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,8 @@ type tunnel struct {
 
 func (c *Client) newTunnel(channel net.Conn, network, addr string) net.Conn {
 	near, far := net.Pipe()
-	// When one direction ends, both end, because a pipe has no half-close.
+	// When either direction ends, close the whole tunnel, because a net.Pipe can't be closed in
+	// only one direction.
 	c.onPanic.Go(func() {
 		_, _ = io.Copy(far, channel)
 		far.Close()

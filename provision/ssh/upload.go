@@ -21,14 +21,15 @@ type File struct {
 
 // fileTransfer moves files to and from a host. It is implemented by sftpTransfer and streamTransfer.
 type fileTransfer interface {
-	// upload writes the rest of each file. After an error other than an interruption, it removes
-	// the files.
+	// upload writes the bytes of each file that the host does not have yet. If it fails for a
+	// reason other than an interruption, it removes the files from the host.
 	upload(ctx context.Context, label string, files []*outgoing) error
 	// download writes a file to w, from offset to its end. It reads the file as root.
 	download(ctx context.Context, label, path string, offset int64, w io.Writer) error
 }
 
-// transfer calls do with SFTP, and again with the stream if SFTP is unavailable.
+// transfer runs the callback with an sftpTransfer. If SFTP is unavailable, it runs the callback
+// with a streamTransfer instead.
 func (c *Client) transfer(do func(fileTransfer) error) error {
 	if !c.noSFTP.Load() {
 		if err := do(sftpTransfer{c}); !errors.Is(err, errNoSFTP) {
@@ -39,11 +40,11 @@ func (c *Client) transfer(do func(fileTransfer) error) error {
 }
 
 // Upload creates files with mode 0600 on the host, as the login user and in one session. An
-// existing file is an error. Content may still be read briefly after ctx is done.
+// existing file is an error. Upload may still read from a file's Content briefly after ctx is done.
 //
-// If ctx is done or the connection is lost, partial files may remain. An upload of the same name
-// into the StagingDir of any connection resumes such a file. On any other error, all new files are
-// removed.
+// If ctx is done or the connection is lost, partial files may remain. A later upload into a
+// StagingDir resumes a partial file with the same name, even from another connection. On any other
+// error, all new files are removed.
 func (c *Client) Upload(ctx context.Context, files ...File) error {
 	var all []*outgoing
 	for _, f := range files {
@@ -72,12 +73,13 @@ func (c *Client) Download(ctx context.Context, path string, offset int64, w io.W
 	return c.transfer(func(t fileTransfer) error { return t.download(ctx, "download "+path, path, offset, w) })
 }
 
-// outgoing is a file during its upload. It reads the bytes that the host lacks.
+// outgoing is a file that is being uploaded. Its Read method returns the bytes that the host does
+// not have yet.
 type outgoing struct {
 	File
-	resumed bool  // the file exists on the host
+	resumed bool  // the host has a partial file from an earlier upload
 	sent    int64 // bytes that were read, or that the host already had
-	err     error // from Content
+	err     error // the error from reading Content, if any
 }
 
 func (f *outgoing) Read(b []byte) (int, error) {
