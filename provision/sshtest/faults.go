@@ -94,7 +94,7 @@ func (s *Server) DropConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if c.swallowed.Load() { // a swallowed connection would not notice the close
+		if c.swallowed.Load() { // Read hides network errors from such a connection, so close it explicitly
 			c.Close()
 		}
 		c.Conn.Close()
@@ -161,7 +161,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Close closes the connection. The client notices only when the network is not frozen.
+// Close closes the connection. After Server.Freeze, the client does not see the close until
+// Server.Thaw is called.
 func (c *conn) Close() error {
 	c.once.Do(func() {
 		close(c.closed)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A Session is an exec request to a misbehaving host. Its standard input started with a mark and a
-// script, as package ssh sends them.
+// A Session is one command that a client has sent to a Misbehaviour. Mark is the random marker that
+// package ssh sends before each script, and Script is the script's text.
 type Session struct {
 	Mark, Script   string
 	Stdout, Stderr io.Writer
@@ -19,7 +19,8 @@ type Session struct {
 	Drop func()
 }
 
-// Begin writes the mark to both streams, which signals that the script has started.
+// Begin writes s.Mark to standard output and standard error. This tells the client that the script
+// has started.
 func (s *Session) Begin() {
 	_, _ = io.WriteString(s.Stdout, s.Mark+" 1\n")
 	_, _ = io.WriteString(s.Stderr, s.Mark+"\n")
@@ -32,19 +33,20 @@ type Misbehaviour func(*Session) (code int)
 // NoStatus ends a session without an exit status.
 const NoStatus = -1
 
-// Silent accepts the command and never responds.
+// Silent is a Misbehaviour that accepts the command and never responds.
 func Silent(s *Session) int {
 	<-s.Done
 	return NoStatus
 }
 
-// SilentAfterMark writes the mark and nothing more.
+// SilentAfterMark is a Misbehaviour that signals the start of the script and then sends nothing
+// more.
 func SilentAfterMark(s *Session) int {
 	s.Begin()
 	return Silent(s)
 }
 
-// Drip writes one byte at a time, forever.
+// Drip returns a Misbehaviour that writes one byte at the given interval, forever.
 func Drip(every time.Duration) Misbehaviour {
 	return func(s *Session) int {
 		s.Begin()
@@ -63,7 +65,8 @@ func Drip(every time.Duration) Misbehaviour {
 	}
 }
 
-// Flood writes endless output to standard output or standard error, before or after the mark.
+// Flood returns a Misbehaviour that writes endless output to standard output or standard error. If
+// afterMark is true, it first signals that the script has started.
 func Flood(toStderr, afterMark bool) Misbehaviour {
 	return func(s *Session) int {
 		if afterMark {
@@ -82,7 +85,7 @@ func Flood(toStderr, afterMark bool) Misbehaviour {
 	}
 }
 
-// Say responds with the given output and exit code.
+// Say returns a Misbehaviour that responds with the given output and exit code.
 func Say(stdout, stderr string, code int) Misbehaviour {
 	out, errOut := []byte(stdout), []byte(stderr)
 	return func(s *Session) int {
@@ -93,7 +96,8 @@ func Say(stdout, stderr string, code int) Misbehaviour {
 	}
 }
 
-// DropAfter writes stdout and then drops the connection.
+// DropAfter returns a Misbehaviour that writes the given standard output and then drops the
+// connection.
 func DropAfter(stdout string) Misbehaviour {
 	out := []byte(stdout)
 	return func(s *Session) int {
@@ -104,7 +108,8 @@ func DropAfter(stdout string) Misbehaviour {
 	}
 }
 
-// readSession reads what package ssh sends before a script's payload.
+// readSession reads the random marker and the script that package ssh sends on standard input. It
+// discards the payload that follows.
 func readSession(stdin io.Reader) (mark, script string, err error) {
 	in := bufio.NewReader(stdin)
 	header, err := in.ReadString('\n')

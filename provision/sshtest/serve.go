@@ -104,7 +104,8 @@ func (s *Server) count(f func(*Counts)) {
 	f(&s.counts)
 }
 
-// session serves one session channel. It runs the callback when the session's slot is free.
+// session serves one session channel. It runs the callback as soon as the session no longer counts
+// toward MaxSessions.
 func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	channel, requests, err := nc.Accept()
 	if err != nil {
@@ -113,7 +114,8 @@ func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	// Free the slot before the client can see that the session has ended.
+	// Run the callback before closing the channel, so that a client that sees the close can open a
+	// new session at once.
 	var once sync.Once
 	closeChannel := func() {
 		once.Do(func() {
@@ -261,7 +263,7 @@ func (s *Server) command(c *conn, channel gossh.Channel, line string) (run func(
 		}
 }
 
-// start starts a process that Close will end.
+// start starts a process and registers it, so that Server.Close kills it.
 func (s *Server) start(cmd *exec.Cmd) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

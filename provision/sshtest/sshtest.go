@@ -71,7 +71,7 @@ type Counts struct {
 
 // A Server is one host. Its methods are safe for concurrent use.
 type Server struct {
-	// Host and Port are where it listens.
+	// Host and Port are the address on which the server listens.
 	Host string
 	Port int
 	// HostKey is the first host key. For a certificate, it is the certified key.
@@ -100,7 +100,7 @@ type Server struct {
 	commands  []string
 }
 
-// New starts a server that ends with t.
+// New starts a server that is closed when the test ends.
 func New(t testing.TB, opts Options) *Server {
 	t.Helper()
 	s, err := start(t, opts)
@@ -185,8 +185,8 @@ func start(t testing.TB, opts Options) (*Server, error) {
 // Addr returns "127.0.0.1:PORT".
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Target returns how to reach the server as root, so that privileged commands
-// run without sudo. Its fields may be changed.
+// Target returns the settings for connecting to the server. The user is root, so that privileged
+// commands run without sudo. The caller may change the result.
 func (s *Server) Target(name string) ssh.Target {
 	return ssh.Target{
 		Name: name, Address: s.Host, Port: s.Port, User: "root",
