@@ -10,16 +10,16 @@ import (
 	"slices"
 )
 
-// read parses a CA's certificate file. The file holds the CA's certificate, an intermediate CA's
-// chain up to the root, and any additionally trusted CAs, such as the other CA of a rotation. The
-// order is arbitrary.
+// read parses the text of a CA's certificate file into p. The file holds the CA's own certificate
+// and, for an intermediate CA, the chain up to the root. It may also hold other trusted CAs, such
+// as the new CA during a rotation. If the CA's key is local, the certificates may be in any order.
 func (p *pair) read(path string, text []byte) error {
 	fail := func(err error, hint string) error { return &FileError{Path: path, Err: err, hint: hint} }
 	certs, err := parseCertificates(text)
 	if err != nil {
 		return fail(err, recoverHint)
 	}
-	if p.signer != nil { // with an external signer, the CA's own certificate must come first
+	if p.signer != nil { // move the key's certificate to the front; without a local key, the file must list it first
 		i := max(0, slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sameKey(c.PublicKey, p.signer.Public()) }))
 		certs = slices.Concat(certs[i:i+1], certs[:i], certs[i+1:])
 	}
@@ -32,7 +32,8 @@ func (p *pair) read(path string, text []byte) error {
 			"append the certificates of its parent CAs, up to and including the root")
 	}
 	for i, above := range chain {
-		// The path length limits the CAs between this one and a leaf (RFC 5280, 4.2.1.9).
+		// A CA's path length constraint limits the number of intermediate CAs below it (RFC 5280,
+		// 4.2.1.9).
 		if (above.MaxPathLen > 0 || above.MaxPathLenZero) && above.MaxPathLen < i+1 {
 			return fail(fmt.Errorf("%q allows %d CAs below itself, but the chain has %d", above.Subject, above.MaxPathLen, i+1),
 				"no client would accept the certificates; use a CA that is allowed to sign host certificates")
@@ -53,10 +54,12 @@ func (p *pair) read(path string, text []byte) error {
 	return nil
 }
 
-// chainToRoot returns the shortest chain from certs[0] to a self-signed certificate. Among chains
-// of equal length, it prefers the certificates that come first. The second result is the last
-// certificate of the chain. If no chain reaches a root, it is the last certificate of an incomplete
-// chain.
+// chainToRoot returns the parent CAs of certs[0], up to and including a self-signed root. It
+// chooses the shortest chain. Among chains of equal length, it prefers certificates that come
+// earlier in certs.
+//
+// The result top is the root. If no chain reaches a root, top is the last certificate of an
+// incomplete chain.
 func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
 	ways := [][]*x509.Certificate{{certs[0]}}
 	seen := map[*x509.Certificate]bool{certs[0]: true}
@@ -88,15 +91,15 @@ func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x50
 	return nil, broken
 }
 
-// isParentCA reports whether c signed another certificate in the file. No copy or version of such a
-// parent CA may be trusted for client authentication. Otherwise the parent's other intermediate CAs
-// could issue client certificates.
+// isParentCA reports whether c signed another certificate in certs. Never trust a parent CA for
+// client authentication, even a reissued one: its other intermediate CAs could then issue client
+// certificates.
 func isParentCA(c *x509.Certificate, certs []*x509.Certificate) bool {
 	return slices.ContainsFunc(certs, func(other *x509.Certificate) bool { return !selfSigned(other) && signed(c, other, true) })
 }
 
-// signed reports whether the first certificate signed the second. If weakly is true, insecure
-// signature algorithms are accepted too.
+// signed reports whether the certificate c was signed by the CA in the first argument. If weakly is
+// true, it also accepts insecure signature algorithms such as SHA-1.
 func signed(by, c *x509.Certificate, weakly bool) bool {
 	if !bytes.Equal(by.RawSubject, c.RawIssuer) || checkIsCA(by) != nil {
 		return false
@@ -112,7 +115,7 @@ func (p *pair) servedDER() [][]byte {
 		return nil
 	}
 	all := [][]byte{p.cert.Raw}
-	for _, c := range p.chain[:len(p.chain)-1] { // the last one is the root
+	for _, c := range p.chain[:len(p.chain)-1] { // omit the root, which is last
 		all = append(all, c.Raw)
 	}
 	return all
@@ -150,8 +153,8 @@ func (p *pair) verify(cert *x509.Certificate, usages []string) error {
 	return nil
 }
 
-// selfSigned reports whether a CA is a root. A root is trusted directly, so an insecure signature,
-// such as SHA-1 on many old roots, is acceptable.
+// selfSigned reports whether c is a root CA. It accepts insecure signatures, such as SHA-1 on many
+// old roots, because clients trust a root without checking its signature.
 func selfSigned(c *x509.Certificate) bool { return signed(c, c, true) }
 
 // maxCertificates limits the number of certificates in one file or response.
@@ -189,7 +192,7 @@ func checkIsCA(cert *x509.Certificate) error {
 	return nil
 }
 
-// noCertificate reports the missing certificate of a CA that has an external signer.
+// noCertificate returns the error for a CA that has an external signer but no certificate file.
 func noCertificate(path string, remote Signer) error {
 	return &FileError{Path: path, Err: fmt.Errorf("is missing: %s signs for this CA, so the CA's certificate must be here", remote),
 		hint: fmt.Sprintf("put the CA's certificate there, followed by its chain up to the root if it is an intermediate; do not add %s. For an installed cluster, `kinstall recover INVENTORY` restores it", filepath.Base(path[:len(path)-len(".crt")]+".key"))}

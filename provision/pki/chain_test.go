@@ -82,8 +82,8 @@ func placed(t *testing.T, name string, key *ecdsa.PrivateKey, certs ...[]byte) s
 	return dir
 }
 
-// Certificates of an intermediate CA are served with their chain. Hosts verify clients against the
-// intermediate alone.
+// A certificate from an intermediate CA is served with its chain. Hosts verify client certificates
+// against only the intermediate CA, not its parents.
 func TestIntermediate(t *testing.T) {
 	var none *node
 	root := none.below(t, "Root", nil)
@@ -155,7 +155,7 @@ func TestIntermediate(t *testing.T) {
 		t.Error("a client of another CA below the root was accepted")
 	}
 
-	// Check the certificate with the resource's own Diff.
+	// Check the certificate with resource.Certificate.Diff, as a plan would.
 	judge := func(content []byte) resource.Change {
 		facts := fact.NewSet(fact.Host{Time: time.Now(), State: fact.State{Resources: map[string]*fact.Record{
 			string(spec.ID()): {Files: map[string]string{spec.Path: resource.SHA256(content), spec.KeyPath: resource.SHA256(keyPEM)}}}}})
@@ -228,7 +228,8 @@ func TestBadChains(t *testing.T) {
 			}
 		})
 	}
-	// Names that a parent CA forbids are rejected before they reach a host.
+	// If a parent CA's name constraints forbid a SAN, Issue fails, so the certificate never reaches
+	// a host.
 	s := open(t, placed(t, "kubernetes", named.key, named.pem(), root.pem()))
 	if _, _, err := s.Issue(context.Background(), apiserver); err == nil || !strings.Contains(err.Error(), "would not be accepted as a server certificate") {
 		t.Errorf("got %v", err)
@@ -262,8 +263,8 @@ func TestParentCAsAreNotTrustedForClients(t *testing.T) {
 	weak := again(policy, other, x509.ECDSAWithSHA1)
 	for _, tt := range []struct {
 		name   string
-		file   []*node // after the CA's own certificate
-		served []*node // after the CA's own certificate
+		file   []*node // the certificates that follow the CA's own in its file
+		served []*node // the certificates that follow the CA's own in the served chain
 		beside []*node
 	}{
 		{"once", []*node{policy, root}, []*node{policy}, nil},

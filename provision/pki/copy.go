@@ -26,13 +26,15 @@ const (
 	maxUnpacked = 8 << 20
 )
 
-// entry is one CA, key pair or secret, with the content of its files by name.
+// entry is one CA, key pair or secret of the pki directory. It holds the fingerprints, and the
+// content of each file by file name.
 type entry struct {
 	key   keyset.Key
 	files map[string][]byte
 }
 
-// entries returns the directory's content on disk, keyed like keyset.Set.
+// entries returns the CAs, key pairs and secrets as they are saved on disk. The map uses the same
+// names as keyset.Set.
 func (s *Store) entries() map[string]entry {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -65,7 +67,8 @@ func (s *Store) entryOf(p *pair) entry {
 		key.Trusted = append(key.Trusted, key.Signer)
 	}
 	files := map[string][]byte{p.public: public, p.key: p.keyPEM, vrrpFile: p.vrrp}
-	// An unreadable next key counts as missing here. Advance reports why.
+	// If the new key of a rotation is unreadable, treat it as missing. Store.Advance reports that
+	// error.
 	if next, err := s.nextKey(p); err == nil && next != nil {
 		key.Next, files[nextKeyPath(p.key)] = keyset.Fingerprint(next.signer.Public()), next.keyPEM
 	}
@@ -73,8 +76,8 @@ func (s *Store) entryOf(p *pair) entry {
 	return entry{key, files}
 }
 
-// Keys describes the directory as it is on disk. It ignores a rotation stage that Advance has
-// prepared but Save has not written yet.
+// Keys returns the fingerprints of the CAs, key pairs and secrets that are saved on disk. It
+// ignores a rotation stage that Advance has prepared but Save has not written yet.
 func (s *Store) Keys() keyset.Set {
 	keys := keyset.Set{}
 	for name, e := range s.entries() {
@@ -83,9 +86,10 @@ func (s *Store) Keys() keyset.Set {
 	return keys
 }
 
-// Copy returns the content of a node's copy of the pki directory. recipient is the header of the
-// node's current copy, whose encryption key is reused. If recipient is nil, Copy also returns a new
-// key, which the caller must write first.
+// Copy returns an encrypted copy of the pki directory for a control-plane node. If the node already
+// has a copy, pass that copy's header as recipient, so that the node's encryption key is reused. If
+// recipient is nil, Copy generates a key and returns it as newKey. The caller must write that key
+// to the node before the copy.
 func (s *Store) Copy(c resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error) {
 	keys, files := keyset.Set{}, map[string][]byte{CopyLockFile: c.Lock}
 	for name, e := range s.entries() {
@@ -115,8 +119,9 @@ func (s *Store) Copy(c resource.PKICopy, recipient *keyset.Header) (content, new
 	return append([]byte(header.Line()), encrypted...), newKey, err
 }
 
-// OpenCopy decrypts a node's copy with the node's key. It returns the copy's record and
-// its files by name. Errors never quote the content.
+// OpenCopy decrypts a copy of the pki directory with the key of the node that stored it. It returns
+// the key fingerprints from the copy's header, and the copy's files by name. Errors never quote the
+// content.
 func OpenCopy(content, key []byte) (keyset.Record, map[string][]byte, error) {
 	line, encrypted, _ := bytes.Cut(content, []byte("\n"))
 	header, err := keyset.ParseHeader(string(line))

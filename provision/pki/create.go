@@ -27,12 +27,12 @@ import (
 // once.
 const clockSkew = 5 * time.Minute
 
-// Create creates a CA or key pair, and the directory if necessary.
+// Create creates a CA, key pair or shared secret. It also creates the pki directory if necessary.
 //
-// With a common name, it creates a self-signed CA with path length 0. Without a common name, it
-// creates an RSA key pair for signing tokens, with 2048 bits unless more are requested. Tokens are
-// also verified outside the cluster, and RS256 is the only algorithm that every OpenID Connect
-// relying party must support (OpenID Connect Core 1.0, section 15.1).
+// If a.CommonName is set, Create makes a self-signed CA with path length 0. Otherwise it makes an
+// RSA key pair for signing tokens, with 2048 bits unless more are requested. The key is always RSA,
+// because services outside the cluster also verify tokens, and RS256 is the only algorithm that all
+// of them must support (OpenID Connect Core 1.0, section 15.1).
 //
 // If the CA or one of its files exists, nothing is changed and the error wraps fs.ErrExist.
 func (s *Store) Create(a resource.Authority) error {
@@ -151,8 +151,8 @@ func (s *Store) generate(l layout, a resource.Authority) (*pair, error) {
 	return p, err
 }
 
-// write stores a pair in the directory. The key is written first, so a certificate never exists
-// without its key.
+// write stores the private key and the certificate or public key of p in the pki directory. The
+// private key is written first, so a certificate never exists without its key.
 func (s *Store) write(p *pair) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fileError(s.dir, "make pki directory", err)
@@ -196,7 +196,7 @@ func (s *Store) write(p *pair) error {
 		return err
 	}
 	defer os.Remove(publicTemp)
-	// Unlike a rename, a link fails if the file exists.
+	// Use a hard link instead of a rename, because a rename would overwrite an existing file.
 	if err := os.Link(keyTemp, keyPath); err != nil {
 		return linkError(keyPath, err)
 	}
@@ -208,7 +208,7 @@ func (s *Store) write(p *pair) error {
 	if err := syncDir(s.dir); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(s.dir)) // the directory's own entry, if it is new
+	return syncDir(filepath.Dir(s.dir)) // sync the parent too, in case the pki directory is new
 }
 
 // tempPrefix marks temporary files, which are not part of the store.
@@ -222,9 +222,10 @@ func (s *Store) stage(data []byte, mode fs.FileMode) (path string, err error) {
 	return path, nil
 }
 
-// finishWrite completes a write that a crash interrupted. If the key is already in place, it adds
-// the public half. It then deletes the temporary files, but never a key that is in place. The
-// caller must hold the lock, shared or exclusive, so that no other process is writing.
+// finishWrite cleans up after a crash in Store.write. If the private key already has its final
+// name, finishWrite gives the certificate or public key its final name too. It then deletes the
+// temporary files. The caller must hold the directory's lock, shared or exclusive, so that no other
+// process is writing.
 func (s *Store) finishWrite() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -236,7 +237,7 @@ func (s *Store) finishWrite() error {
 			staged = append(staged, filepath.Join(s.dir, e.Name()))
 		}
 	}
-	if len(staged) == 2 { // the two halves of one pair
+	if len(staged) == 2 { // the private key and its certificate or public key
 		for _, l := range layouts {
 			for i, half := range staged {
 				if !sameFile(filepath.Join(s.dir, l.key), half) {
@@ -281,8 +282,8 @@ func linkError(path string, err error) error {
 	return e
 }
 
-// lock waits for the directory's advisory lock, shared or exclusive. The kernel releases it if the
-// process dies.
+// lock takes an advisory lock on dir, shared or exclusive, and waits if necessary. The kernel
+// releases the lock if the process dies.
 func lock(dir string, exclusive bool) (unlock func(), err error) {
 	d, err := os.Open(dir)
 	if err != nil {

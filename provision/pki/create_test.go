@@ -43,7 +43,8 @@ func TestKeyAlgorithms(t *testing.T) {
 	}
 }
 
-// Some token verifiers support only RS256.
+// The service account key is RSA even if the inventory selects ECDSA, because some token verifiers
+// support only RS256.
 func TestTokensAreSignedWithRSA(t *testing.T) {
 	for algorithm, want := range map[resource.KeyAlgorithm]resource.KeyAlgorithm{
 		"": resource.KeyRSA2048, resource.KeyECDSAP384: resource.KeyRSA2048, resource.KeyRSA3072: resource.KeyRSA3072,

@@ -19,33 +19,34 @@ import (
 // Encrypted keys are armored and keep their file names. Set either Recipients and IdentityFile, or
 // Passphrase.
 type Encryption struct {
-	// Recipients can decrypt the keys. IdentityFile holds the age identity with which this machine
-	// decrypts them.
+	// Recipients are the age public keys for which the private keys are encrypted. IdentityFile is
+	// the path of the age identity that decrypts them on the local machine.
 	Recipients   []string
 	IdentityFile string
 	Place        string // position in the inventory, as FILE:LINE
-	// Passphrase returns the passphrase of the identity stored with the keys. It is called once.
-	// isNew means that no identity exists yet and this passphrase will protect the new one. In that
-	// case, "" means that this run encrypts nothing.
+	// Passphrase returns the passphrase of the age identity that is stored in the pki directory. It
+	// is called once. If isNew is true, no identity exists yet, and the passphrase will protect a
+	// new identity. The function may then return "", in which case this run can't encrypt keys.
 	Passphrase func(isNew bool) (string, error)
 
-	workFactor int // for new identities; 0 selects the workFactor constant
+	workFactor int // scrypt work factor for a new identity; 0 selects the default
 }
 
-// identityFile holds an age identity that is encrypted with the passphrase. Keys are encrypted to
-// this identity, so the slow key derivation runs only once.
+// identityFile is the name of the file that holds an age identity, encrypted with the passphrase.
+// Private keys are encrypted for this identity instead of with the passphrase itself. The slow key
+// derivation from the passphrase therefore runs once, not once per key.
 const identityFile = "identity.age"
 
-// workFactor is the scrypt work factor. It is age's default and takes about a second. Tests use
-// less.
+// workFactor is age's default scrypt work factor, with which key derivation takes about a second.
+// Tests use a lower value.
 const workFactor = 18
 
 // cipher encrypts and decrypts keys.
 type cipher struct {
 	recipients []age.Recipient // empty if this run can't encrypt
 	identities []age.Identity
-	// identity is the file content of a new identity, or nil. It must be written before the first
-	// key that is encrypted to it.
+	// identity is the content of an identity file that is not on disk yet, or nil. The file must be
+	// written before any key is encrypted for it, or a crash could leave that key unreadable.
 	identity []byte
 }
 
@@ -64,7 +65,7 @@ func (s *Store) newCipher(e *Encryption) (*cipher, error) {
 		return nil, err
 	}
 	if c.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
-		// age's error may quote the secret file.
+		// Don't wrap age's error, because it may quote the secret file.
 		return nil, &FileError{Path: e.IdentityFile, Err: errors.New("contains no age identities"), hint: "create one with `age-keygen`; the identity file must not be encrypted"}
 	}
 	// Check that this machine can decrypt what it encrypts.
@@ -190,8 +191,9 @@ func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted 
 	return plain, true, nil
 }
 
-// sealed returns the file content for a key, encrypted if so configured. It first writes a new
-// identity, if there is one.
+// sealed returns the bytes to write to a private key's file: the encrypted key if encryption is
+// configured, and otherwise the plaintext. If the age identity is not on disk yet, sealed writes
+// the identity file first.
 func (s *Store) sealed(plain []byte) ([]byte, error) {
 	if s.options.Encryption == nil {
 		return plain, nil
@@ -253,8 +255,8 @@ func (s *Store) encryptOnce(path string, plain []byte, encrypted *bool) error {
 	return nil
 }
 
-// encryptFile atomically replaces an unencrypted file with its encrypted form. Neither version is
-// ever readable by other users. It fails if the file no longer has the given plaintext.
+// encryptFile atomically replaces an unencrypted file with its encrypted form. Other users can't
+// read either version at any time. It fails if the file's content is no longer equal to plain.
 func (s *Store) encryptFile(path string, plain []byte) error {
 	unlock, err := lock(s.dir, true)
 	if err != nil {

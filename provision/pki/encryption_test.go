@@ -19,7 +19,8 @@ import (
 
 const privateKey = "PRIVATE KEY-----"
 
-// phrase returns options with a fixed passphrase, and appends each prompt to the given slice.
+// phrase returns options that encrypt keys with a fixed passphrase. Each time the passphrase is
+// requested, the isNew argument is appended to the given slice.
 func phrase(text string, asked *[]bool) Options {
 	return Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(isNew bool) (string, error) {
 		*asked = append(*asked, isNew)
@@ -106,7 +107,7 @@ func TestCreateEncrypted(t *testing.T) {
 	}
 }
 
-// Unencrypted keys are encrypted in place and stay the same keys.
+// Encrypt replaces each unencrypted key file with an encrypted file that holds the same key.
 func TestEncrypt(t *testing.T) {
 	dir := filled(t)
 	plain := open(t, dir)

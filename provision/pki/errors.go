@@ -50,5 +50,6 @@ func incompletePairError(missing, there string) *FileError {
 	}
 }
 
-// errIncompletePair replaces fs.ErrNotExist, so that an incomplete pair is not mistaken for a missing one.
+// errIncompletePair means that only one of the two files of a CA or key pair exists. It differs
+// from fs.ErrNotExist, so that callers don't conclude that both files are missing.
 var errIncompletePair = errors.New("incomplete pair")

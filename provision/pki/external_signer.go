@@ -18,8 +18,8 @@ import (
 	"github.com/kinstall/kinstall/provision/signer"
 )
 
-// Signer signs certificates for a CA whose key is stored elsewhere. Its responses are always
-// verified.
+// Signer signs certificates for a CA whose private key is not in the pki directory. The Store
+// checks each response against its request.
 type Signer interface {
 	Sign(context.Context, signer.Request) ([]byte, error)
 	// String names the signer in messages.
@@ -110,7 +110,8 @@ func (s *Store) checkIssued(p *pair, spec resource.Certificate, asked *x509.Cert
 // requestFor returns a CSR (PKCS #10) in PEM. Usages are requested as extensions.
 func requestFor(template *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	request := &x509.CertificateRequest{Subject: template.Subject, DNSNames: template.DNSNames, IPAddresses: template.IPAddresses}
-	// RFC 5280, 4.2.1.3: bits are counted from the most significant one.
+	// The first bit is digitalSignature and the third is keyEncipherment, counted from the most
+	// significant bit (RFC 5280, 4.2.1.3).
 	usage := asn1.BitString{Bytes: []byte{0x80}, BitLength: 1}
 	if template.KeyUsage&x509.KeyUsageKeyEncipherment != 0 {
 		usage = asn1.BitString{Bytes: []byte{0xa0}, BitLength: 3}

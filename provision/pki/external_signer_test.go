@@ -100,7 +100,7 @@ func TestSignerSigns(t *testing.T) {
 	if err := certificate(t, certPEM).CheckSignatureFrom(ca.cert); err != nil {
 		t.Error(err)
 	}
-	// All configurations with the same name share one client certificate.
+	// All TLS configurations with the same subject share one client certificate.
 	asked = 0
 	for range 3 {
 		if _, err := s.ClientTLS("kubernetes", "kinstall", []string{"system:masters"}, time.Hour); err != nil {
@@ -112,7 +112,8 @@ func TestSignerSigns(t *testing.T) {
 	}
 }
 
-// A response that does not match the request is rejected, and the error shows both.
+// A signer's response that does not match the request is rejected. The error describes the
+// requested and the received certificate.
 func TestSignerAnswers(t *testing.T) {
 	var none *node
 	ca, other := none.below(t, "kubernetes", nil), none.below(t, "kubernetes", nil)
@@ -199,7 +200,7 @@ func TestSignerAndDirectory(t *testing.T) {
 	}
 }
 
-// A signer may backdate a certificate to before its CA's own start.
+// A certificate is accepted even if the signer sets its NotBefore earlier than the CA's NotBefore.
 func TestSignerBackdates(t *testing.T) {
 	var none *node
 	ca := none.below(t, "kubernetes", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(-time.Minute) })

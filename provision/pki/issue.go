@@ -125,10 +125,10 @@ func templateOf(spec resource.Certificate) (*x509.Certificate, error) {
 	return template, nil
 }
 
-// ClientTLS returns a configuration that trusts the CA and has an in-memory client certificate from
-// it. The certificate is valid for lifetime. A handshake after half of that time gets a new
-// certificate, so the configuration stays usable. If the CA has an external Signer, all
-// configurations with the same subject share one certificate.
+// ClientTLS returns a TLS configuration that trusts the named CA and presents a client certificate
+// from that CA. The certificate exists only in memory and is valid for lifetime. After half of that
+// time, the next handshake issues a new certificate, so the configuration stays usable. If the CA
+// has an external Signer, all configurations with the same subject share one certificate.
 func (s *Store) ClientTLS(ca, commonName string, organization []string, lifetime time.Duration) (*tls.Config, error) {
 	p, err := s.pair(ca)
 	if err != nil {
@@ -182,7 +182,8 @@ func (c *clientCertificate) get() (*tls.Certificate, error) {
 	if c.current != nil && now.Before(c.renewAt) {
 		return c.current, nil
 	}
-	// A handshake provides no context, and a signer has its own timeout.
+	// The TLS handshake passes no context to this method. The call still can't hang, because an
+	// external signer has its own timeout.
 	cert, key, err := c.store.sign(context.Background(), c.ca, c.spec)
 	if err != nil {
 		return nil, fmt.Errorf("client certificate %q from CA %q: %w", c.spec.CommonName, c.spec.Authority, err)

@@ -58,7 +58,7 @@ func rsaCA(t *testing.T) (certPEM, keyPEM []byte) {
 
 var apiserver = resource.Certificate{
 	Path: "/etc/kubernetes/pki/apiserver.crt", KeyPath: "/etc/kubernetes/pki/apiserver.key",
-	Authority: "kubernetes", CommonName: "kube-apiserver", Organization: []string{"test", "kinstall"}, // in the order of a DER set
+	Authority: "kubernetes", CommonName: "kube-apiserver", Organization: []string{"test", "kinstall"}, // sorted as DER encoding sorts them
 	DNSNames:  []string{"shaolin", "kubernetes", "kubernetes.default.svc.cluster.local"},
 	Addresses: []string{"10.96.0.1", "fd00::1", "127.0.0.1"},
 	Server:    true, Validity: year, RenewBefore: 30 * 24 * time.Hour,
@@ -112,7 +112,8 @@ func TestIssue(t *testing.T) {
 	}
 }
 
-// An issued certificate passes the resource's own Diff.
+// A newly issued certificate satisfies resource.Certificate.Diff, so the next plan does not replace
+// it.
 func TestIssueSatisfiesDiff(t *testing.T) {
 	s := open(t, filled(t, "kubernetes"))
 	spec := apiserver
@@ -156,8 +157,8 @@ func TestCertificateExpiresWithItsCA(t *testing.T) {
 	}
 }
 
-// For an expiring CA, the plan recommends a new certificate for the same key. Existing certificates
-// stay valid.
+// For an expiring CA, the plan recommends a new CA certificate for the same key. Certificates that
+// the CA has already issued stay valid after that renewal.
 func TestCARenewedWithItsKey(t *testing.T) {
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {

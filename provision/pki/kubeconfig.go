@@ -11,8 +11,9 @@ import (
 // Kubeconfig returns a kubeconfig with embedded credentials. It includes the private key, so treat
 // it as a secret. server is a URL, and namespace may be "".
 //
-// If user is "", the context is named CLUSTER and the user CLUSTER-admin. Otherwise both are named
-// CLUSTER-USER. These names allow merging the files of several clusters.
+// If user is "", the context is named CLUSTER and the kubeconfig's user is named CLUSTER-admin.
+// Otherwise both are named CLUSTER-USER. The names include the cluster, so the files of several
+// clusters can be merged without conflicts.
 func Kubeconfig(clusterName, server, user, namespace string, caPEM, certPEM, keyPEM []byte) []byte {
 	return KubeconfigWithNodes(clusterName, server, nil, user, namespace, caPEM, certPEM, keyPEM)
 }

@@ -15,19 +15,21 @@ import (
 
 // Recovery is the result of Recover.
 type Recovery struct {
-	// Restored lists the written entries by their keyset.Set names, sorted.
+	// Restored lists the CAs, key pairs and secrets that were written. It uses the names of
+	// keyset.Set, sorted.
 	Restored []string
 	// Replaced is the directory to which the previous files were moved, or "".
 	Replaced string
 }
 
-// Recover updates a pki directory from the files of a node's copy. It writes each entry
-// that is missing, unreadable, outdated or from another cluster. It keeps entries that
-// are current or newer, so a rotation that was prepared by hand survives.
+// Recover repairs the local pki directory from the copy that a control-plane node stores. It
+// restores each CA, key pair or secret that is missing, unreadable, outdated or from another
+// cluster. It keeps local files that match the copy or are newer, so a manually prepared rotation
+// is not undone.
 //
-// No file is deleted: replaced files move to a new subdirectory. Private keys are
-// encrypted as options say, and the key of a CA that has an external signer is not
-// written. If Recover is interrupted, a second call completes it.
+// No file is deleted: replaced files move to a new subdirectory. Private keys are encrypted if
+// options.Encryption is set. The key of a CA that has an external signer is not written. If Recover
+// is interrupted, a second call completes the work.
 func Recover(dir string, options Options, record keyset.Record, files map[string][]byte) (Recovery, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Recovery{}, fileError(dir, "make pki directory", err)
@@ -41,8 +43,9 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		return Recovery{}, err
 	}
 	defer unlock()
-	// Unreadable files are replaced. But an inventory without pki.encryption must not turn
-	// encrypted keys into plaintext ones, because they may be in version control.
+	// Ignore most load errors, because unreadable files are replaced below. The exception is an
+	// encrypted key while the inventory has no pki.encryption. Recover would replace that key with
+	// plaintext, in a directory that may be in version control.
 	if err := s.load(); errors.Is(err, errNoIdentity) && options.Encryption == nil {
 		return Recovery{}, err
 	}
@@ -65,7 +68,7 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 		}
 		recovery.Restored, obsolete = append(recovery.Restored, name), append(obsolete, filesOf(name)...)
 	}
-	if foreign { // secrets that remain from the other cluster must not be used for this cluster
+	if foreign { // the directory is from another cluster, so move all its keys and secrets aside
 		for name := range local {
 			obsolete = append(obsolete, filesOf(name)...)
 		}
@@ -85,7 +88,8 @@ func Recover(dir string, options Options, record keyset.Record, files map[string
 	return recovery, nil
 }
 
-// prepareEntry adds the files of one entry to contents, as they will be written.
+// prepareEntry looks up the files of the named CA, key pair or secret in files, and adds them to
+// contents. It encrypts private keys if encryption is configured.
 func (s *Store) prepareEntry(name string, files, contents map[string][]byte) error {
 	names := filesOf(name)
 	if len(names) == 0 || files[names[0]] == nil {
@@ -107,8 +111,9 @@ func (s *Store) prepareEntry(name string, files, contents map[string][]byte) err
 	return nil
 }
 
-// filesOf returns the files that an entry may have, starting with the required file. The entry's
-// name comes from a host, so filesOf returns nil if the name is invalid.
+// filesOf returns the names of the files that a CA, key pair or secret may have. Only the first
+// file is required. The argument comes from a host and can't be trusted, so filesOf returns nil for
+// an invalid name.
 func filesOf(name string) []string {
 	if l, err := layoutOf(name); err == nil {
 		files := []string{l.public, l.key, nextKeyPath(l.key)}

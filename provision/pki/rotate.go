@@ -32,9 +32,9 @@ type unsavedStage struct {
 	next   []byte // the new private key
 }
 
-// Advance moves the rotation of a CA or key pair to its next stage in memory, so that the stage can
-// be planned. Save writes the stage to disk. The first stage generates the new CA with the given
-// settings.
+// Advance moves the rotation of a CA or key pair to its next stage, but only in memory, so that
+// kinstall can compute a plan for that stage. Save then writes the stage to disk. For the first
+// stage, Advance generates the new CA or key pair with the settings in its argument.
 func (s *Store) Advance(a resource.Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,8 +148,9 @@ func (s *Store) Save(name string) error {
 
 func nextKeyPath(keyPath string) string { return keyPath[:len(keyPath)-len(".key")] + ".next.key" }
 
-// nextKey returns the new key of a rotation, or nil. It ignores a key that the public file does not
-// trust yet, because such a key is a leftover of a killed run.
+// nextKey returns the new private key of a rotation in progress, or nil. It ignores a key whose
+// certificate or public key is not in p's public file. Such a key remains if a run was killed
+// between writing the two files.
 func (s *Store) nextKey(p *pair) (*pair, error) {
 	path := nextKeyPath(filepath.Join(s.dir, p.key))
 	text, err := readFile(path, true)
@@ -197,7 +198,8 @@ func sameKey(a, b crypto.PublicKey) bool {
 	return ok && key.Equal(b)
 }
 
-// split separates the pair's own certificate or public key from the additionally trusted ones.
+// split divides p's public file into two PEM texts. The first is p's own certificate or public key.
+// The second holds the other trusted certificates or public keys.
 func (p *pair) split() (own, others []byte) {
 	for i, block := range blocks(p.ordered()) {
 		if i == 0 {

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Each stage is planned in memory, saved, and read by the next run. A certificate from one stage is
-// trusted in that stage and the next.
+// Each rotation stage is prepared in memory, saved, and read by the next run. A certificate that is
+// issued during one stage is trusted during that stage and the next.
 func TestRotate(t *testing.T) {
 	for _, options := range []Options{{}, phrase("correct horse", new([]bool))} {
 		dir := filepath.Join(t.TempDir(), "pki")
@@ -123,7 +123,8 @@ func trusts(t *testing.T, host *Store, name string, signer *Store) {
 	}
 }
 
-// A run that is killed while it writes the first stage has not started the rotation.
+// If a run is killed between writing the new key and the new certificate, the next run starts the
+// rotation again.
 func TestRotateKilled(t *testing.T) {
 	dir, etcd := filled(t, "etcd"), all[1]
 	s := open(t, dir)

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A secret that the hosts of a step share is stored next to the CAs as step-NAME.key. The store
-// treats it as a pair that has only a key.
+// A step in the inventory can have a secret that all its hosts share. The secret is stored next to
+// the CAs as step-NAME.key. In memory, it is a value of type pair with only the private key set.
 const sharedKeySuffix = ".key"
 
 const sharedKeyLength = 32 // in bytes, before hex encoding

@@ -20,7 +20,7 @@ import (
 const (
 	storageKeyPrefix = "encryption-"
 	storageKeySuffix = ".key"
-	storageKeyLength = 32 // in bytes; accepted by both providers
+	storageKeyLength = 32 // in bytes; both supported encryption providers accept this length
 )
 
 // storageKey is a key for encryption at rest.
@@ -83,7 +83,8 @@ func (s *Store) EncryptionKeys() map[string]resource.EncryptionKeyFile {
 	return known
 }
 
-// EncryptionKey returns the secret of a key. Send it only to control-plane nodes, over SSH.
+// EncryptionKey returns the secret of the named key for encryption at rest. Send the secret only to
+// control-plane nodes, over SSH.
 func (s *Store) EncryptionKey(name string) ([]byte, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -94,8 +95,8 @@ func (s *Store) EncryptionKey(name string) ([]byte, error) {
 	return bytes.Clone(key.secret), nil
 }
 
-// CreateEncryptionKey writes a new key with the given secret. If the secret is nil, it generates a
-// random secret.
+// CreateEncryptionKey writes a new key for encryption at rest, with the given secret. If the secret
+// is nil, it generates a random secret.
 func (s *Store) CreateEncryptionKey(name string, given []byte) error {
 	wrap := func(err error) error { return fmt.Errorf("create encryption key %q: %w", name, err) }
 	secret := bytes.Clone(given)
@@ -116,7 +117,8 @@ func (s *Store) CreateEncryptionKey(name string, given []byte) error {
 	return nil
 }
 
-// placeSecret writes a new file, encrypted if so configured. The caller holds s.mu.
+// placeSecret writes content to a new private file, and encrypts it if encryption is configured.
+// The caller must hold s.mu.
 func (s *Store) placeSecret(content []byte, path string) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fileError(s.dir, "make pki directory", err)
@@ -133,7 +135,8 @@ func (s *Store) placeSecret(content []byte, path string) error {
 	return s.writeNew(text, 0o600, path)
 }
 
-// EncryptEncryptionKey encrypts an unencrypted key file, as Encrypt does for CA keys.
+// EncryptEncryptionKey encrypts the file of a key for encryption at rest with age, as Encrypt does
+// for CA keys.
 func (s *Store) EncryptEncryptionKey(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -82,18 +82,19 @@ func layoutOf(name string) (layout, error) {
 type pair struct {
 	layout
 	keyPEM    []byte // nil with an external Signer
-	publicPEM []byte // for a CA: includes additionally trusted CAs, but not the chain
+	publicPEM []byte // for a CA: its certificate and any other trusted CAs, without parent CAs
 	encrypted bool   // the key file is encrypted
 	signer    crypto.Signer
 	remote    Signer            // nil if the key is local
 	cert      *x509.Certificate // nil for a key pair without a certificate
 	chain     []*x509.Certificate
-	bundlePEM []byte // the whole file
+	bundlePEM []byte // the whole certificate file, including parent CAs
 	served    []byte // the chain to append to issued certificates; nil for a root CA
-	vrrp      []byte // the password derived from the first key; nil until that key is rotated
+	vrrp      []byte // saved keepalived password; nil until the service account key is first rotated
 }
 
-// bytes returns the content of a part, or nil if the pair has no such part.
+// bytes returns the requested content of p, such as its certificate or its private key. It returns
+// nil if p has no such content.
 func (p *pair) bytes(part resource.Part) []byte {
 	switch part {
 	case resource.PartPrivateKey, resource.PartShared:
@@ -169,11 +170,13 @@ func Open(dir string, options Options) (*Store, error) {
 	case info.Mode().Perm()&0o077 != 0 && options.Encryption == nil:
 		return nil, permissionError(dir, info.Mode(), 0o700)
 	}
-	// Do this before locking, because a passphrase prompt can take a long time.
+	// Set up decryption before taking the directory's lock, because a passphrase prompt can take a
+	// long time.
 	if err := s.unlock(); err != nil {
 		return nil, err
 	}
-	// The shared lock excludes Create, so a half-written pair is never seen.
+	// Create can't write while this shared lock is held, so Open never reads a key without its
+	// certificate.
 	unlock, err := lock(dir, false)
 	if err != nil {
 		return nil, err
@@ -189,11 +192,11 @@ func newStore(dir string, options Options) *Store {
 	return &Store{dir: dir, options: options, now: time.Now, pairs: map[string]*pair{}, storage: map[string]*storageKey{}, clients: map[string]*clientCertificate{}, unsavedStages: map[string]unsavedStage{}}
 }
 
-// load reads every valid entry and reports the invalid entries. The caller holds the directory's
-// lock.
+// load reads every valid CA, key pair and secret, and returns the errors of the invalid ones. The
+// caller must hold the directory's lock.
 func (s *Store) load() error {
 	var found []error
-	if err := s.finishWrite(); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) { // read-only access is enough
+	if err := s.finishWrite(); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) { // a read-only directory is not an error
 		found = append(found, err)
 	}
 	for _, l := range layouts {
@@ -208,7 +211,8 @@ func (s *Store) load() error {
 	return errors.Join(append(found, s.readStorageKeys(), s.readShared())...)
 }
 
-// unlock prepares the cipher for encrypted keys.
+// unlock loads the age identities and recipients if encryption is configured. It may prompt for the
+// passphrase.
 func (s *Store) unlock() (err error) {
 	if s.options.Encryption != nil {
 		s.cipher, err = s.newCipher(s.options.Encryption)
@@ -216,7 +220,7 @@ func (s *Store) unlock() (err error) {
 	return err
 }
 
-// read loads a pair from its files. It returns nil if both are missing.
+// read loads a CA or key pair from its two files. It returns nil if both files are missing.
 func (s *Store) read(l layout) (*pair, error) {
 	keyPath, publicPath := filepath.Join(s.dir, l.key), filepath.Join(s.dir, l.public)
 	keyPEM, keyErr := readFile(keyPath, true)
@@ -279,8 +283,8 @@ func (s *Store) Exists(name string) bool {
 	return err == nil
 }
 
-// Certificate returns a CA's certificate and the additionally trusted ones, in PEM. It returns nil
-// if there is none.
+// Certificate returns a CA's own certificate in PEM, followed by any other trusted CAs in its file.
+// It returns nil if the CA does not exist.
 func (s *Store) Certificate(name string) []byte {
 	p, err := s.pair(name)
 	if err != nil {
@@ -289,8 +293,8 @@ func (s *Store) Certificate(name string) []byte {
 	return p.certificates()
 }
 
-// certificates returns the trusted certificates, the CA's own first. It returns nil if p is not a
-// CA.
+// certificates returns the CA's own certificate in PEM, followed by any other trusted CAs. It
+// returns nil if p is not a CA.
 func (p *pair) certificates() []byte {
 	if p.part != resource.PartCertificate {
 		return nil
@@ -298,8 +302,8 @@ func (p *pair) certificates() []byte {
 	return bytes.Clone(p.ordered())
 }
 
-// ordered returns the public file with the pair's own entry first. With an external signer, that
-// entry is already first.
+// ordered returns p.publicPEM with p's own certificate or public key moved to the front. A CA with
+// an external signer needs no reordering, because its file must list its own certificate first.
 func (p *pair) ordered() []byte {
 	if p.signer == nil {
 		return p.publicPEM
@@ -308,8 +312,8 @@ func (p *pair) ordered() []byte {
 }
 
 // Chain returns the chain to serve after a leaf certificate, in PEM: the CA's own certificate and
-// its parents, except the root. It returns nil for a root CA. Do not modify the result, which the
-// thousands of certificates in a plan share.
+// its parents, except the root. It returns nil for a root CA. Do not modify the result: it is not
+// copied, because a plan may use it for thousands of certificates.
 func (s *Store) Chain(name string) []byte {
 	p, err := s.pair(name)
 	if err != nil {
@@ -318,7 +322,8 @@ func (s *Store) Chain(name string) []byte {
 	return p.served
 }
 
-// SHA256 returns the lower-case hex digest of a part, or "" if the part does not exist.
+// SHA256 returns the lower-case hex digest of the content that Bytes returns for the same
+// arguments. It returns "" if that content does not exist.
 func (s *Store) SHA256(name string, part resource.Part) string {
 	p, err := s.pair(name)
 	if err != nil || p.bytes(part) == nil {
@@ -328,7 +333,8 @@ func (s *Store) SHA256(name string, part resource.Part) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Bytes returns the content of a part. PartPrivateKey is secret: send it only to hosts, over SSH.
+// Bytes returns the requested content of a CA, key pair or secret, such as its certificate or its
+// private key. A private key is secret: send it only to hosts, over SSH.
 func (s *Store) Bytes(name string, part resource.Part) ([]byte, error) {
 	p, err := s.pair(name)
 	if err != nil {
@@ -341,7 +347,7 @@ func (s *Store) Bytes(name string, part resource.Part) ([]byte, error) {
 	return bytes.Clone(data), nil
 }
 
-// Format implements fmt.Formatter, so that no verb shows keys.
+// Format implements fmt.Formatter, so that printing a Store never shows its keys.
 func (s *Store) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "pki %s", s.dir) }
 
 func (s *Store) pair(name string) (*pair, error) {
@@ -356,9 +362,9 @@ func (s *Store) pair(name string) (*pair, error) {
 // maxFile limits the size of a PEM file, in bytes.
 const maxFile = 1 << 20
 
-// readFile reads a file. A private file must be encrypted or inaccessible to other users. Encrypted
-// keys may have any mode, because git does not preserve modes. The mode is read from the open file
-// to avoid a race.
+// readFile reads a file. If private is true, the file must be encrypted or inaccessible to other
+// users. An encrypted key may have any mode, because it may be checked out from git, which does not
+// preserve modes. The mode is read from the open file to avoid a race.
 func readFile(path string, private bool) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -387,7 +393,7 @@ func readFile(path string, private bool) ([]byte, error) {
 // parseKey parses a private key. Its errors never quote the content.
 func parseKey(data []byte) (crypto.Signer, error) {
 	block, _ := pem.Decode(data)
-	if block != nil && block.Type == "EC PARAMETERS" { // openssl ecparam puts them first
+	if block != nil && block.Type == "EC PARAMETERS" { // openssl ecparam writes this block before the key
 		_, rest := pem.Decode(data)
 		block, _ = pem.Decode(rest)
 	}

@@ -36,7 +36,8 @@ var all = []resource.Authority{
 	{Name: "service-account"},
 }
 
-// filled returns a directory with the named CAs and keys, or with all if none is named.
+// filled returns a pki directory that contains the named CAs and key pairs. If no names are given,
+// it contains all of them.
 func filled(t *testing.T, names ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "pki")
@@ -64,7 +65,7 @@ func open(t *testing.T, dir string) *Store {
 	return s
 }
 
-// private sets the mode that a pki directory requires.
+// private sets dir to mode 0700, which a pki directory requires, and returns dir.
 func private(t *testing.T, dir string) string {
 	t.Helper()
 	if err := os.Chmod(dir, 0o700); err != nil {
@@ -255,7 +256,8 @@ func TestNeverOverwritesWhatAppearedSince(t *testing.T) {
 		t.Errorf("files changed (-before +after):\n%s", diff)
 	}
 
-	// A lone key or certificate also prevents creation, even if it is a dangling symlink.
+	// Create also fails if only the key file or only the certificate file exists, even as a
+	// dangling symlink.
 	for _, file := range []string{"etcd-ca.key", "etcd-ca.crt"} {
 		path := filepath.Join(dir, file)
 		if err := os.Symlink("/nonexistent", path); err != nil {
@@ -289,7 +291,7 @@ func TestConcurrentCreate(t *testing.T) {
 				}
 			})
 		}
-		wg.Go(func() { // a concurrent reader sees complete pairs or none
+		wg.Go(func() { // a concurrent Open must never see a key without its certificate
 			<-start
 			if _, err := Open(dir, Options{}); err != nil {
 				t.Errorf("open meanwhile: %v", err)
@@ -312,8 +314,8 @@ func TestConcurrentCreate(t *testing.T) {
 	}
 }
 
-// If a process is killed while it writes a pair, the pair is either complete or absent, and no
-// temporary file remains.
+// If a process is killed while it writes a CA's key and certificate, the next Open leaves either
+// both files or neither. No temporary file remains.
 func TestKilledWhileAPairIsWritten(t *testing.T) {
 	for name, c := range map[string]struct {
 		files map[string]string // maps names in the directory to their temporary files

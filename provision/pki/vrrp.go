@@ -13,9 +13,10 @@ const vrrpAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 
 const vrrpFile = "vrrp.key"
 
-// readVRRP returns the stored password, or nil if the password is still derived from a key. The
-// file may have any mode. Earlier versions stored it unencrypted next to encrypted keys, and such a
-// directory may be in version control.
+// readVRRP returns the keepalived password that is saved in vrrpFile, or nil if that file does not
+// exist. If encryption is configured, the file may have any mode even when it is unencrypted.
+// Earlier versions of kinstall did not encrypt this file, and a checkout from version control does
+// not preserve its mode.
 func (s *Store) readVRRP() ([]byte, error) {
 	path := filepath.Join(s.dir, vrrpFile)
 	content, err := readFile(path, s.options.Encryption == nil)
@@ -29,9 +30,11 @@ func (s *Store) readVRRP() ([]byte, error) {
 }
 
 // vrrpPassword returns keepalived's auth_pass line. VRRP limits the password to eight characters
-// (RFC 2338, 5.3.6). The password is a one-way derivation from a private key, which avoids another
-// secret to back up. When that key is rotated, the password is saved in vrrpFile, because load
-// balancers with different passwords would all claim the VIP.
+// (RFC 2338, 5.3.6). The password is derived from a private key with a one-way function, so there
+// is no additional secret to back up.
+//
+// The password must not change when that key is rotated, because load balancers with different
+// passwords would all claim the VIP. A rotation therefore saves the password in vrrpFile.
 func vrrpPassword(key []byte) []byte {
 	derived, err := hkdf.Key(sha256.New, key, nil, "kinstall vrrp password", 8)
 	if err != nil {
