@@ -20,7 +20,7 @@ import (
 // writes PEM certificates to standard output.
 type command struct {
 	argv    []string
-	dir     string // the inventory's directory: working directory and base of relative paths
+	dir     string // the inventory's directory; the program runs there, and relative paths start there
 	timeout time.Duration
 }
 
@@ -38,8 +38,8 @@ func newCommand(s *inventory.Signer) (*command, error) {
 
 func (c *command) String() string { return "command " + strconv.Quote(c.argv[0]) }
 
-// Sign implements Signer. On a timeout or excessive output it kills the program's process group, so
-// that child processes can't block it.
+// Sign implements Signer. On a timeout or excessive output, it kills the program's whole process
+// group. A surviving child process could keep the output pipe open and block Sign.
 func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -73,8 +73,9 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return out.text, nil
 }
 
-// limitedBuffer stores output up to a limit. At the limit, it calls its optional callback. It does
-// not embed a buffer, because the buffer's ReadFrom method would bypass the limit in Write.
+// limitedBuffer stores output up to a limit. When the limit is exceeded, it calls the function in
+// the field full, if set. It does not embed bytes.Buffer, because io.Copy would then call the
+// buffer's ReadFrom method and bypass the limit in Write.
 type limitedBuffer struct {
 	text  []byte
 	limit int

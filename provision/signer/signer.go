@@ -23,7 +23,8 @@ type Request struct {
 
 // Signer signs certificate requests.
 type Signer interface {
-	// Sign returns the unverified response. It should be PEM certificates, the requested one first.
+	// Sign returns the signer's response without verifying it. A valid response consists of PEM
+	// certificates and begins with the requested certificate.
 	Sign(context.Context, Request) ([]byte, error)
 	// String names the signer in messages.
 	String() string
