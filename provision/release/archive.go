@@ -19,8 +19,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// nameAnnotation is where containerd, and docker save since 25, put an image's
-// full name in an OCI index.
+// nameAnnotation is the annotation for an image's full name in an OCI index. It is written by
+// containerd, and by `docker save` since Docker 25.
 const nameAnnotation = "io.containerd.image.name"
 
 // maxIndex limits the size of an archive's index, in bytes.
@@ -28,8 +28,8 @@ const maxIndex = 4 << 20
 
 // ArchiveTags returns the sorted image names in an archive, as containerd shows them after an
 // import ("docker.io/library/nginx:1.29" for "nginx:1.29"). The archive is a docker-archive or an
-// OCI archive, optionally gzip-compressed. Like containerd, ArchiveTags prefers the OCI index. The
-// result may be empty, because images need no name.
+// OCI archive, optionally gzip-compressed. If an archive has both formats, ArchiveTags reads the
+// OCI index, as containerd does. The result may be empty, because an image need not have a name.
 func ArchiveTags(archivePath string) ([]string, error) {
 	f, err := os.Open(archivePath)
 	if err != nil {
@@ -59,7 +59,7 @@ func ArchiveImageID(archivePath string) string {
 }
 
 func archiveTags(f io.ReadSeeker) ([]string, error) {
-	var archive io.Reader = f // tar seeks over the layers if it can
+	var archive io.Reader = f // unbuffered, so that the tar reader can seek past the layers
 	magic := make([]byte, 2)
 	if n, err := io.ReadFull(f, magic); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return nil, err

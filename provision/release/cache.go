@@ -16,14 +16,14 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// cached returns the path of a download. The cache directory holds:
+// cached returns the path in the cache of the download with the given digest. The cache directory
+// holds:
+//   - sha256/HEX: downloads, named by digest (*.part while in progress)
+//   - stamps/HEX: for each hashed file, its digest and its metadata at that time
+//   - images/HEX: for each pulled image, the digest of its archive
+//   - bundles/HEX: archives that package bundle has unpacked
 //
-//	sha256/HEX    downloads by digest; *.part while in progress
-//	stamps/HEX    a file's metadata when it was last hashed, by path
-//	images/HEX    the archive of an image, by reference and digest
-//	bundles/HEX   unpacked archives of package bundle
-//
-// Losing or damaging stamps and images only costs time.
+// If a file in stamps or images is lost or damaged, it is computed again.
 func (s *Store) cached(digest string) string { return filepath.Join(s.cacheDir, "sha256", digest) }
 
 // CacheDir returns the directory for downloads.
@@ -34,8 +34,9 @@ func nameOf(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// stamp detects whether a file has changed since it was hashed. It includes the change time and
-// inode, because size and modification time can be restored.
+// stamp is the metadata of a file at the time when it was hashed. If the metadata is still the
+// same, the file is unchanged. It includes the ctime and the inode, because a modified file can
+// have its old size and mtime.
 type stamp struct {
 	Path     string `json:"path"`
 	Size     int64  `json:"size"`
@@ -61,7 +62,8 @@ func stampOf(path string, f *os.File) (stamp, error) {
 	return stamp{Path: path, Size: info.Size(), Modified: info.ModTime().UnixNano(), Changed: changed.UnixNano(), Inode: st.Ino}, nil
 }
 
-// HashFile returns a file's digest. It uses the stamp if the file is unchanged.
+// HashFile returns a file's SHA-256 digest. If the file's metadata has not changed since it was
+// last hashed, HashFile returns the cached digest without reading the file.
 func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 	return s.once(ctx, "hash "+path, func() (string, error) {
 		f, err := os.Open(path)
@@ -85,8 +87,8 @@ func (s *Store) HashFile(ctx context.Context, path string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		// Don't cache the digest of a recently written file. It could change again within the
-		// resolution of its timestamps.
+		// Don't cache the digest of a recently written file. Timestamps have a limited resolution,
+		// so another write right now might not change them, and the cached digest would be wrong.
 		if after == before && time.Since(time.Unix(0, after.Changed)) > 100*time.Millisecond {
 			s.cacheDigest(after, digest)
 		}
@@ -134,8 +136,8 @@ func writeJSON(path string, value any) {
 // partial is an incomplete file in the cache.
 type partial struct{ *os.File }
 
-// newPartial creates an empty partial file. It also removes those that killed runs left more than a
-// day ago.
+// newPartial creates an empty temporary file for a download. It also removes temporary files that
+// are more than a day old, which killed runs have left behind.
 func (s *Store) newPartial() (*partial, error) {
 	dir := filepath.Join(s.cacheDir, "sha256")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -159,7 +161,7 @@ func (p *partial) discard() {
 	os.Remove(p.Name())
 }
 
-// keep syncs a complete file and renames it to its place in the cache.
+// keep syncs a complete download to disk and renames it to its final path in the cache.
 func (s *Store) keep(p *partial, digest string) error {
 	path := s.cached(digest)
 	if err := p.Sync(); err != nil {
@@ -176,7 +178,7 @@ func (s *Store) keep(p *partial, digest string) error {
 	if err := dir.Sync(); err != nil {
 		return err
 	}
-	if st, err := stampOf(path, p.File); err == nil { // safe to cache at once: no other process has written the file
+	if st, err := stampOf(path, p.File); err == nil { // unlike in HashFile, a recent write is no risk: only this process wrote the file
 		s.cacheDigest(st, digest)
 	}
 	return p.Close()

@@ -11,8 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// Copy adds a file and its checksum to a directory that can be used as a source or served as a
-// mirror. It reports whether the file was missing there.
+// Copy fetches a file and stores it in dir, together with its checksum. The directory can then be
+// used as an artifact source or served as a mirror. The result missing is true if dir did not
+// already have the file with that digest.
 func (s *Store) Copy(ctx context.Context, dir string, w Wanted, sha256 string, progress func(done, total int64)) (missing bool, err error) {
 	to := filepath.Join(dir, filepath.FromSlash(w.Location))
 	got, err := s.HashFile(ctx, to)

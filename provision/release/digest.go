@@ -63,7 +63,8 @@ func (w Wanted) title() string {
 	return w.Name + " " + w.Version
 }
 
-// versions returns the versions of a file in a local source, sorted as text.
+// versions returns the versions in which the source directory has the file w, sorted as text. It
+// returns nil if the source is not a directory.
 func (s *Store) versions(w Wanted) []string {
 	if w.Version == "" || s.dir == "" || !strings.Contains(w.Location, w.Version) {
 		return nil
@@ -72,7 +73,7 @@ func (s *Store) versions(w Wanted) []string {
 	folder, prefix := path.Split(first) // "dl.k8s.io/release/", "v"
 	entries, err := os.ReadDir(filepath.Join(s.dir, filepath.FromSlash(folder)))
 	if err != nil {
-		return nil // the source has no version
+		return nil // the source has no version of this file
 	}
 	var found []string
 	for _, entry := range entries {
@@ -99,7 +100,7 @@ func noChecksum(name, location string) error {
 func (s *Store) digestFromChecksumFile(ctx context.Context, w Wanted, at target) (string, error) {
 	location := w.ChecksumLocation
 	switch {
-	case filepath.IsAbs(w.Location): // a user's own file has no source
+	case filepath.IsAbs(w.Location): // a user's own file has no checksum file in the source
 		return "", fs.ErrNotExist
 	case location == "" && (s.mirror != nil || at.path != ""):
 		location = w.Location + ".sha256"
@@ -178,9 +179,10 @@ func (s *Store) Digests(ctx context.Context, wanted []Wanted) (map[string]string
 	return found, errors.Join(errs...)
 }
 
-// parseChecksum finds a location's digest in a checksum file. The file is either a bare hex digest,
-// or sha256sum lines ("HEX FILE" or "HEX *FILE") where FILE is a path suffix of the location. Other
-// lines, such as a surrounding signature, are ignored; HTTPS protects the file's integrity.
+// parseChecksum returns the digest that a checksum file lists for location. The file holds either a
+// bare hex digest, or lines from sha256sum ("HEX FILE" or "HEX *FILE"). A line matches if the
+// location's path ends with FILE. Other lines are ignored. That includes any signature, because
+// HTTPS already protects the file's integrity.
 func parseChecksum(data []byte, location string) (string, error) {
 	if bare := strings.ToLower(strings.TrimSpace(string(data))); isDigest(bare) {
 		return bare, nil

@@ -107,7 +107,7 @@ func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, tot
 	response, err := s.client.Do(request)
 	if err != nil {
 		cancel(nil)
-		var wrapped *url.Error // repeats the method and the URL, which may contain a password
+		var wrapped *url.Error // unwrap it, because its message includes the URL, which may contain a password
 		if errors.As(err, &wrapped) {
 			err = wrapped.Err
 		}
@@ -140,7 +140,9 @@ func (b *watchedBody) Read(p []byte) (int, error) {
 		b.timer.Reset(b.stall)
 	}
 	if err != nil && b.ctx.Err() != nil {
-		// Replace io.EOF too: a server may end its response cleanly when the client disconnects.
+		// Report why the transfer was canceled, even if err is io.EOF. A server may end its
+		// response cleanly when the client disconnects, and the truncated body would then look
+		// complete.
 		err = context.Cause(b.ctx)
 	}
 	return n, err

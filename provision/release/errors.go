@@ -81,8 +81,8 @@ func withConnectionHint(err error) error {
 	return &hintedError{err, "check your workstation's internet access, or set a proxy in HTTPS_PROXY; for an air-gapped installation, set `source` in the inventory's artifacts block to a mirror or a directory"}
 }
 
-// missingFileError returns the error for a file that a local source lacks. versions lists the available
-// versions.
+// missingFileError returns the error for a file that is missing from a source directory. The hint
+// lists the given versions as alternatives.
 func missingFileError(path string, versions []string) error {
 	hint := "put the file there, as `kinstall bundle` does: the directory has the layout HOST/PATH, which `wget -x` creates from the official URLs"
 	if len(versions) > 0 {
@@ -91,7 +91,7 @@ func missingFileError(path string, versions []string) error {
 	return &hintedError{fmt.Errorf("%s: %w", path, fs.ErrNotExist), hint}
 }
 
-// isMissing reports whether the source has no such file.
+// isMissing reports whether err means that a local or remote file does not exist.
 func isMissing(err error) bool {
 	var status *StatusError
 	return errors.Is(err, fs.ErrNotExist) ||

@@ -6,12 +6,12 @@ import (
 	"os"
 )
 
-// Fetch returns the path of a local file that was verified against sha256. The file is in the
-// cache, or in the source if that is a directory. The caller must not change it.
+// Fetch returns the path of a local file that was verified against sha256. The file is in the cache
+// or, if the source is a directory, in that directory. The caller must not change the file.
 //
-// progress may be nil. It receives the downloaded and the total bytes, or -1 if the total is
-// unknown. It is never called concurrently, but runs in another goroutine. If several callers fetch
-// the same file, only the first one gets progress.
+// The callback progress may be nil. It receives the number of bytes downloaded so far and the total
+// size, which is -1 if unknown. It runs in another goroutine, but is never called concurrently. If
+// several callers fetch the same file, only the first caller's callback is called.
 func (s *Store) Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (string, error) {
 	if !isDigest(sha256) {
 		return "", fmt.Errorf("fetch %s: %q is not a SHA-256 in lower-case hex", location, sha256)
@@ -87,7 +87,8 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 	return s.cached(want), nil
 }
 
-// intact reports whether the cache has a valid file with the digest. It removes a corrupt one.
+// intact reports whether the cache has a file whose content matches digest. If the cached file is
+// corrupt, intact removes it.
 func (s *Store) intact(ctx context.Context, digest string) bool {
 	path := s.cached(digest)
 	got, err := s.HashFile(ctx, path)

@@ -18,16 +18,17 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// archived maps an image to the digest of its archive.
+// archived is a cache record that maps a pulled image to the digest of its archive.
 type archived struct {
 	Image  string `json:"image"` // REFERENCE@DIGEST
 	SHA256 string `json:"sha256"`
 }
 
-// pull stores an image's archive in the cache, if it is missing, and returns the archive's digest.
-// The archive is a reproducible docker-archive without times or owners. pull always resolves the
-// reference at the registry, but downloads layers only when needed. It uses the credentials from
-// `docker login`.
+// pull saves an image as an archive in the cache, unless it is already there, and returns the
+// archive's digest. The archive is a docker-archive without timestamps or owners, so the same image
+// always gives the same digest. pull always asks the registry which image the reference points to,
+// but downloads the layers only if the archive is not cached. It uses the credentials from `docker
+// login`.
 func (s *Store) pull(ctx context.Context, image Image, progress func(done, total int64)) (string, error) {
 	return s.once(ctx, "pull "+image.Reference+" "+image.Architecture, func() (digest string, err error) {
 		err = s.retry(ctx, func(ctx context.Context) error {
@@ -114,8 +115,9 @@ func registryError(image string, err error) error {
 	return fmt.Errorf("pull %s: %w", image, withConnectionHint(err))
 }
 
-// httpsOnly rejects plain HTTP, to which the registry client falls back for private addresses. Only
-// HTTPS authenticates which image a tag refers to. Loopback addresses are exempt.
+// httpsOnly is a transport that rejects plain HTTP, except to loopback addresses. The registry
+// client would otherwise fall back to HTTP for private addresses. An attacker on the network could
+// then return a different image for a tag.
 type httpsOnly struct{ http.RoundTripper }
 
 var errUnencrypted = errors.New("the registry does not support https")

@@ -140,7 +140,8 @@ func TestPull(t *testing.T) {
 		t.Errorf("cache holds %v", left)
 	}
 
-	// After the tag moves, a cached archive stays valid, and a new pull is rejected.
+	// Point the tag at another image. An archive that is already cached stays valid, but a new pull
+	// is rejected because its digest differs.
 	h.push(t, image, "amd64")
 	if _, err := other.Fetch(t.Context(), pauseAt, digest, nil); err != nil {
 		t.Errorf("cached archive: %v", err)
@@ -163,7 +164,7 @@ func TestPullByDigest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.push(t, h.host+"/pause:3.10.1", "amd64") // the tag moves, the digest stays
+	h.push(t, h.host+"/pause:3.10.1", "amd64") // point the tag at another image; the digest still selects the first
 	s := newStore(t, func(c *Config) {
 		c.Images = map[string]Image{pauseAt: {h.host + "/pause:3.10.1@" + digest.String(), "amd64"}}
 	})

@@ -10,13 +10,14 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// PackagesLocation returns the location of a system's package repository in a bundle. See
-// distribution.System.
+// PackagesLocation returns the path, within a bundle, of the archive with the OS packages for a
+// system such as "debian-12-amd64". See distribution.System.
 func PackagesLocation(system string) string { return "packages/" + system + ".tar" }
 
-// Packages returns the expected digest of a system's package repository, or "" if the source has
-// none. Only a directory source is checked, because a site with a web server can also mirror
-// packages.
+// Packages returns the expected digest of the archive with the OS packages for a system such as
+// "debian-12-amd64". It returns "" if the source has no such archive. It looks for the archive only
+// if the source is a directory: a site that runs a mirror can also serve a regular package
+// repository.
 func (s *Store) Packages(ctx context.Context, system string) (sha256 string, err error) {
 	location := PackagesLocation(system)
 	if _, err := os.Stat(filepath.Join(s.dir, location)); s.dir == "" || isMissing(err) {
@@ -25,8 +26,9 @@ func (s *Store) Packages(ctx context.Context, system string) (sha256 string, err
 	return s.Digest(ctx, Wanted{Name: "the packages for " + system, Location: location})
 }
 
-// AddPackages is like Copy, for a system's package repository. The callback writes the repository's
-// content.
+// AddPackages stores the archive with a system's OS packages in dir, together with its checksum.
+// The callback writes the archive's content. The result missing is true if dir did not already have
+// an identical archive.
 func (s *Store) AddPackages(ctx context.Context, dir, system string, write func(io.Writer) error) (missing bool, err error) {
 	file := filepath.Join(dir, PackagesLocation(system))
 	before, _ := s.HashFile(ctx, file) // "" if the file is missing

@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// RegistryLocation returns the location of a manifest or blob in a registry. kind is "manifests" or
-// "blobs".
+// RegistryLocation returns the location under which a registry's manifest or blob can be fetched.
+// The argument kind is "manifests" or "blobs".
 func RegistryLocation(repository, kind, sha256 string) string {
 	return repository + "/" + kind + "/sha256-" + sha256
 }
@@ -25,7 +25,8 @@ func (s *Store) registryOptions(ctx context.Context) []remote.Option {
 	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(httpsOnly{s.transport}), remote.WithAuthFromKeychain(authn.DefaultKeychain)}
 }
 
-// pullFile downloads a RegistryLocation and returns its digest.
+// pullFile downloads a manifest or blob from its registry and returns its digest. The location must
+// have the form that RegistryLocation returns.
 func (s *Store) pullFile(ctx context.Context, location string, to io.Writer) (string, error) {
 	parts := registryLocation.FindStringSubmatch(location)
 	reference := parts[1] + "@sha256:" + parts[3]

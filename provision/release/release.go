@@ -47,22 +47,24 @@ type Config struct {
 	// Source is a directory (absolute path or file:// URL), the https:// URL of
 	// a mirror, or "" for the official locations and registries.
 	Source string
-	// CAFile holds the CAs, in PEM, that replace the system's for HTTPS. "" selects the system's.
+	// CAFile is the path of a PEM file with the CAs to trust for HTTPS, instead of the system's
+	// CAs. If it is "", the system's CAs are used.
 	CAFile string
 	// CacheDir holds downloads and cached digests. "" selects kinstall/artifacts in the user's
 	// cache directory.
 	CacheDir string
 	// Pinned maps an artifact's name to its hex SHA-256. It overrides the source's checksum.
 	Pinned map[string]string
-	// Images maps the locations of unpublished image archives to their images. If Source is "",
-	// these are pulled from the registry.
+	// Images lists the images for which no archive is published, keyed by the location that the
+	// archive has in a mirror or directory. If Source is "", these images are pulled from their
+	// registries.
 	Images map[string]Image
-	// Transport carries requests; nil means Go's default, which honours
-	// HTTPS_PROXY and NO_PROXY. It is copied.
+	// Transport is the HTTP transport, which New clones. If it is nil, Go's default is used, which
+	// honors HTTPS_PROXY and NO_PROXY.
 	Transport *http.Transport
 }
 
-// Wanted is a file whose digest is needed.
+// Wanted identifies a file to download or to look up a digest for.
 type Wanted struct {
 	Name     string // key for a pinned digest: "kubelet", "image/pause"
 	Version  string // as it appears in Location, or ""
@@ -78,10 +80,11 @@ type Image struct {
 	Architecture string // "amd64", "arm64"
 }
 
-// Store gets files from a source. Its methods may be called concurrently.
+// Store gets files from the official download sites, a mirror or a directory. Its methods may be
+// called concurrently.
 type Store struct {
-	dir       string   // local source, "" if it is remote
-	mirror    *url.URL // nil: the official locations
+	dir       string   // the source directory, or "" if the source is remote
+	mirror    *url.URL // the mirror's URL, or nil if the source is not a mirror
 	cacheDir  string
 	pinned    map[string]string
 	transport *http.Transport
@@ -135,8 +138,8 @@ func New(c Config) (*Store, error) {
 	if c.Transport != nil {
 		s.transport = c.Transport.Clone()
 	}
-	// Otherwise a .tar.gz served with "Content-Encoding: gzip" would be decompressed, which changes
-	// its digest.
+	// Disable transparent decompression. It would unpack a .tar.gz that is served with
+	// "Content-Encoding: gzip", and the file's digest would no longer match.
 	s.transport.DisableCompression = true
 	s.transport.ResponseHeaderTimeout = 30 * time.Second
 	if s.transport.TLSClientConfig == nil {
@@ -168,7 +171,7 @@ func (s *Store) setSource(source string) error {
 	}
 	u, err := url.Parse(source)
 	if err != nil {
-		return errors.New("source of artifacts is neither an absolute path nor a URL") // err would quote a password
+		return errors.New("source of artifacts is neither an absolute path nor a URL") // omit err, which could quote a password
 	}
 	switch {
 	case u.Scheme == "file" && (u.Host == "" || u.Host == "localhost") && path.IsAbs(u.Path):
@@ -183,7 +186,7 @@ func (s *Store) setSource(source string) error {
 	return nil
 }
 
-// target is a resolved location: a path or a URL.
+// target is the local path or the URL from which a file is read.
 type target struct {
 	path string
 	url  *url.URL
@@ -203,8 +206,8 @@ func redactedURL(u *url.URL) string {
 	return c.String()
 }
 
-// URL returns the URL from which other machines can download a location. It returns "" for a
-// directory, a registry or a URL with credentials.
+// URL returns the URL from which other machines can download the file at location. It returns "" if
+// the file comes from a directory or a registry, or if the URL contains credentials.
 func (s *Store) URL(location string) string {
 	found, err := s.locate(location)
 	if _, image := s.fromRegistry(location); err != nil || image || found.url == nil || found.url.User != nil {
@@ -215,7 +218,8 @@ func (s *Store) URL(location string) string {
 
 var hostForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?(:[0-9]{1,5})?$`)
 
-// locate finds a location in the source.
+// locate converts a location (HOST/PATH, or an absolute path) to a local path or a URL, depending
+// on the configured source.
 func (s *Store) locate(location string) (target, error) {
 	if filepath.IsAbs(location) {
 		return target{path: filepath.Clean(location)}, nil
@@ -239,7 +243,8 @@ func (s *Store) locate(location string) (target, error) {
 // invalidInPath reports whether r is invalid in a URL path or a file path.
 func invalidInPath(r rune) bool { return r < ' ' || r == 0x7f || strings.ContainsRune(`\?#%`, r) }
 
-// fromRegistry returns the image for a location whose archive must be pulled from a registry.
+// fromRegistry reports whether the archive at location must be created by pulling an image from a
+// registry, and returns that image.
 func (s *Store) fromRegistry(location string) (image Image, ok bool) {
 	if s.dir != "" || s.mirror != nil {
 		return Image{}, false
@@ -248,9 +253,9 @@ func (s *Store) fromRegistry(location string) (image Image, ok bool) {
 	return image, ok
 }
 
-// once runs the callback. If a call with the same key is already running, it waits for that call
-// and shares the result. It retries if that call ended because another caller's context was
-// canceled.
+// once runs the callback, unless a call with the same key is already running. In that case, it
+// waits for the running call and returns the same result. If the running call fails because its own
+// caller's context was canceled, the callback is run again.
 func (s *Store) once(ctx context.Context, key string, do func() (string, error)) (string, error) {
 	for {
 		running := s.flights.DoChan(key, func() (any, error) { return do() })

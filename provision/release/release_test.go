@@ -103,8 +103,7 @@ func (s *server) count(name string) int {
 	return s.counts[name]
 }
 
-// mirrored returns a store that uses the server as its mirror. The method official returns a store
-// that reaches the server as example.com.
+// mirrored returns a Store that uses the server as its mirror.
 func (s *server) mirrored(t *testing.T, change ...func(*Config)) *Store {
 	return newStore(t, append([]func(*Config){func(c *Config) { c.Source, c.CAFile = s.URL+"/mirror", s.caFile }}, change...)...)
 }
@@ -719,7 +718,8 @@ func TestFetchFromDirectory(t *testing.T) {
 	}
 }
 
-// An unchanged file is not read again. The test proves that by forging the digest in its stamp.
+// An unchanged file is not read again. To prove that, the test alters the cached digest and expects
+// the altered value.
 func TestHashIsCached(t *testing.T) {
 	s := newStore(t)
 	path := filepath.Join(t.TempDir(), "big")
