@@ -6,8 +6,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// The reason for a crash is found even if the stack trace after it is longer than the log tail that
-// is shown.
+// The probe reports the log line with the reason for a crash, even if a long stack trace has pushed
+// that line out of the last lines of the log.
 func TestCrashLineAboveAStackTrace(t *testing.T) {
 	for name, shell := range shells(t) {
 		t.Run(name, func(t *testing.T) {

@@ -19,14 +19,17 @@ const DigestsPath = "/var/lib/kinstall/digests"
 //go:embed digests.sh
 var recordBody string
 
-// RecordDigests returns a POSIX sh fragment to run after writing the files. It hashes them,
-// atomically updates their lines in DigestsPath, and drops the lines of deleted files. It prints
-// "SHA256 PATH" for each file and has a non-zero status on failure. It defines only functions with
-// the prefix record_digests and changes no variables. Fragments may run concurrently.
+// RecordDigests returns a POSIX sh fragment that updates the digest cache. Run it after the given
+// files were written. The fragment hashes the files, atomically updates their lines in DigestsPath,
+// and drops the lines of deleted files. It prints "SHA256 PATH" for each file and has a non-zero
+// status on failure.
+//
+// The fragment defines only functions with the prefix record_digests and changes no variables.
+// Several fragments may run concurrently.
 func RecordDigests(paths []string) (string, error) { return recordDigests(paths, DigestsPath) }
 
-// RecordDigest is like RecordDigests for one file that the script has already verified. It does not
-// read the file again.
+// RecordDigest is like RecordDigests, for one file whose digest the calling script has already
+// verified. The fragment stores the given digest without reading the file again.
 func RecordDigest(path, sha256 string) (string, error) {
 	return recordDigests([]string{path}, DigestsPath, sha256)
 }

@@ -14,14 +14,15 @@ var ErrIncomplete = errors.New("the host's answers are incomplete")
 // maxLabel limits the header line of an answer, in bytes.
 const maxLabel = 128
 
-// answer is one framed answer. If failed is set, text is the error message.
+// answer is the host's response to one query. If failed is set, text is the error message.
 type answer struct {
 	failed bool
 	text   []byte
 }
 
-// readFrames splits the output between the BEGIN line and the sentinel into answers. Output of a
-// login shell may precede BEGIN. Nothing may follow the sentinel.
+// readFrames returns the answers between the BEGIN and END lines of the probe's output, by label.
+// It ignores text before BEGIN, which a login shell may print. Any text after the END line is an
+// error.
 func readFrames(output []byte) (map[string]answer, error) {
 	incomplete := func(format string, args ...any) error {
 		return fmt.Errorf("%w: %s", ErrIncomplete, fmt.Sprintf(format, args...))

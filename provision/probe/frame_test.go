@@ -149,8 +149,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// BenchmarkProbe compares a probe of 120 unchanged files with an empty command. Over SSH, both also
-// cost the round trips of one command.
+// BenchmarkProbe compares a probe of 120 unchanged files with an empty command. It runs locally.
+// Over SSH, the same network latency would be added to both.
 func BenchmarkProbe(b *testing.B) {
 	m := newMachine(b, shells(b)["sh"])
 	var queries []fact.Query

@@ -12,8 +12,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// units parses the output of systemctl show, which has one block of properties per unit in query
-// order. It adds the log of each unhealthy unit.
+// units parses the output of systemctl show and stores each unit's state in set. The output has one
+// block of properties per unit, in the order of the queries. For an unhealthy unit, the stored
+// state includes the end of its log.
 func (p *parser) units(set fact.Set, queries []fact.Query) {
 	const about = "units"
 	for i := range queries {
@@ -87,21 +88,24 @@ func parseUnit(block string, host fact.Host) (fact.Unit, error) {
 		}
 		*number.into = n
 	}
-	if began > 0 { // µs
+	if began > 0 { // in microseconds since boot
 		unit.Started, unit.StartedTime, unit.Age = started(host, time.Duration(began)*time.Microsecond, strconv.Itoa(began))
 	}
 	return unit, nil
 }
 
-// started identifies a process by the boot ID and its start time since boot. It derives the
-// wall-clock start time from the host's current clock, so that clock changes do not distort it.
+// started returns an ID, the start time and the age of a process. The argument began is the time
+// from boot to the start of the process. The ID includes the boot ID, so it is unique across
+// reboots. The start time is the host's current time minus the age, so an earlier change of the
+// host's clock does not distort it.
 func started(host fact.Host, began time.Duration, word string) (id string, at time.Time, age time.Duration) {
 	age = max(host.Uptime-began, 0)
 	return host.BootID + "/" + word, host.Time.Add(-age), age
 }
 
-// parsePod parses a line "pod UID RESTARTS PID TICKS", with "-" for missing values. It is followed
-// by the first log line of the previous container and by the end of a log.
+// parsePod parses the state of a static pod. Line 1 is "pod UID RESTARTS PID TICKS", with "-" for
+// missing values. Line 2 is the first line of the previous container's log, whose timestamp shows
+// when that container started. The remaining lines are the end of a log.
 func parsePod(text []byte, host fact.Host) (any, error) {
 	head, log, _ := strings.Cut(string(text), "\n")
 	first, log, _ := strings.Cut(log, "\n")
@@ -154,7 +158,7 @@ var dockerLine = regexp.MustCompile(`^\{"log":"((?:[^"\\]|\\.)*)"`)
 // dockerTime matches the timestamp in a line of Docker's log.
 var dockerTime = regexp.MustCompile(`"time":"([^"]+)"\}$`)
 
-// loggedAt returns the runtime's timestamp of a log line.
+// loggedAt returns the timestamp that the container runtime added to a log line.
 func loggedAt(line string) (time.Time, bool) {
 	word, _, _ := strings.Cut(line, " ")
 	if match := dockerTime.FindStringSubmatch(line); match != nil {
@@ -164,7 +168,7 @@ func loggedAt(line string) (time.Time, bool) {
 	return at, err == nil
 }
 
-// withoutRuntime returns a log line as the container wrote it.
+// withoutRuntime returns a log line without the metadata that the container runtime added.
 func withoutRuntime(line string) string {
 	if prefix := criPrefix.FindString(line); prefix != "" {
 		return line[len(prefix):]
@@ -177,8 +181,9 @@ func withoutRuntime(line string) string {
 	return line
 }
 
-// withoutSystemd returns a unit's log without systemd's own restart messages, which only repeat the
-// unit's properties.
+// withoutSystemd returns the lines of a unit's log without systemd's own messages about starts and
+// exits, because the unit's properties give the same information. If no other lines remain, it
+// returns all lines.
 func withoutSystemd(unit, log string) []string {
 	var own, all []string
 	for _, line := range strings.Split(log, "\n") {

@@ -40,14 +40,14 @@ func bootID(t testing.TB) string {
 	return strings.TrimSpace(string(id))
 }
 
-// program replaces one of the machine's programs.
+// program installs a fake command with the given name and shell script in the machine's PATH.
 func (m *machine) program(t testing.TB, name, text string) {
 	t.Helper()
 	bin, _, _ := strings.Cut(m.path, ":")
 	write(t, filepath.Join(bin, name), "#!/bin/sh\n"+text+"\n", 0o755)
 }
 
-// systemctl installs a fake that always prints these blocks of properties.
+// systemctl installs a fake systemctl that always prints the given blocks of unit properties.
 func (m *machine) systemctl(t testing.TB, blocks ...string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "units")
@@ -55,7 +55,8 @@ func (m *machine) systemctl(t testing.TB, blocks ...string) {
 	m.program(t, "systemctl", "cat "+file)
 }
 
-// justNow ignores the fields that vary between runs. Tests check them separately.
+// justNow is a cmp option that ignores the fields that vary between runs. Tests check those fields
+// separately.
 var justNow = cmpopts.IgnoreFields(fact.Unit{}, "StartedTime", "Age")
 
 func TestUnhealthyUnits(t *testing.T) {
@@ -147,7 +148,8 @@ esac`)
 	}
 }
 
-// All healthy units together cost one systemctl call. A hanging journalctl costs only one timeout.
+// If all units are healthy, the probe calls systemctl once and does not call journalctl. If
+// journalctl hangs, the probe waits for only one timeout, not one per unit.
 func TestHealthyUnitsCostNothing(t *testing.T) {
 	m := newMachine(t, shells(t)["sh"])
 	m.program(t, "journalctl", "echo called")
@@ -243,12 +245,12 @@ func testStaticPods(t *testing.T, m *podMachine) {
 		return fact.Query{Kind: fact.KindStaticPod, Name: name, Args: []string{"kube-system", "emei"}}
 	}
 
-	// A healthy pod. The previous manifest's pod has left its log.
+	// A healthy pod. The log of an older pod, from the previous manifest, still exists.
 	m.log(t, "kube-system_kube-apiserver-emei_"+uid("a")+"/kube-apiserver/0.log", line("old"), time.Hour)
 	m.log(t, "kube-system_kube-apiserver-emei_"+uid("b")+"/kube-apiserver/2.log", line("new"), time.Second)
 	m.process(t, 100, "pause", "S", slice(uid("b"), "00"), now-90000)
 	m.process(t, 101, "kube-apiserver", "S", slice(uid("b"), "01"), now-80000)
-	m.process(t, 1009, "sh) S (x", "S", slice(uid("b"), "01"), now-100) // a probe inside the container, with a name that could confuse the parser
+	m.process(t, 1009, "sh) S (x", "S", slice(uid("b"), "01"), now-100) // a health check process in the container, with a name that could confuse the parser
 	m.process(t, 7, "kube-apiserver", "Z", slice(uid("b"), "01"), now-90000)
 	m.process(t, 8, "etcd", "S", "0::/system.slice/etcd.service", now-90000)
 	// A crashing pod: the log of its last attempt is used.
@@ -262,15 +264,15 @@ func testStaticPods(t *testing.T, m *podMachine) {
 		`{"log":"begin\n","stream":"stderr","time":"2026-11-21T15:04:25Z"}`+"\n"+`{"log":"it \u003cwas\u003e me\n","stream":"stderr","time":"2026-11-21T15:04:45.5Z"}`+"\n", time.Minute)
 	m.log(t, "kube-system_kube-controller-manager-emei_"+uid("d")+"/kube-controller-manager/3.log", `{"log":"now\n","stream":"stderr"}`+"\n", time.Second)
 	m.process(t, 103, "kube-controller", "S", "12:cpu:/kubepods/burstable/pod"+uid("d")+"/0123\n0::/kubepods/burstable/pod"+uid("d")+"/0123", now-500)
-	// This pod also restarted, but its previous container ran for a long time. The last lines of
-	// the log are not enough to determine the run time.
+	// This pod also restarted, but its previous container ran for a long time. To compute that
+	// time, the probe needs the first line of the log as well as the last lines.
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/1.log", "2026-11-21T10:00:00.5Z stdout F hello\n"+line("and goodbye"), time.Minute)
 	m.log(t, "kube-system_etcd-emei_"+uid("9")+"/etcd/2.log", line("now"), time.Second)
 	m.process(t, 104, "etcd", "S", slice(uid("9"), "01"), now-500)
 	// Pods to ignore: one belongs to another node, and the other is not a static pod.
 	m.log(t, "kube-system_proxy-other_"+uid("e")+"/proxy/0.log", line("x"), 0)
 	m.log(t, "kube-system_proxy-emei_01234567-0123-0123-0123-0123456789ab/proxy/0.log", line("x"), 0)
-	// A pod with a sandbox and no container. The previous pod no longer counts.
+	// A pod with a sandbox and no container. The log of the pod that it replaced must be ignored.
 	m.log(t, "kube-system_waiting-emei_"+uid("0")+"/waiting/0.log", line("before"), time.Minute)
 	m.log(t, "kube-system_waiting-emei_"+uid("f"), "", time.Second)
 	m.program(t, "journalctl", `case $* in *" kubelet.service") ;; *) exit 1 ;; esac

@@ -57,7 +57,7 @@ func (p *parser) host() fact.Host {
 	if text, ok := p.take("host routes", "routes4"); ok {
 		table, err := parseRoutes(text, false)
 		if err != nil {
-			table = nil // reported only if a route was queried
+			table = nil // parser.route reports this error if a query needs the routes
 		}
 		for _, r := range table {
 			host.Routes = append(host.Routes, fact.HostRoute{Destination: r.destination.String(), Route: r.Route})
@@ -108,7 +108,8 @@ func parseUname(host *fact.Host, text string) error {
 	return nil
 }
 
-// parseHostFiles reads grep's lines "PATH:LINE".
+// parseHostFiles parses lines of the form "PATH:LINE", which grep prints for system files such as
+// /etc/os-release and /proc/meminfo.
 func parseHostFiles(host *fact.Host, text string) error {
 	for _, line := range lines([]byte(text)) {
 		path, line, _ := strings.Cut(line, ":")
@@ -154,7 +155,7 @@ func parseHostFiles(host *fact.Host, text string) error {
 	return nil
 }
 
-// unquote reads a value of os-release(5): bare, or in shell quotes.
+// unquote returns a value of os-release(5) without its shell quotes, if it has any.
 func unquote(value string) string {
 	value = strings.TrimSpace(value)
 	if n := len(value); n >= 2 && (value[0] == '"' || value[0] == '\'') && value[n-1] == value[0] {
@@ -212,8 +213,8 @@ func parseDisk(host *fact.Host, text string) error {
 	return nil
 }
 
-// parseListening reads `ss -Hltnp` or `ss -Hlunp`: state, queues, local address and port,
-// peer, and the processes if they can be seen.
+// parseListening parses the output of `ss -Hltnp` or `ss -Hlunp`, and maps each listening port to
+// the name of its process. The name is "" if ss can't see the process.
 func parseListening(ports map[int]string, text string) error {
 	for _, line := range lines([]byte(text)) {
 		words := strings.Fields(line)
@@ -236,9 +237,9 @@ func parseListening(ports map[int]string, text string) error {
 	return nil
 }
 
-// parseAddresses reads `ip addr show`: for each interface a line that begins
-// with its number, then indented lines. Addresses that only the host itself
-// can use (scope host, IPv6 link-local) are left out.
+// parseAddresses parses the output of `ip addr show`. For each interface, the output has a line
+// that begins with the interface's number, followed by indented lines. Addresses that only the host
+// itself can use (scope host, IPv6 link-local) are left out.
 func parseAddresses(host *fact.Host, asked netip.Addr, text string) error {
 	name, mtu := "", 0
 	for _, line := range lines([]byte(text)) {
@@ -269,7 +270,7 @@ func parseAddresses(host *fact.Host, asked netip.Addr, text string) error {
 		if err != nil {
 			return fmt.Errorf("unreadable line %q", line)
 		}
-		bits := address.BitLen() // of a point-to-point address
+		bits := address.BitLen() // the default, because a point-to-point address has no prefix length
 		if isPrefix {
 			if bits, err = strconv.Atoi(length); err != nil {
 				return fmt.Errorf("unreadable line %q", line)

@@ -10,7 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// For a file with keys, the host sends only the line that identifies the keys.
+// For a file with encryption keys, the host sends only the comment line that names the keys, never
+// their secrets.
 func TestKeyrings(t *testing.T) {
 	const line = `# keys: {"secrets":[{"provider":"secretbox","name":"it's"}]}`
 	for name, tt := range map[string]struct {

@@ -10,8 +10,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// networkProbes parses the results of network probes: lines of "path INDEX RESULT", "neighbor INDEX MAC" (or
-// "-"), "duplicate MAC" and "view INDEX WHAT RESULT".
+// networkProbes parses the results of the network checks and stores them in set. Each line has one
+// of these forms, where INDEX is the index of the query:
+//   - "path INDEX RESULT" for a ping to another host
+//   - "neighbor INDEX MAC" for the machine that has an address, with "-" if there is none
+//   - "duplicate MAC" for another machine that uses this host's address
+//   - "view INDEX WHAT RESULT" for a connection from a pod
 func (p *parser) networkProbes(set *fact.Set, queries []fact.Query) {
 	text, ok := p.take("other machines", "wire")
 	if !ok {
@@ -85,10 +89,12 @@ func parsePath(words []string) (fact.Path, bool) {
 	return fact.Path{}, false
 }
 
-// sysctlDirectories is in order of precedence for files with the same name.
+// sysctlDirectories lists the directories with sysctl files. If two files have the same name, the
+// file in the earlier directory overrides the other.
 var sysctlDirectories = []string{"/etc/sysctl.d", "/run/sysctl.d", "/usr/local/lib/sysctl.d", "/usr/lib/sysctl.d"}
 
-// dotted swaps the separators of a kernel parameter's name.
+// dotted swaps dots and slashes. It converts a kernel parameter's name to its path below /proc/sys,
+// and back.
 var dotted = strings.NewReplacer(".", "/", "/", ".")
 
 // parseSysctlFiles parses lines of "PATH:LINE" and returns the assignments in the order of
@@ -110,7 +116,7 @@ func parseSysctlFiles(text string) []fact.SysctlLine {
 		key, value, assigns := strings.Cut(rest, "=")
 		below, err := SysctlPath(strings.TrimPrefix(strings.TrimSpace(key), "-"))
 		if !assigns || err != nil {
-			continue // a pattern never overrides an explicitly named key
+			continue // not an assignment, or a glob pattern, which can't override an explicitly named key
 		}
 		all = append(all, fact.SysctlLine{
 			File: file, Value: strings.Join(strings.Fields(value), " "),

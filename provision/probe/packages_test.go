@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// On rpm hosts, packages are queried by their RHEL names. A package is installed if all its
-// equivalents are.
+// On rpm hosts, packages are queried by their RHEL names. If one package corresponds to several
+// RHEL packages, it counts as installed only if all of them are installed.
 func TestPackagesOfRHEL(t *testing.T) {
 	queries := []fact.Query{
 		{Kind: fact.KindPackage, Name: "conntrack"}, {Kind: fact.KindPackage, Name: "kmod"},

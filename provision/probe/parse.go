@@ -20,14 +20,15 @@ import (
 
 // An AnswerError reports that a host could not answer one query.
 type AnswerError struct {
-	About   string // "file /etc/hosts", "host listen"
+	About   string // the query, such as "file /etc/hosts" or "host listen"
 	Message string // the host's error message, or why the answer is invalid
 }
 
 func (e *AnswerError) Error() string { return e.About + ": " + e.Message }
 
-// Parse parses the output of the script for the same queries. The error joins one *AnswerError for
-// each failed query. It wraps ErrIncomplete if the output as a whole is malformed.
+// Parse parses the output of a probe script. The queries must be the same as those passed to
+// Script. The error joins one *AnswerError for each failed query. It wraps ErrIncomplete if the
+// output as a whole is malformed.
 func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 	answers, err := readFrames(output)
 	if err != nil {
@@ -249,7 +250,8 @@ func parseFile(text []byte, q fact.Query) (any, error) {
 			file.SHA256 = strings.Clone(words[1])
 		}
 	}
-	// The file may consist of only the block.
+	// If the file contains nothing but kinstall's block, the file's digest equals the block's
+	// wanted digest.
 	file.BlockAsWanted = q.Block && file.Type == "file" && file.SHA256 == q.WantSHA256
 	switch form := words[0]; {
 	case form == "block" && file.Type == "file" && q.Block:
@@ -295,7 +297,7 @@ func parseStatTime(words []string) (time.Time, error) {
 func nameOr(name, number string) string {
 	switch name {
 	case "root":
-		return "root" // a constant does not keep the answer in memory
+		return "root" // return a constant, because a substring would keep the whole answer in memory
 	case "UNKNOWN":
 		return strings.Clone(number)
 	}
@@ -338,7 +340,7 @@ func parseCertificates(text []byte) (any, error) {
 	return nil, fmt.Errorf("unexpected answer %s", excerpt(form))
 }
 
-// parsePresence reads the answers about modules and firewall rules.
+// parsePresence parses the answer to whether a kernel module is loaded or a firewall rule exists.
 func parsePresence(text []byte) (any, error) {
 	switch word := string(text); word {
 	case "absent":
@@ -351,8 +353,9 @@ func parsePresence(text []byte) (any, error) {
 	return nil, fmt.Errorf("unexpected answer %s", excerpt(text))
 }
 
-// parseSwitch parses one line each for the datapath, the fail mode ("[]" for none) and a table of
-// interfaces in ovs-vsctl's JSON (RFC 7047, 5.1). The output of diff-flows follows.
+// parseSwitch parses the state of an Open vSwitch bridge. After the line "switch", there is one
+// line each for the datapath, the fail mode ("[]" for none) and a table of interfaces in
+// ovs-vsctl's JSON (RFC 7047, 5.1). The remaining lines are the output of diff-flows.
 func parseSwitch(text []byte) (any, error) {
 	if string(text) == "absent" {
 		return fact.Switch{}, nil
@@ -394,9 +397,10 @@ func parseSwitch(text []byte) (any, error) {
 }
 
 // packages parses lines "NAME STATUS VERSION" from dpkg-query or rpm. A package has one line per
-// architecture, and none if dpkg does not know it.
+// architecture, or no line if dpkg does not know the package.
 //
-// A package counts as installed if all its equivalents in the host's distribution are installed.
+// The host's distribution may split a queried package into several packages. The queried package
+// counts as installed only if all of them are installed.
 func (p *parser) packages(set fact.Set, queries []fact.Query, host *fact.Host) {
 	release, _ := distribution.Of(host)
 	label := "packages"
@@ -463,7 +467,8 @@ func (p *parser) images(set fact.Set, queries []fact.Query) {
 	}
 }
 
-// parseDockerImage reads the answer about one image: its ID, if there is one.
+// parseDockerImage parses the answer about one Docker image: the image's ID, "absent", or
+// "unobservable" if Docker could not be queried.
 func parseDockerImage(text []byte) (any, error) {
 	switch word := string(text); {
 	case word == "unobservable":
@@ -483,7 +488,8 @@ type route struct {
 	fact.Route
 }
 
-// route answers a route query. It parses the table of each IP family only once.
+// route finds the route for the query q and stores it in set. The map tables caches the parsed
+// routing table of each IP family between calls.
 func (p *parser) route(set fact.Set, q fact.Query, tables map[string][]route) {
 	about := "route " + q.Name
 	destination, metric, err := parseRouteName(q.Name)
@@ -513,8 +519,9 @@ func (p *parser) route(set fact.Set, q fact.Query, tables map[string][]route) {
 	set.Put(q.Key(), best.Route)
 }
 
-// parseRouteName parses a destination, or a name from fact.RouteOfMetric. The metric is -1 if any
-// metric matches.
+// parseRouteName parses the name of a route query: "DESTINATION" or "DESTINATION metric N" (see
+// fact.RouteOfMetric). It returns the metric -1 if the name has none, which means that any metric
+// matches.
 func parseRouteName(name string) (destination netip.Prefix, metric int, err error) {
 	prefix, number, hasMetric := strings.Cut(name, " metric ")
 	if destination, err = parseDestination(prefix); err != nil || !hasMetric {
@@ -579,8 +586,9 @@ func parseRoutes(text []byte, six bool) ([]route, error) {
 	return table, nil
 }
 
-// parseRouteTable parses the answer about all routes with one metric: either "wanted", or "found"
-// followed by the routes of both IP families.
+// parseRouteTable parses the answer to a query for all routes with a given metric. The answer is
+// "wanted" if the host has exactly the desired routes. Otherwise it is "found", followed by the
+// IPv4 routes, a line "--" and the IPv6 routes.
 func parseRouteTable(text []byte) (any, error) {
 	word, rest, _ := bytes.Cut(text, []byte("\n"))
 	switch string(word) {

@@ -47,7 +47,9 @@ func dnsQuestion(name string) string {
 	return b.String()
 }
 
-// addView adds one connectivity result to v. A line without words only marks the view as present.
+// addView adds the result of one connection test from a pod to v. The two words are the destination
+// and the outcome. Empty words are valid and add nothing: the script prints such a line for every
+// query, even if it can't run any test. addView returns false for invalid words.
 func addView(v fact.PodView, words []string) (fact.PodView, bool) {
 	if len(words) == 0 {
 		return v, true

@@ -108,8 +108,8 @@ func viewMachine(t *testing.T, shell []string, ports map[string]int) *podMachine
 	return m
 }
 
-// Pod connectivity is tested from the pod's network namespace. The peer is the next pod by address
-// in the DNS response.
+// Pod connectivity is tested from the pod's network namespace. The pod connects to one other pod:
+// the one whose address follows its own in the sorted DNS response.
 func TestPodView(t *testing.T) {
 	open := listen(t, func(net.Conn) {})
 	closed := 0

@@ -41,16 +41,17 @@ import (
 //go:embed probe.sh
 var Functions string
 
-// MaxOutput limits a host's total probe output, in bytes. The script stays below it: most output is
-// the content of differing files, which it limits to 1 MiB.
+// MaxOutput limits a host's total probe output, in bytes. Most of the output is the content of
+// files that differ from the desired state. The script sends at most 1 MiB of such content, so it
+// stays below this limit.
 const MaxOutput = 2 << 20
 
 // tick is the unit of process start times in /proc (USER_HZ), regardless of the kernel's timer
 // frequency.
 const tick = time.Second / 100
 
-// Valid names. Other names could be mistaken for patterns or options by the commands that receive
-// them.
+// Patterns for the names that queries may use. The commands on the host could mistake any other
+// name for a glob pattern or an option.
 var (
 	packageName = regexp.MustCompile(`^[a-z0-9][a-z0-9+.-]*$`)
 	unitName    = regexp.MustCompile(`^[A-Za-z0-9:_.@\\][A-Za-z0-9:_.@\\-]*\.[a-z]+$`)
@@ -65,8 +66,9 @@ var (
 	routeLine   = regexp.MustCompile(`^[0-9a-f:.]+/[0-9]+ via [0-9a-f:.]+$`)
 )
 
-// Script returns the script that answers the queries on the host with the given inventory address.
-// It must run after Functions. An invalid name in a query is an error.
+// Script returns the script that answers the queries on a host. The argument address is the host's
+// address in the inventory. The caller must prepend Functions to the script. An invalid name in a
+// query is an error.
 func Script(queries []fact.Query, address string) (string, error) {
 	return script(queries, address, fact.StatePath, DigestsPath)
 }
@@ -281,8 +283,8 @@ func (l *list) add(words ...string) {
 	}
 }
 
-// isSHA256 reports whether text is a lower-case hex digest. It is called too often for a regular
-// expression.
+// isSHA256 reports whether text is a lower-case hex SHA-256 digest. It avoids a regular expression
+// for speed, because it is called for every file.
 func isSHA256(text string) bool {
 	for _, c := range []byte(text) {
 		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
@@ -292,7 +294,8 @@ func isSHA256(text string) bool {
 	return len(text) == hex.EncodedLen(sha256.Size)
 }
 
-// checkPath rejects paths that the script's line-based lists can't represent.
+// checkPath rejects a relative path, and a path with a newline or NUL byte. The script receives
+// paths one per line, so it could not read such a path.
 func checkPath(path string) error {
 	switch {
 	case !strings.HasPrefix(path, "/"):
@@ -303,9 +306,10 @@ func checkPath(path string) error {
 	return nil
 }
 
-// SysctlPath returns the path of a kernel parameter below /proc/sys. As in sysctl(8), the key's
-// first separator determines its syntax. If that is a dot, slashes stand for literal dots
-// ("net.ipv4.conf.eth0/100.rp_filter").
+// SysctlPath returns the path of a kernel parameter below /proc/sys. As in sysctl(8), the key may
+// use dots or slashes as separators, and the first one in the key decides. In a key with dots as
+// separators, a slash stands for a literal dot: "net.ipv4.conf.eth0/100.rp_filter" refers to the
+// interface eth0.100.
 func SysctlPath(key string) (string, error) {
 	if !sysctlName.MatchString(key) {
 		return "", errors.New("not the name of a kernel parameter")

@@ -25,8 +25,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// machine is a scratch host: a directory tree, and fakes with realistic output for programs that a
-// minimal test system may lack.
+// machine simulates a host. It has a temporary directory tree, and fake commands with realistic
+// output for programs that a minimal test system may lack.
 type machine struct {
 	shell []string // how to start sh
 	root  string   // the tree that must not change
@@ -34,7 +34,8 @@ type machine struct {
 	uid   uint32
 }
 
-// tools holds the fakes. Other programs are the system's own.
+// tools maps the name of each fake command to its shell script. For all other commands, tests use
+// the real programs.
 var tools = map[string]string{
 	"ip": `case "$*" in
 "addr show") cat <<'E'
@@ -455,7 +456,8 @@ func TestTooLarge(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "17825792 bytes") {
 		t.Errorf("got error %v", err)
 	}
-	// A digest is enough to compare a whole file, but not a block within it.
+	// If the query is for a whole file, the host may omit a large file's content and send only its
+	// digest. If the query is for a block within the file, the content is required.
 	wanted := fact.Query{Kind: fact.KindFile, Name: path, Content: true, WantSHA256: digest("x")}
 	set, err := m.probe(t, []fact.Query{wanted})
 	if err != nil {
@@ -534,7 +536,7 @@ func TestTrustedDigests(t *testing.T) {
 				g, _ := set.File(other)
 				return f.SHA256, g.SHA256
 			}
-			forge := func(from, to string) { // a forged record shows whether a digest was cached or computed
+			forge := func(from, to string) { // alters the digest cache, so that the result shows whether the probe used the cache
 				t.Helper()
 				path := filepath.Join(m.root, "digests")
 				data, err := os.ReadFile(path)
@@ -660,7 +662,7 @@ func testOtherKinds(t *testing.T, m *machine) {
 		{fact.Query{Kind: fact.KindNeighbor, Name: "10.88.0.40"}, fact.Neighbor{MAC: "02:42:0a:58:00:40"}},
 		{fact.Query{Kind: fact.KindNeighbor, Name: "10.88.0.41"}, fact.Neighbor{}},
 		{fact.Query{Kind: fact.KindNeighbor, Name: "10.88.0.11"}, fact.Neighbor{}},
-		// A daemon that did not answer once is not queried again.
+		// The Docker daemon did not answer an earlier query, so the probe does not query it again.
 		{fact.Query{Kind: fact.KindDockerImage, Name: "kinstall.example/there:1@sha256:0"}, fact.Image{}},
 	}
 	var queries []fact.Query
@@ -965,7 +967,8 @@ func TestScriptGolden(t *testing.T) {
 	}
 }
 
-// A file's content is sent only if kinstall's block in it needs attention.
+// The host sends a file's content only if the block that kinstall manages in the file is not as
+// desired.
 func TestBlock(t *testing.T) {
 	const block = "# BEGIN kinstall hosts\n10.0.0.1 a\n10.0.0.2 b\n# END kinstall hosts\n"
 	for shellName, shell := range shells(t) {

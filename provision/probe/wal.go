@@ -17,13 +17,15 @@ const (
 	walFieldType    = 1
 	walFieldData    = 3
 	walTypeMetadata = 1
-	// If the top bit of a length is set, its top byte holds the padding.
+	// walLengthMask selects the length from a record's 8-byte header. If the header's top bit is
+	// set, its top byte holds the number of padding bytes.
 	walLengthMask = 1<<56 - 1
 )
 
-// parseEtcdData parses the beginning of a write-ahead log segment. The text is empty if the member
-// has no log. A damaged log is reported in the result and is not an error, because the host must
-// stay usable for a restore or a member replacement.
+// parseEtcdData reads the etcd member ID and cluster ID from the beginning of a write-ahead log
+// segment. The text is empty if the member has no log. A damaged log sets Damaged in the result. It
+// is not an error, because kinstall must still be able to restore a backup on the host or replace
+// the member.
 func parseEtcdData(text []byte) (any, error) {
 	content, err := decode(text)
 	if err != nil {
