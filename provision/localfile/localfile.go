@@ -1,5 +1,5 @@
-// Package localfile writes local files safely. A file is private while it is written, and is synced
-// to disk before it replaces another.
+// Package localfile writes local files safely. Only the owner can read a file while it is written.
+// A new file is synced to disk before it replaces the old file.
 package localfile
 
 import (
@@ -13,7 +13,8 @@ import (
 	"strings"
 )
 
-// Stage writes a new file into a directory, with a name that begins with prefix.
+// Stage writes content to a new temporary file in dir and returns the file's path. The file's name
+// begins with prefix.
 func Stage(dir, prefix string, content []byte, mode fs.FileMode) (path string, err error) {
 	return stage(dir, prefix, mode, from(bytes.NewReader(content)))
 }
