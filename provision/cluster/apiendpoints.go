@@ -7,8 +7,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// OtherAPIEndpoints returns the endpoint addresses of the Service "kubernetes" that are not in
-// expected.
+// OtherAPIEndpoints returns the unexpected API server addresses: the endpoints of the Service
+// "kubernetes" that are missing from the given list.
 func (c *Client) OtherAPIEndpoints(ctx context.Context, expected []string) ([]string, error) {
 	endpointSlices, err := c.endpointSlices(ctx, metav1.NamespaceDefault, "kubernetes")
 	var others []string

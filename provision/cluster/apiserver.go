@@ -20,9 +20,9 @@ type Instance struct {
 	TLS *tls.Config
 }
 
-// Ready returns nil if /readyz succeeds and the function check accepts the server's certificate
-// chain (leaf first). That function may be nil. Every call opens a new connection, to see the
-// certificate that a new client would get.
+// Ready returns nil if the API server's /readyz endpoint succeeds. The optional check callback
+// receives the server's certificate chain (leaf first), and must also return nil. Every call opens
+// a new connection, to see the certificate that a new client would get.
 func (i Instance) Ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	if err := i.ready(ctx, check); err != nil {
 		return fmt.Errorf("API server %s is not ready: %w", i.Name, err)

@@ -12,9 +12,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// ownCordon returns the reason for kinstall's cordon on a node, or "" if there is none. The
-// annotation is not enough, because someone may have replaced the cordon since. The managed fields
-// show who wrote the field last
+// ownCordon returns the reason why kinstall cordoned a node. It returns "" if the node is not
+// cordoned, or if someone else cordoned it. kinstall's annotation alone proves nothing, because a
+// user may have uncordoned the node and cordoned it again. ownCordon therefore also checks the
+// managed fields, which show who last set spec.unschedulable
 // (https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management).
 func ownCordon(node *corev1.Node) string {
 	why := node.Annotations[resource.CordonAnnotation]
@@ -38,7 +39,8 @@ func ownCordon(node *corev1.Node) string {
 	return why
 }
 
-// cordon adds a cordon and its annotation to a patch, unless someone else has cordoned the node.
+// cordon fills in the spec and annotations of a patch that cordons the node and records the reason.
+// It adds nothing if someone else has already cordoned the node.
 func cordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	if node.Spec.Unschedulable && ownCordon(node) == "" {
 		return
@@ -51,8 +53,9 @@ func cordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// uncordon extends a patch to remove kinstall's cordon, if the cordon's reason equals the parameter
-// why. It also removes a leftover annotation from a node that kinstall no longer cordons.
+// uncordon fills in the spec and annotations of a patch that uncordons the node, but only if
+// kinstall cordoned the node for the given reason. If kinstall's cordon is already gone, the patch
+// only removes the leftover annotation.
 func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	own := ownCordon(node)
 	if own != "" && own != why {
@@ -66,9 +69,10 @@ func uncordon(node *corev1.Node, why string, spec, annotations map[string]any) {
 	}
 }
 
-// Cordon marks a node unschedulable and records the reason (resource.CordonFor…) in an
-// annotation. An existing cordon is not changed. The result is true if the node's cordon has this
-// reason, whether this call or an interrupted run set it. A missing node is not an error.
+// Cordon marks a node unschedulable and records the reason, one of the resource.CordonFor…
+// constants, in an annotation. It does not change an existing cordon. It returns true if the node
+// is now cordoned for this reason, either by this call or by an earlier, interrupted run. A missing
+// node is not an error.
 func (c *Client) Cordon(ctx context.Context, name, why string) (own bool, err error) {
 	err = c.patchNode(ctx, "cordon node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
 		spec, annotations := map[string]any{}, map[string]any{}
@@ -81,8 +85,8 @@ func (c *Client) Cordon(ctx context.Context, name, why string) (own bool, err er
 	return own, err
 }
 
-// Uncordon removes a cordon that Cordon set for the same reason, and no other. A missing node is
-// not an error.
+// Uncordon makes a node schedulable again, but only if Cordon cordoned the node for the same
+// reason. A missing node is not an error.
 func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	return c.patchNode(ctx, "uncordon node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
 		spec, annotations := map[string]any{}, map[string]any{}
@@ -91,8 +95,8 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	})
 }
 
-// patchNode reads a node and patches it, retrying on a conflict. If the node does not exist,
-// patchNode returns the value of the parameter missing.
+// patchNode reads a node and patches it, retrying on a conflict. The caller chooses the error for a
+// node that does not exist, by passing that error (or nil) as the missing parameter.
 func (c *Client) patchNode(ctx context.Context, what, name string, missing error, patch func(*corev1.Node) ([]byte, error)) error {
 	return retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
 		var data []byte

@@ -46,9 +46,12 @@ func (c *Client) ServingRequests(ctx context.Context) ([]resource.CertificateReq
 	return requests, err
 }
 
-// Decide approves a CSR, or denies it if misfits lists any mismatches with the inventory. A CSR's
-// spec is immutable, so it can't have changed since the caller checked it. done is false if the CSR
-// was deleted, approved or denied by someone else, or replaced by another CSR with the same name.
+// Decide approves a CSR. If the caller passes any mismatches between the CSR and the inventory
+// (misfits), Decide denies the CSR instead. A CSR's spec is immutable, so it can't have changed
+// since the caller checked it.
+//
+// Decide returns false if someone else has already deleted, approved or denied the CSR, or has
+// replaced it with another CSR of the same name.
 func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misfits []string) (done bool, err error) {
 	condition := certificatesv1.CertificateSigningRequestCondition{
 		Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue, Reason: "FitsInventory", Message: "user, groups, names and addresses are as in kinstall's inventory",
@@ -65,14 +68,14 @@ func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misf
 			return err
 		case string(csr.UID) != r.UID:
 			return nil
-		case decided(csr): // possibly by an earlier attempt whose response was lost
+		case decided(csr): // possibly by an earlier attempt of this call, whose response was lost
 			done = slices.ContainsFunc(csr.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {
 				return c.Type == condition.Type && c.Reason == condition.Reason
 			})
 			return nil
 		}
-		// The update carries the UID and resource version, so it conflicts if the CSR is replaced
-		// now.
+		// The update includes the UID and resource version that were just read. If someone replaces
+		// the CSR in the meantime, the update fails with a conflict.
 		csr.Status.Conditions = append(csr.Status.Conditions, condition)
 		_, err = c.requests.UpdateApproval(ctx, r.Name, csr, metav1.UpdateOptions{FieldManager: FieldManager})
 		done = err == nil

@@ -27,5 +27,5 @@ func (i Instance) Deprecated(ctx context.Context) ([]fact.DeprecatedAPI, error) 
 	slices.SortFunc(found, func(a, b fact.DeprecatedAPI) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), strings.Compare(a.Resource, b.Resource), cmp.Compare(a.Version, b.Version))
 	})
-	return slices.Compact(found), err // subresources count as their resource
+	return slices.Compact(found), err // each subresource has its own metric, which yields a duplicate
 }

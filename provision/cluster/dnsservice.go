@@ -37,7 +37,8 @@ func (c *Client) dnsService(ctx context.Context, wanted []string) (fact.DNSServi
 	if service != nil {
 		found.Exists, found.Addresses = true, service.Spec.ClusterIPs
 	}
-	// An update can add or remove the second address, but it can't change an address.
+	// The Service can stay if the addresses that both lists have are equal. An update can add or
+	// remove the second address, but changing an address requires a new Service.
 	if n := min(len(wanted), len(found.Addresses)); n > 0 && slices.Equal(wanted[:n], found.Addresses[:n]) {
 		return found, nil
 	}
@@ -85,9 +86,10 @@ func (c *Client) refusesAddress(ctx context.Context, address string) (string, er
 	return "", err
 }
 
-// RecreateDNSService deletes Service kube-dns and creates it with the wanted addresses.
-// It deletes nothing unless the Service still has the addresses that the plan saw, and
-// the wanted ones are still available. Otherwise the error matches ErrMoved.
+// RecreateDNSService deletes Service kube-dns and creates it again with the wanted addresses.
+// Before deleting, it checks that the Service still has the addresses that the plan observed, and
+// that the wanted addresses are still available. If either check fails, it changes nothing and
+// returns ErrMoved.
 func (c *Client) RecreateDNSService(ctx context.Context, object resource.Object, seen fact.DNSService) error {
 	err := retry(ctx, "recreate "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		now, err := c.dnsService(ctx, seen.Wanted)

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Service kube-dns is not deleted unless the new one can be created. healthAPI fails
-// the test on any request that would change the cluster.
+// Service kube-dns is deleted only if its replacement can be created. The fake API server
+// (healthAPI) fails the test on any request that would change the cluster.
 func TestRecreateDNSServiceKeepsTheOldOne(t *testing.T) {
 	seen := fact.DNSService{Exists: true, Wrong: true, Addresses: []string{"10.96.3.4"}, Wanted: []string{"10.96.0.10"}}
 	for name, change := range map[string]healthAPI{

@@ -69,8 +69,10 @@ func few(texts []string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// evictable reports whether a drain evicts a pod. It skips mirror pods, which follow their
-// manifests; DaemonSet pods, which would be recreated on the cordoned node; and terminated pods.
+// evictable reports whether a drain should evict a pod. A drain skips:
+//   - mirror pods, because the kubelet runs them from manifest files
+//   - DaemonSet pods, because they would be recreated on the cordoned node
+//   - pods that have already terminated
 func evictable(pod *corev1.Pod) bool {
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
@@ -78,8 +80,8 @@ func evictable(pod *corev1.Pod) bool {
 	return !mirror && !ended && (owner == nil || owner.Kind != "DaemonSet")
 }
 
-// toleratesCordon reports whether a pod tolerates a cordon. If it is evicted, its replacement may be
-// scheduled on the same node.
+// toleratesCordon reports whether a pod can be scheduled on a cordoned node. If such a pod is
+// evicted, its replacement may be scheduled on the same node.
 func toleratesCordon(pod *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
 	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
@@ -125,7 +127,8 @@ func (c *Client) evictedPods(ctx context.Context, node string, cordoned bool) ([
 	return found, c.findBudgets(ctx, pods, found)
 }
 
-// findBudgets sets Budget on each pod whose eviction a PodDisruptionBudget currently forbids.
+// findBudgets sets the Budget field of each pod in the found slice whose eviction a
+// PodDisruptionBudget currently forbids.
 func (c *Client) findBudgets(ctx context.Context, pods []corev1.Pod, found []fact.NodePod) error {
 	list, err := c.dynamic.Resource(policyv1.SchemeGroupVersion.WithResource("poddisruptionbudgets")).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -165,8 +168,9 @@ func (e *BarePodsError) Hint() string {
 	return "run them from a Deployment, StatefulSet or Job. Or delete them with kubectl delete pod; nothing recreates them, and their emptyDir data is lost"
 }
 
-// Drain evicts the pods of a cordoned node and waits until they have terminated. It retries
-// evictions that a disruption budget forbids until ctx is done, and passes its progress to report.
+// Drain evicts the pods of a cordoned node and waits until they have terminated. If a disruption
+// budget forbids an eviction, Drain retries until ctx is done. It sends progress messages to the
+// report callback.
 //
 // If the node has pods without a controller, Drain evicts nothing and returns a *BarePodsError. Any
 // other failure is a *DrainError.
@@ -197,7 +201,7 @@ type drain struct {
 	client  *Client
 	node    string
 	report  func(string)
-	first   map[types.UID]bool // pods present at the first poll; nil before it
+	first   map[types.UID]bool // pods that were on the node at the first poll; nil until then
 	waiting []string           // remaining pods at the last complete poll
 }
 
@@ -273,8 +277,8 @@ func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))},
 	}
-	// Like EvictV1, but without its automatic retries, which would hide the disruption budget's
-	// message.
+	// This request is equivalent to client-go's EvictV1, but disables automatic retries. The
+	// retries would hide the message that explains which disruption budget blocks the eviction.
 	err = c.core.Post().Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").MaxRetries(0).Body(eviction).Do(ctx).Error()
 	switch {
 	case err == nil:

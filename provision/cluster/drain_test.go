@@ -30,7 +30,8 @@ type podServer struct {
 	pods    []corev1.Pod
 	budgets []policyv1.PodDisruptionBudget
 	evicted []string // in request order
-	// onEvict decides an eviction. A nil result terminates the pod at once.
+	// onEvict returns the error response to an eviction request, or nil to accept the request. If
+	// onEvict is not set, an evicted pod is removed at once.
 	onEvict func(s *podServer, pod *corev1.Pod) *metav1.Status
 	onList  func(s *podServer)
 	asked   string // the last list's field selector
@@ -63,7 +64,7 @@ func (s *podServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// patch merges as the API server does.
+// patch applies a merge patch to the node, as the API server does.
 func (s *podServer) patch(body []byte) {
 	before, _ := json.Marshal(s.node)
 	after, err := strategicpatch.StrategicMergePatch(before, body, corev1.Node{})
@@ -223,7 +224,7 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 			err := client.Drain(ctx, "emei", func(text string) {
 				said = text
 				if strings.Contains(text, "other") {
-					return // the pod terminates anyway
+					return // this report is about the other pod, which no budget protects
 				}
 				if !allowed {
 					giveUp(tired)
@@ -322,7 +323,7 @@ func TestObserveEvictedPods(t *testing.T) {
 	if got := look(false); got != nil {
 		t.Errorf("without being asked: %v", got)
 	}
-	api.node.Spec.Unschedulable = true // the agent tolerates the cordon and would return
+	api.node.Spec.Unschedulable = true // on a cordoned node, the pod "agent" is omitted because it tolerates the cordon
 	if diff := cmp.Diff([]fact.NodePod{byHand, web}, look(true)); diff != "" {
 		t.Errorf("cordoned (-want +got):\n%s", diff)
 	}
@@ -397,7 +398,8 @@ func canceled(t *testing.T) context.Context {
 	return ctx
 }
 
-// The host's state attribute is applied in the same patch as the rest of the node.
+// The cordon that the inventory's state attribute requires is applied in the same patch as the
+// node's other settings.
 func TestApplyNodeSchedules(t *testing.T) {
 	ca := newTestCA(t)
 	api := &podServer{node: corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "emei"}}}

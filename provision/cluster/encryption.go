@@ -37,11 +37,12 @@ func StoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config,
 	return VerifyStoredObjects(ctx, members, tlsConfig, name, func(string) ([]byte, error) { return nil, resource.ErrNoSecret })
 }
 
-// VerifyStoredObjects is like StoredObjects. It also sets WrongKey if an object can't be decrypted
-// with the key that the object names.
+// VerifyStoredObjects is like StoredObjects, but also checks the local encryption keys. If the
+// local key with the right name can't decrypt a stored object, it sets WrongKey in the result.
 //
-// etcd sorts the objects by value and sends only the first and last value of each page. Paging
-// limits etcd's memory use.
+// It does not download every object. An encrypted value starts with the name of its key, so etcd is
+// asked to sort each page by value and return only the first and last value. Sorting one page at a
+// time limits etcd's memory use.
 func VerifyStoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, name string, secrets func(name string) ([]byte, error)) (fact.Stored, error) {
 	prefix := registry + name + "/"
 	var found fact.Stored
@@ -74,7 +75,7 @@ func VerifyStoredObjects(ctx context.Context, members []Member, tlsConfig *tls.C
 type storedPage struct {
 	count    int64
 	extremes [][]byte // the smallest and the largest value
-	revision int64    // the same for all pages
+	revision int64    // the etcd revision at which all pages are read
 	next     []byte   // where the next page starts; nil after the last page
 }
 
@@ -102,7 +103,8 @@ func (p *storedPage) advance(ctx context.Context, kv pb.KVClient, end []byte) er
 	return nil
 }
 
-// storedPrefix returns the prefix of a stored value. See fact.Stored.
+// storedPrefix returns the start of an etcd value, which shows whether the value is encrypted and
+// with which key. See fact.Stored for the possible results.
 func storedPrefix(value []byte) string {
 	if len(value) > 0 && value[0] == '{' {
 		return "{"
@@ -122,9 +124,9 @@ func storedPrefix(value []byte) string {
 	return string(value[:end])
 }
 
-// Rewrite stores all objects of a core API resource again, with the current encryption key. It
-// sends an empty patch, for which the API server skips objects that are already up to date. The
-// objects' contents never leave the cluster.
+// Rewrite re-encrypts all objects of a core API resource with the current encryption key. It sends
+// an empty patch for each object. The API server then stores the object again, unless the object
+// already uses the current key. The objects' contents never leave the cluster.
 func (c *Client) Rewrite(ctx context.Context, resource string, report func(string)) error {
 	all := c.metadata.Resource(schema.GroupVersionResource{Version: "v1", Resource: resource})
 	from, done := "", 0
@@ -187,7 +189,9 @@ const (
 var ErrNotRead = errors.New("the API server has not read it yet")
 
 // HasRead returns nil if an API server has loaded the encryption configuration with the given
-// digest. The parameter since is the time at which the file was written, by the host's clock.
+// digest. The since parameter is the time, by the host's clock, at which the configuration file was
+// written. It is needed for API servers that report only the time of their last reload, and no
+// digest.
 func (i Instance) HasRead(ctx context.Context, digest string, since time.Time) error {
 	metrics, err := i.metrics(ctx, metricRead, metricReloads, metricStart)
 	if err != nil {

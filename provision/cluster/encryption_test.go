@@ -17,7 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The prefix identifies a value's encryption key and reveals nothing else.
+// The prefix of a stored value names its encryption key, and includes none of the value's data.
 func TestStoredPrefix(t *testing.T) {
 	for value, want := range map[string]string{
 		"":                                      "",

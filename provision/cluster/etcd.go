@@ -32,9 +32,9 @@ type Member struct {
 	Name      string // as in --name
 	ClientURL string // "https://10.27.53.32:2379"
 	Dial      DialFunc
-	// Moves means that the member is being added or removed. It may therefore be absent from the
-	// member list, a learner or a voter. Health omits the member while it is absent or is a learner
-	// that has not started.
+	// Moves is true if the member is being added to or removed from the cluster. Such a member may
+	// be a voter, a learner, or absent from the member list. The health check ignores the member
+	// while it is absent, or while it is a learner that has not started.
 	Moves bool
 }
 
@@ -45,11 +45,11 @@ type MemberHealth struct {
 	Problem string
 }
 
-// Health is the health of all members. A member may be stopped only if the whole cluster is
-// healthy, so two members are never down at once.
+// Health is the health of all etcd members. kinstall stops a member only if the whole cluster is
+// healthy, so that two members are never down at once.
 type Health struct {
-	Members []MemberHealth // in the order of the request
-	Leader  string         // the leader of all healthy members; "" if they disagree
+	Members []MemberHealth // in the order in which they were passed to EtcdHealth
+	Leader  string         // name of the leader; "" if the members don't agree on one
 	Alarms  []string       // "NOSPACE on wudang"; sorted
 }
 
@@ -136,7 +136,7 @@ func (h Health) Problems() []string {
 	return problems
 }
 
-// memberResponse is one member's response.
+// memberResponse holds the status and the member list that one etcd member returned, or the error.
 type memberResponse struct {
 	name   string
 	err    error
@@ -170,8 +170,9 @@ func EtcdHealth(ctx context.Context, members []Member, tlsConfig *tls.Config) (H
 	return evaluateHealth(members, views), nil
 }
 
-// connect returns a gRPC connection to a member, dialed on first use. It avoids etcd's client,
-// which retries until the deadline and then hides the cause.
+// connect returns a gRPC connection to an etcd member. The connection is opened on first use.
+// etcd's client library is not used, because it retries until the deadline and then hides the cause
+// of the failure.
 func connect(m Member, tlsConfig *tls.Config) (*grpc.ClientConn, error) {
 	address, err := url.Parse(m.ClientURL)
 	if err != nil {
@@ -222,7 +223,8 @@ func queryMember(ctx context.Context, m Member, tlsConfig *tls.Config) memberRes
 	return v
 }
 
-// alarmText matches an alarm in a member's status, which saves a separate request.
+// alarmText matches an alarm in the error list of a member's status. Reading alarms from the status
+// saves a separate request.
 var alarmText = regexp.MustCompile(`memberID:(\d+)\s+alarm:(\w+)`)
 
 // alarms returns the sorted alarms in a member's status, such as "NOSPACE on wudang".
@@ -248,7 +250,8 @@ func grpcMessage(err error) string {
 	return strings.TrimPrefix(message, "Error while dialing: ")
 }
 
-// evaluateHealth compares the members' responses.
+// evaluateHealth determines the health of each member by comparing its response with the responses
+// of the other members.
 func evaluateHealth(members []Member, views []memberResponse) Health {
 	names := map[uint64]string{} // by member ID
 	var index uint64
@@ -305,7 +308,9 @@ func memberListOf(views []memberResponse, leader uint64) (list []fact.EtcdMember
 	return list
 }
 
-// isVoterOrStarted reports whether a joining or leaving member is listed, and is a voter or has started.
+// isVoterOrStarted reports whether the health check must include a member that is joining or
+// leaving. That is the case if the member is in etcd's member list, and either is a voter or
+// already responds.
 func isVoterOrStarted(list []fact.EtcdMember, m Member, v memberResponse) bool {
 	return slices.ContainsFunc(list, func(e fact.EtcdMember) bool {
 		if v.status != nil {

@@ -92,7 +92,8 @@ func TestEvaluateHealth(t *testing.T) {
 	}
 }
 
-// While members are added or removed, only voters and started learners count.
+// While members are added or removed, the health check covers only voters and learners that have
+// started.
 func TestEvaluateHealthDuringMemberChanges(t *testing.T) {
 	const leader = 1
 	entry := func(id uint64, name string, learner bool) fact.EtcdMember {
@@ -155,7 +156,8 @@ func TestEtcdUnreachable(t *testing.T) {
 	}
 }
 
-// binary returns a real program named by the environment, or skips the test.
+// binary returns the path of the program that an environment variable names. It skips the test if
+// the variable is unset.
 func binary(t *testing.T, variable string) string {
 	t.Helper()
 	path := os.Getenv(variable)

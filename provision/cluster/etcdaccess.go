@@ -62,7 +62,7 @@ func accessOf(ctx context.Context, auth pb.AuthClient) (fact.EtcdAccess, error) 
 		}
 		found.Roles[name] = nil
 		if name == resource.EtcdRootRole {
-			continue // etcd reports a synthetic permission for root
+			continue // etcd reports a permission for root that was never granted explicitly
 		}
 		for _, p := range role.Perm {
 			grant := fact.EtcdGrant{Mode: strings.ToLower(p.PermType.String()), Key: string(p.Key), End: string(p.RangeEnd)}
@@ -72,9 +72,9 @@ func accessOf(ctx context.Context, auth pb.AuthClient) (fact.EtcdAccess, error) 
 	return found, nil
 }
 
-// WriteEtcdAccess makes etcd's users and roles match the wanted configuration. It removes other
-// users and roles only if the parameter deletes is true. It is idempotent. Before it enables
-// authentication, it verifies that kinstall's own client will keep its access.
+// WriteEtcdAccess makes etcd's users and roles match the wanted configuration. It deletes users and
+// roles, and revokes their permissions, only if the last argument is true. It is idempotent. Before
+// it enables authentication, it verifies that kinstall's own client will keep its access.
 func WriteEtcdAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, wanted resource.EtcdAccess, deletes bool) error {
 	left := func() ([]resource.EtcdAccessStep, error) {
 		found, err := EtcdAccess(ctx, members, tlsConfig)
@@ -166,8 +166,8 @@ func writeAccess(ctx context.Context, members []Member, tlsConfig *tls.Config, s
 	})
 }
 
-// alreadyApplied reports whether err means that the request had already succeeded and its response was
-// lost.
+// alreadyApplied reports whether err only means that the change has already been made. This happens
+// when a request is repeated because its first response was lost.
 func alreadyApplied(err error) bool {
 	message := status.Convert(err).Message()
 	return slices.ContainsFunc([]error{

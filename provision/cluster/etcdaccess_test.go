@@ -77,7 +77,7 @@ func TestRealEtcdAccess(t *testing.T) {
 		},
 	}
 	end := busy(ctx, t, servers)
-	// A client that would lock itself out does not enable authentication.
+	// Authentication must not be enabled if the client would lose its own access.
 	unable := wanted
 	unable.Own = "somebody"
 	if err := WriteEtcdAccess(ctx, members, own, unable, true); err == nil || !strings.Contains(err.Error(), "somebody") {
@@ -228,9 +228,9 @@ func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Clie
 	}
 }
 
-// gateway sends requests through etcd's HTTP gateway, with and without the header that identifies
-// the gateway. The gateway connects to the member with the member's own certificate. etcd rejects
-// any gateway client whose certificate has a common name.
+// gateway checks that etcd's HTTP gateway can't be used to bypass roles. The gateway connects to
+// etcd with the member's own certificate, so etcd must reject any gateway client whose certificate
+// has a common name. Requests are sent with and without the header that identifies the gateway.
 func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) {
 	t.Helper()
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
@@ -252,8 +252,8 @@ func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) 
 	}
 }
 
-// busy sends continuous requests to etcd, like an API server. The returned function stops it, and
-// returns the number of requests and their errors.
+// busy sends continuous requests to etcd, like an API server. The returned function stops the
+// requests, and returns their number and their errors.
 func busy(ctx context.Context, t *testing.T, c *clientv3.Client) func() (int, []error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)

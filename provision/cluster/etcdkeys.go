@@ -20,8 +20,9 @@ import (
 var ErrNoEtcd = errors.New("no etcd member answers")
 
 const (
-	// pageSize is the number of keys per read, and writesAtOnce the number per transaction. Both
-	// stay well below etcd's limits of 1.5 MiB per message and 128 operations per transaction.
+	// pageSize is the number of keys in one read, and writesAtOnce is the number of keys in one
+	// transaction. Both stay well below etcd's limits of 1.5 MiB per message and 128 operations per
+	// transaction.
 	pageSize     = 1000
 	writesAtOnce = 100
 )
@@ -55,8 +56,8 @@ func EtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, pref
 	return found, nil
 }
 
-// WriteEtcdKeys writes and deletes keys. A transaction fails if one of its keys no longer has the
-// value in Before.
+// WriteEtcdKeys writes and deletes keys, in one or more transactions. Each write states the key's
+// expected current value in its Before field. If a key has another value, its transaction fails.
 func WriteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config, writes []resource.EtcdWrite) error {
 	for len(writes) > 0 {
 		n := min(len(writes), writesAtOnce)
@@ -110,8 +111,9 @@ func DeleteEtcdKeys(ctx context.Context, members []Member, tlsConfig *tls.Config
 	return nil
 }
 
-// onFirstMember runs the callback on the first member that responds. An error from that member is
-// final, because every member would return the same error.
+// onFirstMember runs the callback against each etcd member in order, until one member responds. If
+// that member responds with an error, no further members are tried, because they would return the
+// same error.
 func onFirstMember(ctx context.Context, members []Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) error {
 	failure, absent := ErrNoEtcd, true
 	for _, m := range members {

@@ -19,7 +19,8 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// healthCheck is one run of all checks. Each check writes its own fields of found.
+// healthCheck holds the state of one Client.Health call. The checks run concurrently, so each check
+// writes to different fields of the result (found).
 type healthCheck struct {
 	*Client
 	now   time.Time // by the API server's clock
@@ -27,8 +28,8 @@ type healthCheck struct {
 }
 
 // Health checks whether a new pod would start. It changes nothing, because it sends only reads, dry
-// runs and access reviews. A check that can't run is listed in Unchecked and does not affect the
-// others. The error is set only if the API is unreachable.
+// runs and access reviews. If one check can't run, it is listed in the result's Unchecked field,
+// and the other checks still run. Health returns an error only if the API is unreachable.
 func (c *Client) Health(ctx context.Context, withDNS bool) (fact.Health, error) {
 	now, err := c.serverTime(ctx)
 	if err != nil {
@@ -110,9 +111,10 @@ func listAs[T any](ctx context.Context, c *Client, resource schema.GroupVersionR
 // errNotAuthorized means that an API server rejected kinstall's certificate.
 var errNotAuthorized = errors.New("kinstall is not authorized")
 
-// Inconclusive reports whether an error of Instance.Ready leaves the server's health
-// unknown: kinstall could not reach the host, open a tunnel, or authenticate.
-// An expired server certificate is conclusive, because it fails for every client.
+// Inconclusive reports whether an error from Instance.Ready says nothing about the API server's
+// health. That is the case if kinstall could not reach the host, open a tunnel, or authenticate. An
+// expired server certificate does show that the server is unhealthy, because every client rejects
+// it.
 func Inconclusive(err error) bool {
 	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return errors.As(untrusted.Err, new(x509.UnknownAuthorityError))

@@ -27,18 +27,21 @@ type webhookConfiguration struct {
 	Webhooks          []admissionv1.ValidatingWebhook `json:"webhooks"`
 }
 
-// closedWebhook is a webhook with failurePolicy Fail that a new pod depends on.
+// closedWebhook is an admission webhook that fails closed (failurePolicy Fail). While the webhook
+// is down, it blocks new pods.
 type closedWebhook struct {
 	fact.BrokenWebhook
 	service     *admissionv1.ServiceReference
-	conditional bool // it has matchConditions, which only the API server can evaluate
+	conditional bool // the webhook has matchConditions, which only the API server can evaluate
 	probe       podProbe
 }
 
-// podProbe identifies a test pod. It is empty for webhooks of other resources.
+// podProbe holds the namespace and labels that a test pod needs to trigger a webhook. It is empty
+// for a webhook that does not intercept pod creation.
 type podProbe struct{ namespace, labels string }
 
-// podPath lists the resources that are created on the way from a workload to a running pod.
+// podPath lists the resources that must be created before a workload's pod can run. A broken
+// webhook for any of them blocks new pods.
 var podPath = []metav1.GroupResource{
 	{Resource: "pods"}, {Resource: "pods/binding"},
 	{Group: "apps", Resource: "replicasets"}, {Group: "apps", Resource: "deployments"},
@@ -48,9 +51,9 @@ var podPath = []metav1.GroupResource{
 // failedWebhook matches the API server's error for a webhook that it could not call.
 var failedWebhook = regexp.MustCompile(`(?s)failed calling webhook "([^"]+)": (?:failed to call webhook: )?(.*)`)
 
-// admission finds webhooks that block new pods. It creates a test pod as a dry run in namespace
-// default, and in one namespace that each webhook selects. A denial is not a defect, because
-// policies may reject the test pod on purpose.
+// admission finds broken webhooks that block new pods. It creates test pods as a dry run: one in
+// the default namespace, and one for each webhook, in a namespace that the webhook selects. A
+// webhook that denies the test pod is not broken, because a policy may reject the pod on purpose.
 func (h *healthCheck) admission(ctx context.Context) error {
 	webhooks, err := h.closedWebhooks(ctx)
 	if err != nil {
@@ -75,7 +78,8 @@ func (h *healthCheck) admission(ctx context.Context) error {
 				failure = match[2]
 			}
 		}
-		// Admission stops at the first error, so the dry run may not have reached this webhook.
+		// Also check the webhook's Service directly. Admission stops at the first error, so the dry
+		// run may not have reached this webhook.
 		if w.service != nil && (failure != "" || !w.conditional) {
 			if w.Cause, err = h.missingBackend(ctx, w.service.Namespace, w.service.Name); err != nil {
 				return err
@@ -99,7 +103,8 @@ func (h *healthCheck) admission(ctx context.Context) error {
 	return nil
 }
 
-// isDenial reports whether admission rejected an object. A webhook chooses its own status code.
+// isDenial reports whether admission rejected an object. It accepts several status codes, because
+// each webhook chooses its own code.
 func isDenial(err error) bool {
 	if !errors.As(err, new(*apierrors.StatusError)) || strings.Contains(err.Error(), "cannot create resource") {
 		return false
@@ -107,7 +112,8 @@ func isDenial(err error) bool {
 	return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || strings.Contains(err.Error(), " denied ")
 }
 
-// closedWebhooks lists the webhooks that a new pod depends on in at least one namespace.
+// closedWebhooks lists the webhooks with failurePolicy Fail that can block new pods in at least one
+// namespace.
 func (h *healthCheck) closedWebhooks(ctx context.Context) ([]closedWebhook, error) {
 	var all []closedWebhook
 	namespaces := map[string]string{} // by selector
@@ -147,7 +153,8 @@ func (h *healthCheck) closedWebhooks(ctx context.Context) ([]closedWebhook, erro
 	return all, nil
 }
 
-// blockedResource returns the first resource of podPath whose creation the rules match.
+// blockedResource returns the first resource in podPath whose creation is intercepted by a webhook
+// with these rules. It returns "" if there is no such resource.
 func blockedResource(rules []admissionv1.RuleWithOperations) string {
 	for _, wanted := range podPath {
 		parent, sub, _ := strings.Cut(wanted.Resource, "/")
@@ -240,7 +247,7 @@ func (h *healthCheck) createTestPod(ctx context.Context, probe podProbe) error {
 			}},
 		},
 	}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-	if apierrors.IsAlreadyExists(err) { // storage reports this after admission has passed
+	if apierrors.IsAlreadyExists(err) { // the name conflict is detected after admission, so admission has passed
 		return nil
 	}
 	return err

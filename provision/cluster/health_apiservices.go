@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// discoveryRetry is longer than the maximum delay, 30 seconds, before an API server repeats a
-// failed discovery check.
+// discoveryRetry is how long a failed discovery check of an aggregated API is ignored. The API
+// server repeats a failed check within 30 seconds, so a temporary failure has cleared by then.
 const discoveryRetry = 40 * time.Second
 
 // apiService has the fields of an APIService that show its availability.
@@ -43,7 +43,8 @@ func (h *healthCheck) apiServices(ctx context.Context) error {
 			continue
 		}
 		if available.Reason == "FailedDiscoveryCheck" {
-			// The first checks fail after the backend or the API server has started.
+			// Ignore a recent failure. Discovery checks normally fail for a short time after the
+			// backend or the API server has started.
 			changed, err := h.endpointsChanged(ctx, service.Namespace, service.Name)
 			if err != nil {
 				return err

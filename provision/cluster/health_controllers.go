@@ -17,7 +17,8 @@ const (
 	controllerManager = "kube-controller-manager"
 	scheduler         = "kube-scheduler"
 
-	// takeover is how long a standby may need to acquire a Lease that has expired.
+	// takeover is how long a standby controller manager or scheduler may need to acquire an expired
+	// leader Lease.
 	takeover = 15 * time.Second
 	// reactionTime is how long a controller may take to notice new work.
 	reactionTime = time.Minute
@@ -83,7 +84,8 @@ func (h *healthCheck) ignoredWorkloads(ctx context.Context) ([]fact.StalledContr
 	return nil, nil
 }
 
-// lastWrites returns when an object and its status were last written.
+// lastWrites returns two times: the last write to the object itself, and the last write to its
+// status.
 func lastWrites(meta metav1.ObjectMeta) (object, status time.Time) {
 	object = meta.CreationTimestamp.Time
 	for _, entry := range meta.ManagedFields {

@@ -24,8 +24,9 @@ const (
 	logLines    = 200
 	// watchRetry is the longest pause after which CoreDNS repeats a failed request.
 	watchRetry = time.Minute
-	// persistent is how long requests must fail before the failure counts. An API server
-	// may reject valid tokens for a moment when it starts.
+	// persistent is how long CoreDNS's requests must keep failing before kinstall reports a
+	// problem. Shorter failures are normal, because a starting API server may briefly reject valid
+	// tokens.
 	persistent = 10 * time.Second
 	// tokenRenewal is the age at which the kubelet replaces a pod's token.
 	tokenRenewal = 48 * time.Minute
@@ -52,7 +53,7 @@ func (h *healthCheck) coreDNS(ctx context.Context) error {
 			!slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
 	})
 	if len(pods) == 0 {
-		return nil // plan.Unusable reports this
+		return nil // plan.Unusable reports that CoreDNS is not running
 	}
 	for _, p := range []permission{{"watch", "", "services"}, {"watch", "", "namespaces"}, {"watch", "discovery.k8s.io", "endpointslices"}} {
 		review, err := h.review(ctx, systemServiceAccount+coreDNSAccount, p)
@@ -68,8 +69,8 @@ func (h *healthCheck) coreDNS(ctx context.Context) error {
 	return cmp.Or(h.orphanedTokens(ctx, pods), unread)
 }
 
-// orphanedTokens finds pods whose token belongs to a deleted ServiceAccount. Their logs
-// show this only minutes later, when their open watches end.
+// orphanedTokens finds CoreDNS pods whose token belongs to a deleted ServiceAccount. Reading the
+// logs is not enough, because the pods log errors only minutes later, when their open watches end.
 func (h *healthCheck) orphanedTokens(ctx context.Context, pods []corev1.Pod) error {
 	account, err := h.metadata.Resource(corev1.SchemeGroupVersion.WithResource("serviceaccounts")).Namespace(metav1.NamespaceSystem).Get(ctx, coreDNSAccount, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {

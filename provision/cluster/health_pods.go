@@ -21,11 +21,12 @@ const (
 	sampledNodes  = 10
 )
 
-// pendingPods records the nodes on which pods can't start. It returns the scheduler as stalled if
-// the scheduler ignores a pending pod.
+// pendingPods examines pending pods for two problems. It adds the nodes on which pods can't start
+// to h.found. If the scheduler has ignored a pod for too long, it returns the scheduler as a
+// stalled controller.
 func (h *healthCheck) pendingPods(ctx context.Context) ([]fact.StalledController, error) {
-	// Use two separate lists, so that many unschedulable pods can't crowd out the pods that have a
-	// node.
+	// List scheduled and unscheduled pods separately. The length of a list is limited, so many
+	// unschedulable pods could otherwise hide the pods that already have a node.
 	pending := func(node string) (*corev1.PodList, error) {
 		return h.pods.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName" + node, Limit: sampledPods})
 	}
@@ -41,7 +42,8 @@ func (h *healthCheck) pendingPods(ctx context.Context) ([]fact.StalledController
 		return nil, err
 	}
 	for i := range unbound.Items {
-		// The scheduler sets this condition on every pod that it can't place.
+		// The scheduler sets the PodScheduled condition even on a pod that it can't schedule. A pod
+		// without that condition has therefore not been processed at all.
 		pod := &unbound.Items[i]
 		if pod.DeletionTimestamp != nil || pod.Spec.SchedulerName != corev1.DefaultSchedulerName || podCondition(pod, corev1.PodScheduled).Status != "" {
 			continue
@@ -70,8 +72,8 @@ type stuckPod struct {
 	message     string
 }
 
-// sandboxFailures finds nodes on which sandboxes can't be created. Events count only
-// while their pod still has no sandbox, so old events raise no alarm.
+// sandboxFailures finds nodes on which pod sandboxes can't be created. It uses the failure events
+// of pods that still have no sandbox, so a failure that is already resolved is not reported.
 func (h *healthCheck) sandboxFailures(ctx context.Context, pending []corev1.Pod) error {
 	stuck := map[types.UID]*stuckPod{}
 	for i := range pending {
@@ -102,7 +104,8 @@ func (h *healthCheck) sandboxFailures(ctx context.Context, pending []corev1.Pod)
 	}
 	newest := map[string]*stuckPod{} // by node
 	for i := range pending {
-		// One failure is common while a node starts. The kubelet retries within 15 seconds.
+		// Report a pod only after its second failure. A single failure is common while a node
+		// starts, and the kubelet retries within 15 seconds.
 		s := stuck[pending[i].UID]
 		if s != nil && s.failures > 1 && (newest[s.pod.Spec.NodeName] == nil || s.first.After(newest[s.pod.Spec.NodeName].first)) {
 			newest[s.pod.Spec.NodeName] = s
@@ -115,7 +118,8 @@ func (h *healthCheck) sandboxFailures(ctx context.Context, pending []corev1.Pod)
 		if err != nil {
 			return err
 		}
-		// If another pod has started since, the cause is in the pod and not in the node.
+		// Report the node only if no other pod has started on it since the first failure. Otherwise
+		// the node works, and the problem is specific to this pod.
 		if !slices.ContainsFunc(others.Items, func(other corev1.Pod) bool {
 			started := podCondition(&other, corev1.PodReadyToStartContainers)
 			return !other.Spec.HostNetwork && started.Status == corev1.ConditionTrue && started.LastTransitionTime.After(s.first)

@@ -43,8 +43,9 @@ func defaultClusterRBAC() []string {
 	return names
 }
 
-// essentialPermissions are checked with access reviews, to find roles and bindings that exist but
-// were edited.
+// essentialPermissions lists permissions that the controllers and the scheduler need. kinstall
+// tests each permission with an access review, to detect default roles and bindings that still
+// exist but were edited.
 var essentialPermissions = []struct {
 	role string
 	permission
@@ -97,7 +98,8 @@ func (h *healthCheck) defaultRBAC(ctx context.Context) error {
 			return err
 		}
 		if !review.Allowed {
-			// RBAC never denies explicitly. If the request was denied, another authorizer did it.
+			// RBAC can only allow a request. If review.Denied is set, the denial comes from another
+			// authorizer.
 			h.found.RBAC = append(h.found.RBAC, fact.RBACDefect{Kind: "ClusterRole", Name: e.role, Denied: e.String(), Pinned: pinned[e.role] || review.Denied})
 		}
 	}

@@ -19,11 +19,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// healthAPI is a fake API server whose clock is years behind the test's clock.
+// healthAPI is a fake API server whose clock is years behind the test's clock. It maps requests to
+// responses.
 //
-// A key is the last element of a path, optionally followed by "?" and a field selector. A value is
-// the items of a list or an object, in YAML, or "CODE message" for an error. "@30s" stands for 30
-// seconds ago.
+// A key is the last element of the request path, optionally followed by "?" and a field selector. A
+// value is the response in YAML: either an object or the items of a list. A value of the form "CODE
+// message" is an error response. In a value, "@30s" is replaced by the time 30 seconds ago.
 type healthAPI map[string]string
 
 var (

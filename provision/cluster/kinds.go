@@ -14,11 +14,13 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// errNoKind means that the API server does not serve a kind, or not yet.
+// errNoKind means that the API server does not serve a Kubernetes kind, for example because its CRD
+// is not installed yet.
 var errNoKind = errors.New("the API server has no such kind")
 
-// kinds maps kinds to API resources. It discovers each API group only when the group is first
-// needed, so an unavailable aggregated API does not affect the other groups.
+// kinds maps Kubernetes kinds, such as Deployment, to their API resources. It discovers each API
+// group only when the group is first needed, so an unavailable aggregated API does not affect the
+// other groups.
 type kinds struct {
 	client rest.Interface
 
@@ -26,7 +28,7 @@ type kinds struct {
 	groups map[schema.GroupVersion][]metav1.APIResource
 }
 
-// find returns a kind's API resource, and whether the resource is namespaced.
+// find returns the API resource for a Kubernetes kind, and whether the resource is namespaced.
 func (k *kinds) find(ctx context.Context, kind schema.GroupVersionKind) (where schema.GroupVersionResource, namespaced bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -34,7 +36,8 @@ func (k *kinds) find(ctx context.Context, kind schema.GroupVersionKind) (where s
 	if r, ok := lookUp(k.groups[group], kind.Kind); ok {
 		return group.WithResource(r.Name), r.Namespaced, nil
 	}
-	// Read a cached group again, because a CRD may have been created since.
+	// The kind is not in the cache. Query the group even if it was cached, because a CRD may have
+	// been created since then.
 	resources, err := k.read(ctx, group)
 	if err != nil {
 		return where, false, err
@@ -47,7 +50,8 @@ func (k *kinds) find(ctx context.Context, kind schema.GroupVersionKind) (where s
 	return group.WithResource(r.Name), r.Namespaced, nil
 }
 
-// lookUp finds a kind's resource; names with a slash are subresources.
+// lookUp finds the API resource for a Kubernetes kind. It skips subresources, whose names contain a
+// slash.
 func lookUp(resources []metav1.APIResource, kind string) (metav1.APIResource, bool) {
 	for _, r := range resources {
 		if r.Kind == kind && !strings.Contains(r.Name, "/") {
@@ -77,7 +81,8 @@ func (k *kinds) read(ctx context.Context, group schema.GroupVersion) ([]metav1.A
 	return list.APIResources, nil
 }
 
-// served returns a kind in any version that the API server serves.
+// served finds an API version in which the server offers the given group and kind, and returns the
+// kind with that version. It returns errNoKind if there is no such version.
 func (k *kinds) served(ctx context.Context, kind schema.GroupVersionKind) (schema.GroupVersionKind, error) {
 	var group metav1.APIGroup
 	data, err := k.client.Get().AbsPath("/apis", kind.Group).SetHeader("Accept", "application/json").DoRaw(ctx)

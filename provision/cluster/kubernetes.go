@@ -24,11 +24,11 @@ import (
 	"github.com/kinstall/kinstall/internal/helm"
 )
 
-// FieldManager is the name under which kinstall owns fields of objects.
+// FieldManager is kinstall's field manager name for server-side apply.
 const FieldManager = "kinstall"
 
-// ErrNoAPI means that no API server exists yet: every candidate refused the connection. Steps that
-// need the API are deferred.
+// ErrNoAPI means that no API server exists yet, because every configured server refused the
+// connection. Steps that need the API are then deferred until apply.
 var ErrNoAPI = errors.New("no API server answers yet")
 
 // Server describes how to connect to one API server.
@@ -135,7 +135,8 @@ func cloneTLS(config *tls.Config) *tls.Config {
 	return config.Clone()
 }
 
-// candidates dials the first server that answers, starting with the one that answered last.
+// candidates is the list of API servers that a Client may connect to. Its dial method tries them in
+// order, starting with the server that last accepted a connection.
 type candidates struct {
 	servers []Server
 
@@ -193,12 +194,13 @@ type notYetError struct{ error }
 
 func (e notYetError) Unwrap() error { return e.error }
 
-// startupTimeout limits how long a newly started API server may reject requests. It creates its
-// default roles and namespaces a few seconds after it starts to answer.
+// startupTimeout limits how long kinstall retries requests that a newly started API server rejects.
+// The server creates its default roles and namespaces only a few seconds after it starts to answer.
 const startupTimeout = time.Minute
 
 // retry repeats a request until it succeeds, it fails permanently, or ctx ends. The optional
-// function settling identifies errors that occur only while a new API server initializes.
+// settling callback identifies errors that are expected while a new API server initializes. Such
+// errors are retried only until startupTimeout.
 func retry(ctx context.Context, what string, settling func(error) bool, try func(context.Context) error) error {
 	started := time.Now()
 	for {

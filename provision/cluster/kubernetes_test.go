@@ -374,7 +374,7 @@ type configMap struct {
 	mu      sync.Mutex
 	data    map[string]string // nil if the ConfigMap does not exist
 	version int
-	// between is called once, before an apply that is not a dry run.
+	// The between callback runs once, just before a real apply, to simulate a concurrent change.
 	between func(*configMap)
 	applied int
 }
@@ -578,8 +578,8 @@ func TestInstanceReady(t *testing.T) {
 	}
 }
 
-// If the API server rejects one object, Observe reports that for the object and still observes the
-// others.
+// If the API server rejects one object, Observe stores the error in that object's facts and still
+// observes the other objects.
 func TestObserveRefusedObject(t *testing.T) {
 	ca := newTestCA(t)
 	api := http.NewServeMux()

@@ -61,9 +61,10 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 	}, nil
 }
 
-// moreCurrent reports whether status a is more recent than status b. A status with a leader ranks
-// above a status without a leader. Otherwise the higher revision decides. If the statuses come from
-// separate clusters, this rule selects the restored cluster.
+// moreCurrent reports whether the first member status is more up to date than the second. A member
+// that has a leader ranks above a member without one. Otherwise the higher revision wins. If only
+// one of the two members belongs to a cluster that was restored from a backup, this rule selects
+// that member.
 func moreCurrent(a, b *pb.StatusResponse) bool {
 	if (a.Leader != 0) != (b.Leader != 0) {
 		return a.Leader != 0

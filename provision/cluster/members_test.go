@@ -45,7 +45,7 @@ func TestRealEtcdMembers(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	// seen waits for a list that satisfies ok.
+	// seen polls etcd's member list until the given condition is true.
 	seen := func(what string, ok func(fact.EtcdMembers) bool) fact.EtcdMembers {
 		t.Helper()
 		for {
@@ -89,7 +89,7 @@ func TestRealEtcdMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	for { // members must have been connected for some seconds
+	for { // retry, because etcd accepts a new member only after all members have been connected for some seconds
 		_, err := pb.NewClusterClient(conn).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:9"}, IsLearner: true})
 		if err == nil {
 			break

@@ -19,10 +19,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Membership changes are sent to the leader. If the member list has changed since the plan, nothing
-// is sent and the error matches ErrMoved. A change that was already made, by an interrupted run or
-// by an attempt whose response was lost, counts as success. Temporary rejections are passed to the
-// report callback and retried until the context is done.
+// AddLearner, Promote and Remove share these rules:
+//   - The request is sent to the leader.
+//   - If the member list has changed since the plan, nothing is sent and the error matches ErrMoved.
+//   - If the change has already been made, for example by an interrupted run, the call succeeds.
+//   - A temporary rejection is passed to the report callback, and the request is retried until
+//     the context is done.
 
 // AddLearner adds a non-voting member.
 func AddLearner(ctx context.Context, members []Member, tlsConfig *tls.Config, l resource.EtcdLearner, report func(string)) error {
@@ -54,7 +56,8 @@ func Promote(ctx context.Context, members []Member, tlsConfig *tls.Config, v res
 	}, report)
 }
 
-// Remove removes a member. A leader first transfers its leadership, to avoid an election.
+// Remove removes an etcd member. If that member is the leader, Remove first transfers the
+// leadership to another member, to avoid an election.
 func Remove(ctx context.Context, members []Member, tlsConfig *tls.Config, r resource.EtcdRemoval, report func(string)) error {
 	return changeList(ctx, members, tlsConfig, listChange{
 		what: fmt.Sprintf("remove %s from etcd's members", r.Entry), list: r.List, done: r.Done,
@@ -124,8 +127,8 @@ func isTemporary(err error) bool {
 	})
 }
 
-// attempt verifies the member list and tries the change once. It returns the name of the member
-// that it used, or "".
+// attempt verifies the member list and tries the change once. It returns the name of the leader
+// that it contacted, or "" if no leader responded.
 func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tls.Config) (through string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
@@ -148,7 +151,7 @@ type memberStatuses struct {
 	through     string // name of the leader
 	leader      uint64
 	list        []fact.EtcdMember
-	status      map[uint64]*pb.StatusResponse // of the members that answered
+	status      map[uint64]*pb.StatusResponse // by member ID; only members that responded
 	conn        *grpc.ClientConn              // connection to the leader
 	cluster     pb.ClusterClient
 	maintenance pb.MaintenanceClient

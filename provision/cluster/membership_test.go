@@ -18,7 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// fakeEtcd is a cluster whose members agree instantly. Each has its own listener.
+// fakeEtcd is a fake etcd cluster whose members agree instantly. Each member has its own listener.
 type fakeEtcd struct {
 	mu       sync.Mutex
 	members  []*pb.Member

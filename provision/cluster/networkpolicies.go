@@ -13,8 +13,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// policyControllers identifies the controllers that enforce NetworkPolicies on any pod network.
-// Their upstream manifests and charts use these words in their DaemonSet names.
+// policyControllers lists words that identify the DaemonSet of a network policy controller. Each
+// word appears in the DaemonSet name that the controller's upstream manifest or chart uses. These
+// controllers can enforce NetworkPolicies on any pod network.
 var policyControllers = []string{"network-policies", "kube-router", "calico", "canal", "cilium", "antrea", "weave-net"}
 
 // policyLabel lets users mark the DaemonSet of any other network policy controller.

@@ -62,9 +62,9 @@ func podCIDRs(node *corev1.Node) []string {
 // (https://kubernetes.io/docs/concepts/architecture/leases/#node-heart-beats).
 var leases = schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"}
 
-// Node returns a node's current state. It takes the heartbeat from the node's Lease, which is
-// renewed every few seconds, while an unchanged status is written only every few minutes. Without a
-// Lease, it uses the status.
+// Node returns a node's current state. It takes the heartbeat time from the node's Lease, which the
+// kubelet renews every few seconds. The heartbeat in the node's status can be several minutes old,
+// so it is only a fallback.
 func (c *Client) Node(ctx context.Context, name string) (fact.Node, error) {
 	node, err := c.nodes.Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -97,8 +97,9 @@ func (c *Client) ApplyNode(ctx context.Context, want resource.Node) error {
 
 var errNotRegistered = notYetError{errors.New("the kubelet has not registered")}
 
-// nodePatch returns a JSON merge patch (RFC 7396), or nil if nothing differs. The patch includes
-// the resource version, because it replaces the whole list of taints.
+// nodePatch returns a JSON merge patch (RFC 7396) for a node, or nil if nothing differs. A merge
+// patch replaces the whole list of taints. The patch therefore includes the resource version, so
+// that it can't overwrite a concurrent change.
 func nodePatch(node *corev1.Node, want resource.Node) ([]byte, error) {
 	staleLabels, staleTaints := want.Stale(nodeFact(node))
 	labels := map[string]any{}
@@ -162,9 +163,9 @@ func mergePatch(node *corev1.Node, spec, labels, annotations map[string]any) ([]
 	return json.Marshal(patch)
 }
 
-// mergeTaints returns a node's desired taints. It keeps the existing taints, except those that are
-// listed in stale or replaced by a wanted taint. It then appends the missing taints. Key and effect
-// identify a taint.
+// mergeTaints returns the complete list of taints that a node should have. It keeps each existing
+// taint, unless the stale parameter lists it for removal, or a wanted taint has the same key and
+// effect but another value. It then appends the wanted taints that are missing.
 func mergeTaints(found []corev1.Taint, want []fact.Taint, stale []string) []corev1.Taint {
 	merged := []corev1.Taint{}
 	have := map[fact.Taint]bool{}

@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// resourceFor returns the endpoint of a kind and namespace.
+// resourceFor returns a dynamic client for the objects of one Kubernetes kind in a namespace.
 func (c *Client) resourceFor(ctx context.Context, kind schema.GroupVersionKind, namespace string) (dynamic.ResourceInterface, error) {
 	where, namespaced, err := c.kinds.find(ctx, kind)
 	if err != nil {
@@ -52,11 +52,12 @@ func decodeManifest(manifest []byte) (*unstructured.Unstructured, error) {
 var ErrMoved = errors.New("changed on the cluster since it was planned; plan again")
 
 // ApplyObject performs a server-side apply and takes over conflicting fields. It retries while a
-// newly started API server lacks the namespace, the kind or the permission.
+// newly started API server has not yet created the namespace, the API resource or the RBAC roles
+// that the request needs.
 //
-// The parameter seen is the object that the plan observed, or nil. If the apply would now change a
-// field that the plan did not show, nothing is changed. The error then matches ErrMoved and names
-// the fields.
+// The seen parameter is optional, and holds the object as the plan observed it. If the apply would
+// now change a field that the plan did not show, nothing is changed. The error then matches
+// ErrMoved and names the fields.
 func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *fact.Object) error {
 	want, err := decodeManifest(object.Manifest)
 	if err != nil {
@@ -99,8 +100,9 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 	}))
 }
 
-// checkUnchanged returns ErrMoved if an object has changed since the plan. Otherwise it takes over
-// the fields that the plan announced. It returns the live object, or nil if there is none.
+// checkUnchanged returns ErrMoved if applying the object would now make changes that the plan did
+// not show. Otherwise, if the plan announced a change of field manager, it transfers the fields to
+// the new manager. It returns the live object, or nil if the object does not exist.
 func checkUnchanged(ctx context.Context, endpoint dynamic.ResourceInterface, live, want *unstructured.Unstructured, seen fact.Object, manager string) (*unstructured.Unstructured, error) {
 	now := comparison{live: live}
 	if live != nil {
@@ -156,8 +158,9 @@ func unplannedChanges(seen fact.Object, now comparison) string {
 	return few(paths, ", ")
 }
 
-// isStartupError reports whether an apply may have failed because a new API server still lacks a
-// role, a namespace or a kind. For an apply, "not found" always refers to the namespace.
+// isStartupError reports whether an apply may have failed only because a new API server has not yet
+// created a role, a namespace or an API resource. A "not found" error counts too: an apply creates
+// a missing object, so that error always refers to the namespace.
 func isStartupError(err error) bool {
 	if apierrors.IsInvalid(err) {
 		// The API server rejects a Service's fixed address until it has stored its service CIDR.

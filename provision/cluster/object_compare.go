@@ -25,8 +25,8 @@ import (
 
 // comparison holds a live object and the result of a dry-run apply to it.
 type comparison struct {
-	live    *unstructured.Unstructured // nil if it does not exist
-	planned *unstructured.Unstructured // nil if it does not exist, or if the dry run failed
+	live    *unstructured.Unstructured // nil if the object does not exist
+	planned *unstructured.Unstructured // nil if the object does not exist, or if the dry run failed
 }
 
 // get returns nil for an object that does not exist.
@@ -57,15 +57,15 @@ func currentManager(live *unstructured.Unstructured, manager, previous string) s
 	return manager
 }
 
-// objectCheck compares one wanted object with the cluster.
+// objectCheck holds the inputs for comparing one wanted object with the live object in the cluster.
 type objectCheck struct {
 	want      *unstructured.Unstructured
 	manager   string
 	takenFrom string // the previous field manager, whose fields the apply takes over
 	// applied reports whether the wanted manifest is the one that the field manager applied last.
 	applied func(live *unstructured.Unstructured) bool
-	// adjust modifies the wanted object to suit the live object. finish modifies the result of the
-	// dry run. Both functions may be nil.
+	// Two optional callbacks customize the comparison. Before the dry run, adjust may modify the
+	// wanted object based on the live object. After the dry run, finish may modify its result.
 	adjust func(live *unstructured.Unstructured)
 	finish func(planned *unstructured.Unstructured, again func(*unstructured.Unstructured) (*unstructured.Unstructured, error)) error
 	hide   redact.Set
@@ -220,9 +220,10 @@ func contains(live, want any) bool {
 	return live == want
 }
 
-// checkNew returns the reason why the server would refuse to create an object. It ignores causes
-// that earlier steps of the apply may remove: a CRD's schema, a policy, or a port that is in use.
-// If the object's namespace does not exist yet, it uses the default namespace.
+// checkNew uses a dry run to find out whether the API server would refuse to create an object, and
+// returns that error. It ignores errors that earlier steps of the same apply may fix, such as an
+// outdated CRD schema, a policy denial, or a port that is in use. If the object's namespace does
+// not exist yet, the dry run uses the default namespace.
 func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) error {
 	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
 	if err != nil || want.GetKind() == "CustomResourceDefinition" { // the dry run of a CRD is slow
@@ -241,8 +242,9 @@ func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) 
 	return nil
 }
 
-// classify records an API error in the object's facts. It shortens the error for an invalid field
-// to one line, because the server quotes the field's whole value, which may be a pod template.
+// classify stores an API error in found.Refused if the object is invalid, and in found.Failed
+// otherwise. It shortens the error for an invalid field to one line, because the server quotes the
+// field's whole value, which may be a pod template.
 func classify(err error, found *fact.Object) {
 	status := &apierrors.StatusError{}
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.ErrStatus.Details == nil || len(status.ErrStatus.Details.Causes) == 0 {
@@ -269,8 +271,9 @@ func classify(err error, found *fact.Object) {
 	found.Refused = few(slices.Compact(causes), "; ")
 }
 
-// differences returns the paths at which two versions of an object differ. Each has a digest
-// of the two values, because the values may be secret.
+// differences returns the field paths at which two versions of an object differ. Each path maps to
+// a digest of the old and new value. The values themselves are not returned, because they may be
+// secret.
 func differences(live, planned *unstructured.Unstructured) map[string]string {
 	live, planned = live.DeepCopy(), planned.DeepCopy()
 	reduce(live)
@@ -280,7 +283,8 @@ func differences(live, planned *unstructured.Unstructured) map[string]string {
 	return found
 }
 
-// compareValues adds the differences of two values at a path.
+// compareValues recursively compares two values at a field path, and adds each difference to the
+// found map.
 func compareValues(path string, before, after any, found map[string]string) {
 	switch b := before.(type) {
 	case map[string]any:

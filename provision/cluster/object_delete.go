@@ -14,8 +14,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// resolve returns the object of an ID, nil if there is none. The ID's API version does not
-// matter: the cluster may have stopped serving it.
+// resolve returns a client for the object with the given ID, and the live object. The object is nil
+// if it does not exist. If the cluster no longer serves the API version in the ID, resolve uses
+// another version.
 func (c *Client) resolve(ctx context.Context, id resource.ID) (dynamic.ResourceInterface, *unstructured.Unstructured, error) {
 	kind, namespace, name, err := parseObjectID(id)
 	if err != nil {
@@ -44,15 +45,18 @@ func identityOf(live *unstructured.Unstructured) fact.LiveObject {
 	return fact.LiveObject{UID: string(live.GetUID()), ClusterScoped: live.GetNamespace() == "", Keep: live.GetAnnotations()["helm.sh/resource-policy"] == "keep"}
 }
 
-// DeleteObject deletes the object of an ID ("object:apps/v1/Deployment/kube-system/coredns") and,
-// in the background, its dependents. A missing object is not an error. An object with the
-// annotation helm.sh/resource-policy: keep is not deleted.
+// DeleteObject deletes the object with the given ID, such as
+// "object:apps/v1/Deployment/kube-system/coredns". Kubernetes deletes its dependents in the
+// background. A missing object is not an error. An object with the annotation
+// helm.sh/resource-policy: keep is not deleted.
 func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
 	return c.DeleteUnwanted(ctx, id, "", nil)
 }
 
-// DeleteUnwanted is like DeleteObject, but keeps the object if one of the wanted IDs refers to it.
-// If uid is set and differs from the object's UID, the error matches ErrMoved.
+// DeleteUnwanted is like DeleteObject, with two safeguards. It keeps the object if one of the
+// wanted IDs refers to the same object, for example under another API version. If uid is set and
+// differs from the object's UID, the object was recreated since the plan, and the error matches
+// ErrMoved.
 func (c *Client) DeleteUnwanted(ctx context.Context, id resource.ID, uid string, wanted []resource.ID) error {
 	return retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
 		endpoint, live, err := c.resolve(ctx, id)

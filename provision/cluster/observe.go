@@ -15,12 +15,15 @@ import (
 // parallelObjects limits how many objects are queried concurrently.
 const parallelObjects = 8
 
-// Observe answers the queries that need the Kubernetes API, such as those about nodes, pods,
-// objects and network policies. It ignores other queries. It changes nothing: objects are applied
-// as a dry run. The error matches ErrNoAPI if no API server exists yet.
+// Observe answers the queries that need the Kubernetes API, such as queries about nodes, pods,
+// objects and network policies. It ignores other queries. It changes nothing, because it applies
+// objects only as a dry run. The error matches ErrNoAPI if no API server exists yet.
 //
-// All nodes together take one request. The pods of a workload, or of a node to be drained, take one
-// more. Each object takes two. Network policies take one, or two if any exist.
+// The queries cost this many API requests:
+//   - one for all nodes together
+//   - one for the pods of each workload, and of each node that will be drained
+//   - two for each object
+//   - one for network policies, or two if any exist
 func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, error) {
 	set := fact.NewSet(fact.Host{})
 	var nodes, objects []fact.Query
@@ -31,7 +34,8 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 		case fact.KindObject:
 			objects = append(objects, q)
 		case fact.KindLiveObject:
-			// If this query fails, apply checks the object's identity before deleting the object.
+			// An error here can be ignored, because apply checks the object's identity again before
+			// it deletes the object.
 			if _, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, q.Name)); err == nil {
 				set.Put(q.Key(), identityOf(live))
 			}

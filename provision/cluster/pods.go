@@ -19,12 +19,13 @@ import (
 )
 
 const (
-	// crashLines is how many log lines are read from a crashed container. crashLogs is how many
-	// pods' logs are read; pods of one workload crash for the same reason.
+	// crashLines is the number of log lines that are read from a crashed container. crashLogs is
+	// the number of crashed pods whose logs are read. A few logs are enough, because the pods of
+	// one workload usually crash for the same reason.
 	crashLines = 20
 	crashLogs  = 2
-	// settling is how long a pod must run before it counts as ready. A pod that rejects its
-	// configuration may become ready before it exits.
+	// settling is how long a pod must have been running before kinstall counts it as ready. A pod
+	// with an invalid configuration may report Ready for a moment before it exits.
 	settling = 5 * time.Second
 )
 
@@ -54,7 +55,7 @@ func (c *Client) podsWith(ctx context.Context, namespace string, selector labels
 			continue // the pod will be replaced
 		}
 		p := fact.ClusterPod{Name: pod.Name, Node: pod.Spec.NodeName, Address: pod.Status.PodIP}
-		if p.Node == "" { // a DaemonSet pod has a target node before it is bound
+		if p.Node == "" { // an unscheduled DaemonSet pod already names its target node
 			p.Node = daemonSetNode(pod)
 		}
 		for _, condition := range pod.Status.Conditions {

@@ -20,10 +20,13 @@ import (
 // MayDelete reports whether Helm may delete an object that is no longer part of its release.
 type MayDelete func(id resource.ID, uid string) bool
 
-// ApplyRelease installs or upgrades an observed release, and returns its fingerprint. The error
-// matches ErrMoved if the release or the chart's output has changed since the observation.
+// ApplyRelease installs or upgrades a Helm release as ObserveRelease planned it, and returns the
+// release's fingerprint. The error matches ErrMoved if the release or the chart's output has
+// changed since it was observed.
 //
-// Helm takes over the fields that kinstall has applied, except in the shared objects.
+// If kinstall has already applied one of the chart's objects from a manifest, the ownership of its
+// fields is first transferred to Helm. The objects in the shared parameter are exempt from this
+// transfer.
 func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource.Object, mayDelete MayDelete, report func(string)) (string, error) {
 	if r.Action == "" {
 		return r.Fingerprint, nil
@@ -46,7 +49,7 @@ func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource
 	}
 	controls, explain := c.controls(r, mayDelete, report)
 	fingerprint, objects, err := c.helm.Apply(ctx, r.plan, controls)
-	for i, o := range objects { // the same order as in the plan
+	for i, o := range objects { // Helm returns the objects in the same order as r.Objects
 		if i < len(r.Objects) && r.Objects[i].Kind == o.GetKind() && r.Objects[i].Name == redact.Generated {
 			r.Objects[i].Name = o.GetName()
 		}
@@ -60,8 +63,9 @@ func (c *Client) UninstallRelease(ctx context.Context, r *Release, runHooks bool
 	return explain(ctx, c.helm.Uninstall(ctx, r.plan, r.namespace, r.name, runHooks, controls))
 }
 
-// AwaitCRDs waits until discovery lists the kinds of the given CRDs, and returns all API versions.
-// Discovery lags behind the creation of a CRD. CRDs that don't exist are ignored.
+// AwaitCRDs waits until API discovery lists the resources that the given CRDs define, and then
+// returns all API versions of the cluster. The wait is needed because a new CRD appears in
+// discovery only after a delay. CRDs that don't exist are ignored.
 func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []string, err error) {
 	var defined []string
 	for _, id := range crds {
@@ -83,11 +87,14 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 	return versions, err
 }
 
-// HopelessFor is how long a pod must appear unable to start before a wait fails. The kubelet needs
-// a few seconds to notice an image that has just been imported.
+// HopelessFor is how long a pod must appear unable to start before kinstall stops waiting for it.
+// The delay is needed because the kubelet takes a few seconds to notice an image that has just been
+// imported.
 const HopelessFor = 10 * time.Second
 
-// controls returns Helm's controls, and a function that adds the state of the running hook to an error.
+// controls returns the callbacks that Helm uses during an install, upgrade or uninstall. It also
+// returns a function that extends Helm's error with the state of the hook that Helm was waiting
+// for.
 func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) (helm.Controls, func(context.Context, error) error) {
 	var waiting string
 	var hopelessSince time.Time

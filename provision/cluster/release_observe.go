@@ -19,11 +19,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Release is an observed Helm release. It holds the facts for the plan, and the Helm plan that
-// apply executes.
+// Release is an observed Helm release. It holds the facts that kinstall's plan is computed from,
+// and the prepared Helm operation that ApplyRelease or UninstallRelease executes.
 type Release struct {
 	fact.Release
-	Live      map[string]fact.LiveObject // the live objects of Removed
+	Live      map[string]fact.LiveObject // the live state of each object listed in Removed
 	Workloads map[string]fact.Workload
 
 	namespace, name string
@@ -41,7 +41,8 @@ func newRelease(chart *helm.Chart) *Release {
 	return &Release{Release: fact.Release{Chart: chart.Title, Groups: chart.Groups()}, namespace: chart.Namespace, name: chart.Name}
 }
 
-// PreviewRelease renders a chart for a cluster whose API does not answer.
+// PreviewRelease renders a chart without contacting the cluster. It is used when the Kubernetes API
+// is unavailable.
 func PreviewRelease(chart *helm.Chart) *Release {
 	r := newRelease(chart)
 	p, err := chart.Preview()
@@ -52,7 +53,7 @@ func PreviewRelease(chart *helm.Chart) *Release {
 		}
 		p = &helm.Plan{}
 		p.Preview, p.Action = true, fact.Install
-		p.CRDs, _ = chart.CRDs() // Preview has read them
+		p.CRDs, _ = chart.CRDs() // can't fail, because chart.Preview has already read the CRDs
 	}
 	r.ReleaseOperation, r.Groups = p.ReleaseOperation, chart.Groups(slices.Concat(p.Objects, p.HookObjects)...)
 	scoped := clusterScopedKinds(p)
@@ -85,8 +86,9 @@ func clusterScopedKinds(p *helm.Plan) func(*unstructured.Unstructured) bool {
 	}
 }
 
-// locate returns the identity of an object of the release. Step IDs omit the namespace "default"
-// unless the chart sets it.
+// locate returns the API version, kind, namespace and name of an object in the release. A
+// namespaced object that sets no namespace gets the release's namespace. If that is "default", the
+// namespace stays empty, because step IDs omit it.
 func (r *Release) locate(o *unstructured.Unstructured, clusterScoped func(*unstructured.Unstructured) bool) resource.Object {
 	located := resource.Object{APIVersion: o.GetAPIVersion(), Kind: o.GetKind(), Namespace: o.GetNamespace(), Name: o.GetName()}
 	if located.Namespace == "" && r.namespace != "default" && !clusterScoped(o) {
@@ -95,8 +97,9 @@ func (r *Release) locate(o *unstructured.Unstructured, clusterScoped func(*unstr
 	return located
 }
 
-// inNamespace returns a shallow copy of an object with its own metadata. It sets the namespace
-// unless namespace is "".
+// inNamespace returns a copy of an object in the given namespace. If the namespace argument is "",
+// the copy keeps the original namespace. Only the metadata is cloned; other fields are shared with
+// the original.
 func inNamespace(o *unstructured.Unstructured, namespace string) *unstructured.Unstructured {
 	object := maps.Clone(o.Object)
 	if metadata, ok := object["metadata"].(map[string]any); ok {
@@ -126,8 +129,9 @@ func describe(at resource.Object, o helm.Object, hide redact.Set) fact.ReleaseOb
 	}
 }
 
-// ObserveRelease compares a chart with its release and with the live objects. It changes nothing.
-// It returns an error only if the API as a whole fails. Other errors are reported in the Release.
+// ObserveRelease compares a chart with its installed release and with the live objects. It changes
+// nothing. It returns an error only if the Kubernetes API is unavailable. Other errors are stored
+// in the returned Release.
 func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersions []string, verified string) (*Release, error) {
 	p, err := c.helm.Plan(ctx, chart, apiVersions, verified)
 	if err != nil {
@@ -143,7 +147,7 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	r := newRelease(chart)
 	r.ReleaseOperation, r.Workloads, r.secrets = p.ReleaseOperation, map[string]fact.Workload{}, p.Credentials
 	if p.Action != "" {
-		r.plan = p // it is large, and only apply needs it
+		r.plan = p // keep the large Helm plan only if apply will need it
 		r.Groups = chart.Groups(slices.Concat(p.Objects, p.HookObjects)...)
 	}
 	scoped := c.scopes(ctx, p)
@@ -182,8 +186,9 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	return r, c.observeRemoved(ctx, r, p)
 }
 
-// scopes is like clusterScopedKinds, but it takes the scope from the API server for every kind that
-// the server knows.
+// scopes returns a function that reports whether an object is cluster-scoped. The function queries
+// the API server. If the server does not know the object's kind, the function falls back to
+// clusterScopedKinds.
 func (c *Client) scopes(ctx context.Context, p *helm.Plan) func(*unstructured.Unstructured) bool {
 	offline := clusterScopedKinds(p)
 	return func(o *unstructured.Unstructured) bool {
@@ -234,7 +239,7 @@ func (c *Client) observeReleaseObject(ctx context.Context, at resource.Object, o
 	}
 	found, err := c.check(ctx, check)
 	if _, selfDeleting, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", "ttlSecondsAfterFinished"); selfDeleting && at.Kind == "Job" && p.Action == "" && !found.Exists {
-		found = fact.Object{Exists: true} // it has run; Helm creates it again with the next upgrade
+		found = fact.Object{Exists: true} // the finished Job deleted itself; only the next upgrade recreates it
 	}
 	result := fact.ReleaseObject{APIVersion: at.APIVersion, Kind: at.Kind, Namespace: at.Namespace, Name: at.Name}
 	if changes(found) {
@@ -251,8 +256,9 @@ func inNamespaceOrNil(o *unstructured.Unstructured, namespace string) *unstructu
 	return inNamespace(o, namespace)
 }
 
-// acceptInjected returns the wanted object, with live values in the fields that a chart leaves for
-// a controller to fill in. If these fields counted as drift, every apply would break webhooks.
+// acceptInjected returns the wanted object, with the live values copied into the fields that a
+// controller fills in: an empty caBundle, and the rules of an aggregated ClusterRole. Otherwise
+// these fields would count as drift, and every apply would clear them and break webhooks.
 func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 	var accept func(want, live any) any
 	accept = func(want, live any) any {
@@ -265,7 +271,7 @@ func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 			for key, value := range want {
 				empty := value == nil || value == "" || value == "Cg==" // a newline in base64
 				switch {
-				case fields[key] == nil, key == "versions": // a CRD's schemas are large, and have no such field
+				case fields[key] == nil, key == "versions": // skip a CRD's schemas, which are large and have no injected fields
 				case key == "caBundle" && empty, key == "rules" && want["aggregationRule"] != nil:
 					result[key] = fields[key]
 				default:
@@ -287,9 +293,10 @@ func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 	return result
 }
 
-// dropRemovedFields deletes from a dry run's result the fields that are in the old manifest but not
-// in the new one. The server can't do this for a Helm 3 release, because only the real upgrade
-// converts the field ownership.
+// dropRemovedFields corrects the result of a dry run for a release that Helm 3 installed. It
+// deletes the fields that are in the old manifest but not in the new manifest. The dry run keeps
+// these fields, because their ownership is converted to server-side apply only during the real
+// upgrade.
 func dropRemovedFields(planned, old, wanted map[string]any) {
 	named := func(list any, name any) map[string]any {
 		elements, _ := list.([]any)
@@ -302,7 +309,7 @@ func dropRemovedFields(planned, old, wanted map[string]any) {
 	}
 	for key, before := range old {
 		if key == "stringData" && old["kind"] == "Secret" {
-			continue // the server has merged it into data
+			continue // the API server has merged stringData into data
 		}
 		switch found := planned[key].(type) {
 		case map[string]any:
@@ -327,8 +334,8 @@ func dropRemovedFields(planned, old, wanted map[string]any) {
 	}
 }
 
-// observeRemoved finds the live objects that are in the stored revisions but not in the new
-// revision.
+// observeRemoved finds the objects that the operation removes from a release: the objects that an
+// earlier revision of the release contains and the new revision does not.
 func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) error {
 	scoped, seen := c.scopes(ctx, p), map[string]bool{}
 	for _, o := range r.Objects {
@@ -357,7 +364,8 @@ func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) e
 	return ctx.Err()
 }
 
-// ObserveUninstall is ObserveRelease for a release that was removed from the inventory.
+// ObserveUninstall observes a release that was removed from the inventory, and prepares its
+// uninstallation. Like ObserveRelease, it changes nothing.
 func (c *Client) ObserveUninstall(ctx context.Context, namespace, name string) (*Release, error) {
 	r := &Release{namespace: namespace, name: name}
 	p, err := c.helm.PlanUninstall(ctx, namespace, name)

@@ -10,8 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// serviceCIDRs returns the ranges of the ServiceCIDR object that the first API server created
-// from its flags, or none if it does not exist. The API is stable since Kubernetes 1.33.
+// serviceCIDRs returns the IP ranges in the default ServiceCIDR object, or nil if that object does
+// not exist. The first API server of a cluster creates the object from its command-line flags. The
+// ServiceCIDR API is stable since Kubernetes 1.33.
 func (c *Client) serviceCIDRs(ctx context.Context) ([]string, error) {
 	object, err := c.dynamic.Resource(networkingv1.SchemeGroupVersion.WithResource("servicecidrs")).Get(ctx, "kubernetes", metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

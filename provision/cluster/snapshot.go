@@ -29,8 +29,8 @@ type Snapshot struct {
 	left   int64  // remaining bytes of the database
 }
 
-// TakeSnapshot starts a snapshot of the leader, or else of the first member that answers. A member
-// without quorum can still provide one.
+// TakeSnapshot starts a snapshot of the etcd leader. If no member is the leader, it uses the first
+// member that answers, because a member can provide a snapshot even without quorum.
 func TakeSnapshot(ctx context.Context, members []Member, tlsConfig *tls.Config) (*Snapshot, error) {
 	var best *Snapshot
 	var errs []error

@@ -18,8 +18,8 @@ import (
 )
 
 // Token is a bootstrap token
-// (https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/). Only Bearer reveals
-// its secret.
+// (https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/). Printing a Token
+// never shows its secret; only the Bearer method returns it.
 type Token struct {
 	id     string // public; identifies the token and its user
 	secret string
@@ -37,9 +37,11 @@ func (t Token) Bearer() string { return t.id + "." + t.secret }
 // object returns the name of the token's Secret.
 func (t Token) object() string { return "bootstrap-token-" + t.id }
 
-// CreateToken creates a bootstrap token with which kubelets request their first certificate. The
-// expiry is based on the API server's clock, so the token is created disabled and is enabled once
-// its creation time is known.
+// CreateToken creates a bootstrap token with which kubelets request their first certificate.
+//
+// The expiry time must follow the API server's clock, not the local clock. CreateToken therefore
+// creates the token disabled, and reads the creation timestamp that the server assigns. It then
+// sets the expiry time and enables the token.
 func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token, error) {
 	// The ID has 6 alphanumeric characters and the secret 16. rand.Text provides five bits per
 	// character.
@@ -77,7 +79,7 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 		_, err := c.secrets.Patch(ctx, token.object(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
 		return err
 	})
-	if err != nil { // a token without expiry is never cleaned up, and the patch may have enabled it
+	if err != nil { // delete the token: it may be enabled, or have no expiry and so never be cleaned up
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tryTimeout)
 		defer cancel()
 		return Token{}, errors.Join(err, c.DeleteToken(ctx, token))

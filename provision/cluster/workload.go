@@ -17,8 +17,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Workload reports whether the pods of an object, named like "apps/v1/Deployment/shop/web", are
-// ready. A Job is ready if it has started and not failed, or if it was deleted after it finished.
+// Workload reports whether the pods of a workload are ready. The workload is named like
+// "apps/v1/Deployment/shop/web". A Job counts as ready if it has started and has not failed. A
+// missing Job also counts as ready, because a Job may be deleted after it finishes.
 func (c *Client) Workload(ctx context.Context, object string) (fact.Workload, error) {
 	_, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, object))
 	switch {
@@ -52,7 +53,7 @@ func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured)
 	}
 	var template corev1.PodSpec
 	spec, _, _ := unstructured.NestedMap(live.Object, "spec", "template", "spec")
-	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(spec, &template) // the server has validated it
+	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(spec, &template) // can't fail, because the API server has validated the spec
 	for i := range list.Items {
 		pod := &list.Items[i]
 		if why := neverStarts(pod, template); why != "" {
@@ -73,8 +74,9 @@ func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured)
 	return result, err
 }
 
-// neverStarts returns why a pod can't start without a change of its template, or "". It ignores
-// the pods of an earlier template, which a rollout is about to replace.
+// neverStarts returns the reason why a pod will never start unless its pod template changes, such
+// as a missing image. It returns "" if the pod may still start. It also returns "" for a pod from
+// an older template, because the rollout is about to replace that pod.
 func neverStarts(pod *corev1.Pod, template corev1.PodSpec) string {
 	same := func(a, b corev1.Container) bool {
 		return a.Image == b.Image && a.ImagePullPolicy == b.ImagePullPolicy && slices.Equal(a.Command, b.Command)

@@ -24,11 +24,12 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// Outdated lists the pods that started before a given time. They received their service account
-// token and CA certificates at that time, and many applications read both only once.
+// Outdated lists the pods that must be restarted because they started before a CA or the service
+// account key changed. A pod receives its token and CA certificates when it starts, and many
+// applications never read them again.
 type Outdated struct {
 	Workloads []Workload // workloads whose pods a rolling restart replaces
-	Pods      []string   // the other pods, as "NAMESPACE/NAME"
+	Pods      []string   // pods that a rolling restart can't replace, as "NAMESPACE/NAME"
 }
 
 // Workload is a Deployment, DaemonSet or StatefulSet.
@@ -147,8 +148,9 @@ func hasToken(pod *corev1.Pod) bool {
 	})
 }
 
-// workloadOf returns the workload that a pod's controller belongs to. It returns nil if there is
-// none, or if a template change would not replace the workload's pods.
+// workloadOf returns the Deployment, DaemonSet or StatefulSet behind a pod's owner reference. It
+// returns nil if there is no such workload. It also returns nil if a rolling restart would not
+// replace the pods, because the workload is paused or uses the OnDelete strategy.
 func (c *Client) workloadOf(ctx context.Context, namespace string, owner *metav1.OwnerReference) (*Workload, error) {
 	if owner.Kind == "ReplicaSet" {
 		set, err := c.metadata.Resource(appsv1.SchemeGroupVersion.WithResource("replicasets")).Namespace(namespace).Get(ctx, owner.Name, metav1.GetOptions{})

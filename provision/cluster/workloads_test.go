@@ -16,7 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// workloadServer is a fake API server with pods, and a Deployment that replaces them in two steps.
+// workloadServer is a fake API server with pods and a Deployment. After a restart, the Deployment
+// replaces its two pods one at a time.
 type workloadServer struct {
 	mu      sync.Mutex
 	pods    []corev1.Pod
