@@ -47,8 +47,9 @@ func (e *AccessError) Hint() string {
 	return strings.Join(hints, "\n")
 }
 
-// CheckAccess checks the local keys, known_hosts files and SSH agent before any host is contacted.
-// Such a problem usually affects many hosts, so it is reported once. The error is an *AccessError.
+// CheckAccess checks the local SSH keys, known_hosts files and SSH agent before any host is
+// contacted. A problem with these usually affects many hosts, so each problem is reported only
+// once, with a list of the hosts. The error is an *AccessError.
 func (f *Fleet) CheckAccess(ctx context.Context, hosts []string) error {
 	e := &AccessError{}
 	for _, name := range hosts {

@@ -20,7 +20,8 @@ import (
 type ScriptPart struct {
 	Command    ssh.Command
 	repeatable bool
-	// Records are written to the host's state by the same script, if all parts succeed.
+	// Records are the step's entries for the host's state file. The batch script itself writes
+	// them, but only if all of its parts succeed.
 	Records map[resource.ID]fact.Record
 
 	result   ssh.Result
@@ -28,7 +29,8 @@ type ScriptPart struct {
 	Recorded bool
 }
 
-// ChangeTogether is like Change, for a step that is part of a batch.
+// ChangeTogether is like Change, but combines a step's script with the scripts of the other steps
+// in its batch, and runs them as one command.
 func (m *Machine) ChangeTogether(ctx context.Context, part *ScriptPart) (ssh.Result, error) {
 	part.Command.Script = opening(ctx) + part.Command.Script
 	part.repeatable = batch.Of(ctx).Repeatable
@@ -59,8 +61,9 @@ func (m *Machine) runParts(ctx context.Context, parts []*ScriptPart) error {
 	return nil
 }
 
-// runJoined runs joinedScript. If all parts succeed and state is not nil, the script also writes
-// the state file. The error is nil only if everything succeeded.
+// runJoined runs the parts as one script (see joinedScript), and stores the result in each part. If
+// the state argument is not nil and all parts succeed, the script also writes the host's state
+// file. The error is nil only if everything succeeded.
 func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *FileWrite) error {
 	label, mark := parts[0].Command.Label, "kinstall_"+ssh.NewToken()
 	if len(parts) > 1 {
@@ -81,14 +84,15 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 		exit, garbled := strconv.Atoi(code)
 		printed, p.result = rest, ssh.Result{Stdout: []byte(output), ExitCode: exit}
 		switch {
-		case !ended && timedOut: // the original error names the first part
+		case !ended && timedOut: // name this part in the error; the original error names the first part
 			own := *late
 			own.Op = p.Command.Label
 			p.err = fmt.Errorf("%w; the result is unknown: apply again to find out", &own)
 		case !ended:
 			p.err = cmp.Or(err, fmt.Errorf("%s: %s: no exit status was received; apply again to find out the result", m.Host.Name, p.Command.Label))
 		case garbled != nil || exit != 0:
-			// Long output is truncated in the middle, so marks may be missing.
+			// Long output is truncated in the middle, so some separators may be missing and i may
+			// be out of range.
 			p.err = &ssh.ExitError{Host: m.Host.Name, Command: p.Command.Label, ExitCode: exit, Stderr: []byte(said[min(i, len(said)-1)])}
 		}
 		failed = cmp.Or(failed, p.err)
@@ -96,13 +100,14 @@ func (m *Machine) runJoined(ctx context.Context, parts []*ScriptPart, state *Fil
 	return failed
 }
 
-// joinedScript returns a script that runs parts in order and sets kinstall_failed if a part fails.
-// Each part's standard output ends with a line that has the mark and the exit code. Its standard
-// error ends with the mark.
+// joinedScript returns a script that runs the parts in order and sets the shell variable
+// kinstall_failed if a part fails. The mark argument is a separator that lets the caller split the
+// output by part. After each part, the script prints the separator and the exit code to standard
+// output, and the separator alone to standard error.
 //
-// If all parts are repeatable, the script first runs them in one shell. This starts far fewer
-// processes, and moves files into place only at the end. If that attempt fails, the script runs
-// each part separately to find out which part failed and why.
+// If all parts are safe to run twice, the script first tries a faster way: it runs them all in one
+// shell, and moves files into place only at the end. This starts far fewer processes. If that
+// attempt fails, the script runs each part separately to find out which part failed and why.
 func joinedScript(parts []*ScriptPart, mark string) string {
 	var b, names strings.Builder
 	fmt.Fprintf(&b, "begin() {\n%s}\n", ScriptHeader)

@@ -35,13 +35,17 @@ func (e *RefusedError) Hint() string {
 	return fmt.Sprintf("%s and the running services are unchanged; if the cause is in another file, run `%s` on the host", e.Path, e.Exit.Command)
 }
 
-// testScript runs a program's configuration test with the staged file, $tmp, in place of the real
-// file. It skips the test if the program is not installed.
+// testScript returns a script that runs a program's configuration test on a new file before the
+// file is installed. The new file is at $tmp. The script skips the test if the program is not
+// installed.
 //
-// The test runs in a private mount namespace, where the staged file is mounted over the real one.
-// This tests the complete configuration, hides the new file from running services, and needs no
-// cleanup. If the real file does not exist yet, a tmpfs copy of its directory is mounted instead.
-// The copy is made from the working directory, which still refers to the real directory.
+// The test runs in a private mount namespace, where the new file is mounted over the real file. The
+// program therefore tests its complete configuration, running services never see the new file, and
+// no cleanup is needed.
+//
+// If the real file does not exist yet, the script mounts a tmpfs over the file's directory, and
+// copies the directory's content and the new file into the tmpfs. It can still read the hidden
+// content because it changes into the directory before mounting.
 func testScript(w FileWrite) string {
 	words := w.Test.Command()
 	if len(words) == 0 {

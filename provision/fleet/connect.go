@@ -17,10 +17,12 @@ import (
 // error without waiting.
 const failureCacheTime = 5 * time.Second
 
-// Connect returns a machine with a live connection. It dials on first use and after a connection
-// loss. While the fleet holds locks (see Lock), Connect also waits until the host's lock is
-// reacquired. If that fails, the error is a *LockLostError. If the host was never locked, Connect
-// returns the error that prevented the lock.
+// Connect returns a machine with a live SSH connection. It dials on first use and after a
+// connection loss.
+//
+// A lost connection also releases the host's lock. After Fleet.Lock, Connect therefore waits until
+// that lock is reacquired, and returns a *LockLostError if that fails. If Fleet.Lock could not lock
+// the host in the first place, Connect returns the error from that attempt.
 //
 // The connection may break at any time. Use Machine.Change for writes and Machine.read for reads;
 // both reconnect. Long-running callers, such as health checks, call Connect before each use.
@@ -41,8 +43,9 @@ func (f *Fleet) Connect(ctx context.Context, name string) (*Machine, error) {
 	return m, nil
 }
 
-// dial ensures that a machine has a live connection, regardless of its lock. It returns a recent
-// cached failure unless fresh is set.
+// dial ensures that a machine has a live connection, whether or not its lock is held. If a dial
+// failed recently, it returns the same error without dialing again. The fresh argument forces a new
+// attempt.
 func (f *Fleet) dial(ctx context.Context, m *Machine, fresh bool) error {
 	if err := m.dialling.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("%s: connect: %w", m.Host.Name, err)
@@ -70,8 +73,9 @@ func (f *Fleet) dial(ctx context.Context, m *Machine, fresh bool) error {
 // SSH returns the machine's connection, which may be closed. It is nil before the first dial.
 func (m *Machine) SSH() *ssh.Client { return m.client.Load() }
 
-// tunnel opens a TCP connection from the host. It reconnects if necessary, so callers may keep the
-// function. It needs no lock.
+// tunnel opens a TCP connection from the host to an address, through SSH. It restores a broken SSH
+// connection first, so callers may keep this method as a long-lived dial function. It needs no
+// lock.
 func (m *Machine) tunnel(ctx context.Context, network, address string) (net.Conn, error) {
 	if err := m.fleet.dial(ctx, m, false); err != nil {
 		return nil, &cluster.PathError{Err: err}
@@ -110,7 +114,8 @@ func (f *Fleet) login(ctx context.Context, m *Machine) (*ssh.Client, error) {
 	return client, err
 }
 
-// currentTarget returns the target that last worked for a machine, or else its configured target.
+// currentTarget returns the SSH connection settings that last worked for a machine. Before the
+// first connection, it returns the configured settings.
 func (f *Fleet) currentTarget(m *Machine) ssh.Target {
 	if way := m.lastTarget.Load(); way != nil {
 		return *way
@@ -118,7 +123,8 @@ func (f *Fleet) currentTarget(m *Machine) ssh.Target {
 	return f.target(m.Host)
 }
 
-// AskAnew runs a confirmation script over a new connection.
+// AskAnew runs the script that confirms a change, which cancels the host's automatic rollback. It
+// opens a new SSH connection for this, to prove that the change has not broken SSH access.
 func (f *Fleet) AskAnew(ctx context.Context, m *Machine, limit time.Duration, script string) (confirm.Answer, error) {
 	to := f.currentTarget(m)
 	if to.Timeout <= 0 || to.Timeout > limit {

@@ -7,9 +7,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Deadlines limits the total duration of operations on a host; progress does not extend them. A
-// late operation is canceled with a *ssh.TimeoutError. The zero value uses the defaults. Package
-// ssh limits the time to connect.
+// Deadlines limits the total duration of operations on a host. An operation that exceeds its limit
+// is canceled with a *ssh.TimeoutError, even if it is still making progress. The zero value uses
+// the defaults. The time to connect is limited separately, by package ssh.
 type Deadlines struct {
 	// Lock limits locking one host. The default is 30 s.
 	Lock time.Duration
@@ -39,8 +39,8 @@ func (d Deadlines) withDefaults() Deadlines {
 	return d
 }
 
-// OfStep returns the time limit for a step of the given kind. The empty kind stands for any script
-// that changes a host.
+// OfStep returns the time limit for a step that applies the given resource kind. Pass "" for the
+// general limit on any script that changes a host.
 func (d Deadlines) OfStep(kind resource.Kind) time.Duration {
 	switch {
 	case d.Step > 0:

@@ -32,10 +32,11 @@ type FileWrite struct {
 	AnyBefore bool
 	// First and Then are scripts that run before and after the file is moved into place.
 	First, Then string
-	// Renew is a script that updates a running service. Before it acts, it must call the shell
-	// function "place", which moves the file into place.
+	// Renew is a script that updates a running service. The script must first call the shell
+	// function "place", which installs the new file at its final path.
 	Renew string
-	// Test validates the configuration with the new file. See resource.File.Test.
+	// Test is the configuration test that the new file must pass before it is installed. See
+	// resource.File.Test.
 	Test resource.ConfigTest
 	// LikeBefore keeps the owner and mode of the file that is replaced.
 	LikeBefore bool
@@ -49,9 +50,9 @@ func guardEither(file, before, wanted string) string {
 	return "planned " + shell.Join(file, before, wanted) + "\n"
 }
 
-// PlaceScript returns a script that writes a file. The parameter content is a shell command that
-// prints the file's data. The script creates a private temporary file, sets its owner and mode,
-// syncs it and renames it into place.
+// PlaceScript returns a script that writes a file atomically. The script creates a private
+// temporary file, sets its owner and mode, syncs it and renames it to the final path. The second
+// argument is not the file's data, but a shell command that prints the data.
 func PlaceScript(w FileWrite, content string) string {
 	var b strings.Builder
 	b.WriteString(w.First)

@@ -1,8 +1,8 @@
-// Package fleet manages the hosts of an inventory. It connects to them, locks them, observes them,
-// runs scripts, writes files and keeps each host's state. It knows neither the order of steps nor
-// how resources are applied.
+// Package fleet manages the hosts of an inventory. It connects to them, locks them, reads their
+// facts, runs scripts, writes files and maintains each host's state file. Ordering steps and
+// applying resources is the job of other packages.
 //
-// A Fleet owns one SSH connection per host. Observe changes nothing. A host is written to only
+// A Fleet owns one SSH connection per host. Fleet.Observe only reads. A host is written to only
 // while its lock is held; see Fleet.Lock.
 package fleet
 
@@ -31,8 +31,9 @@ const DefaultConfirmTimeout = time.Minute
 // Options configure a Fleet.
 type Options struct {
 	Parallelism int // DefaultParallelism if 0
-	// ConfirmTimeout is how long a host waits for a new connection before it rolls back a step that
-	// may break SSH access. 0 selects DefaultConfirmTimeout.
+	// ConfirmTimeout is how long a host waits for kinstall to confirm a change that may break SSH
+	// access. Without a confirmation, the host rolls the change back. 0 selects
+	// DefaultConfirmTimeout.
 	ConfirmTimeout  time.Duration
 	TrustOnFirstUse bool
 	// SSHConfig is the user's SSH configuration, or nil. The inventory's settings take precedence.
@@ -41,8 +42,8 @@ type Options struct {
 	BecomePassword ssh.Password
 	// LockTimeout is how long Lock waits for locks that another run holds. 0 means no wait.
 	LockTimeout time.Duration
-	// Standalone means that the cluster is being decommissioned, so Lock needs no majority of the
-	// control-plane and etcd hosts.
+	// Standalone lets Lock succeed without locking a majority of the control-plane and etcd hosts.
+	// It is set when the cluster is being decommissioned.
 	Standalone bool
 	// RetakeTimeout limits the attempts to reacquire a lock after a connection loss. 0 selects
 	// DefaultRetakeTimeout.
@@ -67,13 +68,13 @@ type Fleet struct {
 	Options     Options
 	dialer      *ssh.Dialer
 
-	Machines map[string]*Machine // by host name; only Observe adds entries, and does so before they are used
+	Machines map[string]*Machine // by host name; only Observe adds hosts, before any other code uses them
 
 	locks atomic.Pointer[lockSet] // nil while none are held
 
 	waiting slowHostTracker
 	parsing *semaphore.Weighted // limits concurrent parsing, which needs several times the output's size in memory
-	answers atomic.Int64        // bytes used of sharedAnswerBytes
+	answers atomic.Int64        // bytes that all hosts together have reserved from the sharedAnswerBytes pool
 
 	mu      sync.Mutex
 	release func() // releases the locks; nil if none were taken
@@ -90,15 +91,15 @@ type Machine struct {
 	failure    error               // error of the last dial
 	failedAt   time.Time
 	client     atomic.Pointer[ssh.Client]
-	lastTarget atomic.Pointer[ssh.Target] // the target that last worked
+	lastTarget atomic.Pointer[ssh.Target] // the connection settings that last worked
 
 	answersMu sync.Mutex
-	answers   int64 // bytes used of sharedAnswerBytes
+	answers   int64 // bytes that this host has reserved from the sharedAnswerBytes pool
 
 	State StateKeeper
 
-	// transcript records commands in place of running them; see NewRehearsed. It is nil for a real
-	// host.
+	// transcript is set only for a simulated host (see NewRehearsed). Commands are then recorded in
+	// it and are not run.
 	transcript *Transcript
 }
 

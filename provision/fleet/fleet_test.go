@@ -21,7 +21,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// The etcd member on a removed host is queried like the others, because the quorum depends on it.
+// The etcd member on a host that was removed from the inventory is still queried, because it still
+// counts toward the quorum.
 func TestLeavingMembersAreQueried(t *testing.T) {
 	f := oneHost(t, Options{}, sshtest.Options{})
 	f.Inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
@@ -93,8 +94,9 @@ func TestPanicsAreReported(t *testing.T) {
 	})
 }
 
-// oneHost returns a fleet with the host shaolin, for read-only tests. Locks, scripts and files are
-// tested in package provision, whose hosts isolate them from the test machine.
+// oneHost returns a fleet with one host, shaolin. Use it only for read-only tests, because its
+// scripts run directly on the test machine. Locks, scripts and files are tested in package
+// provision, whose test hosts are isolated.
 func oneHost(t *testing.T, options Options, server sshtest.Options) *Fleet {
 	t.Helper()
 	store, err := pki.Open(filepath.Join(t.TempDir(), "pki"), pki.Options{})

@@ -21,8 +21,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// LockPath is locked with flock(2) while kinstall changes a host. It is on a tmpfs, so a reboot
-// clears it.
+// LockPath is the file on each host that kinstall locks with flock(2) while it changes the host.
+// The file is on a tmpfs, so a reboot removes it.
 const LockPath = "/run/kinstall.lock"
 
 const (
@@ -82,26 +82,28 @@ type lockSet struct {
 	ends  []context.CancelCauseFunc // called when the first lock is lost
 }
 
-// Lock locks hosts, so that only one kinstall at a time changes them. It always locks all
-// control-plane and etcd hosts too, because two runs on different hosts still change the same
-// cluster.
+// Lock locks hosts, so that only one kinstall run at a time changes them. In addition to the given
+// hosts, it always locks all control-plane and etcd hosts. Two runs that target different hosts
+// would otherwise change the same cluster at the same time.
 //
 // If another run holds a lock, Lock retries for Options.LockTimeout. It then releases all locks and
 // returns a *ssh.LockedError.
 //
 // An unreachable host can't be locked. In that case:
 //
-//   - A majority of the control-plane and etcd hosts must still be locked, so
-//     that two runs overlap on at least one. Otherwise Lock releases all locks
-//     and returns a *NoMajorityError.
+//   - A majority of the control-plane and etcd hosts must still be locked, because
+//     two runs can't both hold a majority. Otherwise Lock releases all locks and
+//     returns a *NoMajorityError.
 //   - The host is never written to. Observe reports it as unreachable, even if
 //     it has come back.
 //
-// Lock confirms the changes that a killed run left unconfirmed; see confirm.Settle.
+// If a killed run left changes that are waiting for automatic rollback, Lock confirms them; see
+// confirm.Settle.
 //
-// The kernel releases a lock when its connection ends for any reason. The fleet then tries for
-// Options.RetakeTimeout to reconnect, and reacquires the lock if no other run held it in between.
-// If that fails, the Executor starts no more steps and nothing more is written to the host.
+// The host's kernel releases the lock when the SSH connection ends for any reason. The fleet then
+// tries to reconnect for Options.RetakeTimeout, and reacquires the lock if no other run held it in
+// between. If that fails, the Executor starts no more steps and nothing more is written to the
+// host.
 func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (release func(), err error) {
 	defer f.logSlowHosts()()
 	none := func() {}
@@ -169,8 +171,9 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	return release, nil
 }
 
-// confirmLeftovers confirms the changes that killed runs left unconfirmed. Call it only when all
-// locks are held: another apply that lost only one lock may still be running.
+// confirmLeftovers confirms the changes that killed runs left unconfirmed, which cancels their
+// automatic rollback. Call it only when all locks are held. Until then, the changes may belong to
+// another apply that has lost one lock but is still running.
 func (f *Fleet) confirmLeftovers(ctx context.Context, taken map[string]*ssh.Lock) error {
 	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(f.Options.Parallelism)
@@ -281,8 +284,9 @@ func (f *Fleet) takeLocks(ctx context.Context, names []string, claim ssh.Claim) 
 		return m.SSH().Hold(ctx, LockPath, claim)
 	}
 	err = each(names, dial)
-	// Take the first lock before trying the remaining locks. If two runs start at the same time,
-	// one of them then gets all locks.
+	// Take one lock first, in a fixed order, and only then take the remaining locks in parallel. If
+	// two runs start at the same time, the winner of the first lock gets all locks, so the runs
+	// don't block each other.
 	left := names
 	for err == nil && len(left) > 0 && len(taken) == 0 {
 		err = each(left[:1], hold)

@@ -91,7 +91,7 @@ func (f *Fleet) locked(ctx context.Context, m *Machine) (*ssh.Lock, error) {
 			return lock, nil
 		}
 		select {
-		case <-lock.Lost(): // the lock will soon detect the closed connection
+		case <-lock.Lost(): // the connection is closed, so the lock is about to report its loss
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%s: %w", name, ctx.Err())
 		}
@@ -166,8 +166,9 @@ func (l *lockSet) lose(err *LockLostError) {
 	}
 }
 
-// end registers a cancel function that is called when a lock is lost. The call happens before other
-// code can see the loss, so code that checks the context starts no new work.
+// end registers a context's cancel function, to be called when any lock is lost. The context is
+// canceled before other code can see the loss, so code that checks the context never starts new
+// work after a loss.
 func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -18,9 +18,10 @@ import (
 // parallelParses limits how many hosts' probe outputs are parsed concurrently.
 const parallelParses = 2
 
-// Observe collects the facts that a plan needs, with one connection and one command per host. A
-// host that is unreachable or exceeds Deadlines.Observe is in the result with its error. Observe
-// itself fails only if ctx is done or a host that is being removed is locked by another run.
+// Observe collects the facts that a plan needs, with one connection and one command per host. If a
+// host is unreachable or exceeds Deadlines.Observe, its error is stored in the result. Observe
+// itself fails in only two cases: ctx is done, or another run has locked a host that is being
+// removed.
 func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error) {
 	defer f.logSlowHosts()()
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}, Elsewhere: map[string]plan.Observation{}}
@@ -46,7 +47,8 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		observed.ClusterErr = errors.Join(observed.ClusterErr, err)
 	}
 	if _, err := observed.Cluster.EtcdMembers(); err != nil && f.lacksMembers(observed) {
-		// etcd may still run on hosts that no longer have the role.
+		// The member list is unavailable, and an etcd host has no data. etcd may still run on hosts
+		// that no longer have the etcd role, so also query the hosts that -limit excludes.
 		if more := p.Elsewhere(""); len(more) > 0 {
 			f.observeHosts(ctx, p, observed, more)
 			f.observeMembers(ctx, observed.Cluster, f.members(observed))
@@ -55,8 +57,9 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	return observed, ctx.Err()
 }
 
-// observeHosts observes the plan's hosts and the given additional hosts, which are not part of the
-// plan. It skips hosts that were already observed.
+// observeHosts collects the facts of the hosts in the plan. It also collects facts from the hosts
+// in the last argument, which -limit excludes from the plan. It skips hosts whose facts were
+// already collected.
 func (f *Fleet) observeHosts(ctx context.Context, p *plan.Plan, observed plan.Observed, elsewhere []string) {
 	asked := hostObserver{fleet: f}
 	asked.group.SetLimit(f.Options.Parallelism)
@@ -111,7 +114,8 @@ func (f *Fleet) observeHost(ctx context.Context, name string, queries []fact.Que
 	return plan.Observation{Facts: facts, Skew: skew, HostKey: m.SSH().HostKey(), SSH: m.sshLogin(ctx, facts)}
 }
 
-// Ask runs the probe script for the queries. It returns the answers and the host's clock skew.
+// Ask collects facts from the host by running the probe script for the queries. It returns the
+// facts and the host's clock skew.
 func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time.Duration, error) {
 	script, err := probe.Script(queries, m.Host.Address.String())
 	if err != nil {
@@ -135,8 +139,8 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 	if err != nil {
 		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.Host.Name, err)
 	}
-	// The host read its clock while the script ran. Only a time outside that interval proves clock
-	// skew.
+	// The host read its clock at some moment between the start and the end of the command. Only the
+	// distance by which its time lies outside that interval counts as clock skew.
 	var skew time.Duration
 	switch now := facts.Host.Time; {
 	case now.After(after):
@@ -149,12 +153,15 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 
 const (
 	// answerBytesPerHost is the number of bytes of probe output that each host may keep in memory.
-	// sharedAnswerBytes is a shared pool for output beyond that.
+	// A host with more output takes the excess from a pool of sharedAnswerBytes, which all hosts
+	// share.
 	answerBytesPerHost = 128 << 10
 	sharedAnswerBytes  = 8 << 20
 )
 
-// reserveAnswerMemory reserves memory for a host's probe output. The parsed form is several times larger.
+// reserveAnswerMemory counts a host's probe output against the memory limits, and fails if the
+// shared pool is used up. The limits are low because parsed output takes several times more memory
+// than raw output.
 func (m *Machine) reserveAnswerMemory(size int) error {
 	more := int64(max(0, size-answerBytesPerHost))
 	m.answersMu.Lock()

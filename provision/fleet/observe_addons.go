@@ -20,8 +20,9 @@ import (
 // takes about 100 MB of memory.
 const parallelReleases = 2
 
-// kindObservedRelease is the fact kind that stores the *cluster.Release for a fact.Release. Apply
-// needs it.
+// kindObservedRelease is the key under which a *cluster.Release is stored among the cluster's
+// facts. The plan uses only the fact.Release inside it, but apply needs the whole value to run
+// Helm.
 const kindObservedRelease fact.Kind = "observedrelease"
 
 // ObservedRelease returns a release as it was observed for the plan, or nil.
@@ -43,8 +44,8 @@ func (f *Fleet) Chart(ctx context.Context, release string) (*helm.Chart, error) 
 	return addon.LoadChart(ctx, a, f.Inventory.Cluster.Version, addon.FetchFrom(f.Inventory))
 }
 
-// observeAddons adds the answers to the queries from Plan.AddonQueries. If no API server is
-// available, it only previews the charts.
+// observeAddons compares the add-ons' Helm releases and objects with the cluster, and stores the
+// results in observed.Cluster. If no API server is available, it only renders the charts locally.
 func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.Observed) error {
 	var releases, objects []fact.Query
 	for _, q := range p.AddonQueries(observed) {
@@ -105,8 +106,9 @@ func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.O
 	if client == nil {
 		return apiErr
 	}
-	// When an object moves from a release to a manifest, the manifest also takes over the fields
-	// that Helm had set.
+	// An object may move from a Helm release to a plain manifest. Compare such an object again with
+	// Helm as its previous field manager, because applying the manifest takes over the fields that
+	// Helm set.
 	for _, q := range p.Queries(plan.Cluster) {
 		if o, err := observed.Cluster.Object(q.Name); q.Kind == fact.KindObject && err == nil && leaving[o.UID] {
 			q.Args = []string{helm.FieldManager}

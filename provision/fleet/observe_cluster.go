@@ -30,8 +30,9 @@ func (f *Fleet) observeCluster(ctx context.Context, p *plan.Plan, observed plan.
 	return facts, errors.Join(apiErr, f.observeEtcd(ctx, facts, keys, f.installed(inventory.RoleEtcd, observed)))
 }
 
-// apiServers returns the installed control-plane nodes. It includes nodes that -limit excludes,
-// because a plan for workers also needs the workers' Node objects from the API.
+// apiServers returns the control-plane nodes that kinstall has already installed. It includes nodes
+// that -limit excludes, because even a plan for workers only must read their Node objects from an
+// API server.
 func (f *Fleet) apiServers(observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.With(inventory.RoleMaster) {
@@ -94,8 +95,8 @@ func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.
 	return nil
 }
 
-// observeMembers adds etcd's member list. If etcd does not answer, the plan relies on the data on
-// the hosts.
+// observeMembers adds etcd's member list to the facts. If etcd does not answer, the list is left
+// out, and the plan uses the etcd data found on the hosts' disks instead.
 func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []string) {
 	if len(f.Inventory.With(inventory.RoleEtcd)) == 0 || len(hosts) == 0 || !f.Authorities.Exists(plan.AuthorityEtcd) {
 		return
@@ -120,7 +121,7 @@ func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries [
 	}
 	config, err := f.ClientTLS(plan.AuthorityKubernetes)
 	if err != nil {
-		return // the first observation failed for the same reason
+		return // observeAPI has already hit the same error
 	}
 	var group panics.Group
 	var mu sync.Mutex
@@ -177,8 +178,8 @@ func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	return names
 }
 
-// members returns the hosts that may run an etcd member, according to the inventory or their own
-// state.
+// members returns the hosts that may run an etcd member: installed hosts with the etcd role, and
+// hosts whose facts show that they were a member.
 func (f *Fleet) members(observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.Hosts {

@@ -10,10 +10,10 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// observeWithHealth answers the queries and runs the health checks at the same time. The returned
-// set is usable even if there is an error. It then contains only the results of the health checks,
-// which may show the cause. For example, a broken webhook also fails the dry runs of kinstall's
-// objects.
+// observeWithHealth answers the queries and runs the cluster health checks at the same time. If the
+// queries fail, it returns their error together with the results of the health checks, because
+// those results may show the cause. For example, the health checks detect a broken webhook, which
+// also makes the dry runs of kinstall's objects fail.
 func observeWithHealth(ctx context.Context, client *cluster.Client, queries []fact.Query) (fact.Set, error) {
 	var group panics.Group
 	var health fact.Health

@@ -16,12 +16,14 @@ func (f *Fleet) ObserveEtcd(ctx context.Context, observed plan.Observed) fact.Se
 	return facts
 }
 
-// observeHistory adds etcd's snapshot counters. Call it after the hosts were observed. In that
-// order, a snapshot that is taken between the two observations only makes etcd look newer. It is
-// not mistaken for data loss.
+// observeHistory adds the snapshot counters that are stored in etcd to the facts. The plan reports
+// data loss if etcd's counter is lower than the counter that a host recorded. Call observeHistory
+// after reading the hosts. A snapshot that is taken between the two reads then only makes etcd's
+// counter higher, and is not mistaken for data loss.
 func (f *Fleet) observeHistory(ctx context.Context, facts fact.Set, observed plan.Observed) {
 	if found, err := facts.EtcdMembers(); err == nil && found.Quorum {
-		// The plan reports a missing answer, see Delta.EtcdHistoryUnchecked.
+		// Ignore the error: the plan reports that the counters are missing (see
+		// Delta.EtcdHistoryUnchecked).
 		_ = f.observeEtcd(ctx, facts, plan.HistoryQueries(f.Inventory, observed), f.members(observed))
 	}
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// addLeaving adds the hosts that were removed from the inventory to the fleet. It combines their
-// recorded connection settings with the inventory's shared credentials and bastion. Each host must
-// present its recorded host key.
+// addLeaving makes it possible to connect to hosts that were removed from the inventory, by adding
+// them to f.Machines. It combines the connection settings that an earlier apply recorded with the
+// inventory's shared credentials and bastion. Each host must present the host key that was
+// recorded.
 func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {
 	for _, l := range leaving {
 		if l.Forgotten {
@@ -51,7 +52,8 @@ func (f *Fleet) observeLeaving(ctx context.Context, p *plan.Plan, observed *plan
 	return ctx.Err()
 }
 
-// lockMore locks additional hosts, if the fleet holds locks.
+// lockMore locks additional hosts. It does nothing if Fleet.Lock was not called, as in a read-only
+// run.
 func (f *Fleet) lockMore(ctx context.Context, names []string) error {
 	set := f.locks.Load()
 	if set == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// ObservePKI queries the control-plane nodes for only the facts that plan.Plan.CheckPKI needs. A
-// node that does not answer is in the result with its error.
+// ObservePKI collects only the facts that plan.Plan.CheckPKI needs from the control-plane nodes. If
+// a node does not answer, its error is stored in the result.
 func (f *Fleet) ObservePKI(ctx context.Context) plan.Observed {
 	var names []string
 	for _, h := range plan.ControlPlane(f.Inventory) {

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// killTimeout limits the attempt to kill a script that timed out. Detecting a dead connection
-	// can take a minute, and reacquiring the lock can take DefaultRetakeTimeout.
+	// killTimeout limits the attempt to kill a script that timed out. The limit is long because
+	// kinstall may have to reconnect first: detecting a dead connection can take a minute, and
+	// reacquiring the lock can take DefaultRetakeTimeout.
 	killTimeout = 2 * time.Minute
 	// interruptTimeout replaces killTimeout after an interrupt, when the user is waiting for
 	// kinstall to exit.
@@ -43,14 +44,15 @@ const Attempts = 3
 //go:embed header.sh
 var ScriptHeader string
 
-// Change runs a script that changes the host. It requires the host's lock, which the script
-// verifies before it starts (see ssh.Lock.Fence), and enough other locks to exclude a concurrent
-// kinstall.
+// Change runs a script that changes the host. It requires this host's lock, and the locks of a
+// majority of the control-plane and etcd hosts, so that no other apply can run. The script verifies
+// the host's lock again before it starts (see ssh.Lock.Fence).
 //
 // If the connection breaks, Change reconnects and queries the script's outcome. It sends the script
 // again if it never started.
 //
-// The error is a *LockLostError, in which case nothing was done, or an error of ssh.Client.Run.
+// If the lock was lost, nothing was done and the error is a *LockLostError. Other errors come from
+// ssh.Client.Run.
 func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, error) {
 	if m.transcript != nil {
 		return m.transcript.change(command)
@@ -100,10 +102,10 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 	}
 }
 
-// outcome waits for a script whose result Run did not receive, and returns that result. The
-// parameter unseen is Run's error. If the result is unavailable, this method returns that error
-// and, if known, the script's state. When ctx is done, it kills the script so that the script can't
-// overlap with later steps.
+// outcome recovers the result of a script after ssh.Client.Run was interrupted, for example by a
+// broken connection. It polls the host until the script has ended. If the result is unavailable, it
+// returns Run's original error (the unseen argument) and, if known, the script's state. When ctx is
+// done, it kills the script, so that the script can't overlap with later steps.
 func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
 	ask := func(ctx context.Context, kill bool) (ssh.Result, error) {
 		lock, err := m.fleet.locked(ctx, m)
@@ -162,9 +164,9 @@ func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 // maxEmbeddedInput is the largest input, in bytes, that is embedded in its script.
 const maxEmbeddedInput = 256 << 10
 
-// withText moves a script's input into a shell variable if possible, so that the script can join a
-// batch. Shells differ in how they treat non-ASCII bytes, so those bytes are escaped for printf's
-// %b.
+// withText moves a script's standard input into a shell variable, unless the input is too large or
+// contains a NUL byte. Only a script without standard input can join a batch. Shells differ in how
+// they treat non-ASCII bytes, so those bytes are escaped for printf's %b.
 func withText(command ssh.Command) ssh.Command {
 	input := command.Stdin
 	if len(input) == 0 || len(input) > maxEmbeddedInput || bytes.IndexByte(input, 0) >= 0 {
@@ -214,7 +216,8 @@ func opening(ctx context.Context) string {
 	return script
 }
 
-// WithOpening returns a context in which every script that changes a host is prefixed with script.
+// WithOpening returns a context that carries a script prefix. Machine.Change puts that prefix in
+// front of every script that it runs with this context.
 func WithOpening(ctx context.Context, script string) context.Context {
 	return context.WithValue(ctx, openingKey{}, script)
 }

@@ -39,9 +39,9 @@ func (d Decision) String() string {
 	return fmt.Sprintf("%s from %s is approved", d.Request, d.User)
 }
 
-// DecideRequests approves or denies all pending CSRs. wanted maps each node's user name to its
-// expected certificate. CSRs that were deleted or decided in the meantime are omitted from the
-// result.
+// DecideRequests approves or denies all pending kubelet serving CSRs. The last argument maps each
+// node's user name to the certificate that the node is expected to request. The result omits CSRs
+// that someone else deleted, approved or denied in the meantime.
 func DecideRequests(ctx context.Context, api requests, wanted map[string]resource.Certificate) ([]Decision, error) {
 	found, err := api.ServingRequests(ctx)
 	if err != nil {

@@ -67,7 +67,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// If no API server answers, approving stops and reports why.
+// If no API server answers, CSR approval stops and reports the reason.
 func TestApproveWithoutAPI(t *testing.T) {
 	f := oneHost(t, Options{}, sshtest.Options{})
 	if err := f.Authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}); err != nil {

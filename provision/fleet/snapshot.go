@@ -22,15 +22,19 @@ type Snapshot struct {
 	Size     int64  // in bytes
 	Revision int64  // 0 if it is not known
 	Version  string // etcd's version
-	// Taken is the time of the member's last write, or zero for a live snapshot.
+	// Taken is the modification time of a database that was read from disk. It is zero for a
+	// snapshot from a running member.
 	Taken time.Time
 	Seen  int64 // see archive.Header.Seen
 }
 
-// Snapshot takes a snapshot of etcd. The string argument names the host of the member to use; ""
-// selects the leader. If it lists several hosts, separated by commas, the member with the latest
-// data is used. If a named member does not answer, its database is read from disk. No host is
-// changed.
+// Snapshot takes a snapshot of etcd without changing any host. The string argument selects the etcd
+// member:
+//   - "" selects the leader.
+//   - A host name selects the member on that host.
+//   - A comma-separated list of hosts selects the member with the latest data.
+//
+// If a named member does not answer, its database file is read from disk.
 func (f *Fleet) Snapshot(ctx context.Context, from string) (*Snapshot, error) {
 	if strings.Contains(from, ",") {
 		return f.latestSnapshot(ctx, strings.Split(from, ","))
@@ -66,9 +70,10 @@ etcdutl version | sed -n 's/^etcdutl version: //p'
 timeout 60 etcdutl snapshot status %[1]s -w fields 2>/dev/null | sed -n 's/^"Revision" : //p' || true
 `
 
-// database reads etcd's database file from the given directory on a host. It is used when the etcd
-// member does not answer. A member without quorum does not write to the file. A checksum after the
-// read verifies that the file did not change.
+// database copies etcd's database file from the given directory on a host. It is the fallback for
+// an etcd member that does not answer. Copying the file is safe as long as the member has no
+// quorum, because the member then writes nothing. To be sure, a checksum after the copy verifies
+// that the file did not change.
 func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {

@@ -36,8 +36,8 @@ func (f *Fleet) latestSnapshot(ctx context.Context, hosts []string) (*Snapshot, 
 	return latest, nil
 }
 
-// atLoopback returns m with its host's loopback address. If the host's address changed after the
-// member started, the member answers only on the loopback address.
+// atLoopback returns a copy of an etcd member whose client URL uses the loopback address. If the
+// host's address changed after the member started, the member answers only on the loopback address.
 func atLoopback(m cluster.Member) cluster.Member {
 	m.ClientURL = "https://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(plan.EtcdClientPort))
 	return m

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// The database of a member that is not serving is read from disk, and ends with a checksum like any
-// snapshot.
+// If an etcd member does not answer, its database is read from disk. The result ends with a
+// checksum, like any snapshot.
 func TestDatabaseIsReadFromDisk(t *testing.T) {
 	bin := t.TempDir()
 	f := oneHost(t, Options{}, sshtest.Options{Env: []string{"PATH=" + bin + ":/usr/local/bin:" + os.Getenv("PATH")}})

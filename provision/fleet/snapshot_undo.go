@@ -12,12 +12,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// maxRevisionBump limits how far a restore raises the revision above the revision of the replaced
-// data.
+// maxRevisionBump is the largest amount by which a restore raises etcd's revision above the
+// revision of the data that it replaces. An undo must skip this many revisions, because clients may
+// have seen any of them.
 //
-// Most restores add plan.RevisionBump twice. An undo adds this limit plus one plan.RevisionBump. It
-// still stays within the limit, because its data starts one plan.RevisionBump below the replaced
-// data.
+// Most restores add only two plan.RevisionBump. An undo adds this limit plus one plan.RevisionBump,
+// but it starts from data that is at least one plan.RevisionBump older than the data it replaces.
+// An undo therefore also stays within the limit.
 const maxRevisionBump = 10 * plan.RevisionBump
 
 // UndoError reports why a restore can't be undone.
@@ -44,10 +45,11 @@ type replacedData struct {
 	data     *Snapshot // the replaced data, or nil
 }
 
-// Before returns a snapshot of etcd from before the last restore, from the member with the highest
-// revision. If the restore was interrupted, some members may still be using the old data; they are
-// considered too. All members must answer, because any of them may have the latest data. No host is
-// changed. If there is no such snapshot, the error is an *UndoError.
+// Before returns etcd's data as it was before the last restore, for `restore -undo`. It uses the
+// member whose old data has the highest revision. If the restore was interrupted, some members may
+// still run with the old data, and that data is compared too. All members must answer, because any
+// of them may have the latest data. No host is changed. If no member has old data, the error is an
+// *UndoError.
 func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	hosts := f.HostsWith(inventory.RoleEtcd)
 	found, errs := make([]replacedData, len(hosts)), make([]error, len(hosts))
@@ -83,8 +85,9 @@ func (f *Fleet) Before(ctx context.Context) (*Snapshot, error) {
 	return latest, nil
 }
 
-// replacedDataOn inspects one host. Replaced data is stored under the ID of the cluster that
-// replaced it. The current cluster ID therefore identifies the most recently replaced data.
+// replacedDataOn finds the etcd data that the last restore replaced on one host. A restore moves
+// the old data to a directory that is named after the new cluster's ID. The ID in the host's
+// current data therefore gives the name of that directory.
 func (f *Fleet) replacedDataOn(ctx context.Context, host string) (k replacedData, err error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {
@@ -103,7 +106,7 @@ func (f *Fleet) replacedDataOn(ctx context.Context, host string) (k replacedData
 		return k, err
 	}
 	directory, began := f.Inventory.Etcd.DataDir, k.cluster
-	if began == 0 { // the restore may have been killed between its two renames
+	if began == 0 { // no current data: the restore may have been killed after it moved the old data away
 		if began, err = whose(resource.EtcdSnapshot{Directory: directory}.Ready() + "/member"); err != nil {
 			return k, err
 		}

@@ -16,16 +16,19 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// unusedPort is probed in place of a port that is in use, so that the service there logs no broken
-// connection. If sshd refuses unusedPort, the real port is probed.
+// unusedPort is a port on which no service is expected. To test port forwarding to a port that is
+// in use, kinstall tries unusedPort first, so that the real service logs no aborted connection. The
+// real port is tried only if sshd refuses to forward to unusedPort.
 const unusedPort = 1
 
-// limitsTimeout limits the sshd checks. It is short because the host has just answered the probe.
+// limitsTimeout limits the checks of sshd's port forwarding and session limits. It can be short,
+// because the host has just responded to the probe script.
 const limitsTimeout = 10 * time.Second
 
-// sshLogin checks that a host's sshd allows the port forwarding and sessions that an apply needs.
-// It reuses the connection, and runs a script only to explain a refusal. An inconclusive check
-// counts as allowed.
+// sshLogin checks that a host's sshd allows the port forwarding and the number of sessions that an
+// apply needs. It uses the existing connection. Only if sshd refuses something does it run a
+// script, to find the sshd setting that is responsible. A check without a clear result counts as
+// passed.
 func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
 	client := m.SSH()
 	found := plan.SSHLogin{Address: client.Address(), User: client.User()}
@@ -93,8 +96,9 @@ func parseSettings(text string) []plan.SSHSetting {
 	return settings
 }
 
-// Prohibited returns the error of an sshd that refused port forwarding, or nil. A refusal lasts as
-// long as the connection, so waiting is pointless.
+// Prohibited returns an error if the sshd of any connected host has refused port forwarding.
+// Callers should then stop retrying, because sshd keeps refusing for as long as the connection
+// lasts.
 func (f *Fleet) Prohibited() error {
 	for _, host := range f.Inventory.Hosts {
 		if client := f.Machines[host.Name].SSH(); client != nil && client.Err() == nil && client.Prohibited() != nil {

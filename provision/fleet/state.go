@@ -10,13 +10,14 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// StateKeeper holds one host's state in memory during a run. Flush writes the accumulated records
-// at once. A concurrent flush waits, and then writes any newer records.
+// StateKeeper holds the content of one host's state file in memory during a run. Steps update it,
+// and Machine.Flush writes all pending updates to the host together. If two flushes overlap, the
+// second waits and then writes any updates that are still pending.
 type StateKeeper struct {
 	mu    sync.Mutex
 	state fact.State
-	// The field changes counts all modifications of the state. The field written counts the
-	// modifications that are stored on the host.
+	// These two counters show whether the state must be written. The first counts all modifications
+	// of the state. The second is the value that the first had at the last write.
 	changes, written int
 
 	writing sync.Mutex
@@ -30,8 +31,9 @@ func (k *StateKeeper) Load(state fact.State) {
 	k.state.Resources = maps.Clone(state.Resources) // leave the observed facts unchanged
 }
 
-// claim records the machine's cluster name and host name in the state. If kinstall manages nothing
-// on the machine, the host name is cleared, so that the machine can be reused under another name.
+// claim stores the cluster name and the host name in the state, to identify the machine. If
+// kinstall manages no resources on the machine, the host name is cleared, so that the machine can
+// be reused under another name.
 func (k *StateKeeper) claim(cluster, host string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -44,7 +46,7 @@ func (k *StateKeeper) claim(cluster, host string) {
 	}
 }
 
-// Put records a resource.
+// Put adds or replaces a resource's record in the state.
 func (k *StateKeeper) Put(id resource.ID, record fact.Record) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -88,7 +90,8 @@ func (k *StateKeeper) Snapshot() fact.State {
 	return state
 }
 
-// take returns the bytes to write, or nil when nothing has changed.
+// take returns the content for the state file and marks the state as written. It returns nil if
+// nothing has changed since the last write.
 func (k *StateKeeper) take() []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -99,8 +102,9 @@ func (k *StateKeeper) take() []byte {
 	return k.state.Format()
 }
 
-// with returns a copy of the state that includes the given records. It also returns the current
-// change count, which does not count these records.
+// with returns a copy of the state that includes the given records, and leaves the state itself
+// unchanged. It also returns the state's modification count, which the caller later passes to
+// StateKeeper.recorded.
 func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -112,8 +116,9 @@ func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int
 	return next.state, k.changes
 }
 
-// recorded adds the records to the state in memory. Call it after the state that StateKeeper.with
-// returned has been written to the host.
+// recorded adds records to the state in memory, after a script has written them to the host. Pass
+// the records and the modification count from the earlier call of StateKeeper.with. If nothing else
+// has changed since that call, the state is marked as written.
 func (k *StateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -162,14 +167,16 @@ func stateWrite(data []byte) FileWrite {
 		Path:    fact.StatePath,
 		Content: data,
 		Own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
-		// No digest check is needed, because this process holds the lock. Either it has read the
-		// existing file, or the file is lost.
+		// The file's current digest need not be checked. No other run can have changed the file,
+		// because this process holds the lock. This process has either read the file, or the file
+		// is lost.
 		AnyBefore: true,
 	}
 }
 
-// recordWith is like Flush, for records that are valid only if the script that writes them
-// succeeds.
+// recordWith lets a step's own script write the state file, including the given records. The write
+// callback runs that script. The records are added to the state in memory only if the callback
+// reports success.
 func (m *Machine) recordWith(records map[resource.ID]fact.Record, write func(state FileWrite) (ok bool)) {
 	m.State.writing.Lock()
 	defer m.State.writing.Unlock()

@@ -8,9 +8,10 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// target returns the connection settings for a host. The inventory takes precedence over the user's
-// SSH configuration. The host is looked up in that configuration by its SSH address. If it has no
-// SSH address, its name or cluster address is used.
+// target returns the SSH connection settings for a host. Settings in the inventory take precedence
+// over the user's SSH configuration. To find the host's entry in that configuration, it uses the
+// host's SSH address from the inventory. Without an SSH address, it uses the host's name or its
+// cluster address.
 func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.Options.SSHConfig, host) }
 
 func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
@@ -53,12 +54,14 @@ func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
 	return pinned(t)
 }
 
-// configurableSettings returns the settings that the user's SSH configuration may provide.
+// configurableSettings returns the settings that the user's SSH configuration may provide: the
+// address, and the settings that the inventory leaves at their defaults.
 func configurableSettings(defaulted inventory.Defaulted, bastion bool) ssh.Open {
 	return ssh.Open{Address: true, Port: defaulted.Port, User: defaulted.User, KeyFiles: defaulted.KeyFiles, KnownHosts: defaulted.KnownHosts, Bastion: bastion}
 }
 
-// withoutNotes returns a target with only the fields that affect the connection.
+// withoutNotes returns a copy of the connection settings without the list of unsupported SSH
+// configuration lines. That list does not affect the connection.
 func withoutNotes(t ssh.Target) ssh.Target {
 	t.Untaken = nil
 	if t.Bastion != nil {
@@ -68,7 +71,8 @@ func withoutNotes(t ssh.Target) ssh.Target {
 	return t
 }
 
-// pinned drops known_hosts if the target has a fingerprint, which is more specific.
+// pinned disables the known_hosts file if the settings include a host key fingerprint, because the
+// fingerprint is the more specific check.
 func pinned(t ssh.Target) ssh.Target {
 	if t.Fingerprint != "" {
 		t.KnownHosts = ""
@@ -76,8 +80,10 @@ func pinned(t ssh.Target) ssh.Target {
 	return t
 }
 
-// recordedSSH fills an ssh block from the record of a removed host. A default value counts as unset,
-// because the record does not show whether it was explicit.
+// recordedSSH fills in the SSH settings of a removed host from the values that an earlier apply
+// recorded. The recorded values don't show whether the user set them explicitly. A value that
+// equals the default is therefore treated as unset, so the user's SSH configuration may override
+// it.
 func recordedSSH(s *inventory.SSH, r fact.HostRecord) {
 	s.Defaulted.User = s.Defaulted.User && r.User == "root"
 	s.Defaulted.Port = s.Defaulted.Port && r.Port == 22

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// ErrAnswer ends a dry run (see provision.Rehearsal) when the next command depends on a real
-// response.
+// ErrAnswer is returned when a simulated run (see provision.Rehearsal) tries to read from a host.
+// The simulation ends there, because later commands depend on the host's real response.
 var ErrAnswer = errors.New("further commands depend on the responses of the host and the cluster during apply")
 
 // Transcript records the commands sent to a machine, up to its first read.
@@ -32,7 +32,8 @@ func (t *Transcript) read() (ssh.Result, error) {
 	return ssh.Result{}, ErrAnswer
 }
 
-// NewRehearsed returns a fleet of one host that records its scripts and is never dialed.
+// NewRehearsed returns a fleet with one simulated host. The fleet never connects to the host.
+// Scripts for the host are recorded in the returned Transcript and are not run.
 func NewRehearsed(inv *inventory.Inventory, cas Authorities, host inventory.Host) (*Fleet, *Transcript) {
 	f, seen := &Fleet{Inventory: inv, Authorities: cas, Options: Options{Deadlines: Deadlines{}.withDefaults()}}, &Transcript{}
 	f.Machines = map[string]*Machine{host.Name: {fleet: f, Host: host, transcript: seen, dialling: semaphore.NewWeighted(1)}}

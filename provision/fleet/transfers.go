@@ -55,7 +55,7 @@ func (in *incoming) Write(p []byte) (int, error) {
 	if int64(len(p)) > in.left {
 		return 0, fmt.Errorf("the file grew by at least %d bytes while it was being read", int64(len(p))-in.left)
 	}
-	in.stalled.Stop() // a slow reader is not the host's fault
+	in.stalled.Stop() // pause the stall timer, so that a slow local consumer does not cause a timeout
 	defer in.stalled.Reset(in.limit)
 	n, err := in.w.Write(p)
 	in.left -= int64(n)

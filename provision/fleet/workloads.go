@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// publishCATimeout limits the wait for the controller manager to publish a new CA in all namespaces,
-	// including leader election.
+	// publishCATimeout limits the wait for the controller manager to publish a new CA in all
+	// namespaces. It includes time for the controller manager's leader election.
 	publishCATimeout = 3 * time.Minute
 	// restartTimeout limits the restart of all workloads.
 	restartTimeout = 30 * time.Minute
