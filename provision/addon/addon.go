@@ -29,9 +29,9 @@ import (
 // Fetch downloads the file at a location, verifies its digest and returns its local path.
 type Fetch func(ctx context.Context, location, sha256 string) (path string, err error)
 
-// ExpandFolders replaces each folder in a.Manifests with its manifest files, sorted by name, so
-// that messages can name the file. It keeps kustomizations. It also keeps a folder without
-// manifests, which Read then rejects.
+// ExpandFolders replaces each folder in a.Manifests with the manifest files in that folder, sorted
+// by name, so that messages can name the file. It does not expand a kustomization. A folder without
+// manifests also stays in the list, so that Read can report it as an error.
 func ExpandFolders(a *inventory.Addon) {
 	var all []string
 	for _, path := range a.Manifests {
@@ -68,8 +68,8 @@ func refuse(a *inventory.Addon, source, hint string, cause error) error {
 	}
 }
 
-// verified returns the local path of a source, as the function local does. It returns a diagnostic
-// if a download has the wrong digest or is not a chart.
+// verified returns the local path of a manifest or chart, and downloads it first if it is remote.
+// If the download has the wrong digest or is not a chart, the error is a diagnostic for the user.
 func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetch) (string, error) {
 	path, err := local(ctx, source, fetch)
 	if errors.As(err, new(*release.MismatchError)) || errors.Is(err, errNoChart) {
@@ -78,7 +78,8 @@ func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetc
 	return path, err
 }
 
-// LoadChart reads an add-on's chart and values. Its errors are like those of Read.
+// LoadChart reads an add-on's chart and values. A mistake in the user's input is an
+// *hcl.Diagnostic. Any other error means that a file is unavailable.
 func LoadChart(ctx context.Context, a *inventory.Addon, kubernetes string, fetch Fetch) (*helm.Chart, error) {
 	path, err := verified(ctx, a, a.Chart, fetch)
 	if err != nil {
@@ -87,9 +88,10 @@ func LoadChart(ctx context.Context, a *inventory.Addon, kubernetes string, fetch
 	return chart.Load(a, path, kubernetes)
 }
 
-// Read returns the content of one manifest in plan.ManifestsOf(a). It renders a chart without
-// contacting the cluster. A mistake in the user's input is an *hcl.Diagnostic. Any other error
-// means that a file is unavailable.
+// Read returns the content of one of the manifests that plan.ManifestsOf lists for an add-on. If
+// that manifest comes from a chart, Read renders the chart without contacting the cluster. A
+// mistake in the user's input is an *hcl.Diagnostic. Any other error means that a file is
+// unavailable.
 func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, fetch Fetch) ([]byte, error) {
 	source := manifest
 	if manifest == plan.Rendered(a) {
@@ -119,7 +121,8 @@ const chartLayer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 
 var errNoChart = errors.New("it is not a Helm chart")
 
-// local returns the local path of a source. It first fetches a source that is an inventory.Remote.
+// local returns the path of a manifest or chart on the local machine. If the source is a URL or an
+// OCI reference, local downloads it first.
 func local(ctx context.Context, source string, fetch Fetch) (string, error) {
 	remote, is := inventory.ParseRemote(source)
 	switch {

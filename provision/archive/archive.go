@@ -37,8 +37,8 @@ type Header struct {
 	Taken       time.Time `json:"taken"`
 	Revision    int64     `json:"revision"`
 	EtcdVersion string    `json:"etcd_version"`
-	// Seen is a later revision that clients may have seen, or 0 if none is known. A restored
-	// cluster must start at a higher revision.
+	// Seen is the highest etcd revision that clients may have seen after the snapshot was taken, or
+	// 0 if that is unknown. A restored cluster must start at a higher revision.
 	Seen int64 `json:"seen,omitempty"`
 }
 
@@ -66,7 +66,8 @@ func Name(dir, path string) string {
 	return "elsewhere" + filepath.ToSlash(path)
 }
 
-// Write writes an archive. The snapshot has size bytes.
+// Write writes a backup archive that contains the header, the etcd snapshot and the local files.
+// The size parameter is the snapshot's length in bytes.
 func Write(w io.Writer, passphrase string, h Header, snapshot io.Reader, size int64, files []File) error {
 	return write(w, passphrase, 0, h, snapshot, size, files)
 }
@@ -163,18 +164,18 @@ func (e *Error) Hint() string { return cmp.Or(e.hint, "use another backup; nothi
 type Archive struct {
 	Path string
 	Header
-	SHA256 string // of the snapshot, checksum included
-	Size   int64  // in bytes
+	SHA256 string // digest of the whole snapshot, including etcd's trailing checksum
+	Size   int64  // length of the snapshot, in bytes
 
-	plain    bool // the file is a plain snapshot
+	plain    bool // the file is a bare etcd snapshot, not a tar archive
 	identity age.Identity
-	// public has the CA certificates and the public service account key, by name. It is a
-	// pointer so that Archive stays comparable.
+	// public holds the archive's CA certificates and its public service account key, by name. The
+	// map is behind a pointer so that Archive values can be compared with ==.
 	public *map[string][]byte
 }
 
-// Open reads and verifies a whole backup. It calls passphrase if the file is encrypted. An invalid
-// file results in an *Error.
+// Open reads and verifies a whole backup. If the file is encrypted, Open calls the passphrase
+// function to get the passphrase. If the file is invalid, the error is an *Error.
 func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 	a := &Archive{Path: path, public: &map[string][]byte{}}
 	start := make([]byte, 32)
@@ -207,8 +208,9 @@ func Open(path string, passphrase func() (string, error)) (*Archive, error) {
 	return a, a.verify()
 }
 
-// cachingIdentity caches the key derived from the passphrase. Deriving it takes a second and 256 MB,
-// and the archive is read once for each host.
+// cachingIdentity caches the decryption key of an archive. The archive is read once for each host,
+// and without the cache every read would spend a second and 256 MB to derive the key from the
+// passphrase.
 type cachingIdentity struct {
 	age.Identity
 	mu  sync.Mutex
@@ -275,7 +277,7 @@ func (a *Archive) verify() error {
 			if _, err := t.Next(); !errors.Is(err, io.EOF) {
 				return a.damage(cmp.Or(err, errors.New("it contains files that its digest list omits")))
 			}
-			if _, err := io.Copy(io.Discard, stream); err != nil { // checksums come last
+			if _, err := io.Copy(io.Discard, stream); err != nil { // read to the end, where gzip verifies its checksum
 				return a.damage(err)
 			}
 			if a.SHA256 == "" {
@@ -315,8 +317,8 @@ func (a *Archive) verify() error {
 	}
 }
 
-// verifySnapshot verifies a plain snapshot. If backup.sh named the file, the name provides the time
-// and the revision.
+// verifySnapshot verifies a bare etcd snapshot. Such a file has no header, so the time and the
+// revision are taken from the file name, if the name has the format that the hosts' backup.sh uses.
 func (a *Archive) verifySnapshot() error {
 	file, err := os.Open(a.Path)
 	if err != nil {
@@ -380,7 +382,7 @@ type stream struct {
 	io.Closer
 }
 
-// Snapshot opens the snapshot, which has Size bytes.
+// Snapshot opens the etcd snapshot in the backup for reading. Its length in bytes is a.Size.
 func (a *Archive) Snapshot() (io.ReadCloser, error) {
 	if a.plain {
 		return os.Open(a.Path)
@@ -401,7 +403,8 @@ func (a *Archive) Snapshot() (io.ReadCloser, error) {
 	}
 }
 
-// Unpack extracts all files into a directory. Only the owner can read them.
+// Unpack extracts all files of the archive into a directory. The extracted files are readable only
+// by their owner.
 func (a *Archive) Unpack(dir string) error {
 	if a.plain {
 		return a.problem("is a plain etcd snapshot and contains no other files", "")

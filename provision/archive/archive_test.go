@@ -134,7 +134,7 @@ func TestRefused(t *testing.T) {
 			var refusal *Error
 			if !errors.As(err, &refusal) || !strings.HasPrefix(refusal.Problem, test.says) || refusal.Hint() == "" {
 				t.Errorf("%v, want %s", err, test.says)
-			} else if test.says == "is truncated" && refusal.Problem != test.says { // another message has the same prefix
+			} else if test.says == "is truncated" && refusal.Problem != test.says { // require an exact match, because another message also starts with "is truncated"
 				t.Errorf("%v, want exactly %s", err, test.says)
 			}
 		})

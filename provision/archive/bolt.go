@@ -10,10 +10,12 @@ import (
 	"slices"
 )
 
-// A snapshot of etcd is a bbolt database: B+trees of pages, one tree for each bucket.
-// bbolt itself needs a file to map into memory, which would put the Secrets of an encrypted
-// backup on the local disk. This reader needs only a stream, which it reads once for each
-// level of the trees. The layout is that of go.etcd.io/bbolt/internal/common, version 2.
+// An etcd snapshot is a bbolt database, which stores each bucket as a B+tree of pages. The bbolt
+// library can read only a file on disk. Using it would require a decrypted copy of the backup,
+// including its Secrets, on the local disk. This reader therefore parses a stream, which it reads
+// once for each level of the trees.
+//
+// These constants describe version 2 of the file format (go.etcd.io/bbolt/internal/common).
 const (
 	boltMagic   = 0xed0cdaed
 	boltVersion = 2
@@ -40,11 +42,12 @@ var le = binary.LittleEndian
 type boltReader struct {
 	open func() (io.ReadCloser, error)
 	size int64 // of the stream, in bytes
-	// visit is called in no particular order. It must not keep the slices.
+	// visit is called for each key-value pair, in no particular order. It must not keep the slices,
+	// because their memory is reused.
 	visit func(bucket string, key, value []byte) error
 
 	pageSize uint64
-	next     []pageRef // the next level
+	next     []pageRef // the pages of the tree level that is read next
 }
 
 // pageRef identifies a page of a bucket. The bucket "" is the root, which lists the other buckets.
@@ -53,7 +56,8 @@ type pageRef struct {
 	bucket string
 }
 
-// read returns errUnknownFormat or errDamaged if the database can't be read.
+// read calls b.visit for every key-value pair in the database. It returns errUnknownFormat or
+// errDamaged if the database can't be parsed.
 func (b *boltReader) read() error {
 	if err := b.pass(b.readMeta); err != nil {
 		return err
@@ -83,7 +87,8 @@ func (b *boltReader) pass(read func(io.Reader) error) error {
 	return err
 }
 
-// readMeta finds the root in the newer of the two valid meta pages.
+// readMeta finds the database's root page. The file starts with two meta pages that each point to a
+// root. readMeta uses the newest meta page that has a valid checksum.
 func (b *boltReader) readMeta(r io.Reader) error {
 	var newest uint64
 	for i := range 2 {
@@ -115,7 +120,8 @@ func (b *boltReader) readMeta(r io.Reader) error {
 	return nil
 }
 
-// readLevel reads the pages of one level in the order of the stream.
+// readLevel reads the pages of one tree level. It sorts them by position in the file, because the
+// stream can only be read forward.
 func (b *boltReader) readLevel(r io.Reader) error {
 	level := b.next
 	b.next = nil
@@ -134,7 +140,7 @@ func (b *boltReader) readLevel(r io.Reader) error {
 		if _, err := io.ReadFull(r, header[:]); err != nil {
 			return err
 		}
-		position = ref.id + 1 + uint64(le.Uint32(header[12:])) // with its overflow pages
+		position = ref.id + 1 + uint64(le.Uint32(header[12:])) // a large page continues in overflow pages
 		if le.Uint64(header[:]) != ref.id || position > pages {
 			return fmt.Errorf("%w at page %d", errDamaged, ref.id)
 		}

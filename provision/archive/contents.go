@@ -26,7 +26,8 @@ import (
 type Keys interface {
 	// EncryptionKey returns the secret of an encryption key, or an error if there is none.
 	EncryptionKey(name string) ([]byte, error)
-	// Bytes returns a part of a CA or of the service account key.
+	// Bytes returns one file, such as the certificate or the public key, of a CA or of the service
+	// account key pair.
 	Bytes(name string, part resource.Part) ([]byte, error)
 }
 
@@ -38,7 +39,7 @@ var publicFiles = map[string]string{
 	"service-account.pub": plan.AuthorityServiceAccount,
 }
 
-// The etcd keys that reveal the CAs and the version of a cluster.
+// The etcd keys of the objects from which a cluster's CAs and Kubernetes version can be read.
 const (
 	registry        = "/registry/"
 	rootCAKey       = registry + "configmaps/kube-system/kube-root-ca.crt"
@@ -47,9 +48,10 @@ const (
 	nodes           = registry + "minions/"
 )
 
-// Contents reads the snapshot and returns the keys, CAs and versions that its data depends on. It
-// decrypts every encrypted object in memory to verify the key. The result is nil if the database
-// has an unknown format. A damaged database is an *Error.
+// Contents reads the snapshot and returns the encryption keys, CAs and versions that its data
+// depends on. It decrypts every encrypted object in memory, to verify that the local encryption key
+// is the right one. The result is nil if the database has an unknown format. If the database is
+// damaged, the error is an *Error.
 func (a *Archive) Contents(keys Keys) (*resource.SnapshotContents, error) {
 	s := scanner{keys: keys, objects: map[string]object{}}
 	err := (&boltReader{open: a.Snapshot, size: a.Size, visit: s.visit}).read()
@@ -73,7 +75,8 @@ func (a *Archive) Contents(keys Keys) (*resource.SnapshotContents, error) {
 	return contents, nil
 }
 
-// scanner collects the newest revision of each relevant object.
+// scanner collects the newest revision of each Secret, ConfigMap, Node and API server pod in a
+// snapshot.
 type scanner struct {
 	keys        Keys
 	objects     map[string]object // by etcd key
@@ -82,10 +85,11 @@ type scanner struct {
 
 // object summarizes one revision of a stored object.
 type object struct {
-	revision string // big-endian, so it sorts as text
+	revision string // big-endian, so comparing the strings compares the revisions
 	deleted  bool
 	key      resource.StorageKey
-	// detail is a CA bundle, a version, or the ID of the key that signed a token.
+	// detail is the value that was extracted from the object. Depending on the object, it is a CA
+	// bundle, a Kubernetes version, or the ID of the key that signed a service account token.
 	detail string
 }
 
@@ -105,7 +109,7 @@ func (s *scanner) visit(bucket string, key, value []byte) error {
 	if !relevant || s.objects[name].revision > string(key) {
 		return nil
 	}
-	const revisionSize = 17 // a tombstone has one more byte
+	const revisionSize = 17 // the key of a deletion marker (tombstone) is one byte longer
 	o := object{revision: string(key), deleted: len(key) > revisionSize, key: resource.KeyOf(kv.Value)}
 	var secret []byte
 	if o.key.Secret() {
@@ -121,7 +125,8 @@ func (s *scanner) visit(bucket string, key, value []byte) error {
 	return nil
 }
 
-// encryptable returns the resource of an etcd key if kinstall can encrypt it, and "" otherwise.
+// encryptable returns "secrets" or "configmaps" if the etcd key belongs to one of these resources,
+// which kinstall can encrypt. Otherwise it returns "".
 func encryptable(key string) string {
 	for _, name := range []string{inventory.ResourceSecrets, inventory.ResourceConfigMaps} {
 		if strings.HasPrefix(key, registry+name+"/") {
@@ -131,14 +136,15 @@ func encryptable(key string) string {
 	return ""
 }
 
-// detailOf returns object.detail for a decrypted value.
+// detailOf extracts the CA bundle, Kubernetes version or token signing key ID from a decrypted
+// object. It returns "" if the object has none of these.
 func detailOf(key string, value []byte) string {
 	switch {
 	case key == rootCAKey:
 		return decode[corev1.ConfigMap](value).Data["ca.crt"]
 	case key == frontProxyCAKey:
 		return decode[corev1.ConfigMap](value).Data["requestheader-client-ca-file"]
-	case strings.HasPrefix(key, nodes): // a kubelet is never newer than the API servers
+	case strings.HasPrefix(key, nodes): // the API servers are at least as new as any kubelet
 		return decode[corev1.Node](value).Status.NodeInfo.KubeletVersion
 	case strings.HasPrefix(key, apiServerPods):
 		if pod := decode[corev1.Pod](value); pod.Annotations[corev1.MirrorPodAnnotationKey] != "" && len(pod.Spec.Containers) > 0 {
@@ -193,8 +199,9 @@ func (s *scanner) currentKeyIDs() []string {
 	return ids
 }
 
-// summarize adds the objects to contents. The CAs in the snapshot take precedence over the
-// archive's files, which are newer than the data after `restore -undo`.
+// summarize adds the encryption keys, CAs, version and invalid tokens of the scanned objects to the
+// contents parameter. A CA found in the snapshot replaces the CA from the archive's files. In an
+// archive for `restore -undo`, those files are newer than the snapshot and may not match it.
 func (s *scanner) summarize(contents *resource.SnapshotContents) {
 	current := s.currentKeyIDs()
 	for _, name := range slices.Sorted(maps.Keys(s.objects)) {
@@ -221,7 +228,8 @@ func (s *scanner) summarize(contents *resource.SnapshotContents) {
 	}
 }
 
-// newer returns the newer of a version and a tag such as "v1.36.3". Other tags are ignored.
+// newer compares a version such as "1.36.2" with a tag such as "v1.36.3", and returns the newer
+// version. It ignores a tag that has another format.
 func newer(version, tag string) string {
 	var major, minor, patch uint16
 	if _, err := fmt.Sscanf(tag, "v%d.%d.%d", &major, &minor, &patch); err != nil {

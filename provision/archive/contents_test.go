@@ -48,8 +48,9 @@ func boltLeaf(entries ...boltEntry) []byte {
 	return page
 }
 
-// snapshotWith builds a snapshot with one leaf page for each revision, the newest first. A nil
-// value is a deletion. The lab tests cover snapshots that etcd wrote.
+// snapshotWith builds an etcd snapshot with one leaf page for each revision, the newest first. A
+// revision with a nil value marks a deleted key. Snapshots that a real etcd wrote are tested in the
+// lab tests.
 func snapshotWith(t *testing.T, revisions ...mvccpb.KeyValue) []byte {
 	t.Helper()
 	file := make([]byte, 2*testPageSize)
@@ -188,8 +189,8 @@ func TestContents(t *testing.T) {
 	}
 }
 
-// A damaged database can have a valid checksum, because `restore -from` computes the checksum from
-// the data on a member's disk.
+// Contents must handle a damaged database that has a valid checksum. Such a file can exist because
+// `restore -from` computes the checksum from whatever data is on a member's disk.
 func TestContentsOfDamagedDatabase(t *testing.T) {
 	file := snapshotWith(t, stored(t, "secrets/a/b", &corev1.Secret{}, resource.InTheClear(), nil))
 	for at := range file { // must not panic

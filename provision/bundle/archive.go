@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/provision/release"
 )
 
-// Pack writes the files in dir to a tar archive and returns their names. The parameter earlier is
-// the directory of a previous bundle, or "". Pack omits files that have the same content in that
-// directory.
+// Pack writes the files in dir to a tar archive and returns their names. To create an incremental
+// bundle, pass the directory of a previous bundle as the third parameter, earlier. Pack then omits
+// the files that have not changed since that bundle.
 func Pack(ctx context.Context, store *release.Store, dir, earlier, archive string) (packed []string, err error) {
 	err = localfile.ReplaceBy(archive, 0o644, func(file io.Writer) error {
 		w := tar.NewWriter(file)
@@ -56,8 +56,9 @@ func packFile(w *tar.Writer, dir, name string) error {
 	return err
 }
 
-// Unpack returns a directory with the files of all bundles; later bundles override earlier ones. A
-// single bundle that is a directory is used as it is. Archives are unpacked into the cache, once.
+// Unpack returns a directory with the files of all bundles. If several bundles contain the same
+// file, the last bundle wins. Archives are extracted into the cache and reused by later calls. If
+// the only bundle is already a directory, Unpack returns that directory.
 func Unpack(ctx context.Context, store *release.Store, bundles []string) (string, error) {
 	var digests []string
 	for _, path := range bundles {

@@ -23,8 +23,8 @@ func storeOf(t *testing.T, source string) *release.Store {
 	return store
 }
 
-// The second archive has only the changed files, and the two archives together have all files. A
-// file that is altered later is rejected, even without a lock file.
+// An incremental bundle contains only the changed files, and together with the first bundle it
+// provides all files. A file that is altered after bundling is rejected, even without a lock file.
 func TestArchives(t *testing.T) {
 	ctx, store := t.Context(), storeOf(t, "")
 	var archives, packed []string

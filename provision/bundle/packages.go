@@ -1,5 +1,5 @@
 // Package bundle prepares an air-gapped installation. It builds a repository of distribution
-// packages. It then packs the repository and the downloads from package release into one archive.
+// packages. It then packs that repository and the downloaded release files into one archive.
 package bundle
 
 import (
@@ -26,15 +26,15 @@ var packagesScript string
 // Machine is a machine that runs the hosts' distribution and can reach its repositories. Its
 // package manager resolves dependencies and checks signatures.
 type Machine struct {
-	System  string // see distribution.System
+	System  string // distribution and architecture, as distribution.System formats them
 	command string
 	release distribution.Release
 }
 
 var systemForm = regexp.MustCompile(`^[a-z0-9._-]+$`) // as in os-release(5); used as a file name
 
-// Open detects a machine's distribution. command is a shell command from the user that runs its
-// arguments on the machine, such as "ssh build-host".
+// Open detects a machine's distribution. The command parameter is a prefix, such as "ssh
+// build-host", that the user provides to run programs on the machine.
 func Open(ctx context.Context, command string) (*Machine, error) {
 	m := &Machine{command: command}
 	var said bytes.Buffer
@@ -56,14 +56,16 @@ func Open(ctx context.Context, command string) (*Machine, error) {
 	return m, nil
 }
 
-// Download writes a tar archive of a repository with the packages and all their dependencies.
-// Packages have their Debian names. The output is reproducible.
+// Download builds a repository of the packages and all their dependencies, and writes it as a tar
+// archive. The output is reproducible. Pass the Debian names of the packages: Download translates
+// them for the machine's distribution.
 func (m *Machine) Download(ctx context.Context, packages []string, archive io.Writer) error {
 	var names []string
 	for _, name := range packages {
 		names = append(names, m.release.Packages(name)...)
 	}
-	// Kernel packages must match the kernel that each host runs.
+	// Leave out kernel packages. They must match the kernel that each host runs, which is not known
+	// here.
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, "kernel-") })
 	slices.Sort(names)
 	return m.run(ctx, fmt.Sprintf("%srepository %s %s </dev/null", packagesScript, m.release.Family.Manager, shell.Join(slices.Compact(names)...)), archive)

@@ -23,9 +23,9 @@ func Load(a *inventory.Addon, from, kubernetes string) (*helm.Chart, error) {
 	return chart, nil
 }
 
-// Render returns the objects of an add-on's chart as a manifest, for a version of Kubernetes. The
-// CRDs come first, then the hooks, then the remaining objects. Errors are *hcl.Diagnostic. A chart
-// that can't be rendered without the cluster gives a warning.
+// Render returns the objects of an add-on's chart as a manifest, for the given Kubernetes version.
+// The CRDs come first, then the hooks, then the remaining objects. Errors are *hcl.Diagnostic. If
+// the chart can't be rendered without the cluster, the diagnostic is only a warning.
 func Render(a *inventory.Addon, from, kubernetes string) ([]byte, error) {
 	chart, err := Load(a, from, kubernetes)
 	if err != nil {

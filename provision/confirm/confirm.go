@@ -1,32 +1,33 @@
-// Package confirm generates scripts with which a host rolls back a change unless kinstall confirms
-// it. It protects changes that may break SSH access, like Juniper's "commit confirmed", netplan's
-// "try" and deploy-rs.
+// Package confirm generates the scripts for automatic rollback: a host undoes a change by itself
+// unless kinstall confirms the change in time. This protects changes that may break SSH access.
+// Juniper's "commit confirmed", netplan's "try" and deploy-rs work the same way.
 //
-// Before the change, one script saves the host's state in a private directory and starts a
-// transient timer. It always saves routes, routing rules, addresses and switches. It also saves the
-// firewall rules, kernel parameters, files, units and hostname that the change affects. When the
-// timer expires, the host restores all of these. kinstall confirms over a new connection, because
-// an established connection may survive a change that blocks new ones.
+// Before the change, a script saves the host's state in a private directory and starts a transient
+// systemd timer. The script always saves routes, routing rules, addresses and virtual switches. It
+// also saves the firewall rules, kernel parameters, files, units and hostname that the change
+// affects. When the timer expires, the host restores all of these. kinstall confirms over a new SSH
+// connection, because an established connection may survive a change that blocks new connections.
 //
-// A session covers all such changes that the plan may make on the host, so any number of steps can
+// The period from saving the state to the confirmation or rollback is a session. A session saves
+// the state for all such changes that the plan may make on the host, so any number of steps can
 // share it. The first step begins the session, and the last running step confirms it. No step
-// completes before that. The total cost is two commands and one connection.
+// counts as complete before the confirmation. A session costs two commands and one connection.
 //
-// Confirmation and rollback both try to rename the session's file "armed", and continue only on
-// success. They therefore exclude each other regardless of timing. No lock is used, because an
-// unreachable host must still act. Another run that finds an unresolved session does not begin, and
-// changes nothing.
+// Confirmation and rollback both start by renaming the session's file "armed". Only one rename can
+// succeed, so a session is never both confirmed and rolled back. This needs no lock, which matters
+// because a host must roll back even when kinstall can't reach it. If a run finds a session that is
+// still unresolved, it begins no new session and changes nothing.
 //
 // Deadlines use /proc/uptime, so setting the clock does not end a session.
 //
 // docs/concepts/automatic-rollback.md lists what is restored. In particular:
 //   - Firewall rules are restored individually, because Docker, kube-proxy and
 //     CNI plugins keep changing the same tables.
-//   - Routes, routing rules and addresses are compared with the saved ones: new
-//     ones are deleted and missing ones are added. Routes with protocol "kernel"
-//     are kept, because newly started pods need them. A route that another
-//     program added during the session may be deleted; routing daemons add
-//     theirs again.
+//   - Routes, routing rules and addresses are compared with the saved state: new
+//     entries are deleted and missing entries are added. Routes with protocol
+//     "kernel" are kept, because newly started pods need them. A route that
+//     another program added during the session may be deleted; routing daemons
+//     add their routes again.
 package confirm
 
 import (
@@ -64,8 +65,8 @@ var (
 	revertScript string
 )
 
-// Touched lists the items that steps may change on a host. Routes, addresses and Open vSwitch
-// bridges are always saved and need not be listed.
+// Touched lists the settings that steps may change on a host, so that Begin can save them for a
+// rollback. Routes, addresses and Open vSwitch bridges are always saved and need not be listed.
 type Touched struct {
 	Files    []string // absolute paths
 	Sysctls  []string // paths below /proc/sys: "net/ipv4/ip_forward"
@@ -85,7 +86,8 @@ type Rule struct {
 // Unit is a systemd unit.
 type Unit struct {
 	Name string
-	// Before and After are optional scripts that run around a restart.
+	// Before and After are optional scripts. A rollback runs them before and after it restarts the
+	// unit.
 	Before, After string
 }
 
@@ -93,10 +95,10 @@ type Unit struct {
 type Session struct {
 	// Token identifies the session. It is short and alphanumeric.
 	Token string
-	// Run is the prefix of all session tokens of the current run. The current run holds the lock,
-	// so a session with another prefix belongs to a run that has died. Such a session counts as
-	// confirmed, because the current run was able to connect to the host. If Run is empty, other
-	// sessions are never confirmed in this way.
+	// Run is the prefix that all session tokens of the current kinstall run share. The current run
+	// holds the host's lock, so a session with another prefix was left by a run that has died.
+	// Begin confirms such a session, because the current run's connection proves that SSH still
+	// works. If Run is empty, Begin never confirms other sessions.
 	Run string
 	// Timeout is how long the host waits for confirmation after Begin or the last Postpone. It is
 	// rounded up to whole seconds.
@@ -110,9 +112,10 @@ func (s Session) Unit() string { return "kinstall-revert-" + s.Token }
 
 func (s Session) seconds() int { return int((s.Timeout + time.Second - 1) / time.Second) }
 
-// Begin returns a script that saves the current state and starts the timer. The script changes
-// nothing else, and fails if the host could not roll back. It exits with ExitUnconfirmed if an
-// earlier change of this run is unconfirmed, or if a rollback is in progress.
+// Begin returns a script that saves the host's current state and starts the rollback timer. The
+// script changes nothing else. It fails if the host would be unable to roll back, for example
+// without systemd-run. It exits with ExitUnconfirmed if an earlier change of this run is
+// unconfirmed, or if a rollback is in progress.
 func (s Session) Begin(t Touched) string {
 	var b strings.Builder
 	assign := func(name, value string) { fmt.Fprintf(&b, "%s=%s\n", name, shell.Quote(value)) }
@@ -146,9 +149,10 @@ func (s Session) Begin(t Touched) string {
 // matches on a host, run the script from Settle there.
 const Unfinished = Directory + "/*/armed " + Directory + "/*/reverting"
 
-// Settle returns a script that confirms the sessions of runs that have died, and waits up to 20 s
-// for a running rollback. Run it after taking all locks and before observing the host. Otherwise a
-// rollback could change the host after the plan.
+// Settle returns a script that resolves the sessions that dead kinstall runs left behind. It
+// confirms sessions that are still waiting, and waits up to 20 s for a rollback that is already
+// running. Run it after taking all locks and before observing the host. Otherwise a rollback could
+// change the host after the plan is computed.
 func Settle() string {
 	return fmt.Sprintf(`base=%s boot=%s wants=%s
 %sfor found in "$base"/*/armed; do
@@ -162,8 +166,9 @@ done
 }
 
 // affectedSysctls returns patterns for the kernel parameters that change as a side effect when the
-// given parameter is set (https://docs.kernel.org/networking/ip-sysctl.html). "all" affects each
-// interface, and ip_forward affects each interface's forwarding.
+// given parameter is set (https://docs.kernel.org/networking/ip-sysctl.html). Setting a parameter
+// under conf/all or conf/default can change the same parameter of each interface. Setting
+// ip_forward changes the forwarding parameter of each interface.
 func affectedSysctls(parameter string) []string {
 	words := strings.Split(parameter, "/")
 	switch {
@@ -186,8 +191,9 @@ fi
 `, shell.Quote(s.directory()), s.seconds())
 }
 
-// Guard returns a prefix for a script that may break SSH access. The prefix fails if the session is
-// no longer waiting for confirmation. It restarts the timeout if less than half of it is left.
+// Guard returns shell code to put in front of a script that may break SSH access. The code stops
+// the script if the session is no longer waiting for confirmation, because nothing would roll the
+// change back. If less than half of the timeout is left, the code restarts the timeout.
 func (s Session) Guard() string {
 	return fmt.Sprintf(`session=%s
 read -r up rest </proc/uptime
@@ -200,8 +206,9 @@ if [ $((end - ${up%%%%.*})) -lt %d ]; then
 `, shell.Quote(s.directory()), (s.seconds()+1)/2, s.Postpone())
 }
 
-// Confirm returns a script that confirms the session and prints the input for ParseAnswer. For each
-// of the given files, the script also deletes the copy that Keep saved.
+// Confirm returns a script that confirms the session and prints the session's outcome, which
+// ParseAnswer parses. For each of the given files, the script also deletes the backup copy that the
+// Keep script made.
 func (s Session) Confirm(settled []string) string {
 	return fmt.Sprintf(`umask 077
 forget() { rm -f -- "../kept/files$1" "../kept/absent$1"; }
@@ -225,7 +232,7 @@ echo gone
 // Answer is the outcome of a session.
 type Answer struct {
 	State State
-	// PutBack lists the host's rollback actions.
+	// PutBack describes what the host restored during the rollback, one line for each action.
 	PutBack []string
 }
 
@@ -245,7 +252,7 @@ func ParseAnswer(printed string) (Answer, error) {
 	lines := strings.Split(strings.TrimRight(printed, "\n"), "\n")
 	answer := Answer{State: State(lines[0])}
 	for _, line := range lines[1:] {
-		// The network is restored twice, which produces duplicate lines.
+		// A rollback restores the network twice, so the log has duplicate lines.
 		if !slices.Contains(answer.PutBack, line) {
 			answer.PutBack = append(answer.PutBack, line)
 		}
@@ -257,8 +264,9 @@ func ParseAnswer(printed string) (Answer, error) {
 	return answer, fmt.Errorf("unexpected answer %q", lines[0])
 }
 
-// Keep returns a script that saves the current content of files. Begin later uses these copies as
-// the state to roll back to. The script never overwrites an earlier unconfirmed copy.
+// Keep returns a script that makes backup copies of files before a step changes them. A session
+// that begins later rolls back to these copies, and not to the changed files. If a copy from an
+// earlier, unconfirmed change exists, the script keeps that copy.
 func Keep(files []string) string {
 	return fmt.Sprintf(`umask 077
 base=%s

@@ -24,7 +24,8 @@ type host struct {
 	enter    []string // command prefix for each script
 }
 
-// before is a host's initial state in most tests, by file.
+// before maps file names to their content in a simulated host's initial state. Most tests start
+// from this state.
 var before = map[string]string{
 	"net/routes.4": "default via 10.0.0.1 dev eth0 \n10.0.0.0/24 dev eth0 proto kernel scope link src 10.0.0.5 \n" +
 		"local 10.0.0.5 dev eth0 table local proto kernel scope host src 10.0.0.5\n",
@@ -145,8 +146,9 @@ func (h *host) differences() string {
 	return cmp.Diff(want, found)
 }
 
-// canonical normalizes lines for comparison. It ignores their order, whitespace, the lifetimes of
-// addresses and routes, and the table "local", which the fake lacks.
+// canonical normalizes lines for comparison. It ignores their order, whitespace, and the lifetimes
+// of addresses and routes. It also ignores the routing table "local", which the simulated host does
+// not maintain.
 func canonical(text string) []string {
 	var lines []string
 	for line := range strings.Lines(text) {
@@ -199,7 +201,8 @@ func breakIt(h *host) {
 	h.write("units/flanneld.service", "ActiveState=activating\nUnitFileState=enabled\nInvocationID=f1\n")
 }
 
-// Files in /proc/sys can't be read like regular files.
+// Kernel parameters are saved in full, although files in /proc/sys can't be read in pieces like
+// regular files.
 func TestKernelParametersAreSaved(t *testing.T) {
 	const parameter = "/proc/sys/kernel/pid_max"
 	want, err := os.ReadFile(parameter)
@@ -431,7 +434,8 @@ func TestBackupsHoldThePreviousFiles(t *testing.T) {
 	}
 }
 
-// The connection broke after the confirmation and before the cleanup.
+// If the connection breaks after the confirmation but before the cleanup, a second confirmation
+// deletes the backup copies of files.
 func TestSecondConfirmationDiscardsFileCopies(t *testing.T) {
 	h := newHost(t)
 	h.must(Keep([]string{"/etc/bird.conf"}))

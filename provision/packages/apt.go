@@ -8,15 +8,18 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// APTScript installs packages without starting the heldBack units.
+// APTScript returns a script that installs packages with apt. The packages are prevented from
+// starting the systemd units listed in the last argument.
 //
-// It never removes a conflicting package, such as docker-ce for docker.io; that is the user's
-// decision. Package lists may be stale, so it updates them if the installation fails, and ignores
-// unavailable sources. Success means that the packages are installed, because apt also fails if an
-// unrelated package can't be configured.
+// The script never removes a conflicting package, such as docker-ce when it installs docker.io;
+// that is the user's decision. If the installation fails, the package lists may be outdated, so the
+// script updates them and tries again. It ignores package sources that are unavailable. The script
+// succeeds if the packages are installed in the end, even if apt reports an error, because apt also
+// fails when an unrelated package can't be configured.
 //
-// The plan restarts services in rolling updates. Ubuntu's needrestart, which would restart services
-// with replaced libraries, is suspended until the next use of apt.
+// The script disables Ubuntu's needrestart for this installation. needrestart would restart every
+// service whose libraries were replaced, but kinstall must restart services itself, in rolling
+// updates.
 func APTScript(names, disabled, heldBack []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
@@ -71,10 +74,13 @@ exit 1
 	return b.String()
 }
 
-// preventStartScript prevents packages from starting the given units, with a temporary policy-rc.d
-// (see Debian's invoke-rc.d(8)). Most machines have no such file. If the user has one, it is kept
-// and used instead. The environment variable limits the policy to this installation, because a
-// killed script leaves the file until the next run.
+// preventStartScript prevents packages from starting the given units, by writing a temporary
+// policy-rc.d (see Debian's invoke-rc.d(8)). Most machines have no such file. If the user has
+// created one, the script keeps it, and the user's policy applies instead.
+//
+// A killed script leaves the temporary policy on the host until the next run. The policy therefore
+// reads the unit names from an environment variable, so that it has no effect on other
+// installations.
 const preventStartScript = `policy=/usr/sbin/policy-rc.d
 if [ ! -e "$policy" ] || grep -q KINSTALL_HELD_BACK "$policy"; then
 	trap 'rm -f -- "$policy" "$policy.kinstall"' EXIT
@@ -91,8 +97,9 @@ exit 0' >"$policy.kinstall"
 fi
 `
 
-// disableScript removes symlinks with which packages enable their own files, unless the user has
-// modified the file.
+// disableScript returns a script that removes the given symlinks, which packages create to enable
+// their default configuration files. A symlink is kept if the user has modified the file that it
+// points to.
 func disableScript(links []string) string {
 	var b strings.Builder
 	for _, link := range links {
@@ -105,7 +112,8 @@ func disableScript(links []string) string {
 	return b.String()
 }
 
-// aptCauses are the known apt failures, matched in order. Package ssh sets an English locale.
+// aptCauses are the known apt failures. The first match is used. The patterns can be in English,
+// because package ssh sets an English locale.
 var aptCauses = []cause{
 	{pattern: regexp.MustCompile(`E: (?:Unable to locate package |Package ')([^\s']+)`),
 		text: "no package source has $1", hint: "add a source that provides it to /etc/apt/sources.list.d, or install it manually, and apply again", sources: true},

@@ -1,7 +1,8 @@
 package packages
 
-// These scripts restrict apt and dnf to the bundled repository. They skip signature checks:
-// signatures were verified when the bundle was built, and the archive's digest covers the packages.
+// These scripts restrict apt and dnf to the package repository from an air-gapped bundle. They skip
+// signature checks. That is safe because the signatures were verified when the bundle was built,
+// and the archive's digest proves that the packages have not changed since.
 const (
 	OnlyForAPT = `mkdir -p "$tmp/lists/partial" "$tmp/none"
 echo "deb [trusted=yes] file:$tmp ./" >"$tmp/sources.list"

@@ -11,12 +11,14 @@ import (
 // installed.
 var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
 
-// DNFScript installs packages with dnf, which starts no services and removes no conflicting
-// packages. As with apt, success means that the packages are installed.
+// DNFScript returns a script that installs packages with dnf. dnf starts no services and removes no
+// conflicting packages. The script succeeds if the packages are installed in the end, even if dnf
+// reports an error.
 //
-// Unreadable repositories are skipped, or dnf would install nothing. Kernel packages are installed
-// for the running kernel, because the newest version would need a reboot. dnf exits with 200 if
-// another process holds a lock.
+// The script skips unreadable repositories, because dnf would otherwise install nothing. It
+// installs kernel packages in the version of the running kernel, because the newest version would
+// need a reboot. If another process holds dnf's lock, dnf exits with 200 and the script exits with
+// ExitBusy.
 func DNFScript(names []string) string {
 	return fmt.Sprintf(`label() {
 	if ! selinux; then return; fi

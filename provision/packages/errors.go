@@ -22,15 +22,18 @@ func (e *packageError) Error() string { return e.text }
 // Hint tells the user what to do.
 func (e *packageError) Hint() string { return e.hint }
 
-// Markers in the output of APTScript and DNFScript. They precede a failed package's name and
-// output, the output of the list update, and the configured sources.
+// Markers that divide the output of APTScript and DNFScript into sections:
+//   - packageMark precedes the name of a package that failed, and its error output.
+//   - listsMark precedes the output from updating the package lists.
+//   - sourcesMark precedes the configured package sources.
 const (
 	packageMark = "kinstall: package "
 	listsMark   = "kinstall: lists"
 	sourcesMark = "kinstall: sources"
 )
 
-// cause is a known package manager failure. "$1" stands for the pattern's first group.
+// cause is a known package manager failure. In its text and hint, "$1" and "$2" are replaced by the
+// groups that the pattern captures.
 type cause struct {
 	pattern    *regexp.Regexp
 	text, hint string
@@ -69,8 +72,10 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 	return &ssh.ExitError{Host: exit.Host, Command: label, ExitCode: exit.ExitCode, Stderr: []byte(said)}
 }
 
-// unreadableSources lists the unreadable sources and their files, or returns "". Each line of sources is
-// "FILE:ENTRY"; for dnf, the entry is "[NAME]".
+// unreadableSources returns a hint that names each package source that could not be read, and the
+// file that configures it. It returns "" if all sources were read. The first argument is the output
+// from updating the package lists. The second has one "FILE:ENTRY" line for each configured source;
+// for dnf, ENTRY is "[NAME]".
 func unreadableSources(lists, sources string) string {
 	var dead []string
 	for _, found := range append(unreadableSource.FindAllStringSubmatch(lists, -1), unreadableRepository.FindAllStringSubmatch(lists, -1)...) {
@@ -93,7 +98,8 @@ func unreadableSources(lists, sources string) string {
 	return "these sources can't be read: " + strings.Join(dead, "; ") + ". Fix them, or remove the files if they are not needed, and apply again"
 }
 
-// BlameBundle replaces the hint of a source-related error. Call it if a bundle was the only source.
+// BlameBundle changes the hint of an error that was caused by the package sources, so that it tells
+// the user to rebuild the bundle. Call it if an air-gapped bundle was the only package source.
 func BlameBundle(err error) {
 	if e, ok := errors.AsType[*packageError](err); ok && e.sources {
 		e.hint = "the bundle is the only source of packages: rebuild it for this inventory, with -packages-from a machine that is as up to date as the host"
