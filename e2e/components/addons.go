@@ -16,7 +16,7 @@ const (
 
 const traefikVersion, helmVersion = "3.7.1", "4.2.0"
 
-// Helm is the path of the helm binary in the mirror.
+// Helm is the path of the helm binary, relative to the mirror's directory.
 const Helm = "helm/v" + helmVersion + "/helm"
 
 func addonPieces() []piece {
@@ -39,8 +39,8 @@ func helmPiece() piece {
 	})
 }
 
-// addonPiece builds an image that contains one Go program. The version in the image tag is also the
-// version of the program's module.
+// addonPiece returns the build definition for an image that contains one Go program. The program is
+// built from the module version that the image tag names.
 func addonPiece(tag, dir, module, below string) piece {
 	_, version, _ := strings.Cut(tag, ":")
 	build := goModule{Require: []moduleVersion{{module, version}}, Programs: []string{module + below}}
@@ -58,7 +58,8 @@ func addonPiece(tag, dir, module, below string) piece {
 	}
 }
 
-// condaPiece creates a mirror file from a conda-forge package. It requires micromamba.
+// condaPiece returns the build definition for a mirror file that is made from a conda-forge
+// package. The build requires micromamba.
 func condaPiece(name, version string, file File, write func(bin, to string) error) piece {
 	return piece{
 		name: name, version: version, recipe: []string{"conda-forge", file.Path}, files: []File{file},

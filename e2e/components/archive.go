@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// entry is one entry of a tar archive. A file sets one of the fields "from", "data" and "link".
-// writeTar uses a fixed owner, time and order, so that archives are reproducible.
+// entry is one file, directory or symbolic link in a tar archive. Set at most one of the fields
+// "from", "data" and "link". There are no fields for the owner and the time, because writeTar uses
+// fixed values to make archives reproducible.
 type entry struct {
 	name string // path in the archive; a directory ends with "/"
 	mode int64  // permission bits

@@ -102,7 +102,7 @@ func TestBuildErrorShowsTheCompilers(t *testing.T) {
 	}
 }
 
-// onOutput is a log that calls a function when something is written to it.
+// onOutput is an io.Writer that calls a function when a given text is written to it.
 type onOutput struct {
 	text string
 	then func()

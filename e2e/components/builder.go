@@ -2,11 +2,11 @@
 // Debian packages. The result is a Mirror: a directory with the layout and checksum files of the
 // official download locations.
 //
-// Builds are cached by piece (all Kubernetes binaries, etcd, containerd and so on). The cache key
-// is the piece's name, its version and a hash of its recipe. A new version or recipe therefore
-// rebuilds only that piece, and the mirror can hold several versions. The key excludes the Go
-// toolchain and Debian package revisions, because updating those does not justify minutes of
-// rebuilding.
+// The unit of building and caching is called a piece. For example, all Kubernetes binaries are one
+// piece, and etcd is another. The cache key is the piece's name, its version and a hash of its
+// build inputs (the recipe). A new version or recipe therefore rebuilds only that piece, and the
+// mirror can hold several versions. The key excludes the Go toolchain and Debian package revisions,
+// because updating those does not justify minutes of rebuilding.
 //
 // The package needs a Go toolchain on PATH, access to a module proxy, and Debian 12 on amd64 with
 // apt-get and dpkg-deb. BuildFlannel also needs gcc and the C library headers. Missing apt package
@@ -32,8 +32,9 @@ const (
 	goarch = "amd64"
 )
 
-// parallelPieces is the maximum number of concurrent builds. The compiler already uses every core.
-// A second build uses the idle time during linking, downloads and compression.
+// parallelPieces is the maximum number of concurrent builds. Two are enough: one build already uses
+// every core while it compiles, and the second build uses the cores while the first one links,
+// downloads or compresses.
 const parallelPieces = 2
 
 // heartbeat is the interval between progress messages of a running build.
@@ -41,8 +42,8 @@ const heartbeat = time.Minute
 
 // Builder builds components into a mirror. Set Versions before use, usually to Default().
 type Builder struct {
-	// CacheDir/mirror is the mirror. CacheDir/components holds the built pieces and their logs.
-	// Empty means DefaultCacheDir.
+	// CacheDir is the cache directory. Its subdirectory "mirror" is the mirror, and "components"
+	// holds the build results and logs. If CacheDir is empty, DefaultCacheDir is used.
 	CacheDir string
 
 	Versions Versions
@@ -63,7 +64,7 @@ func DefaultCacheDir() (string, error) {
 	return filepath.Join(dir, "kinstall", "lab"), nil
 }
 
-// Build adds the components of a basic cluster to the mirror. Cached pieces are not rebuilt. A
+// Build adds the components of a basic cluster to the mirror. Cached components are not rebuilt. A
 // failed or canceled build leaves no partial files. Builders in different processes wait for each
 // other.
 func (b *Builder) Build(ctx context.Context) (Mirror, error) {
@@ -130,7 +131,8 @@ func (b *Builder) BuildDocker(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, []piece{dockerPiece(b.Versions, &debian{})})
 }
 
-// fill makes sure that the pieces are in the cache and in the mirror.
+// fill builds each piece (unit of building) that is not in the cache yet, and then links the files
+// of all the pieces into the mirror.
 func (b *Builder) fill(ctx context.Context, pieces []piece) (_ Mirror, err error) {
 	if runtime.GOOS != goos || runtime.GOARCH != goarch {
 		return Mirror{}, fmt.Errorf("components: build for %s/%s: only %s/%s is supported",
@@ -190,7 +192,7 @@ func (b *Builder) open(ctx context.Context) (*store, error) {
 	})
 }
 
-// build builds one piece into the store and logs its progress.
+// build builds one piece, saves the result in the cache, and logs the progress.
 func (b *Builder) build(ctx context.Context, s *store, p piece) error {
 	b.logf("components: %s %s: building", p.name, p.version)
 	start := time.Now()

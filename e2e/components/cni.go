@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// cniPiece makes the archive of the CNI plugins' GitHub release, with all the
-// plugins that run on Linux.
+// cniPiece returns the build definition for the release archive of the CNI plugins, as published on
+// GitHub. The archive has all the plugins that run on Linux.
 func cniPiece(v Versions) piece {
 	const module = "github.com/containernetworking/plugins"
 	version := "v" + v.CNI

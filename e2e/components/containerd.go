@@ -5,7 +5,8 @@ import (
 	"path/filepath"
 )
 
-// containerdPiece makes the archive of containerd's GitHub release.
+// containerdPiece returns the build definition for containerd's release archive, as published on
+// GitHub.
 func containerdPiece(v Versions) piece {
 	const path = "github.com/containerd/containerd/v2"
 	version := "v" + v.Containerd

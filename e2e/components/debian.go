@@ -9,14 +9,14 @@ import (
 	"sync"
 )
 
-// debian downloads packages without installing them. All pieces of a run share one instance,
-// because they share apt's package lists.
+// debian downloads Debian packages without installing them. Concurrent builds must share one
+// instance, so that its mutex prevents two updates of apt's package lists at the same time.
 type debian struct {
 	updating sync.Mutex
 }
 
-// unpack downloads and extracts apt's candidate version of a package. It returns the directory with
-// the files, and the version.
+// unpack downloads and extracts the version of a package that apt would install. It returns the
+// directory with the extracted files, and the package's version.
 func (d *debian) unpack(ctx context.Context, w *workshop, name string) (dir, version string, err error) {
 	packages, err := w.mkdir("package")
 	if err != nil {

@@ -6,9 +6,10 @@ import (
 	"path/filepath"
 )
 
-// dockerPiece packs binaries from Debian packages in the layout of Docker's static release. Unlike
-// the official binaries, they are linked dynamically, so hosts need libdevmapper1.02.1. The
-// official location has no checksum file.
+// dockerPiece returns the build definition for an archive with the layout of Docker's static
+// release. The binaries come from Debian packages. Unlike the official binaries, they are linked
+// dynamically, so hosts need libdevmapper1.02.1. The mirror has a checksum file for the archive,
+// although the official download site has none.
 func dockerPiece(v Versions, packages *debian) piece {
 	archive := "download.docker.com/linux/static/stable/x86_64/docker-" + v.Docker + ".tgz"
 	return piece{

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 )
 
-// etcdPiece makes the archive of etcd's GitHub release.
+// etcdPiece returns the build definition for etcd's release archive, as published on GitHub.
 func etcdPiece(v Versions) piece {
 	version := "v" + v.Etcd
 	top := "etcd-" + version + "-" + goos + "-" + goarch

@@ -34,7 +34,8 @@ func TestFlags(t *testing.T) {
 	}
 	bin := t.TempDir()
 	for _, f := range mirror.Files {
-		// An image is an archive that contains its layer as another archive.
+		// Extract the binaries. An image file is a tar archive with a nested archive for its layer,
+		// so it is unpacked twice.
 		script := `case $1 in
 			*.tar) tar -xO --wildcards '*.tar.gz' -f "$1" | tar -xz --strip-components=3 usr/local/bin ;;
 			*.tar.gz) tar -xz --strip-components=1 -f "$1" ;;
@@ -47,7 +48,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	help := func(program string, arguments ...string) string {
-		// Ignore the exit code: the output reports an unknown flag.
+		// Ignore the exit code, because the output alone shows whether a flag is unknown.
 		said, _ := exec.CommandContext(t.Context(), filepath.Join(bin, program), append(arguments, "--help")...).CombinedOutput()
 		return string(said)
 	}

@@ -21,7 +21,8 @@ func flannelPiece(v Versions) piece {
 		Programs: []string{module},
 		X:        map[string]string{module + "/pkg/version.Version": version},
 		CGO:      true,
-		// The version that flannel requires is not available from a module proxy.
+		// Use another version of this SDK, because the version that flannel requires is not
+		// available from a module proxy.
 		Replace: []replacement{{
 			Old: "github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common",
 			New: moduleVersion{"github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common", "v1.3.103"},

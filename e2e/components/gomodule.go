@@ -14,7 +14,7 @@ import (
 )
 
 // goModule builds Go programs in a temporary module that depends on the programs' modules. The
-// struct is plain data, so it is also used as the piece's recipe.
+// struct contains only data, so it also serves as the recipe from which a cache key is computed.
 //
 // Require lists only the programs' own modules. Each of these modules determines the versions of
 // its dependencies, as if it were the main module. `go build -mod=mod` adds the dependencies to
@@ -23,11 +23,11 @@ type goModule struct {
 	Require  []moduleVersion
 	Replace  []replacement
 	Main     string            // source of main.go, for a lab-specific program
-	Programs []string          // import paths; if empty, the source in Main is built
+	Programs []string          // import paths of the programs to build, in addition to Main
 	Tests    string            `json:",omitempty"` // import path of a package to build as a test binary
-	Names    map[string]string // file names by import path, where the default name is wrong
+	Names    map[string]string // maps an import path to a binary name that replaces the default name
 	X        map[string]string // string variables set by the linker
-	CGO      bool              // with cgo, linked statically
+	CGO      bool              // whether to enable cgo; the binary is still linked statically
 }
 
 type moduleVersion struct {
@@ -138,9 +138,10 @@ func programName(importPath string) string {
 
 var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
 
-// stagedModules returns the replace directives that are needed to build the module outside its
-// repository. The module's go.mod replaces some dependencies with directories in ./staging. The
-// directives use the published versions of these dependencies instead.
+// stagedModules returns the replace directives that are needed to build a Kubernetes module outside
+// its repository. The module's go.mod replaces some dependencies with directories in ./staging,
+// which a downloaded module does not have. The returned directives select the published versions of
+// these dependencies instead.
 func stagedModules(ctx context.Context, w *workshop, module moduleVersion, published string) ([]replacement, error) {
 	dir, err := w.mkdir("download")
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // image is a container image of one layer.
 type image struct {
-	tag    string // the RepoTag: registry, repository and tag
+	tag    string // the full image name: registry, repository and tag
 	config v1.Config
 	layer  []entry
 }

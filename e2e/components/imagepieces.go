@@ -21,7 +21,7 @@ func imageFile(tag string) File {
 	return File{Path: path, Checksum: path + ".sha256", bare: true}
 }
 
-// pausePiece makes the pod sandbox image.
+// pausePiece returns the build definition for the pod sandbox image.
 func pausePiece(v Versions) piece {
 	tag := "registry.k8s.io/pause:" + v.Pause
 	module := goModule{Main: images.Pause()}
@@ -68,7 +68,7 @@ func coreDNSPiece(v Versions) piece {
 //   - stream, a program that measures the network between two pods
 const Toolbox = "kinstall.example/toolbox:1"
 
-// toolboxPiece makes the Toolbox image.
+// toolboxPiece returns the build definition for the Toolbox image.
 func toolboxPiece(packages *debian) piece {
 	programs := map[string]goModule{"fetch": {Main: images.Fetch()}, "stream": {Main: images.Stream()}}
 	return piece{
@@ -90,7 +90,7 @@ func toolboxPiece(packages *debian) piece {
 				if err != nil {
 					return err
 				}
-				built[name] = filepath.Join(bin, name) // rename it, or the next build overwrites it
+				built[name] = filepath.Join(bin, name) // rename the binary, or the next build overwrites it
 				if err := os.Rename(filepath.Join(bin, programName(ownModule)), built[name]); err != nil {
 					return err
 				}

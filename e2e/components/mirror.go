@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// File is one download of the mirror.
+// File is one file in the mirror, together with the location of its checksum.
 type File struct {
 	Path     string // slash-separated path below Mirror.Dir: the host and path of the official URL
-	Checksum string // path of the file with its SHA-256; several files may share one
+	Checksum string // path of the checksum file (SHA-256), which several files may share
 
 	// bare is true if the checksum file holds only the hex digest, as on dl.k8s.io, instead of
 	// sha256sum's "<hex> <file>" lines.
@@ -28,8 +28,8 @@ type File struct {
 // Its files are hard links into the builder's cache, so do not modify them in place. To test an
 // altered or truncated download, copy the file first.
 type Mirror struct {
-	Dir   string // absolute
-	Files []File // in a fixed order
+	Dir   string // absolute path of the directory
+	Files []File // the files, always in the same order
 }
 
 // Check reads every file and compares it with its checksum file. The result contains one error for
@@ -63,7 +63,7 @@ func (m Mirror) check(f File) error {
 	return nil
 }
 
-// expected finds f's digest in the content of its checksum file.
+// expected returns the digest that f must have. The argument is the content of f's checksum file.
 func (f File) expected(sums string) (string, error) {
 	if f.bare {
 		return validDigest(strings.TrimSpace(sums))
@@ -77,7 +77,7 @@ func (f File) expected(sums string) (string, error) {
 	return "", fmt.Errorf("%s does not list %s", path.Base(f.Checksum), path.Base(f.Path))
 }
 
-// line returns f's entry in its checksum file.
+// line returns the text that f's checksum file must contain for the given digest.
 func (f File) line(digest string) string {
 	if f.bare {
 		return digest

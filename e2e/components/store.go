@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A piece is the unit of building and caching.
+// A piece is a group of mirror files that are built and cached together, such as all Kubernetes
+// binaries of one version.
 type piece struct {
 	name    string
 	version string
@@ -25,14 +26,15 @@ type piece struct {
 	// flags and image configuration.
 	recipe any
 
-	// revision must be incremented when a change to the piece's build function alters the output.
+	// revision is part of the cache key. Increment it when a change to the piece's build function
+	// alters the output, so that the piece is rebuilt.
 	revision int
 
 	build func(context.Context, *workshop) error
 }
 
-// storeRevision must be incremented when a change to this package (checksum files, archives,
-// images) invalidates all cached pieces.
+// storeRevision is part of every cache key. Increment it when this package changes how it writes
+// checksum files, archives or images, so that everything is rebuilt.
 const storeRevision = 1
 
 // key returns the piece's readable cache key, which changes whenever the output could change.
@@ -50,10 +52,11 @@ func (p piece) key() (string, error) {
 	return p.name + "-" + p.version + "-" + hex.EncodeToString(sum[:6]), nil
 }
 
-// stamp lists the files of a complete piece. It is written last.
+// stamp lists the output files of a build. It is written after all these files, so its presence
+// shows that the build is complete.
 type stamp struct {
 	Key   string            `json:"key"`
-	Files map[string]status `json:"files"` // by path below the piece's files folder
+	Files map[string]status `json:"files"` // keyed by the path in the mirror
 }
 
 type status struct {
@@ -65,8 +68,8 @@ func (s status) of(info fs.FileInfo) bool {
 	return info.Mode().IsRegular() && info.Size() == s.Size && info.ModTime().Equal(s.ModTime)
 }
 
-// intact reports whether every file still has the size and modification time from its build.
-// Mirror.Check verifies the content.
+// intact reports whether every file still has the size and modification time that it had after the
+// build. It does not read the files; Mirror.Check does that.
 func (s stamp) intact(dir string) bool {
 	if len(s.Files) == 0 {
 		return false
@@ -88,7 +91,8 @@ func (s stamp) size() int64 {
 	return n
 }
 
-// store is the builder's part of the lab's cache directory. It is locked against other builders.
+// store manages the builder's files in the lab's cache directory. An open store holds a lock, so
+// that only one builder uses these files at a time.
 //
 //	mirror/                          the mirror, hard links into pieces
 //	components/lock
@@ -126,7 +130,8 @@ func openStore(ctx context.Context, dir string, waiting func()) (*store, error) 
 	return s, nil
 }
 
-// flock polls for the lock, because ctx could not cancel a blocking flock.
+// flock takes an exclusive lock on f. It polls instead of blocking, because ctx cannot cancel a
+// blocking system call.
 func flock(ctx context.Context, f *os.File, waiting func()) error {
 	const interval = 200 * time.Millisecond
 	for first := true; ; first = false {
@@ -163,8 +168,8 @@ func (s *store) piece(p piece) string {
 	return s.own("pieces", key)
 }
 
-// stamp returns the piece's stamp. It returns an empty stamp if the file is missing or invalid, so
-// that the piece is rebuilt.
+// stamp reads stamp.json, which lists the files of the piece's completed build. If that file is
+// missing or invalid, the result is empty, so that the piece is rebuilt.
 func (s *store) stamp(p piece) (stamp, error) {
 	key, err := p.key()
 	if err != nil {
@@ -226,7 +231,7 @@ func (s *store) build(ctx context.Context, p piece) (_ stamp, err error) {
 	return st, nil
 }
 
-// seal writes the checksum files of a finished piece and then its stamp.
+// seal marks a build as complete. It writes the checksum files first, and stamp.json last.
 func seal(key, dir string, files []File) (stamp, error) {
 	st := stamp{Key: key, Files: map[string]status{}}
 	note := func(name string) error {

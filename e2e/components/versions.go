@@ -13,10 +13,10 @@ type Versions struct {
 	CNI        string // the CNI project's plugins
 	CoreDNS    string
 	Pause      string // the tag of the pod sandbox image
-	Runc       string // must be the upstream version of Debian's package, see Builder
+	Runc       string // must match the runc version that Debian packages
 	Flannel    string
 	KubeRouter string
-	Docker     string // must also be the upstream version of Debian's package
+	Docker     string // must match the Docker version that Debian packages
 }
 
 // PreviousKubernetes is a Kubernetes release that is one minor version older than the default.

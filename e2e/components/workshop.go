@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// workshop holds the directories for building one piece: a temporary work directory and the output
+// workshop holds the directories for one build: a temporary work directory and the output
 // directory.
 type workshop struct {
 	dir   string

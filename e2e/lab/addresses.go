@@ -12,8 +12,8 @@ const (
 	prefixBitsV6 = 64
 )
 
-// subnet is one network of the lab. The lab's network namespace has the Gateway address on its
-// bridge, and routes between the subnets.
+// subnet is one IP network of the lab. The Gateway address is assigned to the bridge in the lab's
+// network namespace. That namespace routes the traffic between subnets.
 type subnet struct {
 	Prefix  netip.Prefix `json:"prefix"`
 	Gateway netip.Addr   `json:"gateway"`

@@ -42,7 +42,7 @@ func hierarchies() ([]hierarchy, error) {
 // parseHierarchies joins /proc/self/mountinfo (proc_pid_mountinfo(5)) with
 // /proc/self/cgroup (cgroups(7)).
 func parseHierarchies(mountinfo, own string) ([]hierarchy, error) {
-	paths := map[string]string{} // controllers → caller's cgroup
+	paths := map[string]string{} // maps a list of controllers to the caller's cgroup
 	for _, line := range strings.Split(strings.TrimSpace(own), "\n") {
 		if parts := strings.SplitN(line, ":", 3); len(parts) == 3 {
 			paths[parts[1]] = parts[2]
@@ -74,7 +74,7 @@ func parseHierarchies(mountinfo, own string) ([]hierarchy, error) {
 			continue
 		}
 		if seen[h.Controllers] {
-			continue // mounted twice
+			continue // the same hierarchy is mounted twice
 		}
 		seen[h.Controllers] = true
 		rel, err := filepath.Rel(left[3], paths[h.Controllers])
@@ -97,8 +97,8 @@ func containsAll(have, want []string) bool {
 	return true
 }
 
-// legacy reports whether the resource controllers are on v1 hierarchies. That includes the hybrid
-// layout, where v2 has no controllers.
+// legacy reports whether the host uses cgroup v1 for its resource controllers. It also returns true
+// for the hybrid layout, in which cgroup v2 is mounted but has no controllers.
 func legacy(hs []hierarchy) bool {
 	return slices.ContainsFunc(hs, func(h hierarchy) bool { return !h.V2 })
 }
@@ -124,7 +124,7 @@ func machineCgroups(hs []hierarchy, lab, machine string) []string {
 // used only to find and kill processes, and the host's settings must stay unchanged.
 func createCgroup(dir string, handDown bool) error {
 	parent := path.Dir(dir)
-	if strings.Contains(parent, "/"+cgroupName) { // a lab cgroup, which may be only partly set up
+	if strings.Contains(parent, "/"+cgroupName) { // the parent also belongs to the lab and may need to be set up first
 		if err := createCgroup(parent, handDown); err != nil {
 			return err
 		}
@@ -138,7 +138,8 @@ func createCgroup(dir string, handDown bool) error {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	// On v1, a new cpuset accepts no process until both files are set.
+	// With cgroup v1, no process can join a new cpuset until these two files have values, so copy
+	// the values from the parent.
 	for _, file := range []string{"cpuset.cpus", "cpuset.mems"} {
 		own, err := os.ReadFile(path.Join(dir, file))
 		if err != nil || strings.TrimSpace(string(own)) != "" {
@@ -149,7 +150,7 @@ func createCgroup(dir string, handDown bool) error {
 			return fmt.Errorf("create cgroup: %w", err)
 		}
 		if len(strings.TrimSpace(string(value))) == 0 {
-			continue // v2: empty means inherited
+			continue // with cgroup v2, an empty value is inherited from the parent
 		}
 		if err := os.WriteFile(path.Join(dir, file), value, 0); err != nil {
 			return fmt.Errorf("create cgroup: %w", err)
@@ -191,7 +192,7 @@ func killCgroups(ctx context.Context, dirs []string) error {
 	var victims []process
 	err := poll(ctx, 10*time.Millisecond, func() bool {
 		for _, dir := range dirs {
-			_ = os.WriteFile(path.Join(dir, "cgroup.kill"), []byte("1"), 0) // v2 only
+			_ = os.WriteFile(path.Join(dir, "cgroup.kill"), []byte("1"), 0) // this file exists only with cgroup v2
 		}
 		for _, pid := range cgroupPIDs(dirs) {
 			if _, start, err := procStat(pid); err == nil {
@@ -230,7 +231,7 @@ func removeCgroups(ctx context.Context, dirs []string) error {
 		}
 		for parent := path.Dir(dir); strings.Contains(parent, "/"+cgroupName); parent = path.Dir(parent) {
 			if os.Remove(parent) != nil {
-				break // still used by other machines or labs
+				break // other machines or labs still use this parent cgroup
 			}
 		}
 	}

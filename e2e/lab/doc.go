@@ -1,7 +1,8 @@
 // Package lab boots real Debian machines on one Linux host. Each machine has its own systemd, sshd,
-// host name, machine-id, disk, cgroups and network namespace. A virtual cable connects it to an
-// isolated bridge, and an optional second cable connects it to another bridge. The "operator's
-// side" is the network namespace of these bridges, where kinstall and the tests run.
+// host name, machine-id, disk, cgroups and network namespace. A veth pair (a "cable") connects the
+// machine to an isolated bridge, and an optional second veth pair connects it to another bridge.
+// The bridges are in a network namespace of their own. kinstall and the tests run in that
+// namespace, which simulates the user's workstation.
 //
 // A machine is a systemd-nspawn container on a shared, read-only root file system. To the software
 // inside (kubelet, containerd, dockerd, etcd), it behaves like a separate machine, with these
@@ -15,10 +16,10 @@
 // # Contract
 //
 // The caller must be root; [Lab.Supported] checks the other requirements. A lab is identified only
-// by its name, so any process can open it. A lock serializes the commands that change a lab. Up
-// converges on the given machines and is safe to repeat, even after a crash. Down removes every
-// process, cgroup, network namespace and file of the lab, in any state. Only the root file system
-// stays in the user's cache directory.
+// by its name, so any process can open it. A lock serializes the commands that change a lab.
+// [Lab.Up] makes the lab match a list of machines, and is safe to repeat, even after a crash.
+// [Lab.Down] removes every process, cgroup, network namespace and file of the lab, in any state.
+// Only the root file system stays in the user's cache directory.
 //
 // # On disk
 //

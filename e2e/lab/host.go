@@ -35,7 +35,8 @@ func (l *Lab) Supported() error {
 	if err != nil {
 		return err
 	}
-	// A kernel with modules loads overlayfs at the first mount.
+	// Look for overlayfs only if the kernel has no loadable modules. Other kernels load overlayfs
+	// at the first mount, so they may not list it yet.
 	if _, err := os.Stat("/proc/modules"); err != nil && !slices.Contains(strings.Fields(string(filesystems)), "overlay") {
 		return errors.New("a lab needs overlayfs, which this kernel lacks")
 	}
@@ -61,7 +62,9 @@ func (l *Lab) Supported() error {
 	return nil
 }
 
-// canUnshare tests whether namespaces can be created, in a thread that is then discarded.
+// canUnshare returns an error if this process cannot create mount and network namespaces. The
+// attempt runs in a separate thread that is then discarded, so the caller's namespaces don't
+// change.
 func canUnshare() error {
 	result := make(chan error)
 	go func() {
@@ -77,7 +80,7 @@ var hostPackages = []struct{ command, name string }{
 	{"depmod", "kmod"},
 	{"ip", "iproute2"},
 	{"nsenter", "util-linux"},
-	{"openssl", "openssl"}, // signs certificates for a user-provided CA
+	{"openssl", "openssl"}, // tests use it to sign certificates with a user-provided CA
 	{"ssh", "openssh-client"},
 	{"systemd-nspawn", "systemd-container"},
 	{"unshare", "util-linux"},
@@ -111,7 +114,7 @@ func installHostPackages(ctx context.Context, progress func(string, ...any)) err
 }
 
 // loadHostModules loads the kernel modules that machines may be unable to load themselves. It
-// ignores errors: a missing module is reported where it is needed.
+// ignores errors, because the program that needs a missing module reports that later.
 func loadHostModules(ctx context.Context) {
 	if _, err := os.Stat("/proc/modules"); err != nil {
 		return // the kernel has no loadable modules

@@ -22,9 +22,9 @@ import (
 const stateRoot = "/var/lib/kinstall-lab"
 
 const (
-	bootTimeout     = 90 * time.Second // until sshd answers; about 2 s when the host is idle
-	shutdownTimeout = 20 * time.Second // for a clean shutdown, before the power is cut
-	killTimeout     = 15 * time.Second // for killed processes to exit
+	bootTimeout     = 90 * time.Second // time for sshd to answer; about 2 s is normal on an idle host
+	shutdownTimeout = 20 * time.Second // time for a clean shutdown, before the power is cut
+	killTimeout     = 15 * time.Second // time for killed processes to exit
 )
 
 // Machine describes a machine to boot.
@@ -37,8 +37,8 @@ type Machine struct {
 	// is empty, an existing machine keeps its release, and a new one gets $KINSTALL_LAB_RELEASE or
 	// else bookworm.
 	Release string
-	// SecondCable adds an eth1 without an address, on a bridge that connects only the eth1
-	// interfaces.
+	// SecondCable gives the machine a second network interface, eth1, without an address. All eth1
+	// interfaces are connected to a separate bridge.
 	SecondCable bool
 }
 
@@ -58,8 +58,9 @@ type Lab struct {
 	// DebianMirror is the URL that the root file system is built from; empty means
 	// debootstrap's default.
 	DebianMirror string
-	// For is the owner that Up records. If For.Checkout is set and another checkout owns the lab,
-	// Up fails with a TakenError. For.Since is ignored.
+	// For identifies the checkout that uses the lab. Up records this value as the lab's owner. If
+	// For.Checkout is set and another checkout already owns the lab, Up fails with a TakenError.
+	// For.Since is ignored.
 	For Owner
 
 	name  string
@@ -87,7 +88,8 @@ func cacheDir() (string, error) {
 		return "", fmt.Errorf("find the cache directory: %w", err)
 	}
 	dir = filepath.Join(dir, "kinstall", "lab")
-	// The path is used in mount options and bind arguments.
+	// Reject characters that have a special meaning in mount options and in systemd-nspawn's --bind
+	// arguments, because the path is used there.
 	if strings.ContainsAny(dir, ",:\\\" \n") {
 		return "", fmt.Errorf("cache directory %q: blanks, commas, colons, quotes and backslashes can't be used in an overlay mount", dir)
 	}
@@ -173,7 +175,7 @@ func (l *Lab) Up(ctx context.Context, machines []Machine) error {
 	}
 	raiseLimits("/proc/sys", hostLimits, l.progress)
 	loadHostModules(ctx)
-	roots := map[string]string{} // by release
+	roots := map[string]string{} // maps a release name to its root file system
 	for _, m := range machines {
 		if roots[m.Release] != "" {
 			continue
@@ -311,7 +313,8 @@ func (l *Lab) Down(ctx context.Context) error {
 	if err := removeTree(l.dir()); err != nil {
 		return fmt.Errorf("remove the lab's files: %w", err)
 	}
-	// A process that waits for the lock notices the removal and recreates the file.
+	// It is safe to remove the lock file while another process waits for the lock. That process
+	// notices the removal and creates a new file.
 	if err := os.Remove(l.lockPath()); err != nil {
 		return err
 	}
@@ -330,7 +333,7 @@ func (l *Lab) machineNames() ([]string, error) {
 	}
 	var names []string
 	for _, e := range entries {
-		if checkHostName(e.Name()) == nil { // other entries are partly created or partly removed
+		if checkHostName(e.Name()) == nil { // skip the directories of partly created or partly removed machines
 			names = append(names, e.Name())
 		}
 	}

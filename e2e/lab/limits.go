@@ -40,7 +40,7 @@ func raiseLimits(sysctls string, limits []limit, progress func(string, ...any)) 
 		file := filepath.Join(sysctls, strings.ReplaceAll(l.key, ".", "/"))
 		data, err := os.ReadFile(file)
 		if err != nil {
-			continue // not a setting of this kernel
+			continue // this kernel does not have the setting
 		}
 		found, err := strconv.ParseUint(strings.TrimSpace(string(data)), 10, 64)
 		if err != nil || found >= l.needed {

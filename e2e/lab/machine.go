@@ -33,8 +33,8 @@ type machineState struct {
 	Release   string     `json:"release"`
 	Second    bool       `json:"second_cable,omitempty"`
 	ID        string     `json:"machine_id"`
-	Root      string     `json:"root"`    // the shared root file system under its overlay
-	Cgroups   []string   `json:"cgroups"` // the cgroups of its latest boot
+	Root      string     `json:"root"`    // the shared root file system, the lower layer of the machine's overlay
+	Cgroups   []string   `json:"cgroups"` // the cgroups that were created for the machine's latest boot
 }
 
 func (s machineState) machine() Machine {
@@ -96,7 +96,7 @@ type diskFile struct {
 	path    string
 	content []byte
 	mode    fs.FileMode
-	owner   string // directory in the root file system to copy the owner from; empty for the root user
+	owner   string // the file gets the same owner as this directory of the root file system; empty means root
 }
 
 // identityFiles returns the files that are unique to a machine.
@@ -120,9 +120,9 @@ func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 	return files, nil
 }
 
-// write stores the file in the overlay's upper layer. It copies the mode and owner of the parent
-// directories from the shared root file system, because an overlay uses the mode and owner from the
-// upper layer.
+// write stores the file in the overlay's upper layer. It creates the parent directories there with
+// the same mode and owner as in the shared root file system. Otherwise the machine would see wrong
+// permissions, because an overlay takes a directory's mode and owner from the upper layer.
 func (f diskFile) write(upper, root string) error {
 	parent := ""
 	for _, part := range strings.Split(filepath.Dir(f.path), "/") {
@@ -178,8 +178,8 @@ func nspawnArguments(s machineState, container, namespace, dir, modules, release
 		"--quiet", "--boot", "--settings=no",
 		"--directory=" + filepath.Join(dir, "root"),
 		"--machine=" + container, "--hostname=" + s.Name, "--uuid=" + s.ID,
-		// The host may have no service manager to create a scope, and the supervisor has already
-		// set up the cgroups.
+		// Don't let systemd-nspawn create a scope unit. The host may not run systemd, and the
+		// supervisor script (machine.sh) has already set up the cgroups.
 		"--keep-unit", "--register=no",
 		"--network-namespace-path=" + namespacePath(namespace),
 		// The kubelet and runc need almost all capabilities and system calls.
@@ -215,7 +215,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 		}
 		addressV6, gatewayV6 = held(state.AddressV6).String(), gateway.String()
 	}
-	// Clean up after a previous boot that ended by itself or crashed.
+	// Remove the leftovers of the previous boot, in case the machine shut itself down or crashed.
 	if err := l.cutPower(ctx, machine); err != nil {
 		return fmt.Errorf("machine %s: %w", machine, err)
 	}
@@ -232,10 +232,10 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 			return fmt.Errorf("machine %s: %w", machine, err)
 		}
 	}
-	// No DNS server runs at the gateway. Using its address makes lookups fail immediately instead
-	// of timing out.
+	// Use the gateway as the machine's DNS server, although no DNS server runs there. Lookups then
+	// fail immediately instead of timing out.
 	resolver := diskFile{path: "etc/resolv.conf", content: []byte("nameserver " + gateway.String() + "\n"), mode: 0o644}
-	if _, err := os.Readlink(filepath.Join(state.Root, resolver.path)); err == nil { // systemd-resolved writes it
+	if _, err := os.Readlink(filepath.Join(state.Root, resolver.path)); err == nil { // a symbolic link means that systemd-resolved manages the file
 		resolver.path, resolver.content = "etc/systemd/resolved.conf", []byte("[Resolve]\nDNS="+gateway.String()+"\n")
 	}
 	if _, err := os.Lstat(filepath.Join(dir, "upper", resolver.path)); errors.Is(err, fs.ErrNotExist) {
@@ -368,7 +368,7 @@ func (l *Lab) shutDown(ctx context.Context, machine string) {
 // cgroups. The disk is kept. cutPower is idempotent.
 func (l *Lab) cutPower(ctx context.Context, machine string) error {
 	dir := l.machineDir(machine)
-	// Kill the supervisor first, so that it cannot boot the machine again.
+	// Kill the supervisor script (machine.sh) first, so that it cannot boot the machine again.
 	p, err := readProcess(filepath.Join(dir, "pid"))
 	if err == nil {
 		if err := p.signal(syscall.SIGKILL); err != nil {
@@ -409,7 +409,8 @@ func (l *Lab) remove(ctx context.Context, machine string) error {
 	if err := l.cutPower(ctx, machine); err != nil {
 		return fmt.Errorf("machine %s: remove: %w", machine, err)
 	}
-	// Rename first: if the removal is interrupted, the leading dot marks the leftovers.
+	// Rename the directory to start with a dot before deleting it. If the deletion is interrupted,
+	// the remaining files are then not mistaken for a machine.
 	doomed := filepath.Join(l.dir(), "machines", "."+machine)
 	if err := removeTree(doomed); err != nil {
 		return fmt.Errorf("machine %s: remove: %w", machine, err)

@@ -29,7 +29,8 @@ func checkLabName(name string) error {
 // NameFor returns a stable lab name that is unique to a directory, so that the same tests in two
 // checkouts do not remove each other's machines. name must be at most 25 bytes long.
 func NameFor(name, dir string) string {
-	// Errors are ignored, because an unresolved path also identifies the checkout.
+	// Ignore errors while resolving the path, because the unresolved path also identifies the
+	// checkout.
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
@@ -46,8 +47,9 @@ func checkHostName(name string) error {
 	return nil
 }
 
-// kernelName returns the namespace or interface name for a machine, or for the lab itself if
-// machine is empty. It is a prefix of the readable name plus a digest, at most 15 bytes in total.
+// kernelName returns the name of a machine's network namespace and interface. If machine is empty,
+// it returns the name for the lab itself. The result consists of the start of the machine's or
+// lab's name and a digest, and is at most 15 bytes long.
 func kernelName(lab, machine string) string {
 	readable := machine
 	if machine == "" {
@@ -68,8 +70,9 @@ func macAddress(lab, machine string) net.HardwareAddr {
 	return mac
 }
 
-// containerName returns a name that is unique on the host. The machine's host name is not unique,
-// because other labs may use it too.
+// containerName returns the machine's systemd-nspawn container name, which must be unique on the
+// host. The machine's host name is not suitable, because another lab may have a machine with the
+// same name.
 func containerName(lab, machine string) string {
 	return kernelName(lab, machine)
 }

@@ -13,17 +13,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bridge connects all machines of a lab. It is in the lab's namespace.
+// bridge is the name of the bridge that connects all machines of a lab. It is in the lab's network
+// namespace.
 const bridge = "br0"
 
-// tunnelBridge is the switch between the machines' second interfaces.
+// tunnelBridge is the name of the bridge that connects the machines' second interfaces (eth1).
 const tunnelBridge = "br1"
 
 func namespacePath(name string) string { return "/run/netns/" + name }
 
 func namespaceExists(name string) bool {
 	var info unix.Statfs_t
-	// A crash of ip(8) can leave the file without its mount.
+	// Check the file system type too. If ip(8) crashed, the file may exist although no namespace is
+	// mounted on it.
 	return unix.Statfs(namespacePath(name), &info) == nil && info.Type == unix.NSFS_MAGIC
 }
 
@@ -84,8 +86,9 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 	return inNamespace(ns, func() error {
 		for _, s := range []struct{ name, value string }{
 			{"ipv4/ip_forward", "1"},
-			// Routed traffic leaves through the interface that it arrived on. The kernel must not
-			// send ICMP redirects for this traffic, or drop it as martian packets.
+			// All subnets share one bridge, so traffic between them leaves through the interface
+			// that it arrived on. The kernel must neither send ICMP redirects for this traffic nor
+			// drop it in the reverse path filter.
 			{"ipv4/conf/all/send_redirects", "0"},
 			{"ipv4/conf/" + bridge + "/send_redirects", "0"},
 			{"ipv4/conf/all/rp_filter", "0"},
@@ -100,15 +103,16 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 				return err
 			}
 		}
-		// Like a real switch, the bridge must not filter IP. These files exist only with
-		// br_netfilter.
+		// Like a real switch, the bridge must not pass its traffic through iptables. Errors are
+		// ignored, because these files exist only if br_netfilter is loaded.
 		_ = os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-iptables", []byte("0"), 0)
 		_ = os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-ip6tables", []byte("0"), 0)
 		return nil
 	})
 }
 
-// setCable sets the bridge side of a machine's veth pair up or down.
+// setCable connects or disconnects a machine. It sets the bridge's end of the machine's veth pair
+// up or down.
 func (l *Lab) setCable(ctx context.Context, machine string, up bool) error {
 	state := "down"
 	if up {
@@ -130,8 +134,9 @@ func (l *Lab) unplug(ctx context.Context, machine string) error {
 	return removeNamespace(ctx, kernelName(l.name, machine))
 }
 
-// secondCable returns the base name of a machine's second veth pair. The result is never a valid
-// machine name.
+// secondCable returns the string from which the name and MAC address of a machine's second veth
+// pair are derived. The string is not a valid machine name, so it cannot conflict with another
+// machine.
 func secondCable(machine string) string { return machine + "+1" }
 
 // removeLink removes an interface of the lab's namespace, if it is there.
@@ -146,7 +151,8 @@ func (l *Lab) removeLink(ctx context.Context, name string) error {
 // DialContext connects to address ("IP:PORT", no host names) from the lab's network namespace. It
 // is for tests that connect to a machine directly.
 func (l *Lab) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	// Name resolution would run in another thread, outside the namespace.
+	// Reject host names, because Go would resolve them in another thread, outside the lab's network
+	// namespace.
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return nil, fmt.Errorf("dial %s in lab %s: %w", address, l.name, err)
 	}

@@ -128,7 +128,8 @@ func (l *Lab) start(ctx context.Context, machine string) error {
 	if err := readJSON(filepath.Join(l.dir(), "lab.json"), &lab); err != nil {
 		return err
 	}
-	// The host itself may have been rebooted since Up.
+	// Recreate the lab's network if it is missing. That happens when the host has rebooted since
+	// Up.
 	if err := l.ensureNetwork(ctx, lab.Subnets, nil); err != nil {
 		return err
 	}
@@ -175,7 +176,7 @@ func (l *Lab) Status() ([]Status, error) {
 	for _, name := range names {
 		state, err := l.machineState(name)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // removed meanwhile
+			continue // the machine was removed in the meantime
 		}
 		if err != nil {
 			return nil, err

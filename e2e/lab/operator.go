@@ -107,7 +107,7 @@ func marshalPrivateKey(key crypto.PrivateKey, comment string) ([]byte, error) {
 }
 
 type hostKey struct {
-	file            string // in /etc/ssh
+	file            string // file name in /etc/ssh
 	private, public []byte
 }
 
@@ -140,8 +140,8 @@ func newHostKeys() ([]hostKey, error) {
 	return keys, nil
 }
 
-// writeOperatorFiles writes known_hosts, from the keys on the machines' disks,
-// and ssh_config.
+// writeOperatorFiles writes known_hosts and ssh_config. The host keys for known_hosts are read from
+// the machines' disks.
 func (l *Lab) writeOperatorFiles(machines []Machine) error {
 	var known bytes.Buffer
 	for _, m := range machines {

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Owner identifies the checkout that uses a lab. The cluster on the machines depends on the CAs in
-// that checkout, so another checkout with different CAs would break it.
+// Owner identifies the source checkout that uses a lab. Only one checkout may use a lab, because
+// the lab's cluster depends on the CAs in that checkout. An apply from a checkout with different
+// CAs would break the cluster.
 type Owner struct {
 	Checkout  string    `json:"checkout"`  // absolute path
 	Inventory string    `json:"inventory"` // absolute path, or a description of where the machines are defined

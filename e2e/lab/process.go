@@ -71,7 +71,8 @@ func (p process) signal(sig syscall.Signal) error {
 		return fmt.Errorf("open process %d: %w", p.PID, err)
 	}
 	defer func() { _ = unix.Close(fd) }()
-	// The pidfd refers to one process, so the PID cannot be reused after this check.
+	// Check the start time only after opening the pidfd. The pidfd always refers to the same
+	// process, so the signal cannot reach another process that reuses the PID after this check.
 	if !p.alive() {
 		return nil
 	}

@@ -51,7 +51,8 @@ func TestProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The PID now belongs to another process, which must not be stopped.
+	// Simulate an exited process whose PID was reused: the same PID with an earlier start time. A
+	// signal to the old process must not reach the new one.
 	before := process{p.PID, p.Start - 1}
 	if before.alive() {
 		t.Error("a process that has the pid of an earlier one is taken for it")

@@ -22,9 +22,9 @@ var rootUbuntu string
 // another distribution.
 type release struct {
 	suite     string   // Debian suite
-	installed []string // installed in addition to the common packages
-	offline   []string // installable without a network
-	setup     string   // script that runs last in the root file system
+	installed []string // packages to install in addition to the common packages
+	offline   []string // packages that a machine can install without a network
+	setup     string   // script that runs at the end of building the root file system
 }
 
 // releases maps each user-visible name to its release.

@@ -25,13 +25,13 @@ var rootSetup string
 //go:embed lab-machine.service
 var machineUnit string
 
-// recipe holds all inputs of the shared root file system. Its digest is part of the directory name,
-// so a changed recipe builds a new root.
+// recipe holds all inputs for building the shared root file system. The name of the file system's
+// directory includes a digest of the recipe, so any change to the recipe causes a new build.
 type recipe struct {
 	Suite, Arch string
-	Installed   []string // preinstalled in every machine
-	Offline     []string // installable in a machine without a network
-	Repository  string   // directory in the root that holds the Offline packages
+	Installed   []string // packages that are preinstalled in every machine
+	Offline     []string // packages that a machine can install without a network
+	Repository  string   // directory in the root file system that holds the Offline packages
 	Setup, Unit string
 }
 

@@ -27,8 +27,8 @@ func lockFile(ctx context.Context, file string, waiting func()) (unlock func(), 
 		}
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
-			// The previous holder may have removed the file, and another process may have recreated
-			// it.
+			// Check that the locked file is still the file at this path. The previous lock holder
+			// may have removed it, and another process may have created a new one.
 			if held, current, err := statBoth(f, file); err == nil && os.SameFile(held, current) {
 				return true
 			}
@@ -89,7 +89,7 @@ func readJSON(file string, value any) error {
 }
 
 // removeTree removes dir recursively. It first unmounts everything below dir, so that it never
-// deletes through a mount.
+// deletes the files of a mounted file system.
 func removeTree(dir string) error {
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {

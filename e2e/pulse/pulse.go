@@ -45,7 +45,7 @@ func Start(ask func() error) (stop func() Seen) {
 	var seen Seen
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	answered, lost := time.Now(), false // the start of the last successful request, and whether a later request failed
+	answered, lost := time.Now(), false // when the last successful request started, and whether a later request failed
 	once := func(begun time.Time) {
 		err := ask()
 		mu.Lock()
@@ -55,7 +55,7 @@ func Start(ask func() error) (stop func() Seen) {
 		case err != nil:
 			seen.Lost = append(seen.Lost, Request{begun, err})
 			lost = lost || begun.After(answered)
-		case begun.After(answered): // responses may arrive out of order
+		case begun.After(answered): // ignore a late response to an older request
 			if lost {
 				seen.Absences = append(seen.Absences, Span{answered, begun})
 			}

@@ -1,9 +1,9 @@
-// Command secretwatch detects exposed secrets until its standard input is closed. It watches for
-// files that users other than the owner can read, even briefly, and samples the arguments and
-// environments of processes.
+// Command secretwatch looks for exposed secrets until its standard input is closed. It reports
+// files that contain a secret and that users other than the owner can read, even briefly. It also
+// samples the arguments and environments of all processes.
 //
 // The first line of input is a Request, so that no secret appears in the command's own arguments.
-// At the end of input, it prints a Report. Both are JSON.
+// At the end of input, the command prints a Report. Both are JSON.
 package main
 
 import (
@@ -43,7 +43,7 @@ type Report struct {
 	// Files is the number of file checks. Samples is the number of scans of all processes.
 	Files   int `json:"files"`
 	Samples int `json:"samples"`
-	// Errors lists the checks that failed to run.
+	// Errors lists the errors that prevented a check.
 	Errors []string `json:"errors"`
 }
 
@@ -110,7 +110,8 @@ func newWatch(request Request) (*watch, error) {
 	return w, nil
 }
 
-// below watches a directory tree and checks its existing files.
+// below starts watching a directory and its subdirectories, and checks the files that are already
+// there.
 func (w *watch) below(dir string) {
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		switch {
