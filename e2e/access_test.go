@@ -15,8 +15,8 @@ import (
 // to the configured paths, creates the login users, and boots a bastion if there is one.
 func (w *world) grantAccess(t *testing.T, inv *inventory.Inventory) {
 	t.Helper()
-	login := map[string]string{}  // user by machine
-	copies := map[string]string{} // maps each target path to a file in the lab's operator directory
+	login := map[string]string{}  // maps a machine name to its SSH user
+	copies := map[string]string{} // maps each target path to the name of the lab's SSH file to copy there
 	machines := w.machines(t)
 	for i, host := range inv.Hosts {
 		login[host.Name] = host.SSH.User

@@ -16,14 +16,15 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// helmRelease is a chart with its values, for both kinstall and helm.
+// helmRelease is a chart with its values. Tests pass the same release to kinstall and to helm, and
+// compare the results.
 type helmRelease struct {
 	name, namespace, chart string
 	values                 []string
 }
 
 func (r helmRelease) block() string {
-	files, _ := json.Marshal(append([]string{}, r.values...)) // also valid HCL
+	files, _ := json.Marshal(append([]string{}, r.values...)) // a JSON list is also valid HCL
 	return fmt.Sprintf("addon %q {\n  chart = %q\n  namespace = %q\n  values_files = %s\n  timeout = \"90s\"\n}\n", r.name, r.chart, r.namespace, files)
 }
 
@@ -87,7 +88,9 @@ func TestAddonsRealCharts(t *testing.T) {
 			if status := w.helm(t, "status "+r.name+" -n "+r.namespace); !strings.Contains(status, "STATUS: deployed") {
 				t.Fatalf("%.400s", status)
 			}
-			// The helm command sees the same cluster, so only generated values may differ.
+			// Compare kinstall's manifest with the manifest that helm renders against the same
+			// cluster. Only generated values, such as passwords, may differ. Rendering twice shows
+			// which values are generated.
 			ours := w.helm(t, "get manifest "+r.name+" -n "+r.namespace)
 			theirs := w.helm(t, "template "+r.flags()+" --dry-run=server --no-hooks --take-ownership")
 			again := w.helm(t, "template "+r.flags()+" --dry-run=server --no-hooks --take-ownership")
@@ -99,12 +102,13 @@ func TestAddonsRealCharts(t *testing.T) {
 	comparePlanTimes(t, w, releases)
 }
 
-// stableLines returns the lines of a manifest. The arguments first and second are two renderings of
-// the same chart. Each line that differs between these renderings is returned empty.
+// stableLines returns the lines of a manifest without its generated values, so that manifests can
+// be compared. The arguments first and second are two renderings of the same chart. A line that
+// differs between them contains a generated value, and is returned empty.
 //
 // One chart generates a password at installation, and reads the password with Helm's lookup
 // function afterwards. This changes the quotes around the password and the checksums of its Secret,
-// so stableLines removes both.
+// so stableLines also removes these quotes and checksums.
 func stableLines(manifest, first, second string) []string {
 	split := func(text string) (lines []string) {
 		for line := range strings.Lines(text) {
@@ -187,7 +191,8 @@ func comparePlanTimes(t *testing.T, w *world, releases []helmRelease) {
 	ours, theirs := time.Since(begin), time.Duration(0)
 	kubectl := mirrored(w, "dl.k8s.io/release/v%s/bin/linux/amd64/kubectl", components.Default().Kubernetes)
 	for _, r := range releases {
-		// kubectl refuses -n for a manifest that also names other namespaces.
+		// Set the namespace in the context, because kubectl refuses -n for a manifest that also
+		// names other namespaces.
 		w.mustKubectl(t, "config", "set-context", "--current", "--namespace", r.namespace)
 		diff := w.exec(t, "sh", "-c", fmt.Sprintf("%s template %s --no-hooks --include-crds --kube-version %s | %s --kubeconfig %s diff --server-side --force-conflicts --field-manager helm -f - >/dev/null",
 			w.helmCommand(t)[0], r.flags(), components.Default().Kubernetes, kubectl, w.administrator(t)))

@@ -262,7 +262,8 @@ func selfDeletingJob(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// neverReady uses a timeout of one hour, so the test fails if kinstall waits for the full timeout.
+// neverReady tests add-ons whose pods never become ready. Their timeout is one hour, so the test
+// fails if kinstall waits for the full timeout.
 func neverReady(t *testing.T, w *world) {
 	const forever = `timeout = "1h"`
 	stuck := func(generation string) string {

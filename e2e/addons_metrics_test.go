@@ -36,8 +36,9 @@ func (w *world) imageArchive(image string) string {
 	return filepath.Join(w.mirror.Dir, strings.Replace(image, ":", "/", 1)+".tar")
 }
 
-// readyAddon installs an add-on from inventories/addons, calls the test function, and removes the
-// add-on. The add-on's images come from archives, because the bundle does not contain them.
+// readyAddon installs one of the example add-ons in inventories/addons, calls works() to test it,
+// and removes the add-on. The argument "archives" maps the add-on's images to archive files, which
+// are needed because the air-gapped bundle does not contain these images.
 func (w *world) readyAddon(t *testing.T, name string, archives map[string]string, works func()) {
 	t.Helper()
 	inMirror(t, (*components.Builder).BuildAddons)

@@ -63,7 +63,7 @@ addon "shop" {
 		}},
 		{"what somebody changes on the cluster is named, and set again", func(t *testing.T) {
 			w.mustKubectl(t, "scale", "deployment", "web", "-n", "shop", "--replicas=0")
-			w.unchanged(t) // the manifest does not set replicas
+			w.unchanged(t) // the manifest does not set replicas, so scaling is not drift
 			w.mustKubectl(t, "set", "image", "deployment/web", "-n", "shop", "toolbox=kinstall.example/other:1")
 			if r := w.run(t, "plan", w.inventory); !strings.Contains(r.stdout, "changed on the cluster") {
 				t.Errorf("%s", r)

@@ -35,11 +35,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// worldOutside is the address at which machines reach the simulated workstation.
+// worldOutside is the IP address of the simulated workstation, as the lab's machines see it.
 const worldOutside = "10.89.0.254"
 
-// listen starts an HTTPS server on the simulated workstation, with a certificate from this CA. It
-// returns the URL and a function that stops the server.
+// listen starts an HTTPS server on the simulated workstation. The receiver is the CA that issues
+// the server's certificate. listen returns the server's URL and a function that stops the server.
 func (o *office) listen(t *testing.T, w *world, handler http.Handler) (url string, end func()) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -309,7 +309,7 @@ current-context: guard
 			if err := ask(t, jane, guarded); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), guardsReason) {
 				t.Errorf("%s: %v", guarded, err)
 			}
-			w.mustKubectl(t, "-n", guarded, "get", "configmaps") // as an administrator
+			w.mustKubectl(t, "-n", guarded, "get", "configmaps") // the webhook does not block an administrator
 			users := door.users()
 			t.Logf("it was asked about %q", users)
 			if !slices.Contains(users, "jane@example.com") {
@@ -326,7 +326,8 @@ current-context: guard
 		}},
 		{"the webhook is away", func(t *testing.T) {
 			endDoor()
-			// Use a new request, so that no cached decision applies.
+			// Request a resource that was not requested before, so that the API server cannot
+			// answer from its cache of authorization decisions.
 			_, err := w.bearer(t, corp.token(t, corp.key, nil)).CoreV1().Services("default").List(t.Context(), metav1.ListOptions{})
 			if !apierrors.IsInternalError(err) { // API servers report a failing webhook as an internal error
 				t.Errorf("while nobody says no: %v", err)

@@ -22,8 +22,9 @@ type office struct {
 	key  *ecdsa.PrivateKey
 }
 
-// appoint issues an intermediate CA that is signed by this CA, or a root CA if the receiver is nil.
-// If isCA is false, it issues a client certificate instead.
+// appoint issues a certificate with a new key. If isCA is true, the result is an intermediate CA;
+// otherwise it is a client certificate. The receiver signs the certificate. With a nil receiver,
+// the certificate is self-signed, which creates a root CA.
 func (o *office) appoint(t *testing.T, subject pkix.Name, isCA bool) *office {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -260,8 +261,8 @@ host "taishan" {
 			w.put(t, "office/etcd.key", etcd.keyPEM(t), 0o600)
 			w.put(t, "office/sign.sh", []byte("#!/bin/sh\ncd office && exec openssl x509 -req -in /dev/stdin -CA etcd.crt -CAkey etcd.key -copy_extensions copyall -days \"$1\"\n"), 0o700)
 			w.edit(t, "  signer \"cfssl\" {", "  signer \"command\" {\n    authorities = [\"etcd\"]\n    command     = [\"office/sign.sh\", \"365\"]\n  }\n\n  signer \"cfssl\" {")
-			// The certificates stay valid. The only change is that the key is removed from the copy
-			// of pki/.
+			// The existing certificates stay valid, so the only change is that kinstall removes the
+			// CA key from the copy of pki/ on the control-plane node.
 			if got := changed(w.apply(t, "-passphrase-file", "passphrase").stdout); len(got) != 1 || !strings.Contains(got[0], "pki-copy") {
 				t.Errorf("changed: %v", got)
 			}

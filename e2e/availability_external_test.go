@@ -62,8 +62,8 @@ func TestAvailabilityExternal(t *testing.T) {
 	})
 }
 
-// leads sets the backends of the external HAProxy. HAProxy checks API server readiness in the same
-// way as kinstall's own load balancers.
+// leads configures the external HAProxy to forward to the API servers on the given hosts. HAProxy
+// checks API server readiness in the same way as kinstall's own load balancers.
 func (w *world) leads(t *testing.T, to ...string) {
 	t.Helper()
 	var b strings.Builder

@@ -68,15 +68,17 @@ func starterWorld(t *testing.T) *world {
 }
 
 // survivesLossOf cuts the power of one machine, checks the rest of the cluster, and starts the
-// machine again. clients has a pod for each node.
+// machine again. The argument "clients" maps each node to a pod in which the test can run DNS
+// queries.
 func survivesLossOf(t *testing.T, w *world, inv *inventory.Inventory, lost inventory.Host, clients map[string]pod) {
-	// As the documentation says, use another node's context only if the endpoint's node is down.
+	// Use the default kubeconfig context, unless the lost node is the cluster's endpoint. In that
+	// case, use the context of another control-plane node, as the documentation advises.
 	context, isEndpoint := inv.Cluster.Name, lost.Address == inv.Cluster.Endpoint.Address
 	if isEndpoint {
 		context += "@" + inv.With(inventory.RoleMaster)[1].Name
 	}
 	kubectl := func(args ...string) result { return w.kubectl(t, append([]string{"--context", context}, args...)...) }
-	// await waits until a field of an object is accepted.
+	// await polls a field of a Kubernetes object until accept() returns true for its value.
 	await := func(what, namespace, object, field string, accept func(string) bool) (value string) {
 		t.Helper()
 		eventually(t, 2*time.Minute, what, func() string {
@@ -122,7 +124,7 @@ func survivesLossOf(t *testing.T, w *world, inv *inventory.Inventory, lost inven
 		}
 		return ""
 	})
-	if isEndpoint { // Kubernetes needs 50 seconds to notice a loss, so wait for that only once.
+	if isEndpoint { // Kubernetes needs 50 seconds to mark a node as lost, so check this for only one node.
 		await(lost.Name+" is marked as lost", "default", "node/"+lost.Name, ready, func(s string) bool { return !isReady(s) })
 	}
 

@@ -67,8 +67,9 @@ func (a asked) String() string {
 	return fmt.Sprintf("%s: %d of %d requests lost, at 10 a second; the longest time without an answer %.1f s", a.what, a.failed, a.count, a.away)
 }
 
-// from sends requests to an address until the returned function is called. The client runs on the
-// given machine, or on the simulated workstation if the machine name is "".
+// from starts a client that sends requests to an address. The client runs on the given machine, or
+// on the simulated workstation if the machine name is "". The returned function stops the client
+// and returns the result.
 func (p asker) from(t *testing.T, what, machine, name, address string) func() asked {
 	t.Helper()
 	var client *exec.Cmd
@@ -156,8 +157,8 @@ func (w *world) now(t *testing.T, machine string) string {
 	return w.ssh(t, machine, "date '+%Y-%m-%d %H:%M:%S'")
 }
 
-// back returns "" when a control-plane node serves the API again and is Ready. Otherwise it
-// describes the check that failed.
+// back checks that a control-plane node has recovered: its API server responds and its node is
+// Ready. It returns "" on success, or else a description of the check that failed.
 func (w *world) back(t *testing.T, host string, since time.Time) string {
 	t.Helper()
 	server := "https://" + net.JoinHostPort(addresses[host], "6443")
@@ -266,7 +267,7 @@ func TestAvailabilityLocal(t *testing.T) {
 				t.Fatal(err)
 			}
 			cut := time.Now()
-			time.Sleep(20 * time.Second) // time without power
+			time.Sleep(20 * time.Second) // leave the machine powered off for a while
 			if err := w.lab.Start(t.Context(), host); err != nil {
 				t.Fatal(err)
 			}

@@ -175,7 +175,8 @@ func (w *world) holds(t *testing.T, host string) {
 	}
 }
 
-// stays checks that a host keeps the virtual IP and that no request fails.
+// stays checks that a host keeps the virtual IP for ten seconds, and that no request fails during
+// that time.
 func (w *world) stays(t *testing.T, host string) {
 	t.Helper()
 	w.holds(t, host)
@@ -217,13 +218,15 @@ func (w *world) losesPower(t *testing.T, host, other string) {
 	w.stays(t, other)
 }
 
-// watchResumes is the longest allowed gap in a watch. An idle client detects a dead connection only
-// when it sends its next packet, after 30 seconds.
+// watchResumes is the longest time that a watch may receive no events after the virtual IP moves.
+// It is long because an idle client detects a dead connection only when it sends its next packet,
+// which takes 30 seconds.
 const watchResumes = 50 * time.Second
 
-// watchThrough watches an object through address, and restarts the watch when it ends. The object
-// is updated five times per second, directly on the control-plane node. The returned function waits
-// for events to resume, and returns the longest gap.
+// watchThrough watches a ConfigMap through the given address, and restarts the watch whenever it
+// ends. A second client updates the ConfigMap five times per second, directly at an API server. The
+// returned function waits until events arrive again, and returns the longest time between two
+// events.
 func (w *world) watchThrough(t *testing.T, address string) func() time.Duration {
 	t.Helper()
 	client := func(server string) corev1.ConfigMapInterface {
@@ -282,8 +285,8 @@ func (w *world) watchThrough(t *testing.T, address string) func() time.Duration 
 	}
 }
 
-// refuses makes nginx reject every configuration change. It adds an invalid configuration file that
-// kinstall does not manage.
+// refuses checks that apply fails without an outage when nginx rejects its configuration. To cause
+// the rejection, it adds an invalid configuration file that kinstall does not manage.
 func (w *world) refuses(t *testing.T) {
 	const config = "/etc/nginx/stream.d/kinstall.conf"
 	on := "emei"

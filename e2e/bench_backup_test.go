@@ -9,12 +9,12 @@ import (
 )
 
 // TestBenchmarkBackup measures backup and restore for a small database and for a database that is
-// ten times larger. It only reports, and has no thresholds.
+// ten times larger. It logs the measurements and does not fail on slow results.
 func TestBenchmarkBackup(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-backup", kubernetes("single")...)
 	w.apply(t)
-	// Incompressible data, 1 MiB per key.
+	// This script fills etcd with random data, 1 MiB per key, so that the backup compresses poorly.
 	const put = `cd /etc/kubernetes/pki/etcd
 export ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=backup-client.crt ETCDCTL_KEY=backup-client.key
 for i in $(seq %d %d); do

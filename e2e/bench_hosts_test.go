@@ -7,9 +7,10 @@ import (
 )
 
 // TestBenchmarkWorker adds one worker to a cluster of ten hosts. It measures the duration of the
-// apply, the bytes sent, the hosts changed and the client requests lost. The baseline is the
-// installation of the cluster. The cluster uses static routes, so every host changes. The test only
-// reports, and has no thresholds.
+// apply, the bytes sent, the hosts changed and the client requests lost. It compares the duration
+// and the bytes with those of the first installation. The cluster uses static routes, so every host
+// needs a route to the new worker. The test logs the measurements and does not fail on slow
+// results.
 func TestBenchmarkWorker(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-worker", append(kubernetes("cluster"), "testdata/six-workers.hcl")...)

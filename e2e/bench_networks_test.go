@@ -13,15 +13,16 @@ import (
 	"time"
 )
 
-// way is a network measurement between two hosts, or between pods on them.
+// way holds the measured throughput and latency between two hosts, or between two pods on different
+// hosts.
 type way struct {
-	megabytes   float64 // per second, over one TCP connection
+	megabytes   float64 // throughput of one TCP connection, in MB/s
 	median, p99 float64 // round-trip time of one byte, in microseconds
 }
 
-// TestBenchmarkNetworks measures each pod network between two hosts, compared with the hosts' own
-// network. The two measurements alternate, so that both see the same background load. It only
-// reports, and has no thresholds.
+// TestBenchmarkNetworks measures the throughput and latency of each pod network, and compares them
+// with those of the hosts' own network. The pod and host measurements alternate, so that both see
+// the same background load. The test logs the measurements and does not fail on slow results.
 func TestBenchmarkNetworks(t *testing.T) {
 	partOf(t, "bench")
 	stream := filepath.Join(t.TempDir(), "stream")

@@ -5,8 +5,8 @@ import (
 )
 
 // TestBenchmarkRollout measures a flag change on three API servers: the total time, each server's
-// downtime, and the requests lost through the load balancer. It only reports, and has no
-// thresholds.
+// downtime, and the requests lost through the load balancer. It logs the measurements and does not
+// fail on slow results.
 func TestBenchmarkRollout(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench-rollout", kubernetes("cluster")...)

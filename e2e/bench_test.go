@@ -28,7 +28,7 @@ import (
 )
 
 // TestBenchmarkInstall measures the installation time of kinstall and of kubeadm, on the same
-// machines in one run. It only reports, and has no thresholds.
+// machines in one run. It logs the measurements and does not fail on slow results.
 func TestBenchmarkInstall(t *testing.T) {
 	partOf(t, "bench")
 	w := newWorld(t, "bench", kubernetes("cluster")...)
@@ -41,8 +41,9 @@ func TestBenchmarkInstall(t *testing.T) {
 
 	placeReleases := saveReleases(t, w)
 
-	// Recreate the same machines. The slow preparation for kubeadm is not timed: binaries, images,
-	// a running containerd and the CNI configuration.
+	// Recreate the same machines for kubeadm. The time to prepare them is not measured. The
+	// preparation installs the binaries, the images and the CNI configuration, and starts
+	// containerd.
 	recreateMachines(t, w)
 	k := kubeadm{w: w, version: components.Default().Kubernetes}
 	for i, host := range masters {
@@ -109,8 +110,9 @@ func processorTime(t *testing.T) func() time.Duration {
 	return func() time.Duration { return read() - begin }
 }
 
-// saveReleases saves the binaries and images of an installed cluster, with their records in each
-// host's state. The returned function puts only those on empty machines.
+// saveReleases saves the binaries and images from each host of an installed cluster, together with
+// their records in the host's state file. The returned function copies them to new machines, so
+// that the next installation has nothing to upload.
 func saveReleases(t *testing.T, w *world) (place func()) {
 	t.Helper()
 	dir, k := t.TempDir(), kubeadm{w: w}

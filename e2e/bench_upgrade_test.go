@@ -18,8 +18,8 @@ node: {etcdUpgrade: false, imagePullPolicy: Never, ignorePreflightErrors: [all]}
 `
 
 // TestBenchmarkUpgrade measures a minor version upgrade of three control-plane nodes and two
-// workers, with kinstall and with kubeadm, on the same machines in one run. It only reports, and
-// has no thresholds.
+// workers. It upgrades once with kinstall and once with kubeadm, on the same machines. It logs the
+// measurements and does not fail on slow results.
 func TestBenchmarkUpgrade(t *testing.T) {
 	partOf(t, "bench")
 	buildPrevious(t)
@@ -70,6 +70,7 @@ func TestBenchmarkUpgrade(t *testing.T) {
 		k.write(t, host, "/root/upgrade.yaml", fmt.Sprintf(benchUpgrade, k.version))
 	}
 
+	// Follow kubeadm's documented upgrade procedure:
 	// https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/
 	begin := time.Now()
 	var parts []string

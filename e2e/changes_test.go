@@ -26,9 +26,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// TestChanges tests rolling updates on a running cluster. A change is applied to one member first.
-// That member must pass its health check before the next member is changed; otherwise the change is
-// rolled back. The subtests are independent and share one cluster.
+// TestChanges tests rolling updates on a running cluster. kinstall changes a component on one host
+// first. The component must pass its health check there before the next host is changed; otherwise
+// the change is rolled back. The subtests are independent and share one cluster.
 func TestChanges(t *testing.T) {
 	partOf(t, "changes")
 	w := newWorld(t, "e2e-changes", kubernetes("cluster")...)
@@ -169,7 +169,7 @@ func killedInstallation(t *testing.T, w *world) {
 	t.Helper()
 	begin := time.Now()
 	for _, moment := range []string{"systemctl -q is-active etcd.service", "test -e /etc/kubernetes/manifests/kube-apiserver.yaml"} {
-		// A script of the killed run may still hold the lock.
+		// Wait for the lock, because a script from the killed apply may still hold it.
 		b := w.begin(t, "apply", "-yes", "-lock-timeout", "2m", w.inventory)
 		on := holds(t, w, b, 3*time.Minute, masters, moment)
 		b.kill(t)
@@ -201,7 +201,7 @@ func soundCluster(t *testing.T, w *world) {
 	}
 }
 
-// leftovers lists the files that were staged on a machine but never moved into place.
+// leftovers is a shell command that lists the temporary files that kinstall has left on a machine.
 const leftovers = `ls -d /var/tmp/*kinstall* 2>/dev/null || true; find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /var/lib/containerd -o -path /var/lib/kubelet/pods \) -prune -o -name '.kinstall.*' -print; find /var/lib/kinstall/backup -name '*.new' -print 2>/dev/null || true`
 
 // serves checks that all nodes, API servers and etcd members are healthy.
@@ -229,10 +229,12 @@ func serves(t *testing.T, w *world) {
 	})
 }
 
-// whichProcess matches the process identifier in a host's state.
+// whichProcess matches the "started" field in a host's state file. The field identifies a process,
+// so it changes at every restart.
 var whichProcess = regexp.MustCompile(`"started": "[^"]*"`)
 
-// states returns each host's state file, without the process identifiers.
+// states returns each host's state file. The "started" fields are emptied, so that a restart alone
+// does not make two states differ.
 func states(t *testing.T, w *world) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -300,8 +302,8 @@ func rollsBack(t *testing.T, w *world, changes ...brokenChange) {
 	}
 }
 
-// refusal checks that a change failed as expected: only one machine was touched, and it was rolled
-// back.
+// refusal checks the result of applying a broken change. The apply must report the cause, restart
+// the component on only one machine, and roll the change back there.
 func refusal(t *testing.T, w *world, r result, before, remembered map[string]string, program, says, hint string) {
 	t.Helper()
 	shown := strings.Join(strings.Fields(r.stderr+r.stdout), " ")
@@ -315,9 +317,10 @@ func refusal(t *testing.T, w *world, r result, before, remembered map[string]str
 	}
 	touched := restarted(before, processes(t, w))
 	if program == "kube-apiserver" {
-		// Draining the API server reloads nginx, which replaces its workers. If the controller
-		// manager or scheduler on that host is the leader, it may also restart, because it could
-		// not renew its lease in time.
+		// Ignore two expected side effects. First, kinstall reloads nginx to drain the API server,
+		// and the reload replaces nginx's worker processes. Second, a controller manager or
+		// scheduler on the same host may restart if it is the leader and cannot renew its lease in
+		// time.
 		host := ""
 		if i := slices.IndexFunc(touched, func(process string) bool { return strings.HasSuffix(process, " "+program) }); i >= 0 {
 			host = strings.TrimSuffix(touched[i], " "+program)
@@ -354,7 +357,7 @@ func brokenBalancer(t *testing.T, w *world) {
 	}
 	for _, c := range []struct {
 		name, before, after, says string
-		moves                     bool // nginx listens on the new port until the rollback
+		moves                     bool // whether nginx switches to the new port before the rollback
 	}{
 		{"a file that can't be read", "echo 'no_such_directive on;' > " + broken, "rm " + broken, `unknown directive "no_such_directive"`, false},
 		{"a port that a firewall closes", "iptables -I INPUT -p tcp --dport 8444 -j DROP", "iptables -D INPUT -p tcp --dport 8444 -j DROP", "is behind a firewall", false},
@@ -500,8 +503,9 @@ func goodKubelets(t *testing.T, w *world) {
 			t.Errorf("%s: %s", host, args)
 		}
 	}
-	// The canary node restarts first. Then the control-plane nodes and the workers are updated as
-	// two parallel groups. Each group restarts one node at a time.
+	// One node, the canary, must restart its kubelet before all others. After that, the
+	// control-plane nodes and the workers are updated as two parallel groups, so only the gap
+	// between the first two restarts is checked here.
 	var order []time.Time
 	for _, at := range first {
 		order = append(order, at)
@@ -555,8 +559,9 @@ func goodAPIServers(t *testing.T, w *world) {
 	soundCluster(t, w)
 }
 
-// killedChange kills kinstall after it writes a member's new configuration and before the health
-// check passes. The next run completes the check, or rolls the change back.
+// killedChange kills kinstall during a rolling update, after it has written a component's new
+// configuration on one host and before the health check passes. The next apply must finish a good
+// change and roll back a broken change.
 func killedChange(t *testing.T, w *world) {
 	good, err := os.ReadFile(w.inventory)
 	if err != nil {
@@ -618,7 +623,7 @@ func pulledCable(t *testing.T, w *world) {
 		t.Fatal(err)
 	}
 	cut := time.Now()
-	<-time.After(65 * time.Second) // long enough to lose the SSH connection, but kinstall still waits for the host
+	<-time.After(65 * time.Second) // long enough to break the SSH connection, but too short for kinstall to give up
 	if err := w.lab.Heal(t.Context(), "wudang"); err != nil {
 		t.Fatal(err)
 	}
@@ -704,7 +709,8 @@ func served(t *testing.T, w *world) map[string]string {
 	return all
 }
 
-// renewal makes all leaf certificates due for renewal at once.
+// renewal changes the inventory so that all leaf certificates are due for renewal. It then checks
+// that apply renews them without losing a request.
 func renewal(t *testing.T, w *world) {
 	w.edit(t, "endpoint = ", "cert_validity     = \"17520h\"\n  cert_renew_before = \"9000h\"\n  endpoint = ")
 	before := served(t, w)

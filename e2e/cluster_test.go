@@ -86,7 +86,8 @@ func planChangesNothing(t *testing.T, w *world) {
 func fromBare(t *testing.T, w *world) {
 	r := w.apply(t)
 	t.Logf("apply from bare machines: %s", r)
-	// Lines with "…" report waiting, so their number depends on the machine's speed.
+	// Don't count the lines with "…". They report that kinstall is waiting, so their number
+	// depends on the machine's speed.
 	if n := strings.Count(r.stdout, "\n") - strings.Count(r.stdout, "  … "); n > 70 || !strings.Contains(r.stdout, "etcd: done") {
 		t.Errorf("a first apply printed %d lines, want a summary of about 60 with its phases", n)
 	}
@@ -280,7 +281,8 @@ func etcdRefuses(t *testing.T, w *world) {
 	defer conn.Close()
 	err = conn.HandshakeContext(t.Context())
 	if err == nil {
-		// TLS 1.3 reports a missing client certificate with the first read.
+		// With TLS 1.3, the client learns that its certificate is missing only when it first reads
+		// from the connection.
 		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 		_, err = conn.Read(make([]byte, 1))
 	}
@@ -369,7 +371,8 @@ func drift(t *testing.T, w *world) {
 }
 
 func orphans(t *testing.T, w *world) {
-	// This sysctl is shared with the lab's host.
+	// This sysctl is not namespaced, so the test also changes it on the host that runs the lab.
+	// Restore the original value afterwards.
 	const setting = "/proc/sys/vm/max_map_count"
 	own, err := os.ReadFile(setting)
 	if err != nil {
@@ -445,9 +448,10 @@ func moveBalancer(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// powerCut cuts the power of each control-plane node, one at a time. Meanwhile etcd accepts writes,
-// other instances become leaders, and pods keep running. After power returns, the node recovers by
-// itself with all data written before and during the outage.
+// powerCut cuts the power of each control-plane node, one at a time. During each outage, etcd must
+// accept writes, the remaining nodes must elect new leaders, and pods must keep running. After
+// power returns, the node must recover by itself and serve all data written before and during the
+// outage.
 func powerCut(t *testing.T, w *world) {
 	replicas := 4 // the number of replicas after moveBalancer
 	for _, host := range masters {
@@ -458,8 +462,8 @@ func powerCut(t *testing.T, w *world) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		// A write needs an etcd quorum. If the load balancer's host is off, the endpoint is
-		// unreachable, so use an API server directly.
+		// A successful write shows that etcd still has a quorum. The load balancer runs on emei, so
+		// send the write directly to an API server while emei is off.
 		server := []string{}
 		if host == "emei" {
 			server = []string{"--server", "https://" + addresses[survivor] + ":6443"}

@@ -36,14 +36,16 @@ func TestChangesConfirm(t *testing.T) {
 type confirmStory struct{ *world }
 
 const (
-	// operatorElsewhere is kinstall's source address as the machines see it. The address is behind
-	// the machines' router, in a range that the test later assigns as a pod subnet.
+	// operatorElsewhere is kinstall's source address as the machines see it. The machines reach it
+	// through their router. The test later assigns the address's range as a pod subnet, so that the
+	// new pod route cuts kinstall off.
 	operatorElsewhere = "10.77.5.1"
 
 	goodSubnet = `pod_subnet = "10.77.20.0/24"`
 	badSubnet  = `pod_subnet = "10.77.5.0/24"` // if songshan gets this subnet, taishan routes replies for kinstall to songshan
 
-	// undoing is a command that lists the leftovers of an automatic rollback on the host taishan.
+	// undoing is a shell command that lists the files that the automatic rollback has left on a
+	// host.
 	undoing = `ls /var/lib/kinstall/revert/*/armed /var/lib/kinstall/revert/*/reverting /etc/systemd/system/kinstall-revert.service /etc/systemd/system/sysinit.target.wants/kinstall-revert.service 2>/dev/null; systemctl list-units --no-legend --state=active,activating,failed 'kinstall-revert*'`
 )
 
@@ -61,8 +63,9 @@ func (s confirmStory) moveOperator(t *testing.T) {
 	if from := s.ssh(t, "taishan", "echo $SSH_CLIENT"); !strings.HasPrefix(from, operatorElsewhere+" ") {
 		t.Fatalf("taishan sees the operator as %s", from)
 	}
-	// songshan drops forwarded traffic for its pod subnet, as it would with real pods. Its own
-	// replies to kinstall still get through.
+	// Make songshan drop forwarded packets for the bad pod subnet, as a node with real pods would.
+	// Otherwise songshan would pass taishan's replies on to kinstall. songshan's own replies to
+	// kinstall still get through.
 	s.ssh(t, "songshan", "ip rule add iif eth0 lookup 9 && ip route add blackhole 10.77.5.0/24 table 9")
 }
 
@@ -158,7 +161,8 @@ func (s confirmStory) crash(t *testing.T) {
 	}
 	s.edit(t, badSubnet, goodSubnet)
 	eventually(t, time.Minute, "an apply of the corrected inventory", func() string {
-		// The killed run's locks are released after the hosts time out its connections.
+		// Retry, because the killed apply keeps its locks until its SSH connections time out on the
+		// hosts.
 		if r := s.run(t, "apply", "-yes", s.inventory); r.code != 0 {
 			return r.String()
 		}
@@ -166,8 +170,9 @@ func (s confirmStory) crash(t *testing.T) {
 	})
 }
 
-// rule tests a firewall rule that no inventory can express. It builds a plan.Delta directly, and
-// runs the executor on the simulated workstation.
+// rule checks that a host rolls back a firewall rule that blocks SSH. No inventory can express such
+// a rule, so this test starts TestDropPort22 on the simulated workstation, which calls the executor
+// directly.
 func (s confirmStory) rule(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
@@ -181,7 +186,8 @@ func (s confirmStory) rule(t *testing.T) {
 	}
 }
 
-// TestDropPort22 is a part of TestChangesConfirm, run on the simulated workstation.
+// TestDropPort22 applies a firewall rule that blocks SSH. It is a helper that TestChangesConfirm
+// runs on the simulated workstation, and is skipped otherwise.
 func TestDropPort22(t *testing.T) {
 	path := os.Getenv("KINSTALL_CONFIRM_INVENTORY")
 	if path == "" {
@@ -208,8 +214,8 @@ func TestDropPort22(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Build the delta by hand, because Plan.Diff would treat all other resources on the host as
-	// orphans.
+	// Build the delta by hand. This plan has only the firewall rule, so Plan.Diff would delete all
+	// other resources on the host.
 	delta := &plan.Delta{Plan: p, Observed: observed, Items: []plan.Item{
 		{Step: &p.Steps[0], Change: &resource.Change{Action: resource.Create}},
 	}}

@@ -144,7 +144,7 @@ func TestDistributions(t *testing.T) {
 			}
 		}},
 		{"a machine of each family is reset, and the others keep running", func(t *testing.T) {
-			w.edit(t, `["emei", "wudang"]`, `["shaolin", "wudang"]`) // the hosts of the virtual IP
+			w.edit(t, `["emei", "wudang"]`, `["shaolin", "wudang"]`) // move the virtual IP away from emei before the reset
 			w.apply(t)
 			w.mustRun(t, "reset", w.inventory, "-host", "emei,hengshan", "-packages", "-yes")
 			if diff := cmp.Diff(firewalld, w.ssh(t, "emei", firewallScript)); diff != "" {
@@ -173,7 +173,7 @@ func (w *world) balancersAnswer(t *testing.T) {
 // dial opens a connection from the simulated workstation and closes it.
 func (w *world) dial(t *testing.T, address string) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // ufw drops packets silently
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // set a timeout, because ufw drops packets without a reply
 	defer cancel()
 	connection, err := w.lab.DialContext(ctx, "tcp", address)
 	if err == nil {

@@ -49,7 +49,7 @@ func TestDockerRelease(t *testing.T) {
 	w.edit(t, "runtime \"docker\" {", fmt.Sprintf("runtime \"docker\" {\n  version = %q", components.Default().Docker))
 	s := newDockerStory(w)
 	for _, host := range s.hosts() {
-		w.ssh(t, host, "apt-get -q -y install libdevmapper1.02.1") // only the lab's build needs this; the official binaries are static
+		w.ssh(t, host, "apt-get -q -y install libdevmapper1.02.1") // only the lab's Docker binaries need this library; the official ones are static
 	}
 	s.fromBare(t)
 	for _, host := range s.hosts() {
@@ -162,7 +162,7 @@ func (s *dockerStory) withEtcdAgain(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// TestDockerBird is TestDocker with routes that hosts learn from each other.
+// TestDockerBird is like TestDocker, but the hosts learn their routes from each other through BIRD.
 func TestDockerBird(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-dockbird", "testdata/docker.hcl", operatorPart)
@@ -212,9 +212,9 @@ func newDockerStory(w *world) *dockerStory {
 
 type dockerStory struct {
 	*world
-	subnets map[string]string // by host, as planned
+	subnets map[string]string // the planned container subnet of each host
 	tunnels bool              // the network uses tunnels instead of routes
-	unit    string            // the network's unit, if it has one
+	unit    string            // the systemd unit of the network's daemon, if there is one
 	// learning is the time that the other hosts may take to learn the route to a newly started
 	// host.
 	learning time.Duration
@@ -225,8 +225,8 @@ func (s *dockerStory) hosts() []string { return slices.Sorted(maps.Keys(s.subnet
 // gateway returns the first address of a subnet, which is the address of docker0.
 func gateway(subnet string) string { return strings.TrimSuffix(subnet, "0/24") + "1" }
 
-// server starts the container that every host runs. It serves 50 MB of data, their digest, and the
-// client's address.
+// server is a shell command that starts the test container on a host. The container is an HTTP
+// server that returns 50 MB of data, the digest of that data, and the client's address.
 const server = `docker run --detach --name server kinstall.example/toolbox:1 sh -c '
 mkdir -p /www/cgi-bin
 dd if=/dev/urandom of=/www/data bs=1M count=50 2>/dev/null
@@ -285,11 +285,13 @@ func (s *dockerStory) addresses(t *testing.T) map[string]string {
 	return found
 }
 
-// reachEachOther tests every pair of hosts in both directions. The FORWARD policy is DROP. Docker
-// sets this policy when it has to enable forwarding.
+// reachEachOther checks that the containers of every pair of hosts can reach each other in both
+// directions. The check runs with the FORWARD policy DROP, because Docker sets this policy when it
+// has to enable forwarding itself.
 func (s *dockerStory) reachEachOther(t *testing.T) { s.reach(t, true) }
 
-// reach tests connectivity. It includes the 50 MB download only if the transfer argument is true.
+// reach checks that the containers on all hosts can reach each other. If the argument "transfer" is
+// true, each container also downloads 50 MB from each other container.
 func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	t.Helper()
 	addresses := s.addresses(t)
@@ -320,9 +322,10 @@ func (s *dockerStory) reach(t *testing.T, transfer bool) {
 		}
 	}
 	if s.tunnels {
-		return // with tunnels, a host reaches containers from its pod network address
+		return // skip the rest: with tunnels, a host has an address in the pod network, so it can reach containers
 	}
-	// Containers reach hosts, but other traffic reaches containers only through published ports.
+	// A container can reach a host. A host can reach another host's containers only through
+	// published ports, so its ping must fail.
 	if who := s.ssh(t, "heng", "docker exec server ping -c 1 -W 5 10.90.0.11"); !strings.Contains(who, "1 packets received") {
 		t.Errorf("a container does not reach a host: %s", who)
 	}
@@ -331,7 +334,8 @@ func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	}
 }
 
-// daemons returns values that change when dockerd or a container restarts.
+// daemons returns the PIDs of dockerd and of the containers on each host. Tests compare the results
+// to detect restarts.
 func (s *dockerStory) daemons(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -530,8 +534,9 @@ func (s *dockerStory) hostRemoved(t *testing.T) {
 	s.write(t, before+after)
 	gone := s.subnets["songshan"]
 	delete(s.subnets, "songshan")
-	// A running host keeps announcing its subnet, so stop it. With etcd, kinstall has a record of
-	// the host and stops the daemon itself.
+	// With BIRD, a removed host keeps announcing its subnet while it runs, so power it off. With
+	// flannel and etcd this is not needed, because kinstall has a record of the removed host and
+	// stops flanneld itself.
 	if s.learning > 0 && s.unit != "flanneld.service" {
 		if err := s.lab.Stop(t.Context(), "songshan"); err != nil {
 			t.Fatal(err)

@@ -102,7 +102,8 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 	w.write(t, strings.Join(single, "\n"))
 	w.unchanged(t)
 
-	// After the Node objects are deleted, the second family can be added.
+	// After the Node objects are deleted, the nodes can register again with both IPv4 and IPv6
+	// subnets.
 	w.mustKubectl(t, "delete", "node", "--all")
 	w.write(t, string(content))
 	w.apply(t)
@@ -114,7 +115,7 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 	w.unchanged(t)
 }
 
-// plannedAddresses returns the address plan by host.
+// plannedAddresses returns the addresses and subnets that the plan assigns to each host.
 func plannedAddresses(t *testing.T, w *world) map[string]plan.AddressRow {
 	t.Helper()
 	var document struct{ Addresses []plan.AddressRow }
@@ -153,8 +154,8 @@ func dualStackWorkload() string {
 // families.
 func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu string) {
 	t.Helper()
-	pods := map[string]string{}             // names by host
-	addresses := map[string][2]netip.Addr{} // pod addresses by host
+	pods := map[string]string{}             // the pod's name on each host
+	addresses := map[string][2]netip.Addr{} // the pod's IPv4 and IPv6 address on each host
 	// Read the addresses inside the pods, because the API reports old addresses for a while after a
 	// reboot.
 	eventually(t, 2*time.Minute, "a pod on each machine", func() string {
@@ -194,7 +195,8 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 		}
 		noise[host] = strings.Fields(w.mustKubectl(t, "exec", pods[host], "--", "sha256sum", "/www/noise"))[0]
 	}
-	// Full-size packets must pass without fragmentation. Smaller packets would not test the MTU.
+	// Download a large file in addition to the ping. Only full-size packets show whether the MTU is
+	// correct.
 	for from := range rows {
 		for to := range rows {
 			if from == to {
@@ -228,7 +230,8 @@ func reachDualStack(t *testing.T, w *world, rows map[string]plan.AddressRow, mtu
 				}
 				return ""
 			})
-			// The lab's gateway has no route to pods, so it can reply only to the host's address.
+			// This ping tests masquerading. The lab's gateway has no route to pods, so it can reply
+			// only if the packet has the host's address as its source.
 			outside := map[int]string{0: "10.92.0.254", 1: "fd00:92::fffe"}[i]
 			if r := w.kubectl(t, "exec", pods[host], "--", "ping", "-c", "1", "-W", "2", outside); r.code != 0 {
 				t.Errorf("from a pod on %s (%s) to %s outside of the cluster: %s", host, row.Address, outside, r)

@@ -36,8 +36,8 @@ func (w *world) storedSecrets(t *testing.T) map[string][]byte {
 	return values
 }
 
-// reader reads Secrets through the load balancer, at most ten times per second, until the returned
-// function is called. That function returns the number of reads and the failures.
+// reader starts a client that reads Secrets through the load balancer, at most ten times per
+// second. The returned function stops the client, and returns the number of reads and the failures.
 func (w *world) reader(t *testing.T) func() (reads int, lost []string) {
 	t.Helper()
 	header := "Authorization: Bearer " + w.mustKubectl(t, "create", "token", "reader", "--duration", "2h")
@@ -90,8 +90,9 @@ func TestEncryption(t *testing.T) {
 		}
 		w.create(t, manifests.String())
 	}
-	// lie returns the number of Secrets in etcd whose stored value starts with the prefix, and the
-	// number of other Secrets. The prefix "" selects unencrypted Secrets.
+	// lie counts the Secrets in etcd by their encryption. It returns how many stored values start
+	// with the given prefix, and how many do not. With the prefix "", the first number counts the
+	// unencrypted Secrets.
 	lie := func(t *testing.T, prefix string) (under, others int) {
 		t.Helper()
 		for key, value := range w.storedSecrets(t) {
@@ -201,7 +202,7 @@ func TestEncryption(t *testing.T) {
 				b.kill(t)
 				t.Logf("killed after %s", took.Round(100*time.Millisecond))
 				hide(t, 10)
-				for range 3 { // write several batches, because either API server may handle them
+				for range 3 { // write several batches, so that both API servers are likely to handle some
 					hide(t, 5)
 				}
 				if under, others := lie(t, ""); under > 0 {

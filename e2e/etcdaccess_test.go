@@ -53,8 +53,8 @@ func leasesAndRoles(t *testing.T, w *world) {
 	w.ssh(t, "hengshan", "rm -f /root/*.db /root/*.db.part")
 }
 
-// rolesOnLivingCluster disables etcd's roles on a running cluster, to simulate a cluster from an
-// older kinstall. It then enables the roles again. No API request may fail.
+// rolesOnLivingCluster disables etcd's role-based access control on a running cluster, to simulate
+// a cluster from an older kinstall. It then enables access control again. No API request may fail.
 func rolesOnLivingCluster(t *testing.T, w *world) {
 	const network = `network "flannel"`
 	w.edit(t, network, "etcd {\n  access = \"certificates\"\n}\n\n"+network)
@@ -96,8 +96,8 @@ func rolesOnLivingCluster(t *testing.T, w *world) {
 	leasesAndRoles(t, w)
 }
 
-// apiTraffic sends writes and uncached reads to the API until the returned function is called. That
-// function fails the test for each failed request.
+// apiTraffic starts clients that send writes and uncached reads to the API. Each failed request
+// fails the test. The returned function stops the clients and reports the number of requests.
 func (w *world) apiTraffic(t *testing.T) func() string {
 	t.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", w.administrator(t))

@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// quickExample is the example that every test run installs.
+// quickExample is the example inventory that every test run installs. The other examples run only
+// with `make test-examples` or `make test-all`.
 const quickExample = "single"
 
 // exampleVariables shrinks large examples, so that they fit on one machine.
@@ -23,8 +24,8 @@ var exampleVariables = map[string]map[string]string{
 // TestExamples installs each example inventory on machines with the addresses that it specifies. A
 // second plan and apply must change nothing.
 //
-// Each example is used unchanged, with overlays from testdata/examples.hcl and the settings that
-// sandboxed machines need. The lab's own example already has those settings and gets no overlay.
+// The test merges testdata/examples.hcl and the settings that sandboxed machines need into a copy
+// of each example. The example lab.hcl already has these settings and is used as it is.
 func TestExamples(t *testing.T) {
 	var files []string
 	for _, pattern := range []string{"../inventories/*.hcl", "../inventories/*/*.hcl"} {
@@ -75,8 +76,8 @@ func applyTwice(t *testing.T, w *world) {
 			nodes[host.Name] = host.Address.String()
 		}
 		if host.Has(inventory.RoleMaster) {
-			// Users resolve the endpoint in their DNS. The test connects to a control-plane node
-			// instead.
+			// Point kubectl at a control-plane node. Real users would add the endpoint's name to
+			// their DNS, but the lab has no DNS.
 			w.mustKubectl(t, "config", "set-cluster", inv.Cluster.Name, "--server", "https://"+net.JoinHostPort(host.Address.String(), "6443"))
 		}
 	}
@@ -121,7 +122,8 @@ func TestVagrantfile(t *testing.T) {
 	}
 	command := exec.Command("vagrant", "validate", "--ignore-provider")
 	command.Dir = "../inventories/vagrant"
-	// Vagrant keeps its own state in the home directory and beside the file.
+	// Use temporary directories, because Vagrant otherwise writes its state to the home directory
+	// and next to the Vagrantfile.
 	command.Env = append(os.Environ(), "VAGRANT_HOME="+t.TempDir(), "VAGRANT_DOTFILE_PATH="+t.TempDir(), "VAGRANT_CHECKPOINT_DISABLE=1")
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Errorf("vagrant validate: %v\n%s", err, out)

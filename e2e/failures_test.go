@@ -136,7 +136,8 @@ func wrongChecksum(t *testing.T, w *world) {
 	archive, pinned := etcdArchive(t, w.mirror.Dir), strings.Repeat("0", 64)
 	w.edit(t, "source = var.mirror", `source = var.mirror
   sha256 = { etcd = "`+pinned+`" }`)
-	// The inventory is valid. Only the downloaded file is rejected.
+	// Validation must pass, because the wrong checksum is detected only when the file is
+	// downloaded.
 	w.mustRun(t, "validate", w.inventory)
 	fails(t, w.run(t, "apply", "-yes", w.inventory), 1, "etcd",
 		"SHA-256 is "+digest(t, archive), "expected "+pinned+"; refused", "artifacts.sha256")
@@ -193,8 +194,8 @@ func digest(t *testing.T, file string) string {
 func fullDisk(t *testing.T, w *world) {
 	w.ssh(t, "taishan", "mkdir -p /opt/cni/bin && mount -t tmpfs -o size=1M tmpfs /opt/cni/bin")
 	defer w.ssh(t, "taishan", "umount /opt/cni/bin")
-	// An earlier run may already have installed the artifact. The mount hides that copy, so
-	// kinstall installs the artifact again.
+	// An earlier subtest may already have installed the CNI plugins. The mount hides them, so
+	// kinstall tries to install them again and runs out of disk space.
 	r := w.run(t, "apply", "-yes", w.inventory)
 	fails(t, r, 1, "taishan", "cni", "No space left on device")
 	if left := w.ssh(t, "taishan", "ls -A /opt/cni/bin"); strings.Contains(left, ".kinstall") {
@@ -233,7 +234,8 @@ func afterwards(t *testing.T, w *world) {
 	if err := json.Unmarshal([]byte(w.ssh(t, "taishan", "cat "+fact.StatePath)), &state); err != nil {
 		t.Fatal(err)
 	}
-	// Steps that an earlier run completed are not repeated.
+	// The failed applies must have recorded their completed steps, and the next apply must not
+	// repeat these steps.
 	if len(state.Resources) < 10 {
 		t.Errorf("the run that met a full disk recorded only %d resources", len(state.Resources))
 	}

@@ -39,7 +39,7 @@ func TestHosts(t *testing.T) {
 
 type hostsStory struct {
 	*world
-	blocks map[string]string // blocks of the hosts that are not in the inventory
+	blocks map[string]string // the host blocks that were removed from the inventory, by host name
 }
 
 // remove takes a host's block out of the inventory.

@@ -13,23 +13,25 @@ host "hengshan" {
 }
 `
 
-// Settings for the kubelet block. With the first setting, kinstall renews the kubelets'
-// certificates. With the second, kubelets renew their own serving certificates. By default,
-// kubelets renew only their client certificates.
+// These settings for the kubelet block select who renews the kubelets' certificates. With
+// `planned`, kinstall renews them. With `renewed`, kubelets renew both their client and their
+// serving certificates. With neither setting, kubelets renew only their client certificates.
 const (
 	planned = "  certificates = \"planned\"\n"
 	renewed = "  serving_certificates = \"requested\"\n"
 )
 
-// currentCertificate is where a kubelet keeps the certificate that it renews.
+// currentCertificate is the path of the client certificate that a kubelet renews by itself.
 const currentCertificate = "/var/lib/kubelet/pki/kubelet-client-current.pem"
 
 // servingCertificate is where a kubelet keeps its serving certificate.
 const servingCertificate = "/var/lib/kubelet/pki/kubelet-server-current.pem"
 
-// TestJoining tests node certificates. Running kubelets switch to rotation without becoming
-// NotReady. A worker joins with a bootstrap token that leaves no trace. CSRs for another node's
-// name or address are denied. Short-lived certificates are renewed while pods run.
+// TestJoining tests the kubelets' certificates:
+//   - Running kubelets switch to renewing their own certificates, and stay Ready.
+//   - A worker joins with a bootstrap token, which is deleted afterwards.
+//   - CSRs for another node's name or address are denied.
+//   - Short-lived certificates are renewed while pods run.
 func TestJoining(t *testing.T) {
 	partOf(t, "access")
 	w := newWorld(t, "e2e-joining", kubernetes("joining")...)
@@ -55,12 +57,12 @@ func TestJoining(t *testing.T) {
 			return ""
 		})
 	}
-	// answers runs a command in a pod through the API server, which verifies the kubelet's
-	// certificate.
+	// answers checks that the API server accepts a kubelet's serving certificate. It runs `kubectl
+	// exec` in a pod on the host, which makes the API server connect to that kubelet.
 	answers := func(t *testing.T, host string) {
 		t.Helper()
 		pod := w.mustKubectl(t, "get", "pods", "--field-selector", "spec.nodeName="+host, "-o", "jsonpath={.items[0].metadata.name}")
-		// A restarted kubelet starts serving shortly before it learns about its pods.
+		// Retry, because a restarted kubelet accepts requests shortly before it knows its pods.
 		eventually(t, 20*time.Second, "a pod on "+host+" answers", func() string {
 			if r := w.kubectl(t, "exec", pod, "--", "echo", "well"); strings.TrimSpace(r.stdout) != "well" {
 				return r.String()

@@ -29,7 +29,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// judge is a real program that validates files rendered by kinstall.
+// judge describes how to validate rendered files with the real program that reads them, such as
+// nginx or the kubelet.
 type judge struct {
 	program string
 	// reads lists the files that the program validates together. Directories end with a slash. A
@@ -37,16 +38,18 @@ type judge struct {
 	reads []string
 	// ask returns the shell script that runs the validation.
 	ask func(files map[string]string) string
-	// last is the expected error of a program that has no validation mode. The test makes such a
-	// program fail right after it has read its configuration, for example with a missing file. The
-	// field is "" for a program that exits with 0.
+	// last is a regular expression for the error that the program must exit with. Some programs
+	// have no validation mode, so the test makes them fail right after they have read their
+	// configuration, for example with a missing file. That error shows that the configuration was
+	// accepted. The field is "" for a program that must exit with 0.
 	last string
-	// never is the warning that the program prints when it tolerates a mistake.
+	// never is a regular expression that the output must not match. It is for programs that only
+	// print a warning about an invalid setting.
 	never string
 }
 
 func judges() []judge {
-	// words returns a fixed command.
+	// words returns a value for the field "ask" that runs the same command for all files.
 	words := func(argv ...string) func(map[string]string) string {
 		return func(map[string]string) string { return shell.Join(argv...) }
 	}
@@ -72,10 +75,11 @@ func judges() []judge {
 			exec `+scripts+"network.sh")},
 		{program: "sysctl", reads: []string{"/etc/sysctl.d/"}, ask: words("sh", "-c", "sysctl --dry-run -p /etc/sysctl.d/*kinstall.conf")},
 		{program: "modprobe", reads: []string{"/etc/modprobe.d/"}, ask: words("modprobe", "--showconfig"), never: "ignoring bad line"},
-		// A PID file of a running process stops dockerd after it reads its configuration.
+		// Give dockerd the PID file of a running process, so that it exits right after it has read
+		// its configuration.
 		{program: "dockerd", reads: []string{"/etc/docker/daemon.json"}, ask: words("sh", "-c", "echo $$ >pid; /usr/sbin/dockerd --pidfile=$PWD/pid"), last: "ensure docker is not running"},
 		{program: "docker", reads: []string{"/root/.docker/"}, ask: words("docker", "--config", "/root/.docker", "context", "ls"), never: "WARNING"},
-		// containerd accepts unknown settings with a warning.
+		// containerd only warns about unknown settings, so check for that warning.
 		{program: "containerd", reads: []string{"/etc/containerd/config.toml"}, ask: words("/usr/local/bin/containerd", "--config", "/etc/containerd/config.toml", "config", "dump"), never: "unknown key"},
 		{program: "kubectl", reads: []string{"/etc/kubernetes/kubelet.conf", "/etc/kubernetes/controller-manager.conf", "/etc/kubernetes/scheduler.conf", "/var/lib/kube-proxy/kubeconfig.conf"}, ask: askKubectl},
 		// Stop CoreDNS by giving its health endpoint an address that the machine does not have.
@@ -87,7 +91,7 @@ func judges() []judge {
 			ask: askAPIServer, last: "unable to read admission control configuration"},
 		{program: "kube-controller-manager", reads: []string{manifests + "kube-controller-manager.yaml"}, ask: askPod("--kubeconfig=/missing"), last: "/missing: no such file"},
 		{program: "kube-scheduler", reads: []string{manifests + "kube-scheduler.yaml"}, ask: askPod(), last: `scheduler\.conf: no such file`},
-		// The kubelet and kube-proxy accept unknown fields with a warning.
+		// The kubelet and kube-proxy only warn about unknown fields, so check for that warning.
 		{program: "kubelet", reads: []string{"/var/lib/kubelet/config.yaml", unitDirectory + "kubelet.service"},
 			ask: askKubelet, last: "/missing: no such file", never: "strict decoding"},
 		{program: "kube-proxy", reads: []string{"/var/lib/kube-proxy/config.yaml", unitDirectory + "kube-proxy.service"},
@@ -124,16 +128,18 @@ const (
 
 var ownAddress = regexp.MustCompile(`addr show to '?([0-9a-f.:]+)`)
 
-// askKeepalived adds the host's address to the machine, and supplies the VRRP password, which plans
-// do not contain.
+// askKeepalived returns the script that validates keepalived's configuration. The script first adds
+// the host's address to the test machine. It also writes a VRRP password file, because plans do not
+// contain the password.
 func askKeepalived(files map[string]string) string {
 	address := ownAddress.FindStringSubmatch(files[keepalivedScript])[1]
 	return "ip address add " + address + " dev eth0; echo auth_pass secret >/etc/keepalived/kinstall-password.conf\n" +
 		shell.Join(resource.KeepalivedTest.Command()...) + "; code=$?; ip address delete " + address + " dev eth0; exit $code"
 }
 
-// askSystemd verifies all units of a host, including drop-ins for packaged units. systemd does not
-// treat its findings as errors.
+// askSystemd returns the script that verifies all units of a host, including drop-ins for packaged
+// units. The script checks the output of systemd-analyze, because the exit code does not reflect
+// all findings.
 func askSystemd(files map[string]string) string {
 	units := map[string]bool{}
 	for path := range files {
@@ -149,7 +155,8 @@ func askSystemd(files map[string]string) string {
 	return "said=$(systemd-analyze verify --man=no --recursive-errors=no " + shell.Join(slices.Sorted(maps.Keys(units))...) + ` 2>&1); echo "$said"; test -z "$said"`
 }
 
-// askKubectl loads every kubeconfig, including the credentials that it references.
+// askKubectl returns the script that loads every kubeconfig, including the credentials that it
+// references.
 func askKubectl(files map[string]string) string {
 	ask := "set -e\n"
 	for _, path := range slices.Sorted(maps.Keys(files)) {
@@ -160,7 +167,8 @@ func askKubectl(files map[string]string) string {
 	return ask
 }
 
-// askUnit runs a unit's ExecStart command with extra arguments, which override the unit's own.
+// askUnit returns a script generator that runs a unit's ExecStart command. The given arguments are
+// appended, so they override the unit's own arguments.
 func askUnit(unit string, arguments ...string) func(map[string]string) string {
 	return func(files map[string]string) string {
 		text := strings.ReplaceAll(files[unitDirectory+unit], "\\\n", "")
@@ -171,15 +179,17 @@ func askUnit(unit string, arguments ...string) func(map[string]string) string {
 	}
 }
 
-// askKubelet runs the kubelet with cgroup v1 allowed, so that it works on any kernel.
+// askKubelet returns the script that runs the kubelet. The script allows cgroup v1, so that the
+// test works on any kernel.
 func askKubelet(files map[string]string) string {
 	const config = "/var/lib/kubelet/config.yaml"
 	return "grep -q failCgroupV1 " + config + " || echo 'failCgroupV1: false' >>" + config + "\n" +
 		askUnit("kubelet.service", "--kubeconfig=/missing", "--bootstrap-kubeconfig=")(files)
 }
 
-// askEtcd provides the keys that systemd would pass to etcd. It also sets an invalid WAL directory,
-// so that etcd exits.
+// askEtcd returns the script that runs etcd. The script copies the keys that systemd would pass as
+// credentials. It also sets an invalid WAL directory, so that etcd exits after it has read its
+// configuration.
 func askEtcd(files map[string]string) string {
 	return `set -ae
 mkdir -p /run/credentials/etcd.service
@@ -189,7 +199,8 @@ cp /etc/kubernetes/pki/etcd/server.key /etc/kubernetes/pki/etcd/peer.key /run/cr
 ` + askUnit("etcd.service", "--wal-dir=/dev/null/missing")(files)
 }
 
-// askPod runs a static pod's command, with some of its arguments replaced.
+// askPod returns a script generator that runs a static pod's command. The given arguments replace
+// the pod's flags of the same name.
 func askPod(arguments ...string) func(map[string]string) string {
 	return func(files map[string]string) string {
 		for path, text := range files {
@@ -210,15 +221,15 @@ func askPod(arguments ...string) func(map[string]string) string {
 	}
 }
 
-// askAPIServer also starts etcd, because the API server queries etcd's features before it reads the
-// policy files.
+// askAPIServer returns the script that runs the API server. The script starts etcd first, because
+// the API server queries etcd's features before it reads the policy files.
 func askAPIServer(files map[string]string) string {
 	const address = "http://127.0.0.1:2379"
 	return "etcd --data-dir=etcd --listen-client-urls=" + address + " --advertise-client-urls=" + address + " >etcd.log 2>&1 &\n" +
 		"trap 'kill $!' EXIT\n" + askPod("--etcd-servers="+address, "--admission-control-config-file=/missing")(files)
 }
 
-// judgesMachine is the host in single.hcl.
+// judgesMachine is the lab machine on which the validators run. It is the only host in single.hcl.
 const judgesMachine = "taishan"
 
 // TestJudges validates kinstall's rendered files with the real programs that read them. A golden
@@ -268,11 +279,13 @@ func everyFileHasJudge(t *testing.T, hosts []rendered) {
 	}
 }
 
-// digits matches numbers. Files that differ only in numbers and host names are validated once.
+// digits matches numbers. It is used to detect files that differ only in numbers and host names, so
+// that only one of these files is validated.
 var digits = regexp.MustCompile(`[0-9]+`)
 
-// refusals checks that each load balancer explains why a configuration is invalid. The user sees
-// only this explanation.
+// refusals checks that each load balancer's validation command explains why a configuration is
+// invalid. This matters because that output is the only explanation that kinstall can show to the
+// user.
 func (w *world) refusals(t *testing.T, hosts []rendered) {
 	for _, j := range judges() {
 		if !slices.Contains([]string{"/etc/nginx/", "/etc/haproxy/kinstall.cfg", "/etc/haproxy/kinstall-local.cfg", "/etc/keepalived/"}, j.reads[0]) {
@@ -315,11 +328,11 @@ type answer struct {
 	said string
 }
 
-// show runs the validator j on each distinct set of files. Differences in numbers and host names
-// are ignored.
+// show runs the validator j on the hosts' files and returns the results. It skips a host whose
+// files differ from an earlier host's only in numbers and host names.
 func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 	t.Helper()
-	var asked []string // hosts
+	var asked []string // the hosts whose files are validated
 	seen, content := map[string]bool{}, map[string][]byte{}
 	for _, h := range hosts {
 		files := map[string]string{}
@@ -330,7 +343,7 @@ func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 				has = has || strings.HasPrefix(path, j.reads[0])
 			}
 		}
-		key := digits.ReplaceAllString(strings.ReplaceAll(fmt.Sprint(files), h.name, "NAME"), "0") // sorted by path
+		key := digits.ReplaceAllString(strings.ReplaceAll(fmt.Sprint(files), h.name, "NAME"), "0") // fmt.Sprint sorts the map, so the key is stable
 		if !has || seen[key] {
 			continue
 		}
@@ -365,8 +378,8 @@ func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 	return answers
 }
 
-// showFiles installs each set of files in sequence, runs its script, and prints the exit code and
-// the base64-encoded output.
+// showFiles is the shell script that runs the validations. For each set of files, it installs the
+// files, runs their validation script, and prints the exit code and the base64-encoded output.
 const showFiles = `cd "$(mktemp -d)" && tar -x
 for number in $(ls | sort -n); do
 	cp -R "$number/files/." /
@@ -436,8 +449,9 @@ func credentials(t *testing.T, ca *office, hosts []rendered) map[string][]byte {
 	return files
 }
 
-// installPackages installs the packaged programs without starting them. If a program comes from
-// neither a package nor a release, it creates a stub at the path that the program's unit uses.
+// installPackages installs the packaged programs without starting them. It creates stubs for the
+// programs that the test does not install, so that systemd finds the executables that the units
+// name.
 func (w *world) installPackages(t *testing.T) {
 	t.Helper()
 	w.ssh(t, judgesMachine, `set -e
@@ -459,7 +473,7 @@ func (w *world) installReleases(t *testing.T) {
 	releases := append(plan.Releases(inv), plan.Release{Location: kubectl, Members: []resource.Member{{To: "/usr/local/bin/kubectl"}}})
 	for _, release := range releases {
 		if filepath.IsAbs(release.Location) {
-			continue // the toolbox
+			continue // skip the toolbox image, which is a local file
 		}
 		install := "set -e; file=$(mktemp); cat >$file\n"
 		if release.IsImage() { // the image has one layer, which holds the program

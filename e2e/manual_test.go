@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// example returns the first code block of a docs page that contains the given text. If a block
-// starts with a comment that names a file, the block is written to that file, next to the
-// inventory.
+// example returns the first code block of a docs page that contains the given text. It also writes
+// the page's example files next to the inventory. An example file is a code block whose first line
+// is a comment with its path, such as "# steps/NAME".
 func (w *world) example(t *testing.T, page, words string) string {
 	t.Helper()
 	manual, err := os.ReadFile("../docs/" + page)
@@ -34,8 +34,8 @@ func (w *world) example(t *testing.T, page, words string) string {
 	return found
 }
 
-// with adds blocks to the inventory, applies them, calls the test function, and removes the blocks
-// again.
+// with tests inventory blocks. It adds the blocks and applies them, calls works() to check the
+// result, and then removes the blocks and applies again.
 func (w *world) with(t *testing.T, blocks string, works func()) {
 	t.Helper()
 	w.edit(t, routesBlock, routesBlock+"\n"+blocks)

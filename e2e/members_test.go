@@ -45,11 +45,11 @@ func TestMembers(t *testing.T) {
 	})
 }
 
-// members is a cluster whose etcd membership changes.
+// members is a test cluster in which etcd members are added and removed.
 type members struct {
 	*world
 	mu    sync.Mutex
-	hosts []string // the endpoints that the clients use
+	hosts []string // the etcd hosts that the test's clients connect to
 }
 
 var memberAddresses = map[string]string{"shaolin": "10.88.0.11", "wudang": "10.88.0.12", "emei": "10.88.0.13", "huashan": "10.88.0.14", "kunlun": "10.88.0.15"}
@@ -84,8 +84,8 @@ func (m *members) become(t *testing.T, names ...string) {
 	m.tell(names)
 }
 
-// tell adds these members to the clients' endpoints. The old endpoints stay, because those members
-// leave later.
+// tell adds the named hosts to the etcd endpoints that the test's clients use. It keeps the old
+// endpoints, because the old members run until the next apply removes them.
 func (m *members) tell(names []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -188,8 +188,8 @@ func (m *members) even(t *testing.T) {
 	}
 }
 
-// killed interrupts one apply for each of the given etcdctl commands. It kills the apply as soon as
-// the command succeeds on the machine. Finally it runs a complete apply.
+// killed runs and kills one apply for each of the given etcdctl commands. Each apply is killed as
+// soon as its etcdctl command succeeds on the machine. A final apply then runs to completion.
 func (m *members) killed(t *testing.T, on string, moments ...string) {
 	t.Helper()
 	for _, moment := range moments {
@@ -214,7 +214,8 @@ func (m *members) killedWhileTheyJoin(t *testing.T) {
 
 func (m *members) killedWhileTheyLeave(t *testing.T) {
 	m.become(t, "shaolin", "wudang", "emei")
-	// The API servers get the new endpoints before any member is removed.
+	// Kill the first apply when an API server has its new etcd endpoints, which happens before any
+	// member is removed. Kill the second apply after a member has been removed.
 	m.killed(t, "shaolin", "member list >/dev/null && ! grep -q 10.88.0.15:2379 /etc/kubernetes/manifests/kube-apiserver.yaml",
 		"member list | wc -l | grep -q '[34]'")
 	m.settled(t, "shaolin", "wudang", "emei")
@@ -234,7 +235,8 @@ func (m *members) wiped(t *testing.T) {
 	m.settled(t, "shaolin", "wudang", "emei")
 }
 
-// returns adds a former member back to the cluster. The member still has its old data.
+// returns adds a former etcd member back to the cluster. Its host still has the old data, which
+// kinstall must move aside.
 func (m *members) returns(t *testing.T) {
 	if m.ssh(t, "huashan", "ls -d /var/lib/etcd/member") == "" {
 		t.Fatal("huashan has no data any more")
@@ -249,7 +251,8 @@ func (m *members) returns(t *testing.T) {
 	m.ssh(t, "huashan", "test -d /var/lib/etcd/member.removed/wal")
 }
 
-// quorum removes the data of two members, so that no membership change is possible.
+// quorum hides the data of two of the three etcd members. The apply must then refuse to change the
+// membership, because etcd has no quorum.
 func (m *members) quorum(t *testing.T) {
 	for _, host := range []string{"wudang", "huashan"} {
 		m.ssh(t, host, "mv /var/lib/etcd/member /var/lib/etcd/kept")
@@ -300,9 +303,9 @@ func (s *traffic) note(list *[]string, format string, args ...any) {
 	*list = append(*list, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
-// write runs two clients until the returned function is called. One client writes ten times per
-// second, and the other does linearizable reads. Like Kubernetes, the clients try the known members
-// in sequence.
+// write starts two etcd clients. One client writes ten times per second, and the other does
+// linearizable reads. Like Kubernetes, the clients try the next member when one fails. The returned
+// function stops the clients and checks that no write was lost.
 func (m *members) write(t *testing.T) (end func() string) {
 	t.Helper()
 	const dir = "/etc/kubernetes/pki/"
@@ -327,7 +330,7 @@ func (m *members) write(t *testing.T) (end func() string) {
 		clients[host] = client
 	}
 	s := &traffic{}
-	// ask tries each member until one responds.
+	// ask calls do() with the client of each etcd member, one after another, until a call succeeds.
 	ask := func(ctx context.Context, do func(context.Context, *clientv3.Client) error) {
 		begin := time.Now()
 		for ctx.Err() == nil {

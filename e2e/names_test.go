@@ -20,8 +20,8 @@ func namesForPods(t *testing.T, w *world) {
 	w.apply(t)
 	w.settles(t, time.Minute, "once CoreDNS is ready with it")
 	pod := podsByNode(t, w, "noise")["yandang"].name
-	// Nothing listens on that port, so the toolbox's HTTP client prints the resolved address in its
-	// error.
+	// Resolve each name by fetching a URL on port 1. Nothing listens there, so the HTTP client
+	// fails, and its error message shows the resolved address.
 	for name, address := range map[string]string{"lushan": "10.91.0.12", "hengshan": "10.91.0.11", "intranet.corp.example": "10.91.0.11"} {
 		took := eventually(t, 3*time.Minute, "a pod resolves "+name, func() string {
 			r := w.kubectl(t, "exec", pod, "--", "fetch", "http://"+name+":1/")
@@ -35,8 +35,8 @@ func namesForPods(t *testing.T, w *world) {
 	if got := w.mustKubectl(t, "exec", pod, "--", "fetch", "http://noise.default.svc.cluster.local"); got == "" {
 		t.Error("services have no names any more")
 	}
-	// The scheduler also weighs other factors and never moves a pod, so expect only that the pods
-	// are not all on one node.
+	// Don't expect one CoreDNS pod per node. Spreading is only one of the scheduler's criteria, and
+	// the scheduler never moves a running pod. Expect only that the pods are not all on one node.
 	eventually(t, time.Minute, "three pods of CoreDNS on several nodes", func() string {
 		nodes := strings.Fields(w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "--field-selector", "status.phase=Running", "-o", "jsonpath={.items[*].spec.nodeName}"))
 		slices.Sort(nodes)

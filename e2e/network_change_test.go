@@ -62,9 +62,9 @@ func TestNetworkChange(t *testing.T) {
 	}
 }
 
-// changeGoesWrong starts a migration to a network that one host blocks. The apply stops at that
-// host, and the unchanged hosts keep working. It returns the network block that is in the inventory
-// afterward.
+// changeGoesWrong starts a migration to flannel while one host's firewall blocks VXLAN. The apply
+// must stop at that host, and the unchanged hosts must keep working. The function then restores the
+// previous network, and returns its inventory block.
 func changeGoesWrong(t *testing.T, w *world) string {
 	t.Helper()
 	const tunnels = "INPUT -p udp --dport 8472 -j DROP"
@@ -89,8 +89,8 @@ func changeGoesWrong(t *testing.T, w *world) string {
 	return routesBlock
 }
 
-// watchPods pings one pod from another, five times per second, until the returned function is
-// called. That function reports the number of lost replies.
+// watchPods starts pinging one pod from another, five times per second. The returned function stops
+// the pings and reports the number of lost replies.
 func watchPods(t *testing.T, w *world, from, to pod) func() string {
 	t.Helper()
 	// Run ping in the background inside the pod, so that an API server restart does not interrupt

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestNetworkExternal installs the pod network as an add-on and disables kube-proxy. kinstall must
-// not configure either, before or after.
+// TestNetworkExternal disables kube-proxy and installs the user's own pod network as an add-on.
+// kinstall must not set up kube-proxy or a pod network of its own, either before or after the
+// add-on is installed.
 func TestNetworkExternal(t *testing.T) {
 	partOf(t, "networks")
 	w := networkWorld(t, "e2e-external", `network "external" {}`)

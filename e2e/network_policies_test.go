@@ -29,7 +29,9 @@ func TestNetworkPolicies(t *testing.T) {
 		}
 		return ""
 	})
-	// seen waits until a request between pods on different nodes passes or is refused, as expected.
+	// seen waits until an HTTP request from a pod on one node to a pod on another node has the
+	// expected result. The request must succeed if the argument "passes" is true, and must be
+	// refused otherwise.
 	seen := func(t *testing.T, passes bool, from, to string) {
 		t.Helper()
 		eventually(t, 30*time.Second, fmt.Sprintf("packets from %s to %s pass: %v", from, to, passes), func() string {

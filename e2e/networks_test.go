@@ -23,7 +23,8 @@ type networkCase struct {
 	name  string
 	block string
 	mtu   string
-	// daily marks the network that `make test` covers.
+	// daily is true for the one network that `make test` runs. The other networks run with `make
+	// test-networks`.
 	daily bool
 	proxy string // kube_proxy.mode, if not the default
 	// also is an optional function with additional checks for this network.
@@ -87,8 +88,8 @@ func networkWorld(t *testing.T, lab, block string) *world {
 	return w
 }
 
-// outside is an address beyond the machines' default gateway, from a documentation range (RFC
-// 5737). A server at this address has no route to pods.
+// outside is the address of a test server outside the cluster, in a documentation range (RFC 5737).
+// The machines reach it through their default gateway. The server has no route to pods.
 const outside = "192.0.2.1"
 
 // serveOutside starts a server on the simulated workstation that returns the client's address.
@@ -151,7 +152,8 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.create(t, networkWorkload)
 	reach(t, w, network.mtu)
 
-	// Add a host. On the other hosts, only the entries for the new host change.
+	// Add a host. On the existing hosts, the plan may change only the routes and names that refer
+	// to the new host.
 	subnets, pods := podCIDRs(t, w), podsByNode(t, w, "noise")
 	w.write(t, three)
 	touched := map[string][]string{}
@@ -235,8 +237,9 @@ func (w *world) without(t *testing.T, host string) (all, rest string) {
 	return string(content), before + after
 }
 
-// networkPreflightProblems creates one conflict of each kind that network preflight checks detect. The plan must
-// report them all and change nothing. It then removes the conflicts.
+// networkPreflightProblems creates one conflict of each kind that the network preflight checks
+// detect. The apply must report all conflicts and change nothing. The function removes the
+// conflicts before it returns.
 func networkPreflightProblems(t *testing.T, w *world) {
 	t.Helper()
 	const cables = `for cable in $(ip -o link show master br0 | cut -d : -f 2 | cut -d @ -f 1); do ip link set $cable mtu %d; done`
@@ -293,9 +296,9 @@ func networkPreflightProblems(t *testing.T, w *world) {
 	}
 }
 
-// newHostChanges returns the changes on an existing host when the host lushan joins, as listed in
-// docs/guides/networks.md. It returns nil if the page guarantees no such list for the network. The
-// hosts file always changes.
+// newHostChanges returns the changes that an existing host needs when a new host joins, as listed
+// in docs/guides/networks.md. Every list includes /etc/hosts. The result is nil if the page has no
+// such list for the network.
 func newHostChanges(network string) []string {
 	const copied, name = "~ file /etc/kinstall/hosts", "~ block /etc/hosts#hosts"
 	switch network {
@@ -311,8 +314,9 @@ func newHostChanges(network string) []string {
 	return nil
 }
 
-// networkWorkload is a pod on each machine that serves 50 MB of random data. It traps TERM, because
-// a container's PID 1 ignores unhandled signals and would delay a shutdown.
+// networkWorkload is a manifest that runs a pod on each machine. The pod serves 50 MB of random
+// data. Its shell handles SIGTERM explicitly, because a container's PID 1 ignores unhandled
+// signals, which would delay the machine's shutdown.
 var networkWorkload = `
 apiVersion: v1
 kind: Service

@@ -13,7 +13,8 @@ import (
 )
 
 // TestOffline runs the commands of docs/guides/air-gapped.md for hosts without a package
-// repository. The local Debian 12 machine replaces the container that the guide uses.
+// repository. The guide downloads the packages in a Debian 12 container; the test downloads them
+// directly on the local Debian 12 machine.
 func TestOffline(t *testing.T) {
 	partOf(t, "addons")
 	w := newWorld(t, "e2e-offline", kubernetes("steps")...)

@@ -20,14 +20,15 @@ const (
 	etcdTestBackup = "systemctl reset-failed kinstall-backup 2>/dev/null; systemctl start kinstall-backup"
 )
 
-// TestOperationsEtcdData loses the data of a cluster's only member in several ways, and
-// recovers it with the commands that kinstall prints.
+// TestOperationsEtcdData destroys the data of a single-member etcd in several ways, and recovers
+// the data with the commands that kinstall prints.
 func TestOperationsEtcdData(t *testing.T) {
 	partOf(t, "operations")
 	const host = "taishan"
 	w := newWorld(t, "e2e-etcd-data", kubernetes("single")...)
 	var snapshot, hint string
-	// replaceData stops etcd and gives it a copy of a saved member directory.
+	// replaceData stops etcd and replaces its data with a copy of a directory that was saved
+	// earlier.
 	replaceData := func(t *testing.T, saved string) {
 		t.Helper()
 		w.ssh(t, host, "systemctl stop etcd; rm -rf /var/lib/etcd/member; cp -a "+saved+" /var/lib/etcd/member")
@@ -57,8 +58,8 @@ func TestOperationsEtcdData(t *testing.T) {
 		{"an empty cluster overtakes the snapshot", func(t *testing.T) {
 			kept := w.ssh(t, host, "ls /var/lib/etcd-backups")
 			w.ssh(t, host, "systemctl stop etcd; mv /var/lib/etcd/member /root/good; touch /run/kinstall-etcd-bootstrap; systemctl start etcd")
-			// Raise the revision of the empty database with a restore, which is faster than writing
-			// to it.
+			// Give the empty database a higher revision than the snapshot has. A restore with
+			// --bump-revision does this faster than many writes.
 			w.ssh(t, host, etcdTestCtl+`snapshot save /root/empty.db && systemctl stop etcd && . /etc/etcd/bootstrap.env &&
 etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 100000 --mark-compacted --name `+host+` \
 	--initial-cluster $ETCD_INITIAL_CLUSTER --initial-cluster-token $ETCD_INITIAL_CLUSTER_TOKEN --initial-advertise-peer-urls ${ETCD_INITIAL_CLUSTER#*=} && chown -R etcd: /root/empty`)
@@ -124,8 +125,9 @@ func TestOperationsEtcdMember(t *testing.T) {
 			w.unchanged(t)
 		}},
 		{"one member is rolled back", func(t *testing.T) {
-			// This restart also makes another member the leader. The leader remembers how much of
-			// the log emei has.
+			// Save an early copy of emei's data. The restart also ensures that another member is
+			// the leader. The leader remembers how much of the log emei has, so emei panics when it
+			// later starts with the early copy.
 			w.ssh(t, "emei", "systemctl stop etcd; cp -a /var/lib/etcd/member /root/early; systemctl start etcd")
 			w.ssh(t, "emei", "for i in $(seq 20); do "+etcdTestCtl+"put precious yes; done; "+etcdTestCtl+"get precious")
 			w.ssh(t, "emei", "systemctl stop etcd; rm -r /var/lib/etcd/member; cp -a /root/early /var/lib/etcd/member; systemctl start --no-block etcd")

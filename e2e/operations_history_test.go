@@ -13,7 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// historyCheckout copies the directory, as a colleague or a CI job would.
+// historyCheckout copies the inventory's directory to dir, as a colleague or a CI job would. It
+// returns a world that runs kinstall in the copy.
 func historyCheckout(t *testing.T, w *world, dir string) *world {
 	t.Helper()
 	if r := w.exec(t, "cp", "-a", w.dir+"/.", dir); r.code != 0 {
@@ -24,7 +25,8 @@ func historyCheckout(t *testing.T, w *world, dir string) *world {
 	return &checkout
 }
 
-// historyOfPlan returns the settings that a plan undoes and the kinds of its destructive changes.
+// historyOfPlan runs a plan and returns two lists: the settings for which the plan undoes an
+// earlier apply, and the types of the plan's destructive changes.
 func historyOfPlan(t *testing.T, w *world, flags ...string) (undoes, destructive []string) {
 	t.Helper()
 	var doc struct {

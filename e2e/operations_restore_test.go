@@ -68,8 +68,8 @@ func TestDisasterRecoveryCommandsAreTested(t *testing.T) {
 	}
 }
 
-// newRecoveryWorld boots a test's machines, and uses the file names of
-// docs/guides/disaster-recovery.md.
+// newRecoveryWorld is like newWorld, but names the inventory lab.hcl, so that the commands of
+// docs/guides/disaster-recovery.md run unchanged. It also writes a passphrase file for backups.
 func newRecoveryWorld(t *testing.T, name, story string) *world {
 	t.Helper()
 	w := newWorld(t, name, kubernetes(story)...)
@@ -110,7 +110,8 @@ func (w *world) recoveryStep(t *testing.T, code int, command string) result {
 
 const recoverySnapshot = "etcd-20270102T030405Z-r51234.db"
 
-// recoveryInstall installs a single node with a Secret, and takes a backup and a bare snapshot.
+// recoveryInstall installs a single node with a Secret. It then takes both a kinstall backup and a
+// plain etcd snapshot.
 func (w *world) recoveryInstall(t *testing.T) {
 	t.Helper()
 	t.Logf("installed in %s", w.apply(t).elapsed.Round(time.Second))
@@ -287,8 +288,8 @@ func TestOperationsRestoreUpgrade(t *testing.T) {
 	w.recoveryWorked(t)
 }
 
-// recoveryRenumber gives a machine another address, as its administrator would, and then
-// runs a command on it. The inventory and the SSH files get the new address.
+// recoveryRenumber changes a machine's IP address, as its administrator would, and then runs a
+// command on the machine. It also updates the address in the inventory and in the lab's SSH files.
 func (w *world) recoveryRenumber(t *testing.T, host, old, address, then string) {
 	t.Helper()
 	script := fmt.Sprintf(`set -e
@@ -301,7 +302,8 @@ ip route add $route
 touch /run/renumbered
 `, old, address, then)
 	w.upload(t, host, "/root/renumber.sh", []byte(script))
-	// Wait until this SSH session has ended, because the new address would break its connection.
+	// Run the script in the background after this SSH session has ended, because changing the
+	// address would break the session.
 	w.ssh(t, host, `systemd-run -q sh -c "while kill -0 $PPID; do sleep 0.1; done; sh /root/renumber.sh"`)
 	w.edit(t, `"`+old+`"`, `"`+address+`"`)
 	for _, name := range []string{"known_hosts", "ssh_config"} {
@@ -339,7 +341,8 @@ func TestOperationsMove(t *testing.T) {
 	t.Run("three nodes", func(t *testing.T) {
 		w := newRecoveryWorld(t, "e2e-move", "move")
 		t.Logf("installed in %s", w.apply(t).elapsed.Round(time.Second))
-		// The first member misses the last write, and the third is not restarted.
+		// Make the etcd members differ. shaolin is stopped, so it misses the last write. emei's
+		// etcd is not restarted after its address changes.
 		w.ssh(t, "shaolin", "systemctl stop etcd")
 		eventually(t, time.Minute, "the last write", func() string {
 			if r := w.kubectl(t, "create", "configmap", "written-last"); r.code != 0 && !strings.Contains(r.stderr, "already exists") {

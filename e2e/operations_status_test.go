@@ -49,8 +49,9 @@ func statusHealthy(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// statusFinds waits until `kinstall status` shows the first text. It then checks that both status
-// and plan print all the texts, and returns both outputs.
+// statusFinds checks that a fault is reported. It waits until `kinstall status` prints the first of
+// the given texts. It then checks that both `kinstall status` and `kinstall plan` print all the
+// texts, and returns both outputs.
 func statusFinds(t *testing.T, w *world, want ...string) string {
 	t.Helper()
 	var status result
@@ -227,7 +228,7 @@ func statusSandboxes(t *testing.T, w *world) {
 
 func statusImageLayers(t *testing.T, w *world) {
 	w.ssh(t, "worker", "rm -rf /var/lib/containerd/io.containerd.snapshotter.v1.*/snapshots/*")
-	statusFinds(t, w, "worker: new pods can't start: image layers were deleted", "kinstall apply") // reported before any pod has failed
+	statusFinds(t, w, "worker: new pods can't start: image layers were deleted", "kinstall apply") // the fault is reported before any pod has failed
 	wait := statusPod(t, w, "after-layers")
 	t.Logf("apply: %s", w.apply(t))
 	statusHealthy(t, w)
@@ -245,8 +246,9 @@ func statusImageLayersAndReboot(t *testing.T, w *world) {
 	w.settles(t, time.Minute, "after the repair")
 }
 
-// Restarting the API server closes CoreDNS's watches, so CoreDNS must authenticate with its token
-// again.
+// statusRBACAndToken deletes default RBAC rules and CoreDNS's service account. The first apply
+// restarts the API server to restore the rules. The restart closes CoreDNS's watches, so CoreDNS
+// must authenticate again, and its token is rejected.
 func statusRBACAndToken(t *testing.T, w *world) {
 	w.mustKubectl(t, "delete", "clusterrolebinding", "system:controller:replicaset-controller")
 	w.mustKubectl(t, "patch", "clusterrole", "system:controller:job-controller", "--type=merge", "-p", `{"rules":[]}`)

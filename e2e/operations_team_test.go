@@ -17,7 +17,8 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// emptyDirectory returns the same lab as seen from another workstation.
+// emptyDirectory simulates another workstation. It returns a world with the same machines and an
+// empty working directory.
 func (w *world) emptyDirectory(t *testing.T) *world {
 	other := *w
 	other.dir, other.kubeconfig = t.TempDir(), ""
@@ -25,7 +26,8 @@ func (w *world) emptyDirectory(t *testing.T) *world {
 	return &other
 }
 
-// checkout returns another workstation that has a copy of some files.
+// checkout simulates another workstation. It returns a world whose working directory has a copy of
+// the given files.
 func (w *world) checkout(t *testing.T, files ...string) *world {
 	t.Helper()
 	other := w.emptyDirectory(t)
@@ -33,7 +35,8 @@ func (w *world) checkout(t *testing.T, files ...string) *world {
 	return other
 }
 
-// gitClone returns another workstation with a fresh clone of the directory.
+// gitClone simulates another workstation. It returns a world whose working directory is a fresh git
+// clone of w's directory.
 func (w *world) gitClone(t *testing.T) *world {
 	t.Helper()
 	other := w.emptyDirectory(t)
@@ -87,7 +90,7 @@ func TestOperationsTeam(t *testing.T) {
 		unused[block[1]] = true
 	}
 	documented := maps.Clone(unused)
-	// follow runs the page's shortest code block that contains the given text.
+	// follow runs the shortest code block in docs/guides/teams.md that contains the given text.
 	follow := func(t *testing.T, in *world, words string) result {
 		t.Helper()
 		script := ""

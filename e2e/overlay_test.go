@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 )
 
-// overlay merges the blocks of the given fragments into an inventory, and returns the merged text.
-// A fragment overrides the inventory's single values. When two maps (settings) have the same key,
-// the inventory's value is kept.
+// overlay merges the blocks of other HCL files into an inventory, and returns the merged text. An
+// attribute from one of these files replaces the inventory's attribute. The exception is
+// `settings`: the two maps are merged, and the inventory's value wins if both have the same key.
 func overlay(t *testing.T, inventory string, parts ...string) []byte {
 	t.Helper()
 	parse := func(path string) *hclwrite.File {

@@ -48,8 +48,9 @@ test "${COMPREPLY[*]}" = validate'`)
 		t.Fatalf("the .deb on a fresh machine: %v\n%s", err, out)
 	}
 
-	// Redirect the GitHub URL to this checkout, and allow git no other protocol. The build flags
-	// match the .deb's, so most packages are already cached.
+	// Make `go install` fetch from this checkout: redirect the GitHub URL, and allow git to use
+	// only local files. The build flags are the same as for the .deb, so most packages are already
+	// in the build cache.
 	checkout := script(`git rev-parse --show-toplevel`)
 	script(`commit=$(git rev-parse HEAD)
 export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://` + checkout + `.insteadOf" GIT_CONFIG_VALUE_0=https://github.com/kinstall/kinstall
@@ -57,7 +58,8 @@ mkdir "$1/empty" && cd "$1/empty"
 GOPRIVATE=github.com/kinstall/kinstall GOBIN="$1/installed" CGO_ENABLED=0 go install -trimpath "github.com/kinstall/kinstall/cmd/kinstall@$commit"`)
 
 	for _, way := range []string{"packaged", "installed"} {
-		// The wrapper runs kinstall with an empty directory mounted over the checkout.
+		// The wrapper mounts an empty directory over the checkout before it runs kinstall. This
+		// shows that the binary needs no files from the checkout.
 		w.kinstall = filepath.Join(w.dir, way, "outside")
 		wrapper := fmt.Sprintf(`#!/bin/sh
 exec unshare --mount sh -c 'mount -t tmpfs none "$0" && exec "$@"' '%s' "${0%%/*}/kinstall" "$@"

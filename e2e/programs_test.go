@@ -8,10 +8,14 @@ import (
 	"testing"
 )
 
-// stripScript leaves only the required programs (first argument), and the programs of the installed
-// packages (second argument), systemd and sshd. It deletes the optional programs (third argument).
-// It replaces all others with a stub that logs calls from SSH sessions, because a script may ignore
-// a failure.
+// stripScript removes the undocumented programs from a machine. It is a format string with three
+// lists as arguments:
+//   - the required programs, which stay
+//   - the installed packages, whose programs stay, like those of systemd and sshd
+//   - the optional programs, which are deleted
+//
+// Every other program is replaced with a stub that logs calls from SSH sessions. The log is needed
+// because a kinstall script might ignore the failure of a missing program.
 const stripScript = `set -e
 required=%q packages=%q optional=%q
 names=" $required " targets=' '

@@ -93,7 +93,8 @@ func TestRegistries(t *testing.T) {
 	if !slices.Contains(proxy.calls(), "CONNECT "+private.address) {
 		t.Errorf("the private registry was not queried through the proxy: %v", proxy.calls())
 	}
-	// Check only the manifest. Both images have the same blobs, which may already be cached.
+	// Check only for the request of the image manifest. Both images have the same layers, so
+	// containerd may not need to download the layers from the mirror.
 	if !slices.ContainsFunc(hub.calls()[pushed:], func(call string) bool {
 		return strings.Contains(call, " /v2/library/toolbox/manifests/")
 	}) {
@@ -184,7 +185,7 @@ func serveRegistry(t *testing.T, l *lab.Lab, operator, password string, certific
 	}))
 }
 
-// push puts the toolbox into a registry.
+// push uploads the toolbox image to the registry.
 func (s *witness) push(t *testing.T, w *world, repository string, ca []byte) {
 	t.Helper()
 	tag, err := name.NewTag(components.Toolbox)

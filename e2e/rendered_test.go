@@ -19,18 +19,20 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// corefile is the key in rendered.files for the Corefile from the cluster's objects.
+// corefile is the made-up path under which rendered.files stores the Corefile. The real Corefile is
+// in a ConfigMap, not in a file on a host.
 const corefile = "/Corefile"
 
 // rendered holds the files that kinstall writes on a host.
 type rendered struct {
-	host  string            // "inventories/large.hcl/worker003"
-	name  string            // "worker003"
-	files map[string]string // by path
+	host  string            // the inventory and host, such as "inventories/large.hcl/worker003"
+	name  string            // the host name, such as "worker003"
+	files map[string]string // the content of each file, by path
 }
 
-// renderedHosts compiles every example, the golden cases of package plan, the inventories of this
-// package's tests, and each pod network.
+// renderedHosts compiles many inventories and returns the files of all their hosts. The inventories
+// are the examples, the golden test cases of package plan, this package's test inventories, and one
+// for each pod network.
 func renderedHosts(t *testing.T, ca *office) []rendered {
 	t.Helper()
 	var hosts []rendered
@@ -81,7 +83,8 @@ func renderedHosts(t *testing.T, ca *office) []rendered {
 		for _, host := range slices.Sorted(maps.Keys(byHost)) {
 			hosts = append(hosts, rendered{name + "/" + host, host, byHost[host]})
 		}
-		// Add the load balancer configurations that omit a server during its update.
+		// Also add the temporary load balancer configurations that a rolling update uses to drain
+		// one server.
 		for _, step := range p.Steps {
 			if step.Rollout == nil {
 				continue
@@ -96,8 +99,8 @@ func renderedHosts(t *testing.T, ca *office) []rendered {
 	return hosts
 }
 
-// everyInventory loads all inventories by name. It substitutes the lab's Kubernetes version,
-// because only those binaries are available.
+// everyInventory loads all inventories and returns them by name. It replaces each inventory's
+// Kubernetes version with the lab's version, because the lab has no binaries for other versions.
 func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}
@@ -132,7 +135,7 @@ func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if strings.Contains(string(content), "\ncluster \"") { // other files are fragments
+			if strings.Contains(string(content), "\ncluster \"") { // skip the fragments, which have no cluster block
 				load(strings.TrimPrefix(path, "../"), path, strings.NewReplacer())
 			}
 		}

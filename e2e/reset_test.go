@@ -40,7 +40,7 @@ func TestReset(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-reset", kubernetes("hosts")...)
 	all := []string{"shaolin", "wudang", "emei", "huashan", "hengshan"}
-	// A user's file that kinstall replaces.
+	// Create a user's file that kinstall will overwrite. The reset must restore this file.
 	for _, host := range all {
 		w.ssh(t, host, "mkdir -p /etc/containerd && echo '# the user'\\''s own' >/etc/containerd/config.toml && chmod 0640 /etc/containerd/config.toml")
 	}

@@ -27,8 +27,9 @@ func TestRestore(t *testing.T) {
 		t.Helper()
 		w.create(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: "+name+", labels: {story: told}}\n")
 	}
-	// follows checks that controllers, schedulers and kubelets still receive changes. These
-	// components miss changes if they remember a revision that is higher than etcd's.
+	// follows checks that controllers, schedulers and kubelets still react to changes after a
+	// restore. They would miss changes if the restored etcd had a lower revision than the last one
+	// they saw.
 	follows := func(t *testing.T) {
 		t.Helper()
 		w.mustKubectl(t, "rollout", "restart", "-n", "kube-system", "deployment/coredns")
@@ -55,7 +56,7 @@ func TestRestore(t *testing.T) {
 		{"its leader keeps snapshots", func(t *testing.T) {
 			kept := ""
 			for _, host := range masters {
-				kept += w.ssh(t, host, "rm -f /var/lib/etcd-backups/*; systemctl start kinstall-backup && ls /var/lib/etcd-backups") // the timer may already have taken a snapshot
+				kept += w.ssh(t, host, "rm -f /var/lib/etcd-backups/*; systemctl start kinstall-backup && ls /var/lib/etcd-backups") // delete old snapshots first, because the timer may already have taken one
 			}
 			if strings.Count(kept, ".db") != 1 {
 				t.Errorf("snapshots: %s", kept)
@@ -76,8 +77,9 @@ func TestRestore(t *testing.T) {
 			create(t, "meanwhile")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
-			// A component that restarts twice within fact.Settling is reported as crashing until
-			// that period has passed.
+			// Wait longer than fact.Settling. The restore and the undo have each restarted the
+			// components, and kinstall reports a component as crashing if it restarted twice within
+			// that period.
 			w.settles(t, 2*fact.Settling, "after the undo")
 			says(t, 0, "healthy: ")
 			follows(t)

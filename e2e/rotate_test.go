@@ -30,9 +30,10 @@ func TestRotate(t *testing.T) {
 		t.Logf("rotate %s took %s", strings.Join(args, " "), r.elapsed.Round(100*time.Millisecond))
 		return r
 	}
-	// interrupted kills kinstall in each stage of a rotation, as soon as the first control-plane
-	// node has that stage's file. The files are, in order: the bundle with both CAs, a certificate
-	// from the new CA, and the bundle with only the new CA.
+	// interrupted starts and kills a rotation once for each of the given files. It kills kinstall
+	// as soon as that file changes on any control-plane node. Each file marks one stage of the
+	// rotation: the bundle with both CAs, a certificate from the new CA, and the bundle with only
+	// the new CA.
 	interrupted := func(t *testing.T, ca string, files ...string) {
 		t.Helper()
 		for _, file := range files {
@@ -45,7 +46,8 @@ func TestRotate(t *testing.T) {
 			t.Logf("killed after %s, when %s had %s", time.Since(b.begin).Round(100*time.Millisecond), on, file)
 		}
 	}
-	// sound checks that pods can still use the API, and that the plan is empty.
+	// sound checks that the plan is empty and that pods can still use the API. Each call creates a
+	// Service with the next of these names, and waits until CoreDNS resolves it.
 	services := []string{"first", "second", "third", "fourth"}
 	sound := func(t *testing.T) {
 		t.Helper()

@@ -158,10 +158,10 @@ func TestSecrets(t *testing.T) {
 		t.Errorf("the other password is no change: %s", r)
 	}
 	w.edit(t, "kubelet {\n", "kubelet {\n  args = { \"v\" = \"loud\" }\n")
-	run(1, "apply", "-yes", w.inventory) // files are backed up, rolled back and reported
+	run(1, "apply", "-yes", w.inventory) // this apply fails, so it backs up files, rolls them back and prints an error
 	w.edit(t, "kubelet {\n  args = { \"v\" = \"loud\" }\n", "kubelet {\n")
 	w.edit(t, "cluster \"solo\" {\n", "cluster \"solo\" {\n  cert_validity     = \"17520h\"\n  cert_renew_before = \"9000h\"\n")
-	run(0, "apply", "-yes", w.inventory) // all keys are replaced
+	run(0, "apply", "-yes", w.inventory) // this apply renews all leaf certificates and their keys
 
 	// Collect the lines of all current private keys.
 	var secrets []string
@@ -187,7 +187,8 @@ func TestSecrets(t *testing.T) {
 	if caLines == 0 || len(secrets) == caLines {
 		t.Fatalf("%d lines of keys on the workstation, %d on the host", caLines, len(secrets)-caLines)
 	}
-	// The last line of a key may be short enough to match by chance.
+	// Ignore short lines. The last line of a key may be so short that it appears in other text by
+	// chance.
 	secrets = slices.DeleteFunc(secrets, func(line string) bool { return len(line) < 16 })
 	secrets = append(secrets, known...)
 
@@ -230,7 +231,7 @@ func TestSecrets(t *testing.T) {
 		clean("what is left behind", w.ssh(t, host, `find /tmp /var/tmp /run/kinstall* -type f -exec cat {} + ; echo `+"end"))
 		t.Logf("left behind:\n%s", left)
 	}
-	// Rollback copies are deleted when they are no longer needed.
+	// No private key may remain in the backup copies that kinstall makes for a rollback.
 	if aside := w.ssh(t, host, `grep -rlE -e '`+privateKey+`' /var/lib/kinstall || true`); aside != "" {
 		t.Errorf("private keys below /var/lib/kinstall:\n%s", aside)
 	}

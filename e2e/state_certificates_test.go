@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// yearsLater reissues a cluster's certificates as if years had passed. All certificates except the
-// CAs are then expired.
+// yearsLater simulates the passing of years by reissuing a cluster's certificates with an expiry
+// date in the past. The CA certificates stay valid.
 type yearsLater struct {
-	issuers map[string]*x509.Certificate // by their subjects
+	issuers map[string]*x509.Certificate // the CA certificates, by subject
 	keys    map[string]crypto.Signer
 }
 
@@ -96,7 +96,7 @@ func (y *yearsLater) cert(t *testing.T, der []byte) []byte {
 		return der
 	}
 	cert.NotBefore, cert.NotAfter = time.Now().AddDate(-2, 0, 0), time.Now().AddDate(-1, 0, 0)
-	cert.SignatureAlgorithm = x509.UnknownSignatureAlgorithm // derived from the issuer's key
+	cert.SignatureAlgorithm = x509.UnknownSignatureAlgorithm // let x509 choose the algorithm from the issuer's key
 	der, err = x509.CreateCertificate(rand.Reader, cert, y.issuers[issuer], cert.PublicKey, y.keys[issuer])
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func TestStateCertificatesEnded(t *testing.T) {
 			before := []byte(strings.TrimSuffix(w.ssh(t, host, "cat "+path+" && echo end"), "end"))
 			if after := years.file(t, before); !bytes.Equal(before, after) {
 				w.upload(t, host, "/root/aged", after)
-				w.ssh(t, host, "cat /root/aged >"+path+" && rm /root/aged") // keeps owner and mode
+				w.ssh(t, host, "cat /root/aged >"+path+" && rm /root/aged") // overwrite in place to keep the owner and mode
 			}
 		}
 	}

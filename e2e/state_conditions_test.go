@@ -78,7 +78,7 @@ func earlierLife(t *testing.T, w *world) {
 	if problems := w.problems(t); len(problems) > 0 {
 		t.Fatalf("after the plan's own commands: %+v", problems)
 	}
-	w.ssh(t, "emei", "umount /opt/cni") // the mount would not survive a power cut
+	w.ssh(t, "emei", "umount /opt/cni") // unmount the test's tmpfs, because a later power cut would lose its files
 }
 
 // problems returns the problems that a plan reports.

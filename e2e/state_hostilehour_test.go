@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// askers defines a client pod on each node. Ten times per second, each pod queries the other node's
-// pod, the API and the cluster DNS over the pod network. The pods log failures to files on the
-// host.
+// askers is the manifest template for a client pod on one node. Ten times per second, the pod
+// queries the other node's pod, the API and the cluster DNS over the pod network. It logs failures
+// to files on the host.
 const askers = `
 apiVersion: v1
 kind: Service
@@ -53,10 +53,11 @@ spec:
 // asks lists the targets that the client pods query. Each target has a log file with the same name.
 var asks = []string{"pods", "API", "DNS"}
 
-// hostileHour applies a series of disturbances to the host huashan.
+// hostileHour holds the state of TestStateHostileHour, which disturbs the host huashan and measures
+// the outages.
 type hostileHour struct {
 	*world
-	nodes map[string]string // addresses of the services, by node
+	nodes map[string]string // the cluster IP of the Service for each node's pod
 	table strings.Builder
 }
 
@@ -98,8 +99,8 @@ func (h *hostileHour) calm(t *testing.T, limit time.Duration) {
 	})
 }
 
-// befalls causes a disturbance and waits for recovery. It records the outage in seconds for the
-// pods on both nodes.
+// befalls runs a subtest that causes one disturbance and waits for recovery. It adds a row to the
+// result table with the outages, in seconds, that the pods on both nodes saw.
 func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)) {
 	t.Helper()
 	t.Run(what, func(t *testing.T) {
@@ -113,7 +114,7 @@ func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)
 				row += fmt.Sprintf(" %.1f |", float64(lost[ask])/10)
 			}
 		}
-		t.Log(row) // so that an aborted run still has results
+		t.Log(row) // log each row at once, so that an aborted run still has results
 		h.table.WriteString(row + "\n")
 	})
 }

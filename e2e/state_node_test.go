@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// oomScores checks that the daemons run with an OOM score in their units. In the lab, systemd may
-// not lower the score and must ignore it.
+// oomScores checks that the daemons' units set OOMScoreAdjust and that the daemons run. In the lab,
+// systemd is not permitted to lower the OOM score, so it must ignore the setting instead of failing
+// the unit.
 func oomScores(t *testing.T, w *world) {
 	for host, units := range map[string][]string{"shaolin": {"etcd", "containerd"}, "emei": {"nginx"}} {
 		for _, unit := range units {

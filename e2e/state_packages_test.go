@@ -52,11 +52,12 @@ systemctl enable --quiet var-missing.swap`)
 	if plan := w.run(t, "plan", w.inventory); !strings.Contains(plan.stdout, "var-missing.swap turns swap on") || !strings.Contains(plan.stdout, "/etc/nginx/sites-enabled/default") {
 		t.Errorf("the plan does not say what becomes of swap and of nginx' own site: %s", plan)
 	}
-	// The hook holds the lock of the package lists, as a slow mirror would. Only the packages that
-	// emei lacks are fetched.
+	// Simulate a slow `apt-get update` that holds the lock of the package lists. kinstall must wait
+	// for that lock on emei, because emei lacks some packages.
 	w.ssh(t, "emei", `systemd-run --quiet --unit=own-update apt-get update -o 'APT::Update::Pre-Invoke::=sleep 90'
 until [ -e /var/lib/apt/lists/lock ]; do sleep 0.1; done`)
-	// Without -verbose, a first installation reports only the step that has been running longest.
+	// Pass -verbose to see the message about waiting. Without it, a first installation shows only
+	// the step that has been running longest.
 	if r := w.apply(t, "-verbose"); !strings.Contains(r.stdout+r.stderr, "waiting for apt-get (PID ") {
 		t.Errorf("nobody is told who has the lock: %s", r)
 	}

@@ -36,14 +36,14 @@ func TestStateSSH(t *testing.T) {
 		{"no forwarding on a running cluster", s.hardenedLater},
 	} {
 		if !t.Run(part.name, part.test) {
-			return // each part depends on the previous one
+			return // stop, because each subtest depends on the previous one
 		}
 	}
 }
 
 type sshState struct {
 	*world
-	home string // contains the SSH configuration
+	home string // the home directory with the test's SSH configuration
 }
 
 const sudoPassword = "a word for sudo"

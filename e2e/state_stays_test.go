@@ -7,11 +7,12 @@ import (
 	"time"
 )
 
-// disturbance is an event that removes some of kinstall's settings from a host.
+// disturbance is an event that can remove some of kinstall's settings from a host, such as a
+// firewall restart.
 type disturbance struct {
 	name  string
 	does  string // shell script to run on the host
-	again string // the expected repair message; "" if no setting is lost
+	again string // the message that the host's repair service must log; "" if no setting is lost
 }
 
 // networkd is a script that lets systemd-networkd manage the machine's interface, with the current
@@ -69,7 +70,8 @@ systemctl restart own-udev.service NetworkManager.service
 nmcli --wait 30 connection up eth0
 `
 
-// cloudHosts rewrites /etc/hosts at each boot, like cloud-init's manage_etc_hosts.
+// cloudHosts is a script that installs a unit that rewrites /etc/hosts at each boot, like
+// cloud-init's manage_etc_hosts.
 const cloudHosts = `cat >/etc/systemd/system/cloud-hosts.service <<'END'
 [Unit]
 Before=network-online.target
@@ -85,8 +87,9 @@ systemctl daemon-reload
 systemctl enable --quiet --now cloud-hosts.service
 `
 
-// firewall is a host firewall that allows the ports in docs/guides/networks.md. Like Debian's
-// /etc/nftables.conf, it flushes all rules when it restarts.
+// firewall is a script that installs a host firewall, which allows the ports in
+// docs/guides/networks.md. Like Debian's /etc/nftables.conf, the firewall flushes all rules when it
+// restarts.
 const firewall = `cat >/etc/nftables.conf <<'END'
 #!/usr/sbin/nft -f
 flush ruleset
@@ -119,7 +122,8 @@ mv /root/kinstall.conf /etc/systemd/networkd.conf.d/`, routes},
 	}
 }
 
-// staysWorkload is a pod on each node with a host port.
+// staysWorkload is a manifest that runs an HTTP server pod on each node. The pod is reachable
+// through a Service and through a host port.
 var staysWorkload = `
 apiVersion: v1
 kind: Service
@@ -131,8 +135,9 @@ spec:
 ` + onEachNode("stays", `[sh, -c, "trap 'exit 0' TERM; mkdir -p /www && hostname >/www/index.html && httpd -f -p 8080 -h /www & wait"]`) + `        ports: [{containerPort: 8080, hostPort: 8088}]
 `
 
-// missingFor returns the first connectivity failure in a cluster of two nodes. Each pod must reach
-// the other pod, the Service by name and the API, and each host port must lead to its pod.
+// missingFor checks the pod connectivity in a cluster of two nodes, and returns the first failure
+// or "". Each pod must reach the other pod, the Service by name, the API, and the other node's host
+// port.
 func (w *world) missingFor(t *testing.T, nodes map[string]string) string {
 	t.Helper()
 	pods := podsByNode(t, w, "stays")
@@ -157,7 +162,8 @@ func (w *world) repaired(t *testing.T, host, since string) string {
 	return w.ssh(t, host, fmt.Sprintf("journalctl --quiet --no-pager -o cat --since %q -u kinstall-repair.service", since))
 }
 
-// setAgain waits until the host's repair log contains the given text, which may be empty.
+// setAgain waits until the log of the host's repair service contains the given text. An empty text
+// matches at once.
 func (w *world) setAgain(t *testing.T, host, since, what string) {
 	t.Helper()
 	eventually(t, 80*time.Second, "the host says what it has set again", func() string {

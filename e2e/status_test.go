@@ -22,7 +22,8 @@ func TestStatus(t *testing.T) {
 	w.edit(t, routesBlock, "etcd {\n  args = { \"quota-backend-bytes\" = \"16777216\" }\n}\n\n"+routesBlock)
 	w.apply(t)
 
-	// says waits until the findings at the top of the status output contain text. "" means healthy.
+	// says waits until the findings at the top of the `kinstall status` output contain the given
+	// text. If the text is "", it waits until the cluster is reported as healthy.
 	says := func(t *testing.T, text string) {
 		t.Helper()
 		code := 1

@@ -57,7 +57,8 @@ step "last" {
 			if begun.StatusCode != http.StatusAccepted {
 				t.Fatalf("%s: %s", begun.Status, said)
 			}
-			// Simulate shared storage by copying it.
+			// Simulate shared storage by copying the first registry's files to the second
+			// registry's host.
 			const storage = "/var/lib/docker-registry"
 			packed := w.ssh(t, "huashan", "tar -cC "+storage+" . | base64 --wrap 0")
 			w.ssh(t, "hengshan", fmt.Sprintf("echo %s | base64 --decode | tar -xC %s", packed, storage))

@@ -25,22 +25,23 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// world is a lab with machines, and a working directory with an inventory.
+// world is the environment of one end-to-end test: a lab with machines, and a working directory
+// with an inventory.
 type world struct {
 	lab        *lab.Lab
 	dir        string // holds the inventory, pki/ and the lock file
-	inventory  string // path
-	kinstall   string // binary
+	inventory  string // path of the inventory file
+	kinstall   string // path of the kinstall binary
 	mirror     components.Mirror
 	kubeconfig string
 	outside    string // URL of a server outside of the cluster, if there is one
-	hosts      string // file that replaces /etc/hosts for programs; "" for the real one
+	hosts      string // file that replaces /etc/hosts for kinstall and kubectl; "" to use the real one
 }
 
 // preparedDir is the temporary directory that prepared() creates. It is "" before the first call.
 var preparedDir string
 
-// prepared builds the mirror and the kinstall binary once per process. All worlds share them.
+// prepared builds the mirror and the kinstall binary once per process. All tests share them.
 var prepared = sync.OnceValues(func() (world, error) {
 	cache, err := components.DefaultCacheDir()
 	if err != nil {
@@ -58,7 +59,8 @@ var prepared = sync.OnceValues(func() (world, error) {
 		return world{}, err
 	}
 	preparedDir = dir
-	// Use a copy, because another checkout may write its own toolbox to the same mirror.
+	// Copy the toolbox image, because tests in another checkout may replace it in the shared
+	// mirror.
 	toolbox, err := os.ReadFile(filepath.Join(mirror.Dir, strings.Replace(components.Toolbox, ":", "/", 1)+".tar"))
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, toolboxFile), toolbox, 0o644)
@@ -94,8 +96,9 @@ func buildPrevious(t *testing.T) {
 	}
 }
 
-// partOf skips a test unless it runs under `make test-PART` or `make test-all`. KINSTALL_TESTS is a
-// comma-separated list of parts, or "all".
+// partOf assigns a test to a group of long tests. The test is skipped unless the comma-separated
+// list in KINSTALL_TESTS contains the group's name or "all". `make test-NAME` and `make test-all`
+// set that variable.
 func partOf(t *testing.T, part string) {
 	t.Helper()
 	if wanted := strings.Split(os.Getenv("KINSTALL_TESTS"), ","); !slices.Contains(wanted, part) && !slices.Contains(wanted, "all") {
@@ -123,7 +126,8 @@ const (
 	nodesPart      = "testdata/sandbox-nodes.hcl"
 )
 
-// kubernetes returns the fragments of an inventory for Kubernetes nodes with containerd.
+// kubernetes returns the paths of the inventory fragments for a test cluster: testdata/STORY.hcl,
+// and the shared settings that Kubernetes nodes need in the lab.
 func kubernetes(story string) []string {
 	return []string{"testdata/" + story + ".hcl", operatorPart, containersPart, nodesPart}
 }
@@ -186,7 +190,8 @@ func newMixedWorld(t *testing.T, name string, releases map[string]string, parts 
 			t.Logf("machines of lab %s kept (bin/lab -name %s status); the inventory was copied to %s", l.Name(), l.Name(), w.keep())
 			return
 		}
-		// The disks are discarded, so cut the power instead of shutting down.
+		// Cut the power instead of waiting for a clean shutdown, because the disks are deleted
+		// anyway.
 		ctx := context.Background()
 		machines, err := l.Status()
 		for _, m := range machines {
@@ -413,8 +418,10 @@ func (w *world) create(t *testing.T, manifest string) {
 	w.mustKubectl(t, "apply", "-f", file)
 }
 
-// eventually waits until condition() returns "". On failure, condition() must return its own
-// description, and not only a program's output, which may be empty.
+// eventually polls condition() until it returns "", and returns the time that this took. The test
+// fails when the time limit is exceeded. While the condition is not met, condition() must return a
+// non-empty description. Don't return only a program's output, because empty output would count as
+// success.
 func eventually(t *testing.T, limit time.Duration, what string, condition func() string) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -452,7 +459,8 @@ func changed(printed string) []string {
 	return all
 }
 
-// chapter is a subtest that depends on the earlier subtests.
+// chapter is a subtest that depends on the earlier subtests. The function tell runs chapters in
+// order and stops at the first failure.
 type chapter struct {
 	name string
 	test func(*testing.T)
