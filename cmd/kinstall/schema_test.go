@@ -55,10 +55,10 @@ func TestSchemas(t *testing.T) {
 		return words(of)
 	}
 	explanation := r.Reflect(render.Explanation{})
-	explanation.Title = "A step of a plan, as kinstall explain -json tells it"
+	explanation.Title = "The output of kinstall explain -json"
 	sameSchema(t, explainSchema, explanation)
 	document = r.Reflect(status.Document{})
-	document.Title = "How a cluster is, as kinstall status -json tells it, format " + status.FormatVersion
+	document.Title = "The output of kinstall status -json, format " + status.FormatVersion
 	sameSchema(t, statusSchema, document)
 	events := &jsonschema.Schema{Version: jsonschema.Version, Title: "A line of kinstall apply -json", Definitions: jsonschema.Definitions{}}
 	for name, event := range eventTypes() {
