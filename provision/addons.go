@@ -15,14 +15,14 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// claimAddons records the objects and releases that this apply may create or must delete, so that
-// they are still tracked if the apply is killed. It changes the state in memory only; see
-// writeClaims.
+// claimAddons adds a state record for each add-on object and Helm release that this apply may
+// create or must delete. If the apply is killed, the next plan then still knows that kinstall
+// manages them. The records are only added in memory; writeClaims writes them to the hosts.
 func (e *Executor) claimAddons() {
 	for _, item := range e.delta.Items {
 		record, id := item.Change.Record, item.Step.Resource.ID()
 		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() {
-			record = orphan.Record // an object that is removed from a release would otherwise have no record
+			record = orphan.Record // an object that was dropped from a Helm release has no state record of its own yet
 		}
 		if found, _ := e.delta.ObservedObject(item.Step.ID()); !(resource.Orphan{Record: record}).OfAddon() || found.Exists || !item.Change.Changes() {
 			continue
@@ -36,8 +36,9 @@ func (e *Executor) claimAddons() {
 	}
 }
 
-// claimHosts returns the observed control-plane nodes, including nodes that -limit excludes. Apply
-// holds their locks.
+// claimHosts returns the hosts that store the state records of add-ons: all control-plane nodes
+// whose state the plan could read. This includes nodes that -limit excludes, because apply locks
+// those nodes too.
 func (e *Executor) claimHosts() []*fleet.Machine {
 	var all []*fleet.Machine
 	for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
@@ -76,8 +77,9 @@ func (e *Executor) addonTimeout(addon string) time.Duration {
 	return min(limit, cmp.Or(e.Fleet.Options.Deadlines.Step, limit))
 }
 
-// changeAddon runs the given function for an add-on's step. The add-on's timeout or Ctrl-C cancels
-// the function.
+// changeAddon runs the given function, which changes an add-on in the cluster. It first writes the
+// add-on state records to the hosts (see claimAddons). The function is canceled when the add-on's
+// timeout expires or the user presses Ctrl-C.
 func (t *task) changeAddon(ctx context.Context, change func(context.Context) error) error {
 	if err := t.executor.writeClaims(ctx); err != nil {
 		return err
@@ -130,7 +132,8 @@ func (e clusterChecks) waitAddon(ctx context.Context, g resource.Gate, report fu
 		if err != nil {
 			return err
 		}
-		// Each round lists pods and events, so a long wait polls less often.
+		// Each poll lists pods and events, which is expensive. Poll less often as the wait gets
+		// longer.
 		waiting, next = nil, time.Now().Add(min(time.Since(begin)/5, 5*time.Second))
 		for _, q := range asks {
 			w, _ := found.Workload(q.Name)

@@ -8,13 +8,15 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
-// applier applies a task's resource and returns its record for the host's state.
+// applier is a function that creates or changes the resource of a task. It returns the record to
+// store for that resource in the host's state file.
 type applier func(context.Context, *task) (fact.Record, error)
 
-// appliers maps each resource kind to its applier. Every kind in package resource has an entry. The
-// type of the function's last parameter determines the kind.
+// appliers maps each resource kind, such as "file" or "unit", to the function that applies it.
+// Every kind in package resource must be listed here. A function is registered for the resource
+// type of its last parameter.
 var appliers = byKind(
-	// on a host
+	// These resources are applied on a host.
 	applyOnHost(hostapply.File),
 	applyOnHost(hostapply.Directory),
 	applyOnHost(hostapply.Block),
@@ -52,11 +54,11 @@ var appliers = byKind(
 	apply(applyEncryptionConfig),
 	apply(applyEncryptionStage),
 	applyOnHost(hostapply.PKICopy),
-	// on the workstation
+	// These resources are applied on the workstation.
 	applyOnHost(hostapply.Authority),
 	apply(applyLockFile),
 	apply(applyEncryptionKey),
-	// through the Kubernetes API or etcd
+	// These resources are applied through the Kubernetes API or etcd.
 	apply(applyNode),
 	apply(applyObject),
 	apply(applyRelease),
@@ -69,7 +71,7 @@ var appliers = byKind(
 	apply(applyDrain),
 	apply(applyRewrite),
 	apply(applyWorkloadRestart),
-	// only recorded in the state
+	// This resource exists only as a record in the state file.
 	apply(applyNothing[resource.Host]),
 )
 
@@ -95,12 +97,12 @@ var removers = map[resource.Kind]applier{
 	resource.KindLink:               removeOnHost(hostapply.RemoveLink),
 	resource.KindDynamicRoutes:      removeOnHost(hostapply.RemoveDynamicRoutes),
 	resource.KindPolicyRules:        removeOnHost(hostapply.RemovePolicyRules),
-	// through the Kubernetes API or etcd
+	// These resources are deleted through the Kubernetes API or etcd.
 	resource.KindNode:     remove(removeNode),
 	resource.KindObject:   remove(removeObject),
 	resource.KindRelease:  remove(removeRelease),
 	resource.KindEtcdKeys: remove(removeEtcdKeys),
-	// only recorded in the state
+	// This resource exists only as a record in the state file.
 	resource.KindHost: remove(removeHost),
 }
 
@@ -110,9 +112,10 @@ type kindApplier struct {
 	apply applier
 }
 
-// apply turns a function into the applier for the kind of its resource parameter.
+// apply wraps a function that applies resources of type R, so that the function can be listed in
+// the appliers table.
 func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record, error)) kindApplier {
-	var kind R // the zero value is enough to find the kind
+	var kind R // a zero R is enough to get the resource kind from ID
 	return kindApplier{kind.ID().Kind(), func(ctx context.Context, t *task) (fact.Record, error) {
 		r, err := resourceAs[R](t)
 		if err != nil {
@@ -162,8 +165,9 @@ func byKind(all ...kindApplier) map[resource.Kind]applier {
 	return table
 }
 
-// applyNothing only returns the planned record. It is for resources that kinstall tracks but does
-// not create, such as a daemon's routes.
+// applyNothing changes nothing, and returns the state record that the plan computed. It is the
+// applier for resources that kinstall tracks but does not create, such as the routes that a routing
+// daemon sets.
 func applyNothing[R resource.Resource](_ context.Context, t *task, _ R) (fact.Record, error) {
 	return t.item.Change.Record, nil
 }

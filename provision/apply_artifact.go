@@ -14,8 +14,8 @@ import (
 )
 
 // verifyScript returns a script that fails if the uploaded file has the wrong digest. The file is
-// always removed when the script exits. The script prefers OpenSSL, which uses the CPU's SHA-256
-// instructions; sha256sum on Debian 12 does not.
+// always removed when the script exits. The script prefers OpenSSL to sha256sum for speed: OpenSSL
+// uses the CPU's SHA-256 instructions, and sha256sum on Debian 12 does not.
 func verifyScript(remote, sha256 string) string {
 	return fmt.Sprintf(`upload=%[1]s
 trap 'if [ -e "$upload" ]; then rm -f -- "$upload"; fi; leave' EXIT
@@ -32,9 +32,10 @@ func (t *task) stageArtifact(ctx context.Context, a resource.Artifact) (remote s
 	return t.transferRelease(ctx, neededRelease{a.Location, a.SHA256})
 }
 
-// queueRenameFunction defines a shell function that queues a file for the next rename. A binary can
-// be 100 MB, so the function moves the file instead of copying it. The move usually stays within
-// one file system.
+// queueRenameFunction defines the shell function "bring". That function moves a file to a temporary
+// name in its destination directory; the shell function "rename" later gives the file its final
+// name. The file is moved and not copied, because a binary can be 100 MB and a move within one file
+// system is instant.
 const queueRenameFunction = `bring() { # FILE PLACE
 	directory "${2%/*}"
 	temporary "${2%/*}"
@@ -60,7 +61,8 @@ func applyArtifact(ctx context.Context, t *task, a resource.Artifact) (fact.Reco
 		for _, m := range a.Members {
 			members = append(members, m.From)
 		}
-		// Unpack next to the upload, so that a full disk leaves no partial installation.
+		// Unpack into a temporary directory next to the upload. If the disk fills up during
+		// unpacking, no installed file has been replaced yet.
 		b.WriteString("tmp=$(mktemp -d \"${upload%/*}/unpack.XXXXXXXX\")\n")
 		fmt.Fprintf(&b, "tar -xf \"$upload\" -C \"$tmp\" --no-same-owner -- %s\nrm -f -- \"$upload\"\ncd \"$tmp\"\n", shell.Join(members...))
 	}

@@ -27,8 +27,9 @@ func applyEncryptionConfig(ctx context.Context, t *task, c resource.EncryptionCo
 	return t.encryptionFile(ctx, c)
 }
 
-// applyEncryptionStage writes one intermediate stage of the encryption configuration. The stage is
-// temporary, so the file is recorded under the ID of its EncryptionConfig.
+// applyEncryptionStage writes an intermediate version of the encryption configuration while the
+// keys are being changed. The EncryptionStage resource exists only during that change, so the
+// file's state record is stored under the ID of the permanent EncryptionConfig resource.
 func applyEncryptionStage(ctx context.Context, t *task, s resource.EncryptionStage) (fact.Record, error) {
 	record, err := t.encryptionFile(ctx, s.EncryptionConfig)
 	if err == nil {
@@ -79,8 +80,9 @@ func (t *task) encryptionFile(ctx context.Context, c resource.EncryptionConfig) 
 	return fact.Record{}, fmt.Errorf("%w; the previous file was restored", failure)
 }
 
-// checkedDigest returns the current digest of the file. It returns ErrStale unless the file holds the
-// previous or the desired keyring.
+// checkedDigest returns the current digest of the encryption configuration file on the host. The
+// file must contain either the previous or the desired keys. Otherwise it has changed since the
+// plan, and checkedDigest returns ErrStale.
 func (t *task) checkedDigest(ctx context.Context, c resource.EncryptionConfig) (string, error) {
 	facts, _, err := t.machine.Ask(ctx, c.Queries())
 	if err != nil {
@@ -97,7 +99,8 @@ func (t *task) checkedDigest(ctx context.Context, c resource.EncryptionConfig) (
 	return file.SHA256, err
 }
 
-// waitConfigLoaded waits until the host's API server has read the file.
+// waitConfigLoaded waits until the host's API server has loaded the encryption configuration with
+// the given digest.
 func (t *task) waitConfigLoaded(ctx context.Context, path, digest string) error {
 	facts, _, err := t.machine.Ask(ctx, []fact.Query{{Kind: fact.KindFile, Name: path}})
 	if err != nil {
@@ -132,8 +135,9 @@ func (e clusterChecks) hasRead(ctx context.Context, host, digest string, since t
 	return instance.HasRead(ctx, digest, since)
 }
 
-// applyRewrite rewrites objects until etcd stores all of them under the desired key. It may need
-// several passes, because requests that were already in flight can still write with the old key.
+// applyRewrite rewrites all objects of one API resource, such as Secrets, until etcd stores them
+// all encrypted with the desired key. It may need several passes, because API requests that were
+// already in progress can still write objects with the old key.
 func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()

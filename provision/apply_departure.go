@@ -27,9 +27,12 @@ func applyDrain(ctx context.Context, t *task, d resource.Drain) (fact.Record, er
 	return fact.Record{}, err
 }
 
-// removeHost deletes the cluster-wide records from the state of a removed host, if that host was
-// observed. The control-plane nodes also have a record of the host. That record is deleted like the
-// record of any other removed resource.
+// removeHost cleans up the state file of a host that was removed from the inventory, if the plan
+// could read that file. It deletes the records of cluster-wide resources, such as Kubernetes
+// objects.
+//
+// The control-plane nodes also list the host in their own state files. The executor deletes that
+// record afterwards, as it does for every removed resource.
 func removeHost(ctx context.Context, t *task, o resource.Orphan) error {
 	if !slices.Contains(t.executor.delta.Hosts(), o.Was.Name()) {
 		return nil
@@ -68,8 +71,8 @@ awk '$2 ~ "^/var/lib/kubelet/pods/" { print $2 }' /proc/mounts | while read -r a
 `
 )
 
-// These scripts remove stopped containers. A stopped container still has processes, files and a
-// name in the container runtime.
+// These scripts remove stopped containers. Stopping is not enough: the container runtime keeps the
+// processes, files and name of a container until the container is removed.
 const (
 	removeContainerd = `for space in $(ctr namespaces ls -q); do
 	case $space in k8s.io) ;; *) %s || continue ;; esac

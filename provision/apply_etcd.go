@@ -11,8 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// applyEtcdKeys writes the planned keys. If the step was deferred because etcd was unavailable,
-// unwanted keys are kept: the plan did not show their deletion.
+// applyEtcdKeys writes the desired keys to etcd and deletes unwanted keys. If etcd was unavailable
+// at plan time, the plan could not show which keys would be deleted. In that case no key is
+// deleted.
 func applyEtcdKeys(ctx context.Context, t *task, e resource.EtcdKeys) (fact.Record, error) {
 	members, config, err := t.executor.etcd(ctx)
 	if err != nil {

@@ -8,8 +8,9 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// applyEtcdAccess writes the planned etcd users and roles. If the step was deferred because etcd
-// was unavailable, unwanted users and roles are kept: the plan did not show their deletion.
+// applyEtcdAccess writes the desired etcd users and roles, and deletes unwanted ones. If etcd was
+// unavailable at plan time, the plan could not show these deletions. In that case no user or role
+// is deleted.
 func applyEtcdAccess(ctx context.Context, t *task, a resource.EtcdAccess) (fact.Record, error) {
 	members, config, err := t.executor.etcd(ctx)
 	if err != nil {

@@ -14,12 +14,12 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Snapshots opens the etcd snapshot that a delta restores. Each call returns a reader at the start
-// of the snapshot.
+// Snapshots is a function that opens the etcd snapshot to restore. Each call returns a new reader
+// at the start of the snapshot.
 type Snapshots func() (io.ReadCloser, error)
 
-// applyEtcdSnapshot uploads the snapshot and builds a member's data directory from it with etcdutl.
-// It first removes leftovers of an earlier run.
+// applyEtcdSnapshot uploads the snapshot to an etcd host, and builds a new etcd data directory from
+// the snapshot with etcdutl. It first removes any such directory that an earlier run left behind.
 func applyEtcdSnapshot(ctx context.Context, t *task, s resource.EtcdSnapshot) (fact.Record, error) {
 	remote := t.staged
 	if remote == "" {
@@ -49,9 +49,9 @@ func (t *task) sendSnapshot(ctx context.Context, s resource.Snapshot) (remote st
 	return t.upload(ctx, t.executor.Snapshots, s.Size, t.uploadName(s.SHA256, "etcd-snapshot.db"))
 }
 
-// applyEtcdRestore replaces the member's data with the restored data, using two renames. If the
-// script is killed between them, the next run finds a member without data and prepares the data
-// again.
+// applyEtcdRestore stops etcd, moves its data directory aside, and moves the restored data
+// directory into place. If the script is killed between the two moves, the etcd member has no data.
+// The next run detects this and restores the snapshot again.
 func applyEtcdRestore(ctx context.Context, t *task, r resource.EtcdRestore) (fact.Record, error) {
 	unit := shell.Quote(resource.ID(plan.EtcdUnit).Name())
 	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" no longer exists" >&2; exit %[5]d; fi
@@ -68,9 +68,9 @@ sync -- %[3]s
 `, unit, shell.Quote(r.Ready()), shell.Quote(r.Directory), shell.Quote(r.Aside()), fleet.ExitStale))
 }
 
-// applyWorkloadRestart restarts the workloads whose pods predate the current CA. It does not wait
-// for the new pods, because a workload that was already broken in the backup must not fail the
-// restore. Later steps wait for cluster DNS and add-ons.
+// applyWorkloadRestart restarts the workloads whose pods were created before the current CA. It
+// does not wait for the new pods, because a workload that was already broken in the backup must not
+// make the restore fail. Later steps wait for cluster DNS and add-ons.
 func applyWorkloadRestart(ctx context.Context, t *task, _ resource.WorkloadRestart) (fact.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()

@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// gateTimeout limits the wait for a gate (a step that only waits for a condition). The first
-	// start of a component pulls no images and usually takes seconds. It can take minutes on slow
-	// disks or a busy machine.
+	// gateTimeout limits the wait of a gate, which is a step that only waits for a condition, such
+	// as a healthy etcd. A component usually starts within seconds, because no image has to be
+	// pulled. The timeout is much longer, because a start can take minutes on a slow disk or a busy
+	// machine.
 	gateTimeout = 5 * time.Minute
 	// checkInterval is the pause between two attempts of a check.
 	checkInterval = 300 * time.Millisecond
@@ -65,8 +66,9 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 	return err
 }
 
-// until repeats an attempt until the attempt succeeds, the attempt fails permanently, or ctx is
-// canceled.
+// until calls the given function repeatedly until it returns nil or ctx is canceled. It gives up
+// early if retrying can't help, for example when a process is in a crash loop or a host's lock is
+// lost.
 func (e clusterChecks) until(ctx context.Context, report func(string), try func(context.Context) error) error {
 	var last error
 	for {
@@ -96,9 +98,10 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 	}
 }
 
-// latestCause returns the error that explains why a wait continues, and reports the error if it has
-// changed. After ctx is done, latestCause prefers the error of the previous attempt, because the
-// error of a canceled attempt is not informative.
+// latestCause returns the error that best explains why a wait is not over, given the errors of the
+// previous and the current attempt. Normally that is the current error, which is also shown to the
+// user if its text has changed. If ctx is done, latestCause prefers the previous error, because a
+// canceled attempt says nothing about the real problem.
 func latestCause(ctx context.Context, before, now error, report func(string)) error {
 	if ctx.Err() != nil {
 		return cmp.Or(before, now)
@@ -109,8 +112,9 @@ func latestCause(ctx context.Context, before, now error, report func(string)) er
 	return now
 }
 
-// await repeats an attempt as [clusterChecks.until] does, but also stops when a process that w
-// watches fails permanently. The returned error includes any problem of the watched processes.
+// await retries the given function, as [clusterChecks.until] does, and also monitors the processes
+// in w. It gives up early if one of these processes fails permanently. If the wait fails while a
+// monitored process is down, the returned error describes that process too.
 func (e clusterChecks) await(ctx context.Context, w *watch, report func(string), try func(context.Context) error) error {
 	var program *ProcessError
 	because := func(err error) error { return fmt.Errorf("%w: on %s, %w", err, program.Process.Host, program) }

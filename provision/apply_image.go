@@ -25,7 +25,8 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	if len(names) == 0 {
 		return fact.Record{}, fmt.Errorf("the archive %s contains no image name", i.Location)
 	}
-	// Replace means that the host has an image of this name.
+	// The action Replace means that the host already has an image with this name. If that image is
+	// identical to the image in the archive, only record it and skip the upload.
 	if t.item.Change.Action == resource.Replace && !t.item.Change.RepairsLayers() && len(names) == 1 {
 		if id := release.ArchiveImageID(local); id != "" {
 			if record, err := t.runImport(ctx, adoptScript(i, id)); err != nil || record.Content != "" {
@@ -49,7 +50,8 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 func importScript(i resource.Image, remote string, names []string) string {
 	var b strings.Builder
 	b.WriteString(verifyScript(remote, i.SHA256))
-	// In release archives, the image name includes the architecture.
+	// An upstream image archive may use another name, with the architecture in it. The imported
+	// image must then be tagged with the desired name.
 	renamed := !slices.Contains(names, i.Reference)
 	if i.Docker {
 		b.WriteString("docker load --quiet --input \"$upload\" >/dev/null\n")
@@ -68,17 +70,19 @@ func importScript(i resource.Image, remote string, names []string) string {
 	return b.String()
 }
 
-// ctr starts a command for the kubelet's images in containerd.
+// ctr is the prefix of the commands that manage the kubelet's images in containerd.
 const ctr = "ctr -n k8s.io images "
 
-// pinScript protects an image from the kubelet's garbage collection. A host without a registry
-// can't pull it again.
+// pinScript returns a script that protects an image from the kubelet's garbage collection. A host
+// without access to a registry could not pull a deleted image again.
 func pinScript(i resource.Image) string {
 	return ctr + "label " + shell.Quote(i.Reference) + " io.cri-containerd.pinned=pinned >/dev/null\n"
 }
 
-// adoptScript prints the digest of i.Reference if the host has that image completely and with the
-// given ID. Otherwise it prints nothing. The ID covers the digests of all layers.
+// adoptScript returns a script that checks whether the host already has a complete copy of the
+// image i.Reference with the given image ID. If so, the script prints the image's digest; otherwise
+// it prints nothing. Comparing the ID is enough, because the ID is computed from the digests of all
+// layers.
 func adoptScript(i resource.Image, id string) string {
 	name := shell.Quote(i.Reference)
 	if i.Docker {
@@ -104,7 +108,7 @@ func (t *task) runImport(ctx context.Context, script string) (fact.Record, error
 }
 
 func removeImage(ctx context.Context, t *task, o resource.Orphan) error {
-	// Remove only the tag. Running containers keep the content.
+	// Remove only the image's tag. Running containers can still use the image's layers.
 	if t.executor.Fleet.Inventory.Runtime.Kind == inventory.RuntimeDocker {
 		name := shell.Quote(o.Was.Name())
 		return t.machine.Script(ctx, t.label(), fmt.Sprintf(

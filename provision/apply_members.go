@@ -33,8 +33,9 @@ func (e *Executor) etcdMemberHosts() []string {
 	return names
 }
 
-// changeMemberList makes one change to etcd's member list, within gateTimeout. Package cluster verifies
-// the list first, and retries while etcd temporarily rejects the change.
+// changeMemberList runs the given function, which adds, promotes or removes one etcd member. The
+// function must finish within gateTimeout. The functions in package cluster check the current
+// member list first, and retry while etcd temporarily rejects the change.
 func (t *task) changeMemberList(ctx context.Context, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
 	members, config, err := t.executor.Fleet.Etcd(ctx, t.executor.etcdMemberHosts())
 	if err != nil {
@@ -90,8 +91,9 @@ func applyEtcdRemoval(ctx context.Context, t *task, r resource.EtcdRemoval) (fac
 	})
 }
 
-// applyEtcdData stops the unit and moves the data directory aside. The previous copy is deleted
-// first, so an interrupted run leaves the data in its original place.
+// applyEtcdData stops etcd and renames its data directory, to keep the old data as a backup. An
+// older backup is deleted before the rename. If the run is interrupted before the rename, the data
+// therefore stays in its original directory.
 func applyEtcdData(ctx context.Context, t *task, d resource.EtcdData) (fact.Record, error) {
 	unit, from, to := shell.Quote(d.Unit), shell.Quote(d.Directory), shell.Quote(d.Aside())
 	return fact.Record{}, t.machine.Script(ctx, t.label(), fmt.Sprintf(`if systemctl cat -- %[1]s >/dev/null 2>&1; then

@@ -24,13 +24,13 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
 	defer cancel()
-	if t.item.Change.Action == resource.Verify { // used only for CoreDNS; a later step checks the result
+	if t.item.Change.Action == resource.Verify { // only CoreDNS has this action; a later step checks that its pods are healthy
 		return t.item.Change.Record, client.ReplaceCrashed(ctx, plan.DNSPods)
 	}
 	switch t.item.Change.Action {
 	case resource.Restart:
 		return t.item.Change.Record, client.Restart(ctx, []cluster.Workload{{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}}, t.report)
-	case resource.Replace: // used only for the Service kube-dns
+	case resource.Replace: // only the Service kube-dns is ever deleted and created again
 		seen, err := t.facts().DNSService()
 		if err == nil {
 			err = client.RecreateDNSService(ctx, o, seen)
@@ -40,7 +40,8 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen()))
 }
 
-// seen returns the object as the plan observed it, or nil if the change was deferred.
+// seen returns the state that the step's Kubernetes object had at plan time. It returns nil if the
+// plan could not compare the object and deferred the comparison until apply.
 func (t *task) seen() *fact.Object {
 	found, ok := t.executor.delta.ObservedObject(t.item.Step.ID())
 	if !ok || t.item.Change.Action == resource.Deferred {
@@ -49,8 +50,8 @@ func (t *task) seen() *fact.Object {
 	return &found
 }
 
-// stale wraps an error that matches cluster.ErrMoved, so that the error also matches
-// fleet.ErrStale.
+// stale converts the error for a cluster that has changed since the plan (cluster.ErrMoved) into an
+// error that also matches fleet.ErrStale. It returns other errors unchanged.
 func stale(err error) error {
 	if errors.Is(err, cluster.ErrMoved) {
 		return staleError{err}
@@ -77,8 +78,8 @@ func removeObject(ctx context.Context, t *task, o resource.Orphan) error {
 	})
 }
 
-// wantedObjects returns the IDs of the plan's objects and of the objects that Helm releases have
-// applied.
+// wantedObjects returns the IDs of all Kubernetes objects that should exist: the objects in the
+// plan, and the objects of the Helm releases that this run has applied.
 func (e *Executor) wantedObjects() []resource.ID {
 	var ids []resource.ID
 	for _, item := range e.delta.Items {

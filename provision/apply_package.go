@@ -20,10 +20,11 @@ import (
 // packageManager serializes the calls to a host's apt or dnf.
 type packageManager struct {
 	busy       sync.Mutex
-	repository string // path of the bundle's repository on the host, or ""; guarded by busy
+	repository string // path on the host of the package repository from the air-gapped bundle, or ""; guarded by busy
 }
 
-// wantedPackage is the package that one step requests in a shared package manager call.
+// wantedPackage is a package that one step needs. The packages of several steps are installed in
+// one apt or dnf call, and err receives the result for this package.
 type wantedPackage struct {
 	resource.Package
 	task *task
@@ -32,8 +33,8 @@ type wantedPackage struct {
 
 func (p *wantedPackage) names() []string { return p.Names(p.task.facts()) }
 
-// installation is one package manager call. A call takes seconds regardless of the number of
-// packages, so several steps share one call.
+// installation is the list of packages for one apt or dnf call. Several steps share one call,
+// because each call takes seconds regardless of the number of packages.
 type installation []*wantedPackage
 
 func applyPackage(ctx context.Context, t *task, p resource.Package) (fact.Record, error) {

@@ -11,7 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// findRepositories looks up the bundled package repository of each host that installs packages.
+// findRepositories finds, for each host that needs packages, the package repository in the
+// air-gapped bundle that matches the host's distribution and architecture. It stores the results in
+// e.repositories.
 func (e *Executor) findRepositories(ctx context.Context) error {
 	e.repositories = map[string]neededRelease{}
 	for _, item := range e.delta.Items {
@@ -32,8 +34,9 @@ func (e *Executor) findRepositories(ctx context.Context) error {
 	return nil
 }
 
-// fromBundle wraps an apt or dnf script so that it installs only from the bundled repository, if
-// the host has one. The host's own sources and package lists are not changed.
+// fromBundle wraps an apt or dnf script so that it installs packages only from the repository in
+// the air-gapped bundle. The host's own package sources and lists are not changed. If no bundled
+// repository is used for this host, fromBundle returns the script unchanged.
 func (t *task) fromBundle(ctx context.Context, install string) (script string, err error) {
 	n, bundled := t.executor.repositories[t.item.Step.Host]
 	if !bundled {

@@ -49,8 +49,9 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 	return r.Remembered(fingerprint), err
 }
 
-// observeRelease renders a Helm release whose diff was deferred until apply. Call it after the
-// release's dependencies have been applied.
+// observeRelease renders a Helm chart and compares it with the installed release. This normally
+// happens at plan time; observeRelease is for releases that the plan had to defer until apply. Call
+// it after the release's dependencies have been applied.
 func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r resource.Release, versions []string) (*cluster.Release, error) {
 	chart, err := t.executor.Fleet.Chart(ctx, r.ID().Name())
 	if err != nil {
@@ -73,7 +74,7 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
 	}
-	var crds []resource.ID // these CRDs have no steps of their own if the plan could not render the chart, for example during a restore
+	var crds []resource.ID // missing CRDs to create here; the plan has no steps for them if it could not render the chart, for example during a restore
 	for _, o := range release.CRDs {
 		if crd := resource.ObjectOf(o); !o.Found.Exists {
 			crd.Manifest, crd.IfOwned, crds = o.Manifest, true, append(crds, crd.ID())
@@ -86,8 +87,8 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 	return release, err
 }
 
-// appliedRelease returns an add-on's release if this apply has run the release's step. Otherwise it
-// returns an empty release.
+// appliedRelease returns the Helm release that this run has applied for an add-on. If the run has
+// not applied one, it returns an empty release.
 func (e *Executor) appliedRelease(addon string) *cluster.Release {
 	stored, _ := e.releases.Load(addon)
 	if release, ok := stored.(*cluster.Release); ok {
@@ -96,8 +97,9 @@ func (e *Executor) appliedRelease(addon string) *cluster.Release {
 	return &cluster.Release{}
 }
 
-// mayDelete lets Helm delete only the objects whose deletion the plan showed. An object that the
-// plan did not cover is kept and recorded, so that the next plan shows its deletion.
+// mayDelete returns a function that decides whether Helm may delete an object of the add-on. A
+// deletion is allowed only if the plan showed it to the user. An object that does not appear in the
+// plan at all is kept and gets a state record, so that the next plan shows its deletion.
 func (e *Executor) mayDelete(addon string) cluster.MayDelete {
 	deletes := map[string]bool{} // by UID
 	for _, item := range e.delta.Items {
@@ -124,7 +126,7 @@ func removeRelease(ctx context.Context, t *task, o resource.Orphan) error {
 		return err
 	}
 	release := fleet.ObservedRelease(t.executor.delta.Observed, o.Was.Name())
-	runHooks := len(t.item.Change.Fields) > 0 // the plan lists the hooks in Change.Fields
+	runHooks := len(t.item.Change.Fields) > 0 // Change.Fields lists the Helm hooks that the plan showed to the user
 	return t.changeAddon(ctx, func(ctx context.Context) error {
 		return client.UninstallRelease(ctx, release, runHooks, t.executor.mayDelete(o.Record.Addon), t.report)
 	})

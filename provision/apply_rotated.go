@@ -13,22 +13,22 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// currentPair is the end of the name of the symlink to a kubelet's certificate and key. The
-// symlink's target has the same name, except that "current" is replaced by "first" or by a
-// timestamp.
+// currentPair is the suffix of the symlink that points to a kubelet's current certificate and key,
+// as in kubelet-client-current.pem. In the name of the symlink's target, "current" is replaced by
+// "first" or by a timestamp.
 const currentPair = "current.pem"
 
 // firstPair returns the path of the certificate file that kinstall writes as the target of the
 // symlink. Files that the kubelet writes have a timestamp in their name instead.
 func firstPair(link string) string { return strings.TrimSuffix(link, currentPair) + "first.pem" }
 
-// applyRotatedCertificate provides a kubelet's first certificate, or a replacement if the kubelet
-// failed to renew it.
+// applyRotatedCertificate provides a certificate that the kubelet later renews by itself. It runs
+// when the kubelet has no certificate yet, or has failed to renew its certificate.
 func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCertificate) (fact.Record, error) {
 	link, file := c.Wanted.Path, firstPair(c.Wanted.Path)
 	write := fleet.FileWrite{Label: t.label(), Path: file, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true, Then: symlinkScript(link, file)}
 	change, restart := t.item.Change, ""
-	if len(change.Reasons) > 0 { // otherwise the kubelet has never run, or its rolling update restarts it
+	if len(change.Reasons) > 0 { // without Reasons no restart is needed: the kubelet has never run, or its rolling update restarts it
 		restart = fmt.Sprintf("if systemctl is-active --quiet -- %[1]s; then systemctl restart -- %[1]s; fi\n", shell.Quote(c.Unit))
 	}
 	if change.Action == resource.Create && change.Evidence != "" {
@@ -75,7 +75,8 @@ func removeRotatedCertificate(ctx context.Context, t *task, o resource.Orphan) e
 // joinTimeout limits the wait for a started kubelet to get its certificate.
 const joinTimeout = 5 * time.Minute
 
-// applyJoined waits for the certificate and removes the bootstrap token from the host.
+// applyJoined waits until a joining kubelet has received its client certificate. It then removes
+// the bootstrap token, which is no longer needed, from the host.
 func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, error) {
 	if t.item.Change.Action != resource.Update {
 		t.report("waiting for the kubelet to get its certificate")
@@ -86,8 +87,8 @@ func applyJoined(ctx context.Context, t *task, j resource.Joined) (fact.Record, 
 	return fact.Record{}, t.machine.Script(ctx, t.label(), "rm -f -- "+shell.Quote(j.File)+"\n")
 }
 
-// issuedBy returns c with the current CA certificate as its issuer. On a first installation, the CA
-// is created after the plan.
+// issuedBy returns a copy of c whose expected issuer is the current CA certificate. The plan can't
+// always fill in the issuer, because on a first installation the CA is created only during apply.
 func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertificate {
 	c.Wanted.Issuer = t.executor.Fleet.Authorities.Certificate(c.Wanted.Authority)
 	return c

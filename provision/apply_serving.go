@@ -15,8 +15,9 @@ import (
 // certificate. The kubelet retries with increasing delays.
 const servingTimeout = 5 * time.Minute
 
-// applyServingCertificate reviews the node's kubelet serving CSRs until the node has its
-// certificate. CSRs of other nodes are left to their own steps.
+// applyServingCertificate approves the node's kubelet serving CSRs if they match the inventory,
+// until the kubelet has its serving certificate. It ignores the CSRs of other nodes, because each
+// node has its own step.
 func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCertificate) (fact.Record, error) {
 	api, err := t.executor.kubernetes(ctx)
 	if err != nil {

@@ -18,7 +18,7 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		return fact.Record{}, err
 	}
 	digests = u.Recorded(digests)
-	verb := "restart" // also starts a stopped unit, and uses the changed unit files in both cases
+	verb := "restart" // "systemctl restart" also starts a stopped unit, so it works for new and for changed units
 	switch t.item.Change.Action {
 	case resource.Reload:
 		verb = "reload-or-restart"
@@ -26,9 +26,9 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		verb = ""
 	}
 	read := service.DaemonReload
-	// If a package installs the unit, systemd loads the unit before kinstall writes the drop-ins.
-	// Some systemd versions don't notice the new drop-ins
-	// (https://github.com/systemd/systemd/issues/31752).
+	// A new unit can often skip daemon-reload, but not if a package installs the unit. systemd then
+	// loads the unit before kinstall writes the drop-ins, and some systemd versions don't notice
+	// the new drop-ins (https://github.com/systemd/systemd/issues/31752).
 	packaged := slices.ContainsFunc(u.Inputs, func(i resource.Input) bool { _, is := i.(resource.Package); return is })
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
 		read = service.DaemonReloadForNewUnit(u.Name)
@@ -60,9 +60,12 @@ func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {
 		"if [ \"$(systemctl show -p LoadState --value -- %[1]s)\" != not-found ]; then systemctl disable --now --quiet -- %[1]s; systemctl reset-failed -- %[1]s 2>/dev/null || true; fi\n", name))
 }
 
-// startAndRecord runs a script that starts a service, and updates the host's state in the same
-// script. In two cases it does not update the state: a rolling update is recorded only after its
-// health check, and a step with automatic rollback may still be undone.
+// startAndRecord runs a script that starts a service. The same script also writes the service's
+// record to the host's state file, so that the next apply does not restart the service if kinstall
+// crashes.
+//
+// In two cases the script does not write the record, because the change may still be rolled back:
+// during a rolling update, and in a step with automatic rollback.
 func (t *task) startAndRecord(ctx context.Context, script string, record fact.Record) error {
 	if t.batch == nil || t.item.RevertsItself() {
 		return t.machine.Script(ctx, t.label(), script)

@@ -4,12 +4,13 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// batchKind groups the steps of a host that share one script, upload or package manager call.
+// batchKind is a category of steps. On one host, the ready steps of the same category run as a
+// batch: they share one script, upload or package manager call.
 type batchKind int
 
-// These are the batch kinds, in priority order. When a batch ends, the host starts a batch of the
-// first kind that has ready steps. Binaries are slow to transfer, so only batchPrograms and
-// batchImages wait for that transfer.
+// These are the batch kinds, in priority order. When a batch ends, the host starts the first kind
+// in this list that has steps ready to run. Binaries are slow to transfer, so other batches may run
+// during that transfer; only batchPrograms and batchImages must wait for it.
 const (
 	unbatched batchKind = iota // runs alone, at any time
 	batchDirectories
@@ -21,7 +22,9 @@ const (
 	batchImages
 )
 
-// uploadsPerBatch limits how many large files wait unused on a host. See checkDiskSpace.
+// uploadsPerBatch is the maximum number of binaries or images in one batch. A batch uploads all its
+// files before it installs them, so the limit bounds the disk space for uploads. See
+// checkDiskSpace.
 const uploadsPerBatch = 8
 
 // mayRunWith reports whether a batch of kind k may start while a batch of the given kind is running
@@ -33,8 +36,8 @@ func (k batchKind) mayRunWith(other batchKind) bool {
 	return other == batchBinaries && k < batchPrograms
 }
 
-// batchKindOf returns a graph node's batch kind. Rolling updates are unbatched, because package
-// rollout orders them.
+// batchKindOf returns the category of batch in which a graph node's step can run. It returns
+// unbatched for a rolling update, because package rollout decides when each rolling update runs.
 func batchKindOf(n *graphNode) batchKind {
 	item := n.item()
 	switch {
@@ -45,7 +48,7 @@ func batchKindOf(n *graphNode) batchKind {
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Directory:
-		if r.Unit == "" || item.Change.Action == resource.Create { // otherwise the step stops a service and changes owners recursively
+		if r.Unit == "" || item.Change.Action == resource.Create { // changing an existing service directory is not batched: it stops the service and changes owners recursively
 			return batchDirectories
 		}
 	case resource.Module:
@@ -57,13 +60,13 @@ func batchKindOf(n *graphNode) batchKind {
 	case resource.File, resource.AuthorityFile, resource.Certificate, resource.Block:
 		return batchFiles
 	case resource.RotatedCertificate:
-		if r.Join == nil && len(item.Change.Reasons) == 0 { // otherwise the step waits for a token or restarts the kubelet
+		if r.Join == nil && len(item.Change.Reasons) == 0 { // not batched if the step must wait for a bootstrap token or restart the kubelet
 			return batchFiles
 		}
 	case resource.Unit:
 		return batchPrograms
 	case resource.StaticPod:
-		if item.Change.Action == resource.Create { // otherwise the step waits for the old pod
+		if item.Change.Action == resource.Create { // replacing a static pod is not batched, because the step waits for the old pod to stop
 			return batchPrograms
 		}
 	case resource.Image:
@@ -72,8 +75,8 @@ func batchKindOf(n *graphNode) batchKind {
 	return unbatched
 }
 
-// repeatable reports whether a batched node's script is quick, is safe to run twice, and has no
-// output that the caller reads.
+// repeatable reports whether a step's script may be run again alone if the batch's shared script
+// fails. Such a script is quick, is safe to run twice, and has no output that the caller reads.
 func repeatable(n *graphNode) bool {
 	switch n.item().Step.Resource.(type) {
 	case resource.Sysctl, resource.FirewallRule, resource.Route, resource.StaticRoutes:

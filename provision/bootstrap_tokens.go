@@ -27,8 +27,9 @@ type clusterTokens struct{ *Executor }
 
 func (e clusterTokens) create(ctx context.Context, lifetime time.Duration) (token cluster.Token, err error) {
 	err = e.patch(ctx, func(ctx context.Context, client *cluster.Client) (err error) {
-		// Wait for the controllers first. If a kubelet's CSR is not signed within a few seconds,
-		// the kubelet backs off for another 20 s.
+		// Wait for the controller manager, which signs CSRs, before any kubelet gets the token. If
+		// a kubelet's CSR is not signed within a few seconds, the kubelet backs off for another 20
+		// s.
 		waiting, cancel := context.WithTimeout(ctx, patchTimeout/2)
 		defer cancel()
 		client.AwaitControllers(waiting)
@@ -43,7 +44,8 @@ func (e clusterTokens) remove(ctx context.Context, token cluster.Token) error {
 }
 
 const (
-	// tokenLifetime is how long a token stays valid if the apply that created it is killed.
+	// tokenLifetime is how long a bootstrap token is valid. Apply deletes its tokens when it ends,
+	// so the lifetime matters mainly if the apply is killed.
 	tokenLifetime = 15 * time.Minute
 	// tokenUse is how long kinstall gives the same token to joining nodes. It is shorter than
 	// tokenLifetime, so that the last node still has time to get its certificate.
@@ -98,8 +100,9 @@ func bootstrapConfig(join resource.Join, token cluster.Token) ([]byte, error) {
 	})
 }
 
-// bootstrapKubelet gives a kubelet a bootstrap token to request its certificate. It deletes the
-// existing certificates: they are unusable, but the kubelet would use them instead of the token.
+// bootstrapKubelet gives a kubelet a bootstrap token, with which the kubelet requests its client
+// certificate. It also deletes the kubelet's existing certificate and key. They are unusable, but
+// the kubelet would try them and ignore the token.
 func bootstrapKubelet(ctx context.Context, t *task, c resource.RotatedCertificate, restart string) error {
 	token, err := t.executor.bootstrapTokens.token(ctx, t.executor)
 	if err != nil {

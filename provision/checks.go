@@ -15,20 +15,24 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// tryTimeout limits one attempt of a repeated check. A query that runs only once uses the longer
-// timeout for observing a host, so that a slow host does not prevent a rollback.
+// tryTimeout limits one attempt of a health check that is retried. Queries that are not retried use
+// the longer timeout for reading a host's state. A short timeout could make such a query fail on a
+// slow host, and that failure would prevent a rollback.
 const tryTimeout = 10 * time.Second
 
 // checker runs health checks on hosts and on the cluster.
 type checker interface {
-	// processes returns the running processes that a rollout's checks refer to. It also records
-	// which of those checks pass now.
+	// processes identifies the running processes that the health checks in r refer to, so that they
+	// can be told apart from new processes after the change. It also records which of the checks
+	// pass now.
 	processes(ctx context.Context, r plan.Rollout) (processes, error)
-	// waitBeforeChange waits until the preconditions for changing a member are met.
+	// waitBeforeChange waits until it is safe to change one instance of a service in a rolling
+	// update, for example until the other etcd members are healthy.
 	waitBeforeChange(ctx context.Context, r plan.Rollout, report func(string)) error
-	// waitAfterChange waits until a member passes its health checks and keeps running. The member's
-	// processes must be new, compared with the processes recorded before the change. If the member
-	// fails permanently, waitAfterChange returns early with the host's diagnosis.
+	// waitAfterChange waits until a changed service instance passes its health checks and keeps
+	// running. Its processes must differ from the processes recorded before the change, which
+	// proves that it was restarted. If a process fails permanently, waitAfterChange returns early
+	// with the diagnosis from the host.
 	waitAfterChange(ctx context.Context, r plan.Rollout, before processes, report func(string)) (processes, error)
 	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
 	// given digest. The time argument is when the file was written.
@@ -47,7 +51,7 @@ type clusterChecks struct {
 func (e clusterChecks) try(ctx context.Context, c resource.Check, before processes, statuses map[resource.Process]processStatus) error {
 	switch c.Kind {
 	case resource.CheckProcess:
-		return nil // the caller checks all processes of a host in one query
+		return nil // nothing to do here: the caller has already checked the processes, with one query for each host
 	case resource.CheckEtcd, resource.CheckEtcdWithout:
 		return e.tryEtcd(ctx, c)
 	case resource.CheckAPIServer:
@@ -91,12 +95,14 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 	return fmt.Errorf("unknown check %q", c.Kind)
 }
 
-// podAdoptionTime is how long a newly started kubelet may still restart the static pods of the
-// previous kubelet. The new kubelet restarts a pod if it considers the pod changed. This happens
-// within the first seconds.
+// podAdoptionTime is how long to wait after a kubelet restart before the static pods count as
+// stable. A new kubelet restarts a running static pod if it considers the pod changed, and it does
+// so within its first seconds.
 const podAdoptionTime = 15 * time.Second
 
-// checkPodAdopted returns nil once a new kubelet has either kept or restarted a static pod.
+// checkPodAdopted returns nil once a restarted kubelet is no longer expected to restart a static
+// pod. That is the case if the kubelet has already restarted the pod, or has been running for
+// podAdoptionTime.
 func checkPodAdopted(kubelet, pod processStatus) error {
 	switch {
 	case kubelet.identity == "":
@@ -138,9 +144,9 @@ func (e clusterChecks) servesCertificate(host string) func(context.Context, []*x
 	}
 }
 
-// Look runs each check once, concurrently, and returns the errors of the failed checks. It changes
-// nothing and needs no lock. The delta determines which hosts are reachable. Don't pass etcd
-// checks, because they may disarm an alarm.
+// Look runs the given health checks once, concurrently, and returns the error of each failed check.
+// It changes nothing and needs no lock. It uses d to find out which hosts are reachable. Don't pass
+// etcd health checks, because they may change the cluster by disarming etcd's NOSPACE alarm.
 func (e *Executor) Look(ctx context.Context, d *plan.Delta, checks []resource.Check) map[resource.Check]error {
 	e.delta = d
 	failed := map[resource.Check]error{}
@@ -158,9 +164,10 @@ func (e *Executor) Look(ctx context.Context, d *plan.Delta, checks []resource.Ch
 	return failed
 }
 
-// markUnknown wraps the error of a check in a fact.UnknownError if the check could not run. A
-// timeout of an API server counts as unknown, because the server may only be slow. A timeout of a
-// load balancer counts as a failure, because the check exists to detect it.
+// markUnknown wraps the error of a health check in a fact.UnknownError if the error does not prove
+// that the component is unhealthy. A timeout of an API server is such an error, because the server
+// may only be slow. A timeout of a load balancer remains a failure, because the purpose of that
+// check is to detect an unresponsive load balancer.
 func (e *Executor) markUnknown(check resource.Check, err error) error {
 	_, noCredentials := e.Fleet.ClientTLS(plan.AuthorityKubernetes)
 	if noCredentials != nil || cluster.Inconclusive(err) || check.Kind == resource.CheckAPIServer && errors.Is(err, context.DeadlineExceeded) {

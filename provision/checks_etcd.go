@@ -23,7 +23,7 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 			return etcdHealthError(health)
 		}
 	case c.Host == "" && !health.Healthy():
-		if health.OnlyFull() { // the plan has already raised the quota
+		if health.OnlyFull() { // the only problem is the NOSPACE alarm, and this apply has already raised the storage quota
 			return errors.Join(etcdHealthError(health), e.disarmNoSpaceAlarm(ctx))
 		}
 		return etcdHealthError(health)
@@ -61,9 +61,9 @@ func etcdHealthError(health cluster.Health) error {
 	return fmt.Errorf("%s: %s", health, strings.Join(health.Problems(), "; "))
 }
 
-// mayStopMember reports whether a member may be stopped: all other members are healthy and agree on
-// a leader. The member itself may be unhealthy, because the change may fix it. In a single-member
-// cluster, the member may always be stopped.
+// mayStopMember reports whether the etcd member on the given host may be stopped. All other members
+// must be healthy and agree on a leader. The member itself may be unhealthy, because the planned
+// change may fix it. The member of a single-member cluster may always be stopped.
 func mayStopMember(health cluster.Health, host string) bool {
 	others := 0
 	for _, m := range health.Members {
@@ -77,8 +77,8 @@ func mayStopMember(health cluster.Health, host string) bool {
 	return others == 0 || health.Leader != "" && !health.Damaged()
 }
 
-// healthyWithout ignores the members on the given hosts. It reports whether the remaining members
-// are healthy, agree on a leader and form a quorum.
+// healthyWithout reports whether etcd is healthy apart from the members on the given hosts. All
+// other members must be healthy and agree on a leader, and the healthy members must form a quorum.
 func healthyWithout(health cluster.Health, without []string) bool {
 	healthy := 0
 	for _, m := range health.Members {
@@ -92,15 +92,16 @@ func healthyWithout(health cluster.Health, without []string) bool {
 	return 2*healthy > len(health.Members) && health.Leader != "" && !health.Damaged()
 }
 
-// memberHealthy reports whether a member is healthy and has a leader. It ignores the other members,
-// which may still need their own update or a manual repair.
+// memberHealthy reports whether the etcd member on the given host is healthy and has a leader. It
+// ignores the other members, which may be unhealthy until they get their own update or a manual
+// repair.
 func memberHealthy(health cluster.Health, host string) bool {
 	return slices.ContainsFunc(health.Members, func(m cluster.MemberHealth) bool { return m.Name == host && m.Problem == "" })
 }
 
-// checkHistory compares etcd's database with the snapshots on the hosts. The plan normally makes
-// this comparison, so checkHistory does so only if etcd was down at plan time. Call it after etcd
-// has passed its health check.
+// checkHistory detects data loss in etcd, by comparing etcd's database with the snapshots on the
+// hosts. The plan normally makes this comparison, so checkHistory does so only if etcd was down at
+// plan time. Call it after etcd has passed its health check.
 func (e clusterChecks) checkHistory(ctx context.Context, report func(string)) error {
 	if e.delta == nil || !e.delta.EtcdHistoryUnchecked() {
 		return nil

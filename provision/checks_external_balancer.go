@@ -64,12 +64,13 @@ func hasExternalBalancer(inv *inventory.Inventory) bool {
 	return inv.LoadBalancer != nil && inv.LoadBalancer.Kind == inventory.BalancerExternal
 }
 
-// tryExternal probes the endpoint from one host after another until every API server has answered.
-// It identifies a server by its certificate. If no control-plane node is reachable over SSH, any
-// answer is enough.
+// tryExternal checks that the external load balancer forwards to every API server. It connects to
+// the cluster endpoint repeatedly, from different hosts, and recognizes the answering API server by
+// its certificate. If no control-plane node is reachable over SSH, the certificates are unknown, so
+// an answer from any API server is enough.
 func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instance) error {
 	inv := e.Fleet.Inventory
-	waiting := map[string]string{} // control-plane node by certificate digest
+	waiting := map[string]string{} // API servers that have not answered yet: maps certificate digest to host name
 	var from []string
 	if e.reached == nil {
 		e.reached = &UnreachedError{}
@@ -152,9 +153,10 @@ func (e clusterChecks) servedDigest(ctx context.Context, host string) (string, e
 	return digest, err
 }
 
-// digestOf returns the digest of a certificate chain in PEM format, which is how the chain is
-// stored on the host. The host's file contains the CA chain from the time when the file was
-// written. A node that is not updated yet therefore serves its old chain.
+// digestOf returns the SHA-256 digest of a served certificate chain in PEM format, so that it can
+// be compared with the digest of the certificate file on the host. It hashes the chain exactly as
+// served, and not the CA's current chain, because a node that is not updated yet still serves its
+// old chain.
 func digestOf(served []*x509.Certificate) string {
 	var file []byte
 	for _, certificate := range served {

@@ -9,10 +9,11 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// removeBrokenSnapshots removes each containerd snapshot whose own directory or parent directory is
-// missing. containerd keeps the compressed layers in its content store, and unpacks an image again
-// if its snapshots are not listed. The script therefore also repairs images that kinstall did not
-// import. It keeps intact snapshots and stops no container.
+// removeBrokenSnapshots is a script that repairs images whose unpacked layers are missing on disk.
+// It removes each containerd snapshot (an unpacked layer) whose own directory or whose parent's
+// directory is missing. containerd then unpacks the layer again from the compressed copy in its
+// content store. This also repairs images that kinstall did not import. The script keeps intact
+// snapshots and stops no container.
 const removeBrokenSnapshots = `snapshots() { ctr -n k8s.io snapshots --snapshotter overlayfs "$@"; }
 root=$(ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p')
 if [ -z "$root" ]; then echo "containerd does not report the directory of its snapshots" >&2; exit 1; fi
@@ -45,8 +46,9 @@ while [ -n "$broken" ]; do
 done
 `
 
-// tryRepairedNodes returns an error while a pod on a repaired node still fails with a missing image
-// layer. The kubelet needs up to 15 seconds to retry.
+// tryRepairedNodes checks the nodes whose image layers this run has repaired. It returns an error
+// while a pod on such a node still fails to start because of a missing layer. The kubelet can take
+// up to 15 seconds to try the pod again.
 func (e clusterChecks) tryRepairedNodes(ctx context.Context, client *cluster.Client) error {
 	nodes := e.delta.LayerRepairs()
 	if len(nodes) == 0 {

@@ -37,17 +37,19 @@ const (
 // connectivityByWord maps the ping script's output to connectivity values.
 var connectivityByWord = map[string]connectivity{"nothing": connectivityNone, "small": connectivitySmall, "full": connectivityFull}
 
-// podPaths records the pod connectivity between hosts before a network change, in both directions.
-// The change must preserve this connectivity. Pairs without connectivity are omitted.
+// podPaths records which pairs of hosts had pod connectivity before a change of the pod network.
+// The change must preserve this connectivity. Each pair is stored in both directions, and pairs
+// without connectivity are omitted.
 //
-// The probes ping a host's bridge instead of its pods. The bridge has an address in the pod subnet,
-// so it is reached by the same route as the pods. The bridge exists as soon as the host has a pod.
+// To measure connectivity, kinstall pings a host's pod bridge and not its pods. The bridge has an
+// address in the pod subnet, so it is reached by the same route as the pods. The bridge exists as
+// soon as the host has a pod.
 type podPaths struct {
 	mu     sync.Mutex
 	before map[string]map[string]connectivity
 }
 
-// of looks up one host and returns the recorded connectivity to its peers.
+// of returns the connectivity that was recorded between the given host and each other host.
 func (p *podPaths) of(host string) map[string]connectivity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,9 +114,9 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 // timeLimit returns how long to wait for connectivity between hosts.
 func (e clusterChecks) timeLimit() time.Duration { return cmp.Or(e.reachableLimit, reachableTimeout) }
 
-// untilNoneMissing repeats a query for missing hosts until the result is empty. On timeout, it
-// returns the hosts from the last successful query, and the error of the last query if that query
-// failed.
+// untilNoneMissing calls the given function repeatedly until the function returns no hosts. The
+// function lists the hosts that still fail a network check. On timeout, untilNoneMissing returns
+// the last list that it received, and the error of the last call if that call failed.
 func (e clusterChecks) untilNoneMissing(ctx context.Context, ask func() ([]string, error), report func(string)) (missing []string, err error) {
 	over := time.After(e.timeLimit())
 	for {
@@ -136,8 +138,8 @@ func (e clusterChecks) untilNoneMissing(ctx context.Context, ask func() ([]strin
 	}
 }
 
-// addressRows returns one row of the address plan for each host that is reachable, is being
-// changed, and has a pod subnet.
+// addressRows returns the planned network addresses of each host that is part of this run, is
+// reachable over SSH, and has a pod subnet.
 func (e clusterChecks) addressRows() []plan.AddressRow {
 	changing := e.delta.Plan.Hosts()
 	return slices.DeleteFunc(slices.Clone(e.delta.Plan.Addresses), func(row plan.AddressRow) bool {
@@ -145,7 +147,8 @@ func (e clusterChecks) addressRows() []plan.AddressRow {
 	})
 }
 
-// probePodPaths fills in podPaths, with one probe for each pair of hosts.
+// probePodPaths measures the current pod connectivity between each pair of hosts, and stores the
+// results in e.paths.
 func (e clusterChecks) probePodPaths(ctx context.Context, report func(string)) error {
 	var hosts []string
 	for _, row := range e.addressRows() {
@@ -170,7 +173,8 @@ func (e clusterChecks) probePodPaths(ctx context.Context, report func(string)) e
 	return err
 }
 
-// pingPeers pings the bridges of peers from the bridge of host.
+// pingPeers measures the pod connectivity from one host to each of the given peer hosts. It pings
+// each peer's pod bridge from the host's own pod bridge.
 func (e clusterChecks) pingPeers(ctx context.Context, host string, peers []string) (map[string]connectivity, error) {
 	if len(peers) == 0 {
 		return nil, nil

@@ -13,13 +13,16 @@ import (
 )
 
 const (
-	// reloadTimeout limits the wait for a reload. It is short because no process has to start.
+	// reloadTimeout limits the wait for a service to be healthy after it reloads its configuration.
+	// The timeout is short, because no process has to start.
 	reloadTimeout = 30 * time.Second
-	// beforeTimeout limits the wait for the other members to be healthy. A member that is still
-	// unhealthy then needs manual repair.
+	// beforeTimeout limits the wait, before one instance of a service is changed, for the other
+	// instances to be healthy. An instance that is still unhealthy after this time needs manual
+	// repair.
 	beforeTimeout = time.Minute
-	// minUptime is how long a process must run before it counts as healthy. A daemon that rejects
-	// its configuration exits within two seconds, and systemd restarts it two seconds later.
+	// minUptime is how long a process must run before it counts as healthy. It is long enough to
+	// detect a daemon that rejects its configuration: such a daemon exits within two seconds of
+	// each start.
 	minUptime = 3 * time.Second
 )
 

@@ -18,13 +18,15 @@ import (
 )
 
 const (
-	// unusableTimeout limits the wait for a problem whose cause is known and does not change.
+	// unusableTimeout is how long waitUsable keeps waiting while pods are unusable for the same
+	// known cause.
 	unusableTimeout = time.Minute
 	// usableInterval is the polling interval for pods and nodes.
 	usableInterval = time.Second
 )
 
-// UnusableError lists the problems that make pods unusable.
+// UnusableError lists the problems that prevent pods from running or from using the cluster's
+// network.
 type UnusableError struct{ All []plan.Unusable }
 
 func (e *UnusableError) Error() string {
@@ -49,9 +51,10 @@ func (e *UnusableError) Hint() string {
 	return ""
 }
 
-// awaitAPIEndpoints waits until the Service "kubernetes" no longer lists the old API server
-// addresses from a restored snapshot. Until the leases of these addresses expire, only some
-// connections from pods fail, so one successful probe proves nothing.
+// awaitAPIEndpoints waits, after a restore, until the Service "kubernetes" no longer lists the old
+// API server addresses from the snapshot. These addresses stay listed until their leases expire. In
+// the meantime, some connections from pods to the API fail and others succeed, so a successful
+// probe would not prove that the cluster works.
 //
 // A timeout is not an error, because an unexpected address may be an advertise-address that the
 // user has set.
@@ -75,13 +78,13 @@ func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string
 	})
 }
 
-// waitUsable waits until pods are usable on all nodes. It fails early if the same known cause
-// persists for unusableTimeout.
+// waitUsable waits until every node can run pods and the pods can use the cluster's network. It
+// fails early if a problem with a known cause persists for unusableTimeout.
 func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) error {
 	if e.Snapshots != nil {
 		e.awaitAPIEndpoints(ctx, report)
 	}
-	views := map[string]plan.Observation{} // hosts that have passed the pod connectivity check
+	views := map[string]plan.Observation{} // results of the hosts that have passed the pod connectivity check; these hosts are not probed again
 	var last error
 	hint, since := "", time.Now()
 	for {
@@ -108,8 +111,9 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 	}
 }
 
-// tryUsable checks once whether pods are usable. It queries the API first, and probes the hosts
-// only when all pods that the probes need are running.
+// tryUsable makes one attempt of the check that waitUsable repeats. It first queries the Kubernetes
+// API for the status of the nodes and system pods. Only if the API shows no problem does it probe
+// the pod network from the hosts.
 func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Observation) error {
 	p := e.delta.Plan
 	client, err := e.kubernetes(ctx)

@@ -18,12 +18,12 @@ import (
 // peer is the virtual IP (VIP) status of one load balancer host.
 type peer struct {
 	host  string
-	has   bool  // holds the VIP
-	could bool  // could hold the VIP: keepalived is running
+	has   bool  // the VIP is assigned to this host
+	could bool  // keepalived is running, so this host could take over the VIP
 	err   error // why the host could not be queried
 }
 
-// peers queries all reachable load balancer hosts, in inventory order.
+// peers returns the VIP status of each reachable load balancer host, in inventory order.
 func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 	script := fmt.Sprintf("if [ -n \"$(ip -o addr show to %s)\" ]; then echo has; fi\nif systemctl is-active --quiet -- %s; then echo could; fi\n",
 		shell.Quote(vip.String()), shell.Quote(plan.KeepalivedUnit))
@@ -67,8 +67,9 @@ func vipHolder(peers []peer, vip netip.Addr) (string, error) {
 	return "", fmt.Errorf("no host holds the VIP %s", vip)
 }
 
-// tryVIP checks that a host holds the VIP. If the argument is true, it also checks that no second
-// host holds the VIP. It then probes the API at the VIP, preferably from another host.
+// tryVIP checks that a host holds the VIP. If the parameter "alone" is true, it also checks that no
+// second host holds the VIP. It then probes the Kubernetes API at the VIP, preferably from a host
+// that does not hold the VIP.
 func (e clusterChecks) tryVIP(ctx context.Context, alone bool) error {
 	inv := e.Fleet.Inventory
 	vip := inv.VirtualAddress()
@@ -98,8 +99,8 @@ func (e clusterChecks) tryVIP(ctx context.Context, alone bool) error {
 	if err != nil {
 		return err
 	}
-	// Use a name that is in every API server's certificate. Some certificates may not include the
-	// VIP yet.
+	// Verify the certificate against the name "kubernetes", which every API server's certificate
+	// contains. Some certificates may not include the VIP yet.
 	instance.TLS = instance.TLS.Clone()
 	instance.TLS.ServerName = "kubernetes"
 	return instance.Ready(ctx, nil)

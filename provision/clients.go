@@ -30,18 +30,20 @@ func (e *Executor) etcd(ctx context.Context) ([]cluster.Member, *tls.Config, err
 	return e.Fleet.Etcd(ctx, e.Fleet.HostsWith(inventory.RoleEtcd))
 }
 
-// instance combines an API server with a short-lived administrator certificate.
+// instance returns a client for one API server. The client authenticates with a short-lived
+// administrator certificate.
 func (e clusterChecks) instance(server cluster.Server) (cluster.Instance, error) {
 	config, err := e.Fleet.ClientTLS(plan.AuthorityKubernetes)
 	return cluster.Instance{Server: server, TLS: config}, err
 }
 
-// patchTimeout limits one change of a node. It allows for an etcd leader election behind the API
-// server.
+// patchTimeout limits one change through the Kubernetes API, such as cordoning a node. It is long
+// enough for etcd to elect a new leader, during which the API server can't write.
 const patchTimeout = time.Minute
 
-// api returns a client for changing the cluster. It fails unless this run holds the locks of a
-// majority of the control-plane and etcd hosts.
+// api returns a Kubernetes API client for making changes. It fails unless this run holds the locks
+// of a majority of the control-plane and etcd hosts, which ensures that no other apply changes the
+// cluster at the same time.
 func (e *Executor) api(ctx context.Context) (*cluster.Client, error) {
 	if err := e.Fleet.MayChangeCluster(); err != nil {
 		return nil, err

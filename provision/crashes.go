@@ -11,8 +11,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// crashLoop returns an error if a process has failed permanently: systemd has stopped restarting
-// it, or it has reached its crash limit. Pods from before the change are ignored.
+// crashLoop returns an error if a process has failed permanently. That is the case if systemd has
+// stopped restarting the process, or if the process has crashed as often as the given limit
+// function allows. A static pod from before the change is ignored, because the kubelet is about to
+// replace it.
 func crashLoop(found map[resource.Process]processStatus, before processes, crashes func(resource.Process) int) error {
 	for _, p := range sortedProcesses(found) {
 		s := found[p]
@@ -26,15 +28,19 @@ func crashLoop(found map[resource.Process]processStatus, before processes, crash
 	return nil
 }
 
-// turnCrashLimit is the crash limit during a member's rolling update. One crash is tolerated, because
-// another process that starts at the same time may cause it. The kubelet delays each further
-// restart; see backOff.
+// turnCrashLimit returns the number of crashes after which a process counts as failed during a
+// rolling update. The first crash is tolerated, because another process that starts at the same
+// time may cause it. Waiting for more crashes would be slow, because the kubelet delays each
+// further restart; see backOff.
 func turnCrashLimit(resource.Process) int { return 2 }
 
-// newCrashLimit returns the crash limit for members that are checked but not changed. Earlier
-// crashes don't count, because their cause, such as a restarting API server, may be gone. The limit
-// is the current crash count plus one. For a member that is waiting to be restarted, it is the
-// count plus two, because backOff adds a crash.
+// newCrashLimit returns a crash limit function that ignores past crashes. It is for processes that
+// are checked but not changed. The cause of their past crashes, such as a restarting API server,
+// may be gone.
+//
+// A running process may therefore not crash again: its limit is its current crash count plus one. A
+// process that is waiting to be restarted gets one more, because backOff adds one to its count for
+// the crash that has already happened.
 func newCrashLimit(first map[resource.Process]processStatus) func(resource.Process) int {
 	return func(p resource.Process) int {
 		s, more := first[p], 1
@@ -45,18 +51,22 @@ func newCrashLimit(first map[resource.Process]processStatus) func(resource.Proce
 	}
 }
 
-// backOff detects static pods that are in restart back-off after a second crash. The kubelet
-// restarts a container immediately after the first crash, and then waits 10, 20, 40 … seconds.
-// Earlier crashes of the same manifest count too. If a restarted pod stays down for longer than a
-// normal start takes, it has therefore crashed again.
+// backOff detects static pods that have crashed again, although their restart count does not show
+// it yet. The kubelet restarts a container immediately after its first crash, but waits 10, 20, 40
+// … seconds after later crashes, and the restart count only grows at the restart. Earlier crashes
+// with the same manifest lengthen the wait too.
+//
+// If a pod that was already restarted stays down for longer than a normal start takes, it has
+// therefore crashed again. The map stores since when each such pod has been down.
 type backOff map[resource.Process]struct {
 	since    time.Time
 	pod      string
 	restarts int
 }
 
-// counts returns a copy of the statuses. For each pod in back-off, it adds one crash, because the
-// pod's restart count does not include the latest crash yet.
+// counts returns a copy of the process statuses with corrected crash counts. It adds one crash for
+// each pod that the kubelet is waiting to restart, because the pod's restart count does not include
+// the latest crash yet.
 func (b backOff) counts(found map[resource.Process]processStatus, now time.Time) map[resource.Process]processStatus {
 	counted := map[resource.Process]processStatus{}
 	for p, s := range found {
@@ -76,10 +86,11 @@ func (b backOff) counts(found map[resource.Process]processStatus, now time.Time)
 }
 
 const (
-	// gateCrashes is the crash limit while a step waits for a condition (a gate). A process may
-	// crash because one of its dependencies is still starting.
+	// gateCrashes is the number of crashes after which a process counts as failed while a step
+	// waits for it to become healthy. Several crashes are tolerated, because a process may crash
+	// while one of its dependencies is still starting.
 	gateCrashes = 5
-	// watchInterval is the polling interval of a watch.
+	// watchInterval is the time between two checks for crashed processes while a step waits.
 	watchInterval = 3 * time.Second
 )
 
@@ -87,14 +98,15 @@ const (
 type watch struct {
 	checks    clusterChecks
 	byHost    map[string][]resource.Process
-	first     map[resource.Process]int // crash count at the first poll
+	first     map[resource.Process]int // number of crashes to ignore for each process, set at the first poll
 	next      time.Time                // time of the next poll
 	trouble   *ProcessError            // a process that was down at the last poll
 	tolerated map[resource.Process]bool
 }
 
-// toleratingChanged exempts the processes that this run changes from the crash limit. The watch
-// still reports their status.
+// toleratingChanged makes the watch ignore crash loops of the processes that this run changes,
+// because the change may fix them. If the wait fails for another reason, the error still describes
+// these processes.
 func (w *watch) toleratingChanged() *watch {
 	if len(w.byHost) > 0 { // changedProcesses scans the whole delta, so skip it if nothing is watched
 		w.tolerated = w.checks.changedProcesses()
@@ -102,7 +114,8 @@ func (w *watch) toleratingChanged() *watch {
 	return w
 }
 
-// poll returns an error if a watched process has failed permanently. Between polls it returns nil.
+// poll returns an error if a watched process has failed permanently. It queries the hosts at most
+// once every watchInterval; a call that comes sooner returns nil.
 func (w *watch) poll(ctx context.Context) error {
 	if time.Now().Before(w.next) || ctx.Err() != nil {
 		return nil
@@ -124,9 +137,9 @@ func (w *watch) poll(ctx context.Context) error {
 		for _, p := range sortedProcesses(found) {
 			s := found[p]
 			if _, known := w.first[p]; !known {
-				// A pod's crash count starts when its manifest is written. A unit's crash count
-				// starts when the unit is started. Usually both happened in this run, so all
-				// crashes count.
+				// Normally count all crashes. The counter is reset when a pod's manifest is written
+				// or a unit is started, which usually happened in this run. If the count is already
+				// at the limit, count only the latest crash and later ones.
 				w.first[p] = 0
 				if s.crashes >= gateCrashes {
 					w.first[p] = s.crashes - 1
@@ -152,7 +165,7 @@ func newWatch(e clusterChecks, watched []resource.Process) *watch {
 	return w
 }
 
-// changedProcesses returns the processes that this run changes. The change may fix them.
+// changedProcesses returns the processes of all units and static pods that this run changes.
 func (e clusterChecks) changedProcesses() map[resource.Process]bool {
 	changed := map[resource.Process]bool{}
 	if e.delta == nil {

@@ -7,13 +7,14 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// stepsPerHost limits the concurrent steps or batches on one host. It is below the limit of eight
-// sessions per SSH connection. The remaining sessions are for state writes, health checks and the
-// lock.
+// stepsPerHost limits the concurrent steps or batches on one host. Each of them needs an SSH
+// session, and a connection allows eight sessions. The remaining sessions stay free for writing the
+// state file, for health checks and for the host's lock.
 const stepsPerHost = 5
 
-// dispatch starts ready nodes while slots are free. Nodes with the longest chain of dependents
-// start first.
+// dispatch starts as many steps from the queue as the concurrency limits allow (see reserveSlot).
+// Steps with the longest chain of dependent steps start first. If the run has been interrupted,
+// dispatch skips all queued steps.
 func (r *run) dispatch() {
 	for r.ctx.Err() != nil && len(r.queue) > 0 {
 		n := r.queue[0]
@@ -21,7 +22,7 @@ func (r *run) dispatch() {
 		if n.staging && r.unstaged > 0 {
 			r.staged(n, outcome{node: n, kind: Skipped})
 		} else {
-			r.skip(n) // may add to the queue
+			r.skip(n) // skipping can add the node's dependents to the queue
 		}
 	}
 	slices.SortStableFunc(r.queue, func(a, b *graphNode) int { return cmp.Compare(b.height, a.height) })
@@ -53,7 +54,9 @@ type hostBatch struct {
 
 func (n *graphNode) hostBatch() hostBatch { return hostBatch{n.host(), n.batchKind} }
 
-// isNext reports whether a batch may start on its host. See batchKind.
+// isNext reports whether batch b may start on its host now. It must wait while a conflicting batch
+// is running on that host, or while a conflicting batch with a higher priority is ready to start.
+// See batchKind.mayRunWith.
 func (r *run) isNext(b hostBatch, ready map[hostBatch][]*graphNode) bool {
 	for kind := batchDirectories; kind <= batchImages; kind++ {
 		other := hostBatch{b.host, kind}
@@ -64,8 +67,8 @@ func (r *run) isNext(b hostBatch, ready map[hostBatch][]*graphNode) bool {
 	return true
 }
 
-// startBatch starts a batch of steps that have the same host and batch kind. The whole batch uses
-// the slot of its first step.
+// startBatch starts a batch of steps that have the same host and batch kind. For the concurrency
+// limits, the whole batch counts as one step, whose slot the caller has already reserved.
 func (r *run) startBatch(steps []*graphNode) {
 	key := steps[0].hostBatch()
 	if key.kind == batchBinaries || key.kind == batchImages {
@@ -81,17 +84,21 @@ func (r *run) startBatch(steps []*graphNode) {
 	}
 }
 
-// reserveSlot reserves a slot for a step and reports whether the step may start.
+// reserveSlot reports whether the concurrency limits allow a step to start. If so, it counts the
+// step as running, which is called taking a slot. The limits are stepsPerHost for each host, and
+// Options.Parallelism for all hosts together.
 //
-// Gates (steps that only wait for a condition) need no slot. Rolling updates take no slot either:
-// package rollout limits them, and they may wait for a step that needs a slot.
+// A step that only waits for a condition (a gate) needs no slot. Rolling updates take no slot
+// either: package rollout limits them, and they may wait for another step that needs a slot.
 func (r *run) reserveSlot(n *graphNode) bool {
 	if n.gate() {
 		return true
 	}
 	place, parallelism := n.host(), r.executor.Fleet.Options.Parallelism
 	if _, isHost := r.executor.Fleet.Machines[place]; !isHost {
-		// Steps for many nodes may need to wait at the same time.
+		// Steps that run on the workstation or use the Kubernetes API are not limited to
+		// stepsPerHost, because the steps for many Kubernetes nodes may need to wait at the same
+		// time.
 		if r.busy[place] >= max(parallelism, stepsPerHost) {
 			return false
 		}
@@ -106,7 +113,8 @@ func (r *run) reserveSlot(n *graphNode) bool {
 	return true
 }
 
-// releaseSlot frees a step's slot. A batch's slot is freed by its last step.
+// releaseSlot stops counting a finished step against the concurrency limits. A batch counts as one
+// step, so its slot is freed only when its last step finishes.
 func (r *run) releaseSlot(n *graphNode) {
 	if !n.slot {
 		return

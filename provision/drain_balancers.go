@@ -11,16 +11,18 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// drainable returns the load balancers from which the member can be removed during its update. A
-// load balancer qualifies if its configuration has no pending change in this run.
+// drainable returns the load balancers from which a backend server can be removed temporarily while
+// that server is updated. It omits each load balancer whose configuration file this run has yet to
+// change, because that file does not have the expected content yet.
 func (r *run) drainable(member plan.Item) []plan.Drain {
 	return slices.DeleteFunc(slices.Clone(member.Step.Rollout.Drains), func(d plan.Drain) bool {
 		return r.changes[plan.NewStepID(d.Host, d.File.ID())]
 	})
 }
 
-// drain removes a member from the load balancers during its rolling update. Errors, such as a
-// changed configuration or an unlocked host, are ignored: clients then fail over to another server,
+// drain removes a backend server from the load balancers before the server is restarted in a
+// rolling update. It ignores errors, for example if a configuration file has changed or a host is
+// not locked. The server then stays in that load balancer, and clients fail over to another server
 // as they do in an outage.
 func (r *run) drain(t *turn) {
 	member := t.member()
@@ -32,8 +34,8 @@ func (r *run) drain(t *turn) {
 	}
 }
 
-// undrain adds the member to the load balancers again. If that fails, the next plan finds the
-// changed configuration and fixes it.
+// undrain adds a backend server back to the load balancers from which [run.drain] removed it. If
+// that fails, the next plan finds the changed configuration and fixes it.
 func (r *run) undrain(t *turn) {
 	for _, d := range t.drained {
 		if err := r.executor.reconfigureBalancer(r.work, d, d.Without, []byte(d.File.Content)); err != nil {
@@ -57,11 +59,11 @@ func (e *Executor) reconfigureBalancer(ctx context.Context, d plan.Drain, from, 
 
 // reloadScript returns a script that reloads a load balancer and waits until the old processes stop
 // accepting connections. The old processes keep accepting briefly after the reload, and would send
-// clients to the member that is about to stop.
+// clients to the backend server that is about to stop.
 //
-// An old nginx worker shows "shutting down" in its process title; the script waits up to 5 s for
-// that title. The old HAProxy process listens until the new process has started to listen. This
-// handover takes milliseconds and can't be observed, so the script sleeps.
+// For nginx, the script waits up to 5 s until each old worker shows "shutting down" in its process
+// title. For HAProxy, the old process listens until the new process has started to listen. This
+// handover takes milliseconds and can't be detected, so the script sleeps for one second.
 func reloadScript(unit string) string {
 	return fmt.Sprintf(`main=$(systemctl show -p MainPID -- %[1]s | sed -n 's/^MainPID=//p')
 before=

@@ -71,8 +71,8 @@ func (e *Executor) drain(ctx context.Context, node string, report func(string)) 
 	return e.nodes.drain(ctx, node, report)
 }
 
-// drainNode cordons and drains a member's node before its rolling update. If the drain fails, it
-// uncordons the node.
+// drainNode cordons and drains a Kubernetes node before a rolling update changes it, if the update
+// requires a drain. If the drain fails, drainNode uncordons the node.
 func (r *run) drainNode(t *turn) error {
 	member := t.member()
 	node := member.Step.Rollout.Evacuate
@@ -93,8 +93,8 @@ func (r *run) drainNode(t *turn) error {
 	return nil
 }
 
-// uncordon makes a member's node schedulable again. If that fails, the next plan recognizes the
-// cordon as kinstall's and removes it.
+// uncordon makes a Kubernetes node schedulable again if its rolling update cordoned it. If that
+// fails, the next plan recognizes that kinstall set the cordon, and removes it.
 func (r *run) uncordon(t *turn) {
 	if !t.cordoned {
 		return

@@ -1,6 +1,6 @@
-// Package provision applies a delta to a fleet of hosts. Before it overwrites a file, it checks
-// that the file has not changed since the delta was computed. The table in appliers.go maps each
-// resource kind to the function that applies it.
+// Package provision applies a delta (the list of planned changes) to the hosts of a cluster. Before
+// it overwrites a file, it checks that the file has not changed since the delta was computed. The
+// table in appliers.go maps each resource kind to the function that applies it.
 package provision
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Executor applies deltas, one at a time.
+// Executor applies the changes that a plan.Delta lists. It can apply only one delta at a time.
 type Executor struct {
 	Fleet     *fleet.Fleet
 	Releases  Releases
@@ -30,7 +30,8 @@ type Executor struct {
 	// reverts manages the automatic rollback of steps that may break SSH access.
 	reverts *reverts
 
-	// stopping is canceled when no further step may start. Steps that only wait then end early.
+	// stopping is canceled when the run is interrupted or loses a lock. No further step starts
+	// after that, and steps that only wait for a condition end early.
 	stopping context.Context
 	// nodes cordons and drains nodes. If it is nil, Apply uses the real cluster.
 	nodes nodes
@@ -53,10 +54,10 @@ type Executor struct {
 
 	releases      sync.Map // the *cluster.Release that was applied, by add-on
 	claimsMu      sync.Mutex
-	claimsWritten bool // see claimAddons
+	claimsWritten bool // writeClaims has written the state records of add-ons to the hosts
 
 	pendingMu sync.Mutex
-	pending   map[plan.StepID]fact.Record // records of rolling updates in progress
+	pending   map[plan.StepID]fact.Record // state records of rolling updates, kept here until the health check passes
 }
 
 // hostWork is the state that the steps of one host share.
@@ -65,7 +66,7 @@ type hostWork struct {
 	transfers chan struct{} // semaphore with one element for each running transfer
 
 	originalsMu    sync.Mutex
-	originalsSaved bool // the host's originals are saved; see saveOriginals
+	originalsSaved bool // the host's original state has been saved for a later reset; see saveOriginals
 }
 
 func (e *Executor) work(host string) *hostWork {
@@ -81,18 +82,20 @@ func (e *Executor) facts(host string) fact.Set { return e.delta.Observed.Facts(h
 // its dependents are skipped and the other steps continue. When ctx is canceled or a host's lock is
 // lost, no further step starts, and the running steps finish.
 //
-// Running services get a rolling update, in the order that package rollout decides. A member that
-// fails its health check is rolled back, and the update of its group stops.
+// Running services get a rolling update, in the order that package rollout decides. If an instance
+// of a service fails its health check, it is rolled back, and the remaining instances are not
+// updated.
 //
 // Processes that were started outside a rolling update get a health check at the end.
 //
-// A resource that is already in the desired state is adopted: the host's state records it as
-// managed. For a delta without changes, Apply does nothing else, and it does not write to a host
-// whose state is already up to date.
+// A resource that is already in the desired state is adopted: the host's state file records it as
+// managed by kinstall. For a delta without changes, Apply does nothing else, and it does not write
+// to a host whose state file is already up to date.
 //
-// Apply first checks the workstation (see checkLocal). If that fails, the report is nil and the
-// error is a *LocalError. Otherwise the report is complete. The error is then nil if every step
-// finished, or else ErrInterrupted, a *FailedError, a *LockLostError, or the last two joined.
+// Apply first checks the workstation (see checkLocal). If that check fails, the report is nil and
+// the error is a *LocalError. Otherwise the report lists the result of every step. The error is nil
+// if every step finished. If not, it is ErrInterrupted, a *FailedError or a *LockLostError, or it
+// wraps both a *FailedError and a *LockLostError.
 func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error) {
 	if len(delta.Problems) > 0 {
 		return &Report{}, fmt.Errorf("the plan has %d problems; nothing was changed", len(delta.Problems))
@@ -128,6 +131,6 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	defer stop()
 	e.stopping = ctx
 	report, err := e.recordingHistory(ctx, newRun(ctx, e).execute)
-	e.Fleet.DiscardUploads(err == nil) // after a failure, the next apply resumes them
+	e.Fleet.DiscardUploads(err == nil) // keep the uploads after a failure, so that the next apply can resume them
 	return report, err
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 )
 
-// graphNode is a single item, or all items of one member's rolling update.
+// graphNode is a node in the dependency graph that Apply executes. It is either a single step, or
+// all steps that update one instance of a service in a rolling update.
 type graphNode struct {
 	index    int // position in the delta's graph
 	items    []plan.Item
@@ -26,16 +27,17 @@ type graphNode struct {
 
 	height   int // number of changes in the longest chain of dependents, including this node
 	measured bool
-	slot     bool // the node holds a slot
+	slot     bool // the node counts against the concurrency limits; see reserveSlot
 
 	batchKind batchKind
 	batch     *batch.Step // set when the node's batch starts
 }
 
-// item returns the node's main item. For a rolling update, that is the member.
+// item returns the node's main step with its change. For a rolling update, that is the step of the
+// service itself, which comes after the steps that write the service's files.
 func (n *graphNode) item() plan.Item { return n.items[len(n.items)-1] }
 
-// name identifies the node in the rollout state machine.
+// name returns the name by which the state machine in package rollout identifies the node.
 func (n *graphNode) name() string { return string(n.item().Step.ID()) }
 
 func (n *graphNode) gate() bool {
@@ -45,9 +47,10 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// needs reports whether n must be skipped if the given predecessor fails. Kubernetes objects and
-// Helm releases wait for image imports only so that pods find the images. A failed import on one
-// host must not block these steps.
+// needs reports whether n must be skipped if the given predecessor fails. That is true except for
+// two dependencies that only set an order. A Helm release still runs if another add-on's CRD fails.
+// Kubernetes objects and Helm releases still run if an image import fails, because a failed import
+// on one host must not block changes to the whole cluster.
 func (n *graphNode) needs(before *graphNode) bool {
 	own, other := n.item().Step.Resource, before.item().Step.Resource
 	if release, ok := own.(resource.Release); ok && release.Prefers(other) {
@@ -57,8 +60,9 @@ func (n *graphNode) needs(before *graphNode) bool {
 	return kind != resource.KindObject && kind != resource.KindRelease || other.ID().Kind() != resource.KindImage
 }
 
-// computeHeight sets the height field of a node and of its dependents. It stops at a dependency
-// cycle; the nodes in a cycle never become ready.
+// computeHeight returns the number of changes in the longest chain of steps that starts at this
+// node. It stores the result in the height field, for this node and all its dependents. It also
+// terminates if the graph has a cycle; the nodes in a cycle never run.
 func (n *graphNode) computeHeight() int {
 	if n.measured {
 		return n.height
@@ -73,8 +77,8 @@ func (n *graphNode) computeHeight() int {
 	return n.height
 }
 
-// buildGraph links the delta's nodes. A node is skipped if it depends on a step outside the delta,
-// such as a step on an unreachable host.
+// buildGraph builds the dependency graph of the delta's steps. A node is marked as skipped if it
+// depends on a step that is not in the delta, such as a step on an unreachable host.
 func buildGraph(delta *plan.Delta) []*graphNode {
 	planned := delta.Graph()
 	nodes := make([]*graphNode, len(planned))

@@ -13,8 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// recordingHistory runs the given function. It updates the history on the hosts before the function
-// starts, and again if the function succeeds.
+// recordingHistory runs the given function, and records this apply in the history of applies that
+// the hosts store. It writes the history before the function starts, and again if the function
+// succeeds.
 func (e *Executor) recordingHistory(ctx context.Context, execute func() (*Report, error)) (*Report, error) {
 	inv := e.Fleet.Inventory
 	run := plan.Run{By: fleet.User(), Time: time.Now().UTC().Truncate(time.Second), Inventory: filepath.Join(inv.Dir, filepath.Base(inv.Path))}
@@ -39,7 +40,7 @@ func (e *Executor) writeHistory(ctx context.Context, file plan.HistoryFile) {
 			errs[i] = e.Fleet.Machines[host].WriteFile(context.WithoutCancel(ctx), fleet.FileWrite{
 				Label: "write " + fact.HistoryPath, Path: fact.HistoryPath, Content: file.Content,
 				Own:       resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
-				AnyBefore: true, // the lock has been held since the file was read
+				AnyBefore: true, // no need to check for changes: this run has held the host's lock since it read the file
 			})
 			return nil
 		})

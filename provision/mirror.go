@@ -22,8 +22,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// mirror is a host that receives each release file once and serves it to other hosts during an
-// apply. The mirror needs no additional software.
+// mirror is a host that serves binaries and image archives to other hosts during an apply, so that
+// each file is transferred to the cluster only once. The mirror host needs no additional software,
+// because it serves the files with openssl.
 type mirror struct {
 	host inventory.Host
 	// serving is canceled when the apply ends or the server fails. Its cause is the server's error.
@@ -31,14 +32,15 @@ type mirror struct {
 	stop    context.CancelCauseFunc
 
 	filling     sync.Mutex
-	has         sync.Map // digests of the releases on the mirror
+	has         sync.Map // set of the digests of the files that the mirror already has
 	credentials []byte   // nil until the server is started
 
 	sending sync.Mutex // the server accepts one connection at a time
 	failed  sync.Map   // hosts whose download from this mirror failed
 }
 
-// mirrorTimeout limits one download from a mirror, because other hosts wait for it.
+// mirrorTimeout limits one download from a mirror. The mirror serves one host at a time, so a
+// stalled download would block the other hosts.
 const mirrorTimeout = 2 * time.Minute
 
 // assignMirrors assigns one of the reachable mirrors to each host. The mirrors serve files until
@@ -61,8 +63,8 @@ func (e *Executor) assignMirrors(ctx context.Context) map[string]*mirror {
 	return byHost
 }
 
-// downloadTo downloads a release from the mirror to the task's host. After a failure it logs a warning,
-// and that host no longer uses the mirror.
+// downloadTo downloads a release file from the mirror to the task's host. If the download fails, it
+// logs a warning and returns false, and that host no longer uses the mirror.
 func (m *mirror) downloadTo(ctx context.Context, t *task, n neededRelease, name string) (remote string, ok bool) {
 	host := t.machine.Host.Name
 	failed := func() bool { _, is := m.failed.Load(host); return is }
@@ -95,8 +97,9 @@ func (m *mirror) address() string {
 	return netip.AddrPortFrom(m.host.Address, inventory.MirrorPort).String()
 }
 
-// fill transfers a release to the mirror if it is missing, and starts the server after the first
-// transfer. It takes a copy of the task to report progress.
+// fill transfers a release file to the mirror host, unless the mirror already has the file. After
+// the first transfer, it starts the mirror's HTTPS server. The task is passed by value, because
+// fill points its copy at the mirror host; progress is still reported for the original step.
 func (m *mirror) fill(ctx context.Context, t task, n neededRelease) (err error) {
 	settled := func() bool { _, has := m.has.Load(n.sha256); return has || m.serving.Err() != nil }
 	if !settled() {
@@ -131,8 +134,9 @@ func (m *mirror) fill(ctx context.Context, t task, n neededRelease) (err error) 
 	return nil
 }
 
-// serveScript serves a directory to clients that present the credentials from its standard input.
-// It exits when its output is closed, which also happens if kinstall is killed.
+// serveScript returns a script that serves a directory over HTTPS. The script reads a certificate
+// and key from its standard input, and accepts only clients that present the same certificate. It
+// exits when its output is closed, which also happens if kinstall is killed.
 func serveScript(dir, address string) string {
 	return fmt.Sprintf(`umask 077
 cd %s && cat >mirror.pem || exit
@@ -144,8 +148,9 @@ exit 1
 `, shell.Quote(dir), shell.Quote(address))
 }
 
-// mirrorCredentials returns a self-signed certificate and its key in PEM, for one apply. The
-// cluster's CAs may not exist yet, or may use an external signer.
+// mirrorCredentials returns a self-signed certificate and its key in PEM format. The mirror and its
+// clients use them to authenticate each other during one apply. The certificate is self-signed
+// because the cluster's CAs may not exist yet, or may use an external signer.
 func mirrorCredentials(address netip.Addr) ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

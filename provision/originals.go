@@ -54,9 +54,12 @@ func (e *Executor) packagesScript(host string) string {
 	return "packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\\n' | sed -n 's/^installed //p'; }\n"
 }
 
-// saveOriginalsScript reads lines of the form KIND NAME. It adds each new entry, with its current
-// value, to the list of originals. It replaces the list atomically after all files are copied, so
-// the next run repeats the work of an interrupted script.
+// saveOriginalsScript saves the current state of files, units and settings on a host, so that a
+// reset can restore them. Its standard input names one of them on each line, as a type and a name
+// separated by a tab. Those that an earlier run has saved are skipped.
+//
+// The script updates the list of saved originals last, and atomically. If the script is
+// interrupted, the next run therefore saves them again.
 const saveOriginalsScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
 how_units_are() { # prints one line for each unit
 	systemctl show --property=ActiveState,UnitFileState -- "$@" | awk -v RS= '

@@ -20,11 +20,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// parallelFetches is the number of releases fetched concurrently before the first step.
+// parallelFetches is the number of release files (binaries and image archives) that the workstation
+// downloads concurrently before the first step.
 const parallelFetches = 4
 
-// LocalError reports why apply can't start: a problem on the local machine, or too little disk
-// space for the releases. No host was changed.
+// LocalError reports why apply can't start: a problem on the local machine, or a host with too
+// little disk space for the binaries and images. No host was changed.
 type LocalError struct {
 	Err  error
 	hint string
@@ -42,9 +43,10 @@ func (e *LocalError) Hint() string {
 	return e.hint
 }
 
-// checkLocal detects predictable failures before the run starts: unwritable directories, releases
-// that are unavailable or have the wrong digest, and insufficient disk space. It leaves the
-// releases in the cache.
+// checkLocal detects predictable failures before the first step runs: unwritable local directories,
+// broken external signers, release files that are unavailable or have the wrong digest, and hosts
+// with too little disk space. It downloads the release files to check them, and the steps later
+// take them from the cache.
 func (e *Executor) checkLocal(ctx context.Context) error {
 	if err := e.checkWritable(); err != nil {
 		return err
@@ -64,7 +66,7 @@ func (e *Executor) checkLocal(ctx context.Context) error {
 
 // checkWritable checks the local directories that steps will write to.
 func (e *Executor) checkWritable() error {
-	dirs := map[string]string{} // purpose by directory
+	dirs := map[string]string{} // maps each directory to a description of its files, for the error message
 	for _, item := range e.delta.Items {
 		if !item.Change.Changes() {
 			continue
@@ -87,9 +89,9 @@ func (e *Executor) checkWritable() error {
 	return nil
 }
 
-// checkSigners requests kinstall's own client certificates from external signers, to detect a
-// broken signer before any host is changed. The run needs these certificates anyway. The
-// front-proxy CA is skipped, because only API servers are its clients.
+// checkSigners detects a broken external signer before any host is changed. It asks each signer for
+// kinstall's own client certificate, which the run needs anyway. It skips the front-proxy CA,
+// because kinstall needs no client certificate from that CA; only API servers do.
 func (e *Executor) checkSigners() error {
 	if e.delta.Plan.Dismantles() || !slices.ContainsFunc(e.delta.Items, func(item plan.Item) bool { return item.Change.Action != resource.NoOp }) {
 		return nil
@@ -126,11 +128,13 @@ func checkWritableDir(dir string) error {
 	return nil
 }
 
-// neededRelease identifies a release that steps transfer to hosts.
+// neededRelease identifies a release file that a step transfers to its host: a binary, an image
+// archive or a bundled package repository.
 type neededRelease struct{ location, sha256 string }
 
-// releaseNeededBy returns the release that an item transfers to its host. A deferred image counts
-// only if the host's state has no record of it.
+// releaseNeededBy returns the release file that an item transfers to its host, or false if there is
+// none. If the plan deferred the check of an image until apply, releaseNeededBy assumes that the
+// image is needed only if the host's state file does not list it.
 func (e *Executor) releaseNeededBy(item plan.Item) (neededRelease, bool) {
 	if !item.Change.Changes() {
 		return neededRelease{}, false
@@ -150,10 +154,10 @@ func (e *Executor) releaseNeededBy(item plan.Item) (neededRelease, bool) {
 	return neededRelease{}, false
 }
 
-// fetchReleases fetches every release that a host needs and returns the sizes. The error lists all
-// failures.
+// fetchReleases downloads every release file that a host needs to the local cache, and returns the
+// size of each file. The error lists all failed downloads.
 func (e *Executor) fetchReleases(ctx context.Context) (map[neededRelease]int64, error) {
-	var wanted []plan.Item // one for each release
+	var wanted []plan.Item // for each release file, the first item that needs it
 	seen := map[neededRelease]bool{}
 	for _, item := range e.delta.Items {
 		if n, ok := e.releaseNeededBy(item); ok && !seen[n] {
@@ -188,8 +192,8 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[neededRelease]int64, 
 	return sizes, nil
 }
 
-// fetch fetches one release and returns its size. A download is reported as a local step; a cache
-// hit is not reported.
+// fetch downloads one release file to the local cache and returns its size. It shows the download
+// to the user as a step on the workstation. If the file is already in the cache, it shows nothing.
 func (e *Executor) fetch(ctx context.Context, item plan.Item, n neededRelease) (int64, error) {
 	step := *item.Step // copy, to leave the delta unchanged
 	step.Host = plan.Operator
@@ -221,16 +225,18 @@ func (e *Executor) fetch(ctx context.Context, item plan.Item, n neededRelease) (
 }
 
 const (
-	// roomFactor is the maximum disk usage of a release as a multiple of its size: the upload, the
-	// runtime's copy and the unpacked files.
+	// roomFactor estimates the disk space that a release file needs on a host, as a multiple of the
+	// file's size. Up to three copies exist: the upload, the container runtime's copy and the
+	// unpacked files.
 	roomFactor = 3
-	// uploadFactor is the maximum disk usage of a release in the upload directory, as a multiple of
-	// its size: the upload and the unpacked files.
+	// uploadFactor estimates the disk space that a release file needs in the upload directory, as a
+	// multiple of the file's size. Up to two copies exist there: the upload and the unpacked files.
 	uploadFactor = 2
 )
 
-// checkDiskSpace checks that each host has enough disk space for its releases, both at their destination
-// and in the upload directory. Uploads are deleted right after use.
+// checkDiskSpace checks that each host has enough disk space for its release files, both at their
+// destination and in the upload directory. The upload directory needs space for only a few files at
+// a time, because each upload is deleted right after use.
 func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 	sent := map[string]map[neededRelease]int64{}
 	for _, item := range e.delta.Items {

@@ -14,22 +14,26 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// processes identifies the processes of a member at one point in time. The identity of a stopped
-// process is "".
+// processes identifies the processes of one service instance at one point in time. Comparing the
+// identities before and after a change shows whether a process was restarted. The identity of a
+// stopped process is "".
 type processes struct {
 	identity map[resource.Process]string
 	// pod is the UID of each static pod, whether it is running or not. Each version of a manifest
 	// has a different UID.
 	pod map[resource.Process]string
-	// passing records which of the rollout's checks passed. It is nil if they were not run.
+	// passing records which health checks passed at that time. It is nil if the checks were not
+	// run.
 	passing  map[resource.Check]bool
-	any      bool // any running process is acceptable
+	any      bool // don't require a restart: any running process passes the health check
 	reloaded bool // the processes are reloaded, not restarted
 	// restarted is true if only the container of a static pod is replaced, and not the pod.
 	restarted bool
 }
 
-// started returns the identity of a unit's process, for the host's state.
+// started returns the identity of the process that runs the step's systemd unit. The host's state
+// file stores this value to identify the process that read the unit's current files. If the step is
+// not a unit, started returns "".
 func (p processes) started(step plan.Step) string {
 	if unit, ok := step.Resource.(resource.Unit); ok {
 		return p.identity[resource.Process{Host: step.Host, Unit: unit.Name}]
@@ -37,13 +41,16 @@ func (p processes) started(step plan.Step) string {
 	return ""
 }
 
-// isNew reports whether a process with the given identity counts as started by the change.
+// isNew reports whether a process, which now has the given identity, was restarted since p was
+// recorded. It always returns true if the change requires no restart.
 func (p processes) isNew(process resource.Process, identity string) bool {
 	return p.any || p.reloaded || p.identity[process] == "" || p.identity[process] != identity
 }
 
-// rollback returns r with only the checks that passed before the change. The other checks may
-// require the new version (for example, a new port), or may test something that was already broken.
+// rollback returns a copy of r with the health checks to run after a rollback. It keeps only the
+// checks that passed before the change, and the checks that the processes are running. The dropped
+// checks could fail even after a successful rollback: they may require the new version (for
+// example, a new port), or may test something that was already broken.
 func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	if p.passing == nil {
 		return r
@@ -54,21 +61,22 @@ func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	return r
 }
 
-// previous reports whether s describes the static pod from before the change. The kubelet picks up
-// a new manifest after a delay.
+// previous reports whether s still describes the static pod from before the change. This happens
+// shortly after a change, because the kubelet notices a new manifest only after a delay.
 func (p processes) previous(process resource.Process, s processStatus) bool {
 	return !p.any && !p.restarted && s.pod != "" && s.pod == p.pod[process]
 }
 
-// anyProcesses is used when no earlier processes were recorded.
+// anyProcesses takes the place of the processes before a change when no restart is expected. With
+// this value, a health check accepts any running process.
 var anyProcesses = processes{any: true}
 
 // processStatus is the state of one process on a host.
 type processStatus struct {
-	identity string        // "" while the process is not running
+	identity string        // changes with each restart; "" while the process is not running
 	pod      string        // UID of a static pod
 	since    time.Time     // start time, by the host's clock
-	age      time.Duration // age of the process when it was observed
+	age      time.Duration // how long the process had been running at the time of the query
 	crashes  int           // number of crashes since the last explicit start
 	trouble  string
 	failed   bool // systemd no longer restarts the process
@@ -128,7 +136,7 @@ func (e clusterChecks) processStatuses(ctx context.Context, host string, wanted 
 // ProcessError reports a failed process, with the diagnosis from its host.
 type ProcessError struct {
 	Process resource.Process
-	Trouble string // "crashes: exit code 1, restarted 3 times"
+	Trouble string // what is wrong, for example "crashes: exit code 1, restarted 3 times"
 	Log     string // last lines of the process's log
 	hint    string // overrides the hint that is derived from the log
 }

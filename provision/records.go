@@ -11,7 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// adopt records a resource that is already in the desired state, so that it counts as managed.
+// adopt updates the in-memory state of the hosts for a resource that needs no further change. It
+// adds the resource's record, so that the resource counts as managed by kinstall. For a resource
+// that was removed from the inventory, it deletes the record.
 func (e *Executor) adopt(item plan.Item) {
 	id := item.Step.Resource.ID()
 	_, orphan := item.Step.Resource.(resource.Orphan)
@@ -23,7 +25,7 @@ func (e *Executor) adopt(item plan.Item) {
 		return
 	}
 	if orphan && item.Step.Host == plan.Cluster {
-		for _, host := range e.Fleet.Inventory.Hosts { // any host may once have been a control-plane node
+		for _, host := range e.Fleet.Inventory.Hosts { // check all hosts: a former control-plane node may still have the record
 			if m := e.observedMachine(host.Name); m != nil {
 				m.State.Remove(id)
 			}
@@ -39,11 +41,11 @@ func (e *Executor) adopt(item plan.Item) {
 	}
 }
 
-// recordHostList writes the list of hosts to the state of each control-plane node before any step
-// runs. Even if this run crashes, a later run can then detect that a host was removed from the
+// recordHostList writes the list of hosts to the state file of each control-plane node before any
+// step runs. Even if this run crashes, a later run can then detect that a host was removed from the
 // inventory. If the write fails, the end of the run retries it and reports the error.
 //
-// On a first installation, the list is written with the first record.
+// A new control-plane node is skipped here. It gets the list when its state file is first written.
 func (e *Executor) recordHostList(ctx context.Context) {
 	for _, item := range e.delta.Items {
 		if _, host := item.Step.Resource.(resource.Host); host {
@@ -60,8 +62,9 @@ func (e *Executor) recordHostList(ctx context.Context) {
 	_ = e.flush(ctx, lived)
 }
 
-// stateHosts returns the machines that store a host's records. A host stores its own records. The
-// records of plan.Cluster are stored on each control-plane node whose state was observed.
+// stateHosts returns the machines whose state files store the records for steps on the given host.
+// For a real host, that is the host itself. For plan.Cluster, which stands for steps that use the
+// Kubernetes API or etcd, it is every control-plane node whose state the plan could read.
 func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	if host == plan.Cluster {
 		var all []*fleet.Machine
@@ -78,7 +81,8 @@ func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	return nil
 }
 
-// observedMachine returns a host's machine if its state was observed, and nil otherwise.
+// observedMachine returns a host's machine if the plan could read the host's state, and nil
+// otherwise.
 func (e *Executor) observedMachine(host string) *fleet.Machine {
 	if o, ok := e.delta.Observed.Hosts[host]; ok && o.Err == nil {
 		return e.Fleet.Machines[host]
@@ -97,7 +101,7 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 			continue // the workstation and the Kubernetes API have no state file
 		}
 		group.Go(func() error {
-			if m.State.Changed() { // adopting a resource also changes the state, although no step ran
+			if m.State.Changed() { // the state can change even if no step ran on the host (see adopt), so the originals may not be saved yet
 				errs[i] = e.saveOriginals(ctx, m)
 			}
 			if errs[i] == nil {
@@ -110,7 +114,9 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	return errors.Join(errs...)
 }
 
-// setPendingRecord stores the record of an applied step until the record is written to the host's state.
+// setPendingRecord keeps the state record of an applied step in memory. A rolling update writes its
+// records to the host's state file only after the health check, but later steps already need them
+// (see latestRecord).
 func (e *Executor) setPendingRecord(id plan.StepID, record fact.Record) {
 	e.pendingMu.Lock()
 	defer e.pendingMu.Unlock()
@@ -125,7 +131,8 @@ func (e *Executor) forgetPending(n *graphNode) {
 	}
 }
 
-// latestRecord returns a resource's pending record, or else the record in the host's state.
+// latestRecord returns the newest state record of a resource on a host. That is the record from a
+// rolling update in progress if there is one, and otherwise the record in the host's state.
 func (e *Executor) latestRecord(host string, id resource.ID) fact.Record {
 	e.pendingMu.Lock()
 	record, ok := e.pending[plan.NewStepID(host, id)]

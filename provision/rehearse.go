@@ -20,12 +20,12 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// Rehearsal shows the scripts that a delta would run, without contacting any host. It runs the real
-// appliers against machines that only record commands. It generates no keys or certificates, so the
-// result contains no secrets.
+// Rehearsal shows the scripts that applying a delta would run, without contacting any host. It runs
+// the same code as Apply, but against fake machines that only record their commands. It generates
+// no keys or certificates, so the result contains no secrets.
 type Rehearsal struct{ delta *plan.Delta }
 
-// Rehearse returns the rehearsal of a delta.
+// Rehearse returns a Rehearsal, which shows the scripts that applying d would run.
 func Rehearse(d *plan.Delta) Rehearsal { return Rehearsal{d} }
 
 // uploaded is the placeholder for the path of an upload on the host.
@@ -87,8 +87,9 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	return result
 }
 
-// digests matches SHA-256 digests, which are masked in private scripts. A short secret could be
-// guessed from its digest, and the digest of generated content is not known yet.
+// digests matches SHA-256 digests, so that they can be masked in scripts that write secret or
+// generated content. A short secret could be guessed from its digest, and the digest of generated
+// content is not known before apply.
 var digests = regexp.MustCompile(`\b[0-9a-f]{64}\b`)
 
 // maxShownInput limits how many bytes of a script's standard input are shown.
@@ -109,8 +110,9 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	return s
 }
 
-// placeholders sets a placeholder digest for each input of a service that does not exist yet. It
-// reports whether it set any placeholder.
+// placeholders sets a placeholder digest for each input file of the task's service whose content is
+// generated only during apply, such as a certificate. The service's script can't be built without
+// these digests. placeholders reports whether it set any placeholder.
 func (t *task) placeholders() bool {
 	unknown := false
 	for _, input := range resource.InputsOf(t.item.Step.Resource) {

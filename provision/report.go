@@ -17,7 +17,8 @@ const (
 	Progress EventKind = "progress" // progress of a transfer or a wait; see Event.Text
 	Finished EventKind = "finished"
 	Failed   EventKind = "failed"
-	// RolledBack means that the step was applied, but was rolled back because its member failed.
+	// RolledBack means that the step was applied in a rolling update, and was rolled back because
+	// the update failed.
 	RolledBack EventKind = "rolled-back"
 	Skipped    EventKind = "skipped" // an earlier step failed, or the run was interrupted
 )
@@ -27,8 +28,8 @@ const (
 type Event struct {
 	Kind    EventKind
 	Item    plan.Item
-	Text    string // "uploading 12.1 of 35.0 MB", "2 of 3 members healthy"
-	Err     error  // set for Failed, and for Skipped after an earlier member failed
+	Text    string // a progress message, such as "uploading 12.1 of 35.0 MB" or "2 of 3 members healthy"
+	Err     error  // set for Failed; also set for Skipped if the rolling update stopped after an earlier failure
 	Elapsed time.Duration
 	// Total is the number of the host's steps that make a change, and Done is how many of these
 	// steps have ended. Skipped steps never count as done.
@@ -39,9 +40,9 @@ type Event struct {
 type Result struct {
 	Item    plan.Item
 	Kind    EventKind // Finished, Failed, RolledBack or Skipped
-	Err     error     // set for Failed, and for Skipped after an earlier member failed
+	Err     error     // set for Failed; also set for Skipped if the rolling update stopped after an earlier failure
 	Elapsed time.Duration
-	Turn    plan.StepID // the member whose rolling update included the step, or ""
+	Turn    plan.StepID // if the step was part of a rolling update, the step of the updated service; otherwise ""
 }
 
 // Report is the result of an apply.
@@ -49,7 +50,8 @@ type Report struct {
 	Results     []Result // in the order of completion
 	Elapsed     time.Duration
 	Interrupted bool
-	// Connections and Execs count SSH connections and commands, including those for observation.
+	// Connections and Execs are the numbers of SSH connections and SSH commands. They include those
+	// that read the hosts' state for the plan.
 	Connections, Execs int
 }
 

@@ -64,8 +64,9 @@ func (e *UndoneError) Hint() string {
 
 func (e *UndoneError) Unwrap() error { return e.Last }
 
-// reverts manages the automatic rollback sessions of one run. A host has one session at a time. A
-// step is called revertible if it may break SSH access and therefore runs in such a session.
+// reverts manages automatic rollback for one run. A step that may break SSH access is called
+// revertible, and runs in a rollback session: the host saves its state, and restores that state
+// unless kinstall confirms the change in time. A host has one session at a time.
 type reverts struct {
 	timeout time.Duration
 	touched map[string]*confirm.Touched // everything that revertible steps may change, by host
@@ -73,8 +74,9 @@ type reverts struct {
 	// writes field maps the step of each of these items to the path of its file.
 	inputs map[plan.StepID][]plan.Item
 	writes map[plan.StepID]string
-	// settles maps the step of a revertible unit to all of the unit's files. It includes files that
-	// this run does not write, because an interrupted run may have changed them.
+	// settles maps the step of a revertible unit to the paths of all the unit's files. When the
+	// step is confirmed, the host deletes its rollback copies of these files. The list includes
+	// files that this run does not write, because an interrupted run may have left copies of them.
 	settles map[plan.StepID][]string
 
 	run string // prefix of this run's session tokens
@@ -83,7 +85,8 @@ type reverts struct {
 	hosts map[string]*revertHost
 }
 
-// newReverts collects everything that the revertible steps of a delta may change.
+// newReverts prepares automatic rollback for a delta. For each host, it collects the files, units
+// and settings that steps with automatic rollback may change, so that the host can save them first.
 func newReverts(delta *plan.Delta, timeout time.Duration) *reverts {
 	r := &reverts{
 		timeout: timeout, run: rand.Text()[:12], touched: map[string]*confirm.Touched{}, hosts: map[string]*revertHost{},
@@ -129,7 +132,7 @@ func newReverts(delta *plan.Delta, timeout time.Duration) *reverts {
 	return r
 }
 
-// addTouched adds everything that one step may change to t.
+// addTouched adds the files, units and settings that one step may change to t.
 func addTouched(t *confirm.Touched, item plan.Item) {
 	id := item.Step.Resource.ID()
 	switch r := item.Step.Resource.(type) {
@@ -137,7 +140,7 @@ func addTouched(t *confirm.Touched, item plan.Item) {
 		t.Hostname = true
 		t.Files = append(t.Files, "/etc/hostname")
 	case resource.Sysctl:
-		if path, err := probe.SysctlPath(r.Key); err == nil { // otherwise the step reports the error
+		if path, err := probe.SysctlPath(r.Key); err == nil { // an invalid key is ignored here, because the step itself reports the error
 			t.Sysctls = append(t.Sysctls, path)
 		}
 	case resource.FirewallRule:
@@ -154,7 +157,7 @@ func addTouched(t *confirm.Touched, item plan.Item) {
 		case resource.KindUnit:
 			t.Units = append(t.Units, confirm.Unit{Name: id.Name()})
 		case resource.KindFirewallRule:
-			if rule, err := resource.ParseFirewallRule(id); err == nil { // otherwise the step reports the error
+			if rule, err := resource.ParseFirewallRule(id); err == nil { // an invalid rule is ignored here, because the step itself reports the error
 				t.Rules = append(t.Rules, confirm.Rule{Program: rule.Program(), Table: rule.Table, Chain: rule.Chain, Words: rule.Rule})
 			}
 		}
@@ -171,19 +174,19 @@ func (r *reverts) host(name string) *revertHost {
 	return r.hosts[name]
 }
 
-// revertible runs a step. A step that may break SSH access completes only after kinstall confirms
-// the step over a new connection. Without confirmation, the host rolls the step back and the error
-// is an *UndoneError.
+// revertible runs the given function for a step, with automatic rollback if the step may break SSH
+// access. Such a step completes only after kinstall confirms it over a new SSH connection. Without
+// confirmation, the host rolls the step back and the error is an *UndoneError.
 //
-// Concurrent steps on a host share a session. The first step begins the session, and the last step
-// to finish confirms it. A step that fails returns its own error. The partial changes of that step
-// are confirmed if the host is reachable, and the next plan detects them.
+// Concurrent steps on a host share one rollback session. The first step begins the session, and the
+// last step to finish confirms it. A step that fails returns its own error. If the host is still
+// reachable, the partial changes of that step are not rolled back, and the next plan detects them.
 func (t *task) revertible(ctx context.Context, do func(context.Context) error) error {
 	r := t.executor.reverts
 	switch {
 	case t.machine == nil || r == nil:
 		return do(ctx)
-	case r.writes[t.item.Step.ID()] != "": // the unit's step comes later; its rollback restores this file too
+	case r.writes[t.item.Step.ID()] != "": // this step writes a file of a unit with automatic rollback: save the old file, so that the unit's rollback can restore it
 		return do(fleet.WithOpening(ctx, "set -e\n"+confirm.Keep([]string{r.writes[t.item.Step.ID()]})))
 	case !t.item.RevertsItself():
 		return do(ctx)
@@ -193,7 +196,8 @@ func (t *task) revertible(ctx context.Context, do func(context.Context) error) e
 	if err != nil {
 		return err
 	}
-	// A script that is delayed by a lost connection must not start after the session has ended.
+	// Make the step's scripts check that the rollback session is still active. A lost connection
+	// can delay a script, and after the session has ended, nothing would roll back its change.
 	err = do(fleet.WithOpening(ctx, s.Guard()))
 	return h.leave(ctx, t, r, s, err)
 }

@@ -28,7 +28,8 @@ type revertHost struct {
 	session *revertSession // nil if no session is active
 }
 
-// join adds a step to the active session, or begins a new session.
+// join adds a step to the host's active rollback session. If the host has no active session, join
+// begins one.
 func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSession, error) {
 	for {
 		h.mu.Lock()
@@ -65,8 +66,9 @@ func (h *revertHost) join(ctx context.Context, t *task, r *reverts) (*revertSess
 	}
 }
 
-// leave removes a step from its session and returns the step's result. The last step to leave
-// confirms the session. The earlier steps wait for that confirmation.
+// leave removes a finished step from its rollback session and returns the step's result. The last
+// step to leave confirms the session, which prevents the rollback. The earlier steps wait for that
+// confirmation.
 func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSession, err error) error {
 	h.mu.Lock()
 	s.steps--
@@ -74,7 +76,8 @@ func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSe
 	s.ending = s.ending || last
 	h.mu.Unlock()
 	if last {
-		// Stop extending the timer: only a new connection may prevent the rollback now.
+		// Stop extending the rollback timer. From now on, the host must roll back unless kinstall
+		// can reach it over a new connection.
 		s.working()
 		t.report("confirming the change over a new connection")
 		s.result = t.confirm(ctx, r, s)
@@ -93,7 +96,8 @@ func (h *revertHost) leave(ctx context.Context, t *task, r *reverts, s *revertSe
 	return fmt.Errorf("%w; the step also failed: %w", s.result, err)
 }
 
-// revertSession is shared by the revertible steps that run at the same time.
+// revertSession is one automatic rollback session on a host. The steps with automatic rollback that
+// run on the host at the same time share the session, and are confirmed or rolled back together.
 type revertSession struct {
 	confirm.Session
 	steps   int           // number of running steps
@@ -119,8 +123,9 @@ func beginSession(ctx context.Context, m *fleet.Machine, s confirm.Session, touc
 	return fmt.Errorf("not started, because the step may make the host unreachable and the automatic rollback could not be prepared: %w", err)
 }
 
-// extendRollbackTimer extends the rollback timer while the session's steps run, since they may outlast the
-// timeout. It uses the existing connection, so a host that loses that connection still rolls back.
+// extendRollbackTimer keeps postponing the host's automatic rollback while the session's steps run,
+// because the steps may take longer than the rollback timeout. It uses the existing SSH connection.
+// If a step breaks that connection, the timer is no longer extended and the host rolls back.
 func extendRollbackTimer(ctx context.Context, m *fleet.Machine, s confirm.Session) {
 	ticker := time.NewTicker(s.Timeout / 3)
 	defer ticker.Stop()
@@ -129,7 +134,7 @@ func extendRollbackTimer(ctx context.Context, m *fleet.Machine, s confirm.Sessio
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			// Errors can be ignored: the host's own timer ends the session.
+			// Ignore errors. If the timer can't be extended, it expires and the host rolls back.
 			ctx, cancel := context.WithTimeout(ctx, s.Timeout/3)
 			_ = m.Script(ctx, "extend the rollback timer", s.Postpone())
 			cancel()
@@ -137,8 +142,9 @@ func extendRollbackTimer(ctx context.Context, m *fleet.Machine, s confirm.Sessio
 	}
 }
 
-// confirm confirms the session over a new connection. If it can't connect in time, it waits until
-// the host has rolled back the change.
+// confirm opens a new SSH connection to prove that the host is still reachable, and tells the host
+// to keep the session's changes. If it can't connect in time, it waits until the host has rolled
+// back the changes, and returns an *UndoneError.
 func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error {
 	begin := time.Now()
 	var settled []string
@@ -172,7 +178,9 @@ func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error 
 	}
 }
 
-// recordUndone restores the previous state records of the rolled-back unit files.
+// recordUndone updates the host's state after an automatic rollback. The host has restored the
+// units' previous files, so recordUndone resets the records of these files to their values at plan
+// time.
 func (t *task) recordUndone(ctx context.Context, r *reverts, s *revertSession) {
 	for _, item := range s.items {
 		for _, input := range r.inputs[item.Step.ID()] {
@@ -184,6 +192,7 @@ func (t *task) recordUndone(ctx context.Context, r *reverts, s *revertSession) {
 			}
 		}
 	}
-	// The connection may have been lost. The end of the run writes any remaining state.
+	// Reconnect, because the change may have broken the connection. The end of the run needs a
+	// connection to write the state file.
 	_, _ = t.executor.Fleet.Connect(ctx, t.item.Step.Host)
 }

@@ -38,7 +38,8 @@ func (r *run) runRolloutCommand(c rollout.Command) {
 			r.endTurn(n, c)
 			return
 		}
-		// Another member failed, or the run was interrupted, after this node was drained.
+		// The update ends with this Kubernetes node still cordoned, because the update failed on
+		// another host or the run was interrupted. Uncordon the node first.
 		r.running++
 		r.executor.Fleet.Options.OnPanic.Go(func() {
 			r.uncordon(n.turn)
@@ -61,8 +62,8 @@ func (r *run) runRolloutStage(n *graphNode, kind rollout.EventKind, do func(*tur
 	}()
 }
 
-// endTurn finishes a member's rolling update. It reports the result of each item and marks the
-// graph node as done.
+// endTurn finishes the rolling update of one service instance. It reports the result of each step
+// in the update, and marks the graph node as done.
 func (r *run) endTurn(n *graphNode, c rollout.Command) {
 	member := n.turn.member()
 	kind, err := Finished, c.Err
@@ -101,7 +102,7 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 		if item.Step.ID() == member.Step.ID() {
 			result.Kind, result.Err = kind, err
 		} else if item.Change.Action == resource.NoOp {
-			continue // an earlier run already wrote this item
+			continue // the item needed no change, because an earlier run already wrote it
 		}
 		r.report.Results = append(r.report.Results, result)
 		r.executor.emit(Event{Kind: result.Kind, Item: item, Err: result.Err, Elapsed: elapsed})
@@ -110,7 +111,8 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 	r.settle(n, kind == Finished)
 }
 
-// recordGroupFailure records the first member whose failure stopped a group.
+// recordGroupFailure remembers n as the step that stopped the rolling update of its component,
+// unless another step failed first. The errors of the skipped steps refer to that step.
 func (r *run) recordGroupFailure(n *graphNode) {
 	program := plan.ProgramTitle(n.turnPlan.Group)
 	if r.stoppedBy[program] == "" {
@@ -123,10 +125,11 @@ type untouchedError struct{ error }
 
 func (e untouchedError) Unwrap() error { return e.error }
 
-// GroupStoppedError reports that a member was skipped because another member of its group failed.
+// GroupStoppedError reports that a rolling update skipped an instance of a service, because the
+// update had already failed on another instance.
 type GroupStoppedError struct {
 	Group string
-	By    plan.StepID // the member whose change failed
+	By    plan.StepID // the step whose failure stopped the rolling update
 	cause error
 }
 

@@ -15,26 +15,28 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// run is one execution of a delta's graph. Only the goroutine that calls [run.execute] uses the
-// fields. Each step has its own goroutine and sends back an outcome.
+// run holds the state of one Apply while it executes the dependency graph. The fields need no
+// mutex, because only the goroutine that calls [run.execute] uses them. Each step runs in its own
+// goroutine and sends its outcome to the done channel.
 type run struct {
 	executor *Executor
-	ctx      context.Context // no step starts after it is canceled
-	work     context.Context // for running steps; never canceled
+	ctx      context.Context // canceled when the run is interrupted; no step starts after that
+	work     context.Context // context of running steps; never canceled, so that they can finish after an interrupt
 
 	nodes   []*graphNode
 	machine *rollout.Machine // decides the order of rolling updates
 	members map[string]*graphNode
-	// stoppedBy maps a component to the member whose failure stopped its groups.
+	// stoppedBy maps the name of a component, such as etcd, to the step whose failure stopped the
+	// component's rolling update.
 	stoppedBy map[string]plan.StepID
 	changes   map[plan.StepID]bool // steps with a pending change
-	queue     []*graphNode         // ready nodes that wait for a slot
-	busy      map[string]int       // slots in use, by host
-	batches   map[hostBatch]int    // number of running steps
-	total     int                  // slots in use on all hosts
+	queue     []*graphNode         // nodes that are ready, but wait because of the concurrency limits
+	busy      map[string]int       // number of running steps on each host; a batch counts as one
+	batches   map[hostBatch]int    // number of running steps in each batch
+	total     int                  // number of running steps on all hosts; a batch counts as one
 
-	unstaged   int  // number of stageFirst transfers that have not ended
-	incomplete bool // a stageFirst transfer failed or was skipped
+	unstaged   int  // number of file transfers that stageFirst queued and that have not ended
+	incomplete bool // a file transfer that stageFirst queued has failed or was skipped
 
 	started  startedItems
 	done     chan outcome
@@ -111,7 +113,7 @@ func (r *run) execute() (*Report, error) {
 		select {
 		case o := <-r.done:
 			r.running--
-			if interrupt != nil && r.ctx.Err() != nil { // the interrupt may have caused this outcome
+			if interrupt != nil && r.ctx.Err() != nil { // check for an interrupt first, because it may have caused this outcome
 				interrupt = nil
 				r.decide(rollout.Event{Kind: rollout.Stop})
 			}
@@ -161,7 +163,8 @@ func (r *run) overallError() error {
 	return nil
 }
 
-// ready advances a node whose predecessors are all done.
+// ready handles a graph node whose predecessors are all done. A node without changes is finished at
+// once. Any other node is skipped, queued, or passed to the state machine for rolling updates.
 func (r *run) ready(n *graphNode) {
 	switch {
 	case n.turn == nil && n.item().Change.Action == resource.NoOp:
@@ -181,8 +184,9 @@ func (r *run) ready(n *graphNode) {
 	}
 }
 
-// settle marks a node as done. It advances each dependent node that has no other unfinished
-// predecessor.
+// settle marks a graph node as done. If the node did not succeed (ok is false), the nodes that need
+// it are marked as skipped. Each dependent node that has no other unfinished predecessor becomes
+// ready.
 func (r *run) settle(n *graphNode, ok bool) {
 	r.left--
 	if ok {
@@ -198,7 +202,7 @@ func (r *run) settle(n *graphNode, ok bool) {
 	}
 }
 
-// skip ends a node that was never started.
+// skip reports a graph node as skipped without running it.
 func (r *run) skip(n *graphNode) {
 	if n.turn != nil {
 		r.decide(rollout.Event{Kind: rollout.Blocked, Member: n.name()})
@@ -216,7 +220,7 @@ func (r *run) start(n *graphNode, work func(*graphNode) error) {
 		begin := time.Now()
 		o := outcome{node: n, kind: Finished, err: panics.Recover(func() error { return work(n) })}
 		o.elapsed = time.Since(begin)
-		if errors.Is(o.err, ErrInterrupted) && !n.staging { // see untilStopped
+		if errors.Is(o.err, ErrInterrupted) && !n.staging { // an interrupted wait counts as skipped, not as failed; see untilStopped
 			o.kind, o.err = Skipped, nil
 		} else if o.err != nil {
 			o.kind = Failed
@@ -225,7 +229,9 @@ func (r *run) start(n *graphNode, work func(*graphNode) error) {
 	}()
 }
 
-// finish processes an outcome.
+// finish handles the outcome that a goroutine has sent. For an ordinary step, it reports the result
+// and marks the step's graph node as done. An outcome that belongs to a rolling update advances
+// that update.
 func (r *run) finish(o outcome) {
 	n := o.node
 	switch {

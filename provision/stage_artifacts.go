@@ -5,8 +5,9 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// stageFirst transfers the large files of all rolling updates before the first update starts. An
-// upgrade thus detects a full disk or a failing source before it changes anything.
+// stageFirst queues the transfer of the binaries for all rolling updates, and makes every rolling
+// update wait until all transfers have ended. An upgrade thus detects a full disk or a failed
+// download before it updates any service.
 func (r *run) stageFirst() {
 	for _, n := range r.nodes {
 		if n.stages && !n.skipped {
@@ -39,7 +40,9 @@ func (r *run) allStaged(complete bool) {
 	}
 }
 
-// staged advances a rolling update after the transfer of its large files has ended.
+// staged is called when the transfer of the binaries for one rolling update has ended. If
+// stageFirst queued the transfer, the update keeps waiting until all such transfers have ended.
+// Otherwise the update becomes ready, or is blocked if the transfer failed.
 func (r *run) staged(n *graphNode, o outcome) {
 	n.staging, n.stages = false, false
 	if r.unstaged > 0 {
@@ -58,7 +61,8 @@ func (r *run) staged(n *graphNode, o outcome) {
 	r.decide(rollout.Event{Kind: rollout.Blocked, Member: n.name()})
 }
 
-// stage transfers the large files of a rolling update to the host in advance.
+// stage transfers the binaries that a rolling update needs to the host's staging directory, before
+// the update starts.
 func (r *run) stage(n *graphNode) error {
 	for _, item := range n.items {
 		artifact, ok := item.Step.Resource.(resource.Artifact)
@@ -79,7 +83,8 @@ func (r *run) stage(n *graphNode) error {
 	return nil
 }
 
-// stages reports whether a rolling update has files to transfer in advance.
+// stages reports whether a rolling update installs binaries, which must be transferred to the host
+// before the update starts.
 func stages(n *graphNode) bool {
 	for _, item := range n.items {
 		if _, ok := item.Step.Resource.(resource.Artifact); ok && item.Change.Changes() {

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// task is the execution of one item.
+// task holds everything that is needed to apply one step of the delta.
 type task struct {
 	executor *Executor
 	machine  *fleet.Machine // nil for local steps and Kubernetes API steps
@@ -79,7 +79,7 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 		ctx, cancel := t.withStepTimeout(ctx)
 		defer cancel()
 		record, err = apply(batch.With(ctx, t.batch), t)
-		if t.item.RevertsItself() { // this step will now wait for other steps to confirm the rollback session, so the batch must stop waiting for this step
+		if t.item.RevertsItself() { // leave the batch: this step now waits until all steps in its rollback session have finished, and they must not wait for it in the batch
 			t.batch.Leave()
 		}
 		return err
@@ -90,7 +90,7 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 // applyAndRecord applies the task's resource and records it in the host's state.
 func (t *task) applyAndRecord(ctx context.Context) error {
 	if t.item.Change.Action == resource.Verify && t.item.Step.Rollout == nil {
-		return nil // a later step that depends on this one runs the check
+		return nil // nothing to do: a later step that depends on this step runs the health check
 	}
 	r := t.item.Step.Resource
 	kind := r.ID().Kind()
@@ -122,8 +122,9 @@ func (t *task) applyAndRecord(ctx context.Context) error {
 	return nil
 }
 
-// start performs a step outside a rolling update. It records a started process as not yet verified.
-// The health check runs at the end of this run, or in the next run.
+// start applies a step outside a rolling update. If the step starts a process, the returned record
+// marks that process as not yet verified. The health check that verifies it runs at the end of this
+// run, or in the next run.
 func (t *task) start(ctx context.Context) (fact.Record, error) {
 	if t.item.Change.Action == resource.Verify {
 		// Verify later: the process's health may depend on steps that have not run yet.
@@ -138,15 +139,17 @@ func (t *task) start(ctx context.Context) (fact.Record, error) {
 	return record, err
 }
 
-// diffAgain observes a deferred resource after its dependencies have run, and reports whether it
-// needs a change.
+// diffAgain compares a resource with the host now, for a step whose comparison the plan deferred
+// until its dependencies had run. It stores the new change in the task, and reports whether the
+// resource needs a change.
 func (t *task) diffAgain(ctx context.Context) (bool, error) {
 	r := t.item.Step.Resource
 	facts, _, err := t.machine.Ask(ctx, r.Queries())
 	if err != nil {
 		return false, err
 	}
-	// Include the records written since the plan.
+	// Compare with the current state records, which include the results of the steps that have run
+	// since the plan.
 	facts.Host.State = t.machine.State.Snapshot()
 	change, err := r.Diff(facts)
 	if err != nil {
@@ -160,8 +163,10 @@ func (t *task) diffAgain(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// inputDigests returns the current digest of each input, either from the plan or from the record of
-// its step. All inputs must have been applied.
+// inputDigests returns the current digest of each input of a service, such as its binary and
+// configuration files. The plan knows most digests. For generated content, such as a certificate,
+// the digest comes from the state record of the step that wrote the file, so that step must already
+// have run.
 func (t *task) inputDigests(inputs []resource.Input) (map[string]string, error) {
 	digests := map[string]string{}
 	var missing []error
@@ -209,7 +214,7 @@ func (t *task) withStepTimeout(ctx context.Context) (context.Context, context.Ca
 	}
 	limit := t.executor.Fleet.Options.Deadlines.OfStep(t.item.Step.Resource.ID().Kind())
 	if kind := t.item.Step.Resource.ID().Kind(); kind == resource.KindArtifact || kind == resource.KindImage {
-		limit *= time.Duration(t.batch.Size()) // this file may be the last one in a shared upload
+		limit *= time.Duration(t.batch.Size()) // the files of a batch share one upload, so this file may have to wait for all the other files
 	}
 	return ssh.WithTimeout(ctx, t.machine.Host.Name, t.label(), limit)
 }

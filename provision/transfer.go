@@ -21,12 +21,14 @@ type Releases interface {
 	Fetch(ctx context.Context, location, sha256 string, progress func(done, total int64)) (path string, err error)
 	// URL returns the URL from which hosts can download a file, or "".
 	URL(location string) string
-	// Packages returns the digest of a bundle's package repository for a system, or "".
+	// Packages returns the digest of the air-gapped bundle's package repository for the given
+	// distribution and architecture. It returns "" if no such repository is used.
 	Packages(ctx context.Context, system string) (sha256 string, err error)
 }
 
-// transferRelease transfers a release to a private directory on the host and returns its path. The script
-// that uses the file must verify it; see verifyScript.
+// transferRelease transfers a release file, such as a binary or an image archive, to a private
+// directory on the host and returns its path. The script that uses the file must verify its digest;
+// see verifyScript.
 func (t *task) transferRelease(ctx context.Context, n neededRelease) (remote string, err error) {
 	name := t.uploadName(n.sha256, n.location)
 	if m := t.executor.mirrors[t.machine.Host.Name]; m != nil {
@@ -37,14 +39,16 @@ func (t *task) transferRelease(ctx context.Context, n neededRelease) (remote str
 	return t.transferWithoutMirror(ctx, n, name)
 }
 
-// uploadName returns the name of a file in the staging directory. The next apply derives the same
-// name, and resumes the upload. Two steps of one host may need the same file; each has its own copy.
+// uploadName returns the name for an uploaded file in the host's staging directory. The name is the
+// same in every apply, so that the next apply can resume an interrupted upload. It depends on the
+// step's ID, so that two steps that need the same file each get their own copy.
 func (t *task) uploadName(sha256, location string) string {
 	return sha256 + "-" + resource.SHA256([]byte(t.item.Step.ID()))[:16] + "-" + path.Base(location)
 }
 
-// transferWithoutMirror uploads a release. If the inventory enables downloads on hosts, it tries a download
-// first.
+// transferWithoutMirror transfers a release file to the host without using a mirror host. If the
+// inventory lets hosts download files themselves, the host tries that first. Otherwise, or if the
+// download fails, the workstation uploads the file.
 func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name string) (remote string, err error) {
 	if url := t.executor.Releases.URL(n.location); url != "" && t.executor.Fleet.Inventory.Artifacts.HostsDownload {
 		t.report("downloading on the host")
@@ -69,7 +73,8 @@ func (t *task) transferWithoutMirror(ctx context.Context, n neededRelease, name 
 func (t *task) upload(ctx context.Context, open func() (io.ReadCloser, error), size int64, name string) (remote string, err error) {
 	for attempt := 1; ; attempt++ {
 		remote, err = t.uploadOnce(ctx, open, size, name)
-		// If a shared upload failed, this file may still succeed alone.
+		// If the upload of a whole batch failed, another file may be the cause. Leave the batch and
+		// retry this file alone.
 		shared := err != nil && ctx.Err() == nil && batch.Of(ctx).Size() > 1
 		if shared {
 			batch.Of(ctx).Leave()
@@ -77,15 +82,17 @@ func (t *task) upload(ctx context.Context, open func() (io.ReadCloser, error), s
 		if !shared && !ssh.IsConnectionLost(err) || attempt == fleet.Attempts {
 			return remote, err
 		}
-		// Connect waits for the host's lock, because only its holder may take over a partial file.
+		// Reconnect. Connect also waits until this run holds the host's lock again, because only
+		// the lock's holder may resume a partial upload.
 		if _, again := t.executor.Fleet.Connect(ctx, t.machine.Host.Name); again != nil {
 			return "", fmt.Errorf("%w; on retry: %w", err, again)
 		}
 	}
 }
 
-// download downloads a file on the host into a private directory. credentials are those of a mirror
-// host, or nil for any other server.
+// download makes the host download a file into a private directory, and returns the file's path.
+// For a download from a mirror host, credentials holds the TLS certificate and key; for any other
+// server it is nil.
 func (t *task) download(ctx context.Context, url, sha256, name string, credentials []byte) (remote string, err error) {
 	client := t.machine.SSH()
 	staging, err := client.StagingDir(ctx)
@@ -144,7 +151,9 @@ func (t *task) uploadOnce(ctx context.Context, open func() (io.ReadCloser, error
 	})
 }
 
-// transfersPerHost keeps SSH sessions free for urgent commands, such as extending a rollback timer.
+// transfersPerHost limits the concurrent uploads and downloads on one host. Each transfer uses an
+// SSH session, and some sessions must stay free for urgent commands, such as extending a rollback
+// timer.
 const transfersPerHost = 3
 
 // transferSlot waits until the host may begin another upload or download.

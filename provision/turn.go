@@ -13,18 +13,18 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
-// turn is the execution state of one member's rolling update. A member is one instance of a
-// service, such as etcd on one host. Package rollout decides the stages, which never run
-// concurrently.
+// turn is the execution state of the rolling update of one member. A member is one instance of a
+// service, such as etcd on one host. Package rollout decides which stage of the update runs next.
+// The fields need no mutex, because the stages of one member never run concurrently.
 type turn struct {
 	node *graphNode
-	// changed lists the items applied so far. Their records are written after the member passes its
-	// health check.
+	// changed lists the items applied so far. Their records are written to the host's state file
+	// only after the service passes its health check.
 	changed []changedItem
-	started bool         // the member's own step was reached
+	started bool         // the update has written the service's files and has begun to restart the service
 	before  processes    // the processes before the change
-	drains  []plan.Drain // load balancers from which the member can be drained
-	drained []plan.Drain // load balancers from which the member is currently drained
+	drains  []plan.Drain // load balancers from which this server can be removed during the update
+	drained []plan.Drain // load balancers from which this server is currently removed
 	// cordoned means that this update cordoned the node and must uncordon it.
 	cordoned bool
 	now      processes // the processes that passed the health check
@@ -35,15 +35,16 @@ type changedItem struct {
 	record fact.Record
 }
 
-// member returns the item whose process is changed.
+// member returns the item of the service that is updated. The other items of the update write that
+// service's files.
 func (t *turn) member() plan.Item { return t.node.item() }
 
 func (r *run) reporter(item plan.Item) func(string) {
 	return func(text string) { r.executor.emit(Event{Kind: Progress, Item: item, Text: text}) }
 }
 
-// keepsProcess reports whether a change keeps the member's process running: the unit is only reloaded or
-// enabled.
+// keepsProcess reports whether a service's process keeps running during its change. That is the
+// case if a systemd unit is only reloaded or enabled.
 func keepsProcess(member plan.Item) bool {
 	_, unit := member.Step.Resource.(resource.Unit)
 	return unit && (member.Change.Action == resource.Reload || member.Change.Action == resource.Update)
@@ -55,8 +56,9 @@ func keepsPod(member plan.Item) bool {
 	return pod && member.Change.Action == resource.Restart
 }
 
-// precheckAndDrain waits until the other members can tolerate the member's downtime. It then drains the node if
-// the rollout requires that.
+// precheckAndDrain prepares the rolling update of one service instance. It waits until the other
+// instances are healthy enough to tolerate its downtime. It then drains the Kubernetes node if the
+// update requires that.
 func (r *run) precheckAndDrain(t *turn) error {
 	item := t.member()
 	r.executor.emit(Event{Kind: Started, Item: item})
@@ -64,13 +66,14 @@ func (r *run) precheckAndDrain(t *turn) error {
 	if err == nil && r.ctx.Err() == nil {
 		why, err = "not changed", r.drainNode(t)
 	}
-	if err != nil && r.ctx.Err() == nil { // otherwise the run is stopping, which the state machine already knows
+	if err != nil && r.ctx.Err() == nil { // ignore errors after an interrupt: the rollout state machine already knows that the run is stopping
 		return fmt.Errorf("%s: %w", why, err)
 	}
 	return nil
 }
 
-// changeMember installs the member's new files and restarts it.
+// changeMember updates one service instance: it backs up the current files, installs the new files,
+// and restarts the service.
 func (r *run) changeMember(t *turn) error {
 	e, member := r.executor, t.member()
 	if t.node.begun.IsZero() {
@@ -120,10 +123,11 @@ func (r *run) changeMember(t *turn) error {
 	return nil
 }
 
-// waitHealthy waits until the member passes its health check and stays up.
+// waitHealthy waits until the updated service instance passes its health check and keeps running.
+// It then adds the instance back to the load balancers and uncordons its node.
 func (r *run) waitHealthy(t *turn) error {
 	member := t.member()
-	if t.node.begun.IsZero() { // the member was not changed and is only verified
+	if t.node.begun.IsZero() { // changeMember did not run: this service needs only a health check
 		t.node.begun = time.Now()
 		r.executor.emit(Event{Kind: Started, Item: member})
 		t.before, t.started = anyProcesses, true
@@ -142,9 +146,10 @@ func (r *run) waitHealthy(t *turn) error {
 	return err
 }
 
-// rollBack restores the previous files, restarts the member and waits for its health check.
+// rollBack undoes a failed update of one service instance. It restores the previous files, restarts
+// the service and waits until the service is healthy.
 func (r *run) rollBack(t *turn) error {
-	defer r.undrain(t) // even if the rollback fails: a load balancer skips an unresponsive server automatically
+	defer r.undrain(t) // add the server back even if the rollback fails: a load balancer skips an unresponsive server automatically
 	e, member := r.executor, t.member()
 	report := r.reporter(member)
 	files := t.node.turnPlan.Kept
@@ -158,7 +163,8 @@ func (r *run) rollBack(t *turn) error {
 	before.reloaded = keepsProcess(member)
 	first, then := "", ""
 	if len(files) == 0 || !t.started || keepsPod(member) {
-		// The member is not restarted, so any healthy process is acceptable.
+		// The rollback does not restart the service, so the health check must not require a new
+		// process.
 		before = anyProcesses
 	} else {
 		first, then = rollback.RestartScripts(member)
@@ -180,7 +186,9 @@ func (r *run) rollBack(t *turn) error {
 	return nil
 }
 
-// record writes the records of a healthy member to the host's state.
+// record writes the result of a rolling update to the host's state file, after the service has
+// passed its health check. It then deletes the backups of secret files, which no rollback needs any
+// more.
 func (r *run) record(t *turn) error {
 	m, err := r.executor.Fleet.Connect(r.work, t.member().Step.Host)
 	if err != nil {

@@ -26,10 +26,12 @@ func (s *startedItems) add(item plan.Item) {
 	s.byHost[item.Step.Host] = append(s.byHost[item.Step.Host], item)
 }
 
-// verifyStarted runs after all steps. It checks that the started processes are healthy and keep
-// running, and records the result. After a failure or an interrupt, the check is left to the next
-// run. If the failure is an UnusableError, the check still runs, because that error only occurs
-// after all processes have started.
+// verifyStarted runs after all steps. It checks that the processes that were started outside
+// rolling updates are healthy and keep running, and records the result in the hosts' state.
+//
+// After a failed step or an interrupt, the check is left to the next run. The exception is a step
+// that failed with an UnusableError, because that error occurs only after all processes have
+// started.
 func (r *run) verifyStarted() {
 	if r.firstErr != nil && !errors.As(r.firstErr, new(*UnusableError)) || r.ctx.Err() != nil {
 		return
@@ -53,8 +55,9 @@ func (r *run) verifyStarted() {
 	_ = group.Wait()
 }
 
-// verifyStartedOnHost checks the processes that were started on one host. On failure, it returns the
-// responsible item.
+// verifyStartedOnHost checks the health of the processes that were started on one host. If the
+// check fails, it also returns the item to report as failed: the item of the crashed process if
+// that is known, or else the last item.
 func (r *run) verifyStartedOnHost(items []plan.Item) (failed plan.Item, err error) {
 	var all plan.Rollout
 	for _, item := range items {

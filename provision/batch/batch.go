@@ -12,11 +12,13 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
-// batch receives a request from each waiting step, or nil from a step that leaves.
+// batch is the channel on which the steps of one batch send their requests. A step sends nil when
+// it leaves the batch.
 type batch chan *request
 
-// New starts a batch with the given number of steps. Every step must eventually call Leave. Jobs
-// run in the order of the returned steps.
+// New starts a batch and returns a handle for each of its steps. Every step must eventually call
+// Leave, or the other steps wait forever. Together orders the jobs of the steps in the same way as
+// the returned slice.
 func New(size int) []*Step {
 	b, steps := make(batch, size), make([]*Step, size)
 	for i := range steps {
@@ -26,13 +28,14 @@ func New(size int) []*Step {
 	return steps
 }
 
-// Step is one step's handle on a batch.
+// Step represents one step in a batch. Pass it to With, so that Together can find the batch in the
+// context.
 type Step struct {
 	batch batch
 	index int
 	left  atomic.Bool
-	// Repeatable means that the step's script is quick, is safe to run twice, and has no output
-	// that the caller reads.
+	// Repeatable means that the step's script may be run again alone if the batch's shared script
+	// fails. Such a script is quick, is safe to run twice, and has no output that the caller reads.
 	Repeatable bool
 }
 
@@ -55,7 +58,8 @@ func (s *Step) Size() int {
 // batchKey is the context key of a *Step.
 type batchKey struct{}
 
-// With returns a context that carries s. With a nil step, work in that context is not batched.
+// With returns a context that carries s. If s is nil, Together runs each job with that context
+// alone, outside any batch.
 func With(ctx context.Context, s *Step) context.Context {
 	return context.WithValue(ctx, batchKey{}, s)
 }
@@ -78,10 +82,12 @@ type request struct {
 	done  chan error
 }
 
-// Together waits until every step of the batch has submitted a job or called Leave. It then calls
-// the given function once, with all jobs of type J and the first job's context. The function's
-// error is returned for each of these jobs. Outside a batch, the function is called with this job
-// alone.
+// Together runs a job together with the jobs of the other steps in the batch. It waits until every
+// step has submitted a job or called Leave. It then calls the given function once, with all jobs of
+// type J and with the context of the first job. Each step that submitted one of these jobs receives
+// the function's error.
+//
+// Outside a batch, Together calls the function immediately with this job alone.
 func Together[J any](ctx context.Context, job J, do func(context.Context, []J) error) error {
 	s := Of(ctx)
 	if s == nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Authority creates a CA in the pki directory, encrypts its key, or saves a rotation stage.
+// Authority writes a CA to the local pki directory. Depending on the resource, it creates the CA,
+// encrypts the key of an existing CA, or saves the next stage of a CA rotation.
 func Authority(_ context.Context, t *Task, a resource.Authority) (fact.Record, error) {
 	switch {
 	case a.Stage != "":

@@ -10,7 +10,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Block writes the file with the planned block of text.
+// Block writes a file in which kinstall manages only one block of lines. The plan has already
+// computed the new content of the whole file.
 func Block(ctx context.Context, t *Task, b resource.Block) (fact.Record, error) {
 	if t.Change.Text == nil {
 		return fact.Record{}, fmt.Errorf("%s: no text planned", t.Label)

@@ -10,10 +10,10 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Certificate issues a certificate and writes it with its key, or only corrects their modes and
-// owners.
+// Certificate issues a certificate, and writes the certificate and its key to the host. If only the
+// modes or owners of the existing files are wrong, it corrects them and issues nothing.
 func Certificate(ctx context.Context, t *Task, c resource.Certificate) (fact.Record, error) {
-	if t.Change.Action == resource.Update { // only modes and owners
+	if t.Change.Action == resource.Update { // Update means that only the modes or owners differ
 		own, keyOwn := c.Own(), c.KeyOwn()
 		return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 			"chown -- %[1]s %[2]s\nchmod -- %04[3]o %[2]s\nchown -- %[4]s %[5]s\nchmod -- %04[6]o %[5]s\n",

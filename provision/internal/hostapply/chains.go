@@ -4,13 +4,14 @@ package hostapply
 // kube-router, flannel and the CNI plugins create.
 const clusterChains = "KUBE|CNI|FLANNEL"
 
-// removeChainsFunction defines remove_chains, which deletes the chains whose name prefix matches a
-// regular expression, and the rules that jump to them.
+// removeChainsFunction defines the shell function remove_chains. That function deletes the iptables
+// chains whose name prefix matches a regular expression, and the rules that jump to these chains.
 //
-// iptables-save omits the matches, and sometimes the rules, that it can't decode. For example,
-// version 1.8.7 prints a newer version's rules without their ports. The function therefore never
-// writes a rule, and does not rely on rule numbers. It deletes a jump by its specification, which
-// can match only a jump to the same chain. If that fails, the empty chain remains and has no effect.
+// The output of iptables-save is unreliable: it omits the matches, and sometimes the rules, that it
+// can't decode. For example, version 1.8.7 prints the rules of a newer version without their ports.
+// The function therefore never writes a saved rule back, and does not rely on rule numbers. It
+// deletes each jump rule by its text, which can match only a jump to the same chain. If that
+// deletion fails, the emptied chain remains and has no effect.
 const removeChainsFunction = `transaction() { { echo "*$table"; cat; echo COMMIT; } | "$program-restore" -w --noflush; }
 remove_chains() {
 	for program in iptables ip6tables; do

@@ -9,9 +9,10 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Command runs a command, and checks its Unless condition before and after. The first check is
-// needed because earlier steps may already have met the condition. After the command, the condition
-// must be true, or every later plan would repeat the command.
+// Command runs a shell command on the host, unless the condition c.Unless is already true. It
+// checks the condition again at this point, because earlier steps may have made it true since the
+// plan. After the command, the condition must be true. If it is not, the step fails, because every
+// later plan would repeat the command.
 func Command(ctx context.Context, t *Task, c resource.Command) (fact.Record, error) {
 	script := "sh -ec " + shell.Quote(c.Script) + " >&2\n"
 	if c.Unless != "" {

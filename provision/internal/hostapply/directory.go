@@ -22,9 +22,11 @@ func Directory(ctx context.Context, t *Task, d resource.Directory) (fact.Record,
 
 // ChangeOwnerScript returns a script that recursively makes a service's user the owner of the
 // service's directory. If the service runs as another user, the script stops it first, because the
-// service would keep creating files. The top directory changes last, so its owner shows that the
-// change is complete. A numeric user or group means an account that no longer exists, and the
-// script does not create that account.
+// service would keep creating files with the old owner. The top directory changes last, so its
+// owner shows whether the change is complete.
+//
+// The script creates the user and group if they are missing. It does not create a user or group
+// that is given as a number, because a number stands for an account that no longer exists.
 func ChangeOwnerScript(d resource.Directory) string {
 	own := d.Own()
 	return fmt.Sprintf(`dir=%[1]s user=%[2]s group=%[3]s unit=%[4]s
@@ -43,8 +45,9 @@ chmod -- %04[5]o "$dir"
 `, shell.Quote(d.Path), shell.Quote(own.Owner), shell.Quote(own.Group), shell.Quote(d.Unit), own.Mode, labelScript(d))
 }
 
-// labelScript sets the SELinux context of a data directory. If the policy does not know the
-// directory, the script declares it equivalent to d.Like.
+// labelScript returns a script that sets the SELinux context of a data directory. The SELinux
+// policy has labels only for the service's default directory, d.Like. For any other directory, the
+// script tells SELinux to use the same labels as for d.Like.
 func labelScript(d resource.Directory) string {
 	if d.Like == "" || d.Like == d.Path {
 		return "relabel -R \"$dir\"\n"

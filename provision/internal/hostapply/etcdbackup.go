@@ -11,7 +11,8 @@ import (
 )
 
 // EtcdBackup takes an etcd snapshot on the host. The backup script runs in a subshell, so that its
-// variables and exit statements do not affect the script header.
+// variables and exit statements do not affect the code that kinstall adds to every script
+// (fleet.ScriptHeader).
 func EtcdBackup(ctx context.Context, t *Task, b resource.EtcdBackup) (fact.Record, error) {
 	out, err := t.Machine.Output(ctx, t.Label, fmt.Sprintf("(\nset -- %s\n%s)\n", shell.Quote(b.Label), b.Script))
 	if err != nil {

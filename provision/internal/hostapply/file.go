@@ -19,8 +19,9 @@ func File(ctx context.Context, t *Task, f resource.File) (fact.Record, error) {
 	})
 }
 
-// packageWasMissing reports whether any of the packages was missing at plan time. Such a package may since
-// have installed its own version of the file.
+// packageWasMissing reports whether any of the given packages was not installed at plan time. An
+// earlier step may since have installed the package, including the package's default version of a
+// file. Callers then overwrite that file although it differs from what the plan saw.
 func (t *Task) packageWasMissing(packages []string) bool {
 	return slices.ContainsFunc(packages, func(name string) bool {
 		found, err := t.Facts.Package(name)

@@ -35,8 +35,9 @@ func RemoveFirewallRule(ctx context.Context, t *Task, o resource.Orphan) error {
 		shell.Quote(r.Table), shell.Quote(r.Chain), rule, r.Program()))
 }
 
-// RemovePolicyRules deletes kube-router's rules after kube-router has exited, which takes a few
-// seconds. A kube-router that keeps running belongs to the user, so its rules are kept.
+// RemovePolicyRules deletes the iptables rules with which kube-router enforces network policies. It
+// first waits for kube-router to exit, which takes a few seconds. If kube-router is still running
+// after a minute, the user must have deployed it, and the rules are kept.
 func RemovePolicyRules(ctx context.Context, t *Task, _ resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, PolicyRulesScript)
 }

@@ -21,10 +21,12 @@ const (
 	firewalldOldPolicy = "/etc/firewalld/policies/" + resource.FirewalldName + ".xml"
 )
 
-// firewalldReload returns a script that reloads firewalld. On reload, older firewalld versions flush
-// the rules of all other programs (https://github.com/firewalld/firewalld/issues/863). The script
-// therefore restores kinstall's recorded rules and the cluster's chains immediately. It restores no
-// other rule, because iptables-save may print a rule incorrectly (see removeChainsFunction).
+// firewalldReload returns a script that reloads firewalld. On reload, older firewalld versions
+// delete the iptables rules of all other programs
+// (https://github.com/firewalld/firewalld/issues/863). The script therefore immediately restores
+// the rules that are listed in the host's state file, and the chains of the Kubernetes components.
+// It restores no other rule, because iptables-save may print a rule incorrectly (see
+// removeChainsFunction).
 func firewalldReload(state fact.State) string {
 	var before, after strings.Builder
 	for i, id := range slices.Sorted(maps.Keys(state.Resources)) {
@@ -41,10 +43,13 @@ firewall-cmd --reload >/dev/null
 ` + after.String() + restoreChainsScript
 }
 
-// restoreChainsScript restores the cluster's chains from $rules4 and $rules6. It inserts the jumps
-// to those chains first, because kinstall's rules would otherwise bypass network policies. It leaves
-// the chains to their owners if they have already added rules again, or if this version of iptables
-// misreads kube-router's rules.
+// restoreChainsScript restores the iptables chains of the Kubernetes components from the
+// iptables-save output in $rules4 and $rules6. It inserts the jumps to these chains above
+// kinstall's own rules, which would otherwise accept traffic before network policies are checked.
+//
+// The script restores nothing if the components have already added their rules again, or if this
+// version of iptables misreads kube-router's rules. The components then recreate the chains
+// themselves.
 const restoreChainsScript = `own='(` + clusterChains + `)-'
 for program in iptables ip6tables; do
 	rules=$rules4
@@ -61,8 +66,9 @@ for program in iptables ip6tables; do
 done
 `
 
-// FirewalldZone writes the zone and policy files and reloads firewalld. It removes files that
-// firewalld rejects, because they would prevent its next start.
+// FirewalldZone writes kinstall's firewalld zone and policy files, and reloads firewalld. If
+// firewalld rejects the files, it removes them and fails, because invalid files would prevent
+// firewalld from starting the next time.
 func FirewalldZone(ctx context.Context, t *Task, z resource.FirewalldZone) (fact.Record, error) {
 	zone, policy := z.On(t.Facts).Files()
 	own := resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}
@@ -76,8 +82,9 @@ fi
 ` + firewalldReload(t.Machine.State.Snapshot())})
 }
 
-// RemoveFirewalldZone deletes the zone and policy files, and reloads firewalld if it is running.
-// It does not restore kinstall's rules, because the host is being removed.
+// RemoveFirewalldZone deletes kinstall's firewalld zone and policy files, and reloads firewalld if
+// it is running. The reload may delete kinstall's iptables rules. They are not restored, because
+// the host is being removed from the cluster.
 func RemoveFirewalldZone(ctx context.Context, t *Task, _ resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
 if command -v firewall-cmd >/dev/null && systemctl is-active -q firewalld; then

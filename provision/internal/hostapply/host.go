@@ -32,7 +32,8 @@ func Sysctl(ctx context.Context, t *Task, s resource.Sysctl) (fact.Record, error
 	}
 	write := fmt.Sprintf("printf '%%s\\n' %s > %s\n", shell.Quote(s.Value), shell.Quote("/proc/sys/"+file))
 	if s.AtLeast {
-		// Another program may have raised the value since it was observed.
+		// The value is a minimum, so don't lower it if another program has raised it since the
+		// plan.
 		write = fmt.Sprintf("[ \"$(cat %s)\" -ge %s ] 2>/dev/null || %s", shell.Quote("/proc/sys/"+file), shell.Quote(s.Value), write)
 	}
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, write)

@@ -1,9 +1,9 @@
-// Package hostapply has the appliers that need only their own host and the CAs. These appliers
-// don't depend on other steps, health checks or the Kubernetes API.
+// Package hostapply has the functions that apply a resource using only its own host and the CAs.
+// These functions don't depend on other steps, health checks or the Kubernetes API.
 //
-// A function that is named after a resource type applies that resource, and returns its record for
-// the host's state. The function's file has the same name as the file that declares the type in
-// package resource. The table in provision/appliers.go registers the functions.
+// Each function is named after the resource type that it applies, and returns the record to store
+// in the host's state file. The Go files here have the same names as the files in package resource
+// that declare these types. The table in provision/appliers.go registers the functions.
 package hostapply
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Task is an applier's input.
+// Task holds the inputs that the functions in this package need to apply one step.
 type Task struct {
 	Label       string // names the step in errors and progress messages
 	Change      *resource.Change

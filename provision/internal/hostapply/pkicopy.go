@@ -15,9 +15,9 @@ type pkiCopier interface {
 	Copy(c resource.PKICopy, recipient *keyset.Header) (content, newKey []byte, err error)
 }
 
-// PKICopy writes the encrypted copy of the pki directory to a node. It reuses the node's recovery
-// key if possible. A single rename then replaces the copy, so a crash can't leave a copy without
-// its key.
+// PKICopy writes the encrypted copy of the pki directory to a node. If possible, it encrypts the
+// copy for the recovery key that the node already has. Only one file then changes, and it is
+// replaced atomically, so a crash can't leave the node with a copy that its key can't decrypt.
 func PKICopy(ctx context.Context, t *Task, c resource.PKICopy) (fact.Record, error) {
 	copier, ok := t.Authorities.(pkiCopier)
 	if !ok {

@@ -13,8 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Reset restores the originals that were saved before kinstall changed the host. The script is
-// idempotent and deletes the originals last, so the next run can finish an interrupted reset.
+// Reset returns a host to its state before kinstall first changed it, using the saved original
+// files and settings. The script is idempotent and deletes the saved originals last, so the next
+// run can finish an interrupted reset.
 func Reset(ctx context.Context, t *Task, r resource.Reset) (fact.Record, error) {
 	originals, err := r.Originals(t.Facts)
 	if err != nil {
@@ -35,9 +36,10 @@ func Reset(ctx context.Context, t *Task, r resource.Reset) (fact.Record, error) 
 	return fact.Record{}, nil
 }
 
-// ResetScript returns a script that restores each original with a function from resetFunctions. The
-// order ensures that nothing is removed while it is still needed. uninstall names the shell
-// function that removes packages; "" keeps the packages.
+// ResetScript returns a script that restores the given original files and settings, using the shell
+// functions in resetFunctions. The order of the commands ensures that nothing is removed while it
+// is still needed. The string argument is the name of the shell function that uninstalls packages,
+// or "" to keep the packages.
 func ResetScript(originals []fact.Original, uninstall string) string {
 	var b strings.Builder
 	b.WriteString(resetFunctions)
@@ -50,7 +52,7 @@ func ResetScript(originals []fact.Original, uninstall string) string {
 	}
 	absent := fact.Original.Absent
 	present := func(o fact.Original) bool { return !o.Absent() }
-	each(fact.OriginalUnit, absent, "stop") // units of an interrupted installation are missing from the state
+	each(fact.OriginalUnit, absent, "stop") // also stops the units of an interrupted installation, which the state file does not list
 	b.WriteString("rules\n")
 	each(fact.OriginalLink, absent, "unlink_interface")
 	if uninstall != "" {
@@ -86,10 +88,11 @@ func ResetScript(originals []fact.Original, uninstall string) string {
 	return b.String()
 }
 
-// resetFunctions defines shell functions that take the name and the saved value of an original.
+// resetFunctions defines the shell functions that ResetScript calls. Most of them restore one file,
+// unit or setting: $1 is its name, and $2 is the value that was saved before kinstall changed it.
 //
-// They never clear a directory that contains a mount point, because pod volumes do not belong to
-// the host.
+// The functions never delete the content of a directory while a file system is mounted below it,
+// because that would delete the data in pod volumes.
 const resetFunctions = removeChainsFunction + `originals=/var/lib/kinstall/originals
 has() { command -v "$1" >/dev/null 2>&1; }
 stop() {

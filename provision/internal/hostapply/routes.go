@@ -26,14 +26,14 @@ func RemoveRoute(ctx context.Context, t *Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, deleteRoute(o.Was.Name()))
 }
 
-// deleteRoute returns a script that deletes the route with kinstall's metric to a destination, if
-// it exists.
+// deleteRoute returns a script that deletes kinstall's route to a destination, if the route exists.
+// The script recognizes kinstall's route by its metric.
 func deleteRoute(destination string) string {
 	return fmt.Sprintf("if [ -n \"$(%[1]s route show exact %[2]s metric %[3]s)\" ]; then %[1]s route del %[2]s metric %[3]s; fi\n", ipFor(destination), shell.Quote(destination), routeMetric)
 }
 
-// StaticRoutes sets all routes in one batch; replacing a correct route has no effect. It
-// deletes obsolete routes afterwards.
+// StaticRoutes sets all desired routes with one "ip -batch" call, and then deletes obsolete routes.
+// Setting a route that is already correct has no effect.
 func StaticRoutes(ctx context.Context, t *Task, r resource.StaticRoutes) (fact.Record, error) {
 	script := staticRoutesScript(t.Change.Removes)
 	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
@@ -50,15 +50,17 @@ func staticRoutesScript(removes []string) string {
 	return b.String()
 }
 
-// InterimRoutes sets routes without kinstall's metric, and records nothing.
+// InterimRoutes sets temporary routes during a change of the pod network, until the new routing
+// daemon takes them over. The routes therefore don't get kinstall's metric, and are not recorded in
+// the host's state file.
 func InterimRoutes(ctx context.Context, t *Task, r resource.InterimRoutes) (fact.Record, error) {
 	return fact.Record{}, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: fleet.ScriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
 }
 
 const setRoutes = "sent | ip -batch -\n"
 
-// routeBatch returns the input for `ip -batch`, one route per line. The addresses determine the IP
-// family.
+// routeBatch returns the input for `ip -batch`, one route per line. IPv4 and IPv6 routes can be
+// mixed, because ip infers the IP family from the addresses.
 func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 	var b bytes.Buffer
 	for _, route := range r.Routes() {
@@ -67,8 +69,8 @@ func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 	return b.Bytes()
 }
 
-// RemoveStaticRoutes deletes kinstall's routes to the ranges in the state record. It deletes only
-// routes that go through another host.
+// RemoveStaticRoutes deletes kinstall's routes to the address ranges that the host's state file
+// lists for this resource. It deletes only routes whose next hop is another host.
 func RemoveStaticRoutes(ctx context.Context, t *Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, removeRoutesScript(o.Record.Ranges))
 }
@@ -87,8 +89,9 @@ func RemoveDynamicRoutes(ctx context.Context, t *Task, o resource.Orphan) error 
 	return t.Machine.Script(ctx, t.Label, removeDynamicScript(o.Was.Name()))
 }
 
-// removeDynamicScript deletes the routes to a network's hosts. It tolerates routes that disappear
-// because the network's tunnel is deleted concurrently.
+// removeDynamicScript returns a script that deletes the routes that a routing daemon has set within
+// the given address range. A route that disappears in the meantime is not an error, because another
+// step may delete the network's tunnel interface at the same time.
 func removeDynamicScript(network string) string {
 	// Keep the routes of other pod networks. In IPv4, these are all routes with a metric. In IPv6,
 	// every route has a metric, so only routes with kinstall's metric are kept. A bridge's own

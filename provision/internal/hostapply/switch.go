@@ -9,15 +9,15 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Switch runs the idempotent script that configures all switches of a host.
+// Switch runs the idempotent script that configures all Open vSwitch bridges of a host.
 func Switch(ctx context.Context, t *Task, s resource.Switch) (fact.Record, error) {
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, shell.Quote(s.Script)+"\n")
 }
 
 // RemoveSwitch deletes an Open vSwitch bridge.
 func RemoveSwitch(ctx context.Context, t *Task, o resource.Orphan) error {
-	// The bridge persists in the Open vSwitch database. Without Open vSwitch, there is no bridge to
-	// delete.
+	// The bridge is stored in the Open vSwitch database, so delete it with ovs-vsctl. If Open
+	// vSwitch is not installed, there is no bridge to delete.
 	return t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 		"if command -v ovs-vsctl >/dev/null; then ovs-vsctl -t 30 --if-exists del-br %s; fi\n", shell.Quote(o.Was.Name())))
 }

@@ -1,5 +1,5 @@
 // Package rollback backs up the files that a rolling update replaces on a host, and restores them
-// if the member fails its health check.
+// if the updated service fails its health check.
 package rollback
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// BackupPath is where a host keeps the files that rolling updates replaced, each under its full
-// path. Only the last known good version is kept.
+// BackupPath is the directory where a host keeps the files that rolling updates replaced. The
+// backup of /etc/x is BackupPath/etc/x. Only the last known good version of each file is kept.
 const BackupPath = "/var/lib/kinstall/backup"
 
 // Backup backs up the files that a rolling update will replace, with their owner, mode and
@@ -29,7 +29,7 @@ func Backup(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error 
 	var b strings.Builder
 	b.WriteString(fleet.ScriptHeader)
 	for _, file := range files {
-		if !isBinary(file) { // hashing binaries is slow, and the plan already trusted their recorded digests
+		if !isBinary(file) { // don't check binaries for changes since the plan: hashing them is slow, and the plan also used their recorded digests
 			b.WriteString(fleet.GuardScript(file.Path, file.Found))
 		}
 	}
@@ -39,8 +39,8 @@ func Backup(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error 
 	return m.Write(ctx, fleet.Command("back up the files to be replaced", b.String()))
 }
 
-// Restore restores the files of a rolling update. The two string arguments are shell scripts, which
-// run before and after the files are restored.
+// Restore restores the files that Backup saved before a rolling update. The two string arguments
+// are shell scripts: the first runs before the files are restored, and the second runs afterwards.
 func Restore(ctx context.Context, m *fleet.Machine, files []plan.KeptFile, first, then string) error {
 	var b strings.Builder
 	b.WriteString(first)
@@ -64,15 +64,16 @@ func RemoveSecretBackups(ctx context.Context, m *fleet.Machine, files []plan.Kep
 	return m.Script(ctx, "remove the copies of previous keys", "rm -f -- "+shell.Join(secrets...)+"\n")
 }
 
-// isBinary reports whether a file is an artifact. Artifacts are large and are only ever replaced by
-// a rename.
+// isBinary reports whether a file was installed from a downloaded artifact, such as the kubelet
+// binary. These files are large, and kinstall never modifies them in place: it replaces them by a
+// rename.
 func isBinary(file plan.KeptFile) bool {
 	return file.Step.Kind() == resource.KindArtifact
 }
 
 // Paths lists the files for an error message.
 func Paths(files []plan.KeptFile) string {
-	if len(files) == 0 { // the member was restarted with unchanged files
+	if len(files) == 0 { // the service was restarted without changing any file
 		return "the previous state"
 	}
 	var paths []string
@@ -87,14 +88,15 @@ func Paths(files []plan.KeptFile) string {
 	return strings.Join(paths, ", ")
 }
 
-// backupScript backs up one file, unless the existing backup is the last known good version. That
-// backup must be kept, because the current file may come from a run that ended before its health
-// check.
+// backupScript returns a script that backs up one file. If the existing backup is the last version
+// that passed a health check, the script keeps that backup. The current file may be broken in that
+// case, because it may come from a run that ended before its health check.
 func backupScript(file plan.KeptFile) string {
 	copied := BackupPath + file.Path
 	how := "cp -fp -- " + shell.Quote(file.Path) + ` "$copied.new"`
 	if isBinary(file) {
-		// A hard link needs no disk space, but works only within one file system.
+		// Back up a binary as a hard link, which needs no disk space. Fall back to a copy, because
+		// a hard link works only within one file system.
 		how = "rm -f -- \"$copied.new\"; ln -- " + shell.Quote(file.Path) + ` "$copied.new" 2>/dev/null || ` + how
 	}
 	return fmt.Sprintf(`copied=%[1]s kept=
@@ -109,8 +111,9 @@ fi
 `, shell.Quote(copied), shell.Quote(file.Path), shell.Quote(file.Served), shell.Quote(BackupPath), shell.Quote(path.Dir(copied)), how)
 }
 
-// restoreScript restores the last known good version of a file, or else the version from before the
-// rolling update. It deletes a file that did not exist before.
+// restoreScript returns a script that restores one file from its backup. The backup must be the
+// last version that passed a health check, or the version from before the rolling update. If the
+// file did not exist before the update, the script deletes it.
 func restoreScript(file plan.KeptFile) string {
 	return fmt.Sprintf(`copied=%[1]s kept=
 if [ -e "$copied" ]; then kept=$(sha256sum < "$copied"); kept=${kept%%%% *}; fi
@@ -133,8 +136,9 @@ fi
 		shell.Quote(fleet.StagingDirectory(file.Path)), shell.Quote(file.Path), shell.Quote(path.Dir(file.Path)))
 }
 
-// RestartScripts returns the scripts that run before and after a member's files are restored, to
-// restart the member. Both are empty for a certificate, which is reloaded automatically.
+// RestartScripts returns the two scripts that restart a service during a rollback. One runs before
+// the service's files are restored, and the other runs afterwards. Both are empty if the item is a
+// certificate, because the server reloads its certificate automatically.
 func RestartScripts(item plan.Item) (first, then string) {
 	if pod, ok := item.Step.Resource.(resource.StaticPod); ok {
 		return service.FindOldPodScript(pod, ""), service.ReplacePodScript(pod)

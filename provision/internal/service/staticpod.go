@@ -8,27 +8,30 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// A kubelet starts a static pod's replacement only after the old pod is gone. It checks when the
-// new manifest appears, while the old pod is still terminating, and again 10 to 15 s later
+// The scripts in this file shorten the downtime when a static pod is replaced.
+//
+// A kubelet starts the new pod only after the old pod is gone. It checks this when the new manifest
+// appears, but the old pod is still terminating then. The next check comes 10 to 15 s later
 // (backOffPeriod plus jitter in the kubelet's pod_workers.go; not configurable). The API server
 // would be down all that time, although it stops in 2 s and starts in 4 s.
 //
-// Removing a manifest and adding it again triggers another check. The script therefore waits until
-// the old pod's cgroup, which is removed last, is gone. It then moves the new manifest out of the
-// directory and back.
+// Removing a manifest and adding it again makes the kubelet check at once. The script therefore
+// waits until the old pod's cgroup is gone, which is the last part of a pod to be removed. It then
+// moves the new manifest out of the directory and back.
 //
-// If this fails (an unknown cgroup layout, or a pod that outlasts oldPodTimeout), the kubelet's own
-// second check still starts the pod.
+// This can fail if the cgroup layout is unknown or the old pod outlasts oldPodTimeout. The
+// kubelet's own next check then still starts the new pod.
 
 // oldPodTimeout limits the wait for the old pod, in seconds. The pod's grace period is 30 s.
 const oldPodTimeout = 40
 
 // FindOldPodScript returns a script that finds the cgroup of a running static pod. Run this script
 // before the manifest is replaced, and ReplacePodScript afterwards. The pod's process must have the
-// same name as the pod. The system parameter is the path of the root directory.
+// same name as the pod. The string argument is a prefix for the paths /proc, /sys and /var; it is
+// "" on a real host.
 //
-// The script considers only pods that have a log directory of this host's kubelet, because a
-// machine may contain other hosts with their own kubelets.
+// The script considers only pods that have a directory in this host's /var/log/pods. Other hosts
+// may run as containers on the same machine, and the processes of their pods are visible too.
 func FindOldPodScript(p resource.StaticPod, system string) string {
 	return fmt.Sprintf(`# Find the running pod's cgroup, which is the parent of its container's cgroup.
 pod=
@@ -51,8 +54,9 @@ done
 // ReplacePodScript returns a script that waits for the old pod to end, and then makes the kubelet
 // start the new pod at once.
 func ReplacePodScript(p resource.StaticPod) string {
-	// Name the file as the shell function "temporary" does (see fleet.ScriptHeader). If the host
-	// loses power between the two renames, the next run then removes the file.
+	// The manifest is briefly moved to a temporary name. Build that name as the shell function
+	// "temporary" does (see fleet.ScriptHeader), so that the next run cleans up the file if the
+	// host loses power between the two renames.
 	aside := shell.Quote(fleet.StagingDirectory(p.Path)) + `/.kinstall."${kinstall_token#"${kinstall_token%????????}"}".` + resource.SHA256([]byte(p.Path))[:8]
 	return fmt.Sprintf(`if [ -n "$pod" ]; then
 	place
@@ -68,14 +72,15 @@ fi
 `, oldPodTimeout*10, shell.Quote(p.Path), aside)
 }
 
-// KillOldPod kills the processes of the pod that FindOldPodScript found. An API server without etcd does not
-// exit on SIGTERM, and would keep its port.
+// KillOldPod is a script that sends SIGKILL to the processes of the pod that FindOldPodScript
+// found. SIGTERM is not enough: an API server that can't reach etcd does not exit on SIGTERM, and
+// would keep its port in use.
 const KillOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
 `
 
 // RestartPodScript returns a script that stops a static pod's process without changing the
-// manifest. The kubelet then starts a new process. The script does nothing if the process has
-// exited since it was observed.
+// manifest. The kubelet then starts a new process. The script does nothing if the process with the
+// given PID has already exited since the plan.
 func RestartPodScript(p resource.StaticPod, pid string) string {
 	return fmt.Sprintf(`case " $(pidof %[1]s || true) " in
 *' %[2]s '*)

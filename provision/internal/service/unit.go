@@ -13,8 +13,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// SELinuxScript sets the SELinux booleans and port labels that a service needs. It skips those
-// already set, because each policy change takes seconds.
+// SELinuxScript returns a script that sets the SELinux booleans and port labels that a service
+// needs. The script skips each setting that is already correct, because a change of the SELinux
+// policy takes seconds.
 func SELinuxScript(a resource.Allowed) string {
 	if len(a.Booleans)+len(a.Ports) == 0 {
 		return ""
@@ -38,9 +39,9 @@ func SELinuxScript(a resource.Allowed) string {
 // NeedDaemonReload property misses a file that was restored with its old modification time.
 const DaemonReload = "systemctl daemon-reload || exit\n"
 
-// DaemonReloadForNewUnit is like DaemonReload, for a unit that did not exist when the host was
-// observed. It skips daemon-reload if systemd has already loaded the unit's current files. With a
-// dozen systemd generators, a reload takes as long as starting the unit.
+// DaemonReloadForNewUnit is like DaemonReload, for a unit that did not exist at plan time. The
+// script skips daemon-reload if systemd has already loaded the unit's current files. This saves
+// time: on a host with a dozen systemd generators, a reload takes as long as starting the unit.
 func DaemonReloadForNewUnit(unit string) string {
 	started := ""
 	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
@@ -58,8 +59,8 @@ done
 // command on the unit. The verb parameter is that command: "restart", "reload-or-restart", or ""
 // for none. The last parameter is the script that reloads the unit files.
 //
-// The returned script exits explicitly on errors, because set -e has no effect when the script is
-// used as a condition.
+// The returned script exits explicitly on errors, because ReplaceScript runs it as the condition of
+// an "if" statement, where set -e has no effect.
 func RestartScript(unit, verb string, noBlock bool, read string) string {
 	name, block := shell.Quote(unit), ""
 	if noBlock {
@@ -68,11 +69,11 @@ func RestartScript(unit, verb string, noBlock bool, read string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "systemctl enable --no-reload --quiet -- %s || exit\n%s", name, read)
 	if verb != "" {
-		if read == DaemonReload { // an existing unit may have hit its start limit
+		if read == DaemonReload { // the unit is not new, so earlier failures may have hit systemd's start limit; reset that counter
 			fmt.Fprintf(&b, "systemctl reset-failed -- %s 2>/dev/null || true\n", name)
 		}
 		fmt.Fprintf(&b, "if ! systemctl %s %s -- %s; then\n", block, verb, name)
-		// Include systemd's diagnosis, since the user may be unable to log in.
+		// Print the unit's status and log, because the user may be unable to log in and read them.
 		fmt.Fprintf(&b, "\tsystemctl --no-pager --lines=0 status -- %s >&2 || true\n", name)
 		fmt.Fprintf(&b, "\tjournalctl --no-pager --lines=20 --output=cat --unit=%s >&2 || true\n\texit 1\nfi\n", name)
 	}
@@ -84,10 +85,10 @@ func DisableScript(unit string) string {
 	return fmt.Sprintf("systemctl disable --now --quiet -- %s || exit\n", shell.Quote(unit))
 }
 
-// ReplaceScript returns a script that replaces an old unit with a new unit on the same port. The
-// script starts the new unit, and then signals the old unit to stop listening. If the old unit does
-// not share the port, it is signaled first. If the new unit still fails to start, the old unit is
-// restarted.
+// ReplaceScript returns a script that replaces an old unit with a new unit that listens on the same
+// port. The script starts the new unit, and then signals the old unit to stop listening. If the
+// start fails, the old unit may be blocking the port, so the script signals the old unit and tries
+// once more. If the second start fails too, the script restarts the old unit and fails.
 func ReplaceScript(start, unit string, old resource.Replaced) string {
 	return fmt.Sprintf(`start() {
 %[1]s}
@@ -107,9 +108,10 @@ fi
 `, start, shell.Quote(old.Unit), shell.Quote(old.Quit), shell.Quote(unit))
 }
 
-// These scripts stop and start Docker's containers around a restart of Docker. The stopped
-// containers are listed in a file, so that a later restart can start them if the current restart
-// fails. Containers that remove themselves on exit can't be started again.
+// These scripts stop Docker's containers before a restart of Docker, and start them again
+// afterwards. The IDs of the stopped containers are saved in a file, so that a later run can still
+// start them if this restart fails. Containers that remove themselves on exit can't be started
+// again.
 const (
 	StopContainers = `for container in $(docker ps --quiet --no-trunc); do running="$container ${running-}"; done # oldest first
 if [ -n "${running-}" ]; then
@@ -134,10 +136,12 @@ esac
 `
 )
 
-// DaemonReloadForDropIn returns a script that reloads systemd after a drop-in is written without a
-// restart of its unit. Without the reload, systemd would report a running unit as out of date. To
-// find out whether the unit is running, the script tests systemd's invocation symlink, which needs
-// no extra process. If the file is not a drop-in, DaemonReloadForDropIn returns "".
+// DaemonReloadForDropIn returns a script that runs daemon-reload after kinstall writes a drop-in
+// that does not cause a restart of its unit. Without the reload, systemd would report the running
+// unit as out of date. For any other file, DaemonReloadForDropIn returns "".
+//
+// The script reloads only if the unit is running. It detects this from systemd's invocation
+// symlink, which is faster than calling systemctl.
 func DaemonReloadForDropIn(file string) string {
 	if !slices.Contains([]string{plan.DirectDropIn, plan.ProxyDropIn, plan.EtcdGuardDropIn, plan.OOMDropIn}, path.Base(file)) {
 		return ""
